@@ -156,6 +156,18 @@ export interface Frame {
   readonly items: readonly FrameItem[];
 }
 
+/** The cluster id of a node that has not joined or formed a cluster yet. It answers questions, and has no peers. */
+export const noClusterId = 'none';
+
+/** Highest size of a question, and of an answer. */
+export const questionBytesMax = 2_097_152;
+
+/** The answer to a question, and the node that gave it. */
+export interface NodeAnswer {
+  readonly nodeId: NodeId;
+  readonly bytes: Uint8Array;
+}
+
 /** Who a node is; every connection begins with it, and a mismatch is refused. */
 export interface NodeIdentity {
   readonly clusterId: string;
@@ -169,6 +181,7 @@ export interface NodeIdentity {
 }
 
 export interface TransportContext {
+  /** Read it at every use: it changes once when a node joins a cluster, before its first peer is set. */
   readonly identity: NodeIdentity;
   readonly listen: Endpoint;
   readonly clock: Clock;
@@ -183,6 +196,8 @@ export interface TransportContext {
    * The peer did not accept this node. NODE_COPIED: another process with the same identity is connected there.
    */
   refused(peer: NodeId, error: KommanderError): void;
+  /** Answers a question (`Transport.ask`). It rejects with a `KommanderError`, which the asking node gets. */
+  answer?(from: NodeId, question: Uint8Array): Promise<Uint8Array>;
 }
 
 export interface Transport {
@@ -206,6 +221,15 @@ export interface Transport {
    * frames until then
    */
   send(peer: NodeId, lane: Lane, frame: Frame, sent?: () => void): boolean;
+  /**
+   * Asks whichever node listens at `endpoint`, once. The two need not be peers, nor of one cluster, and may have the same
+   * id; they authenticate each other as peers do. It settles within a time limit of the transport. Without this method,
+   * no node can join a cluster.
+   *
+   * @throws TRANSPORT_FAILED there was no answer; the question may have arrived
+   * @throws NOT_AUTHENTICATED, PROTOCOL_VERSION (the node takes no questions), and what `TransportContext.answer` throws
+   */
+  ask?(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;
   /** Idempotent. Frames that are still queued may be lost. */
   close(): Promise<void>;
 }
