@@ -227,6 +227,7 @@ export interface Transport {
    * no node can join a cluster.
    *
    * @throws TRANSPORT_FAILED there was no answer; the question may have arrived
+   * @throws INVALID_ARGUMENT the endpoint is malformed, or the question larger than `questionBytesMax`
    * @throws NOT_AUTHENTICATED, PROTOCOL_VERSION (the node takes no questions), and what `TransportContext.answer` throws
    */
   ask?(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;

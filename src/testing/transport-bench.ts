@@ -1,6 +1,7 @@
 // What tests of transports need: nodes that remember what they received and were told, and that wait for it without
 // timing anything. It decides nothing about what is right; the contract does.
 
+import { assert } from '../base/assert.ts';
 import type { NodeCalls } from '../ports/calls.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { ObservedEvent } from '../ports/observer.ts';
@@ -8,9 +9,11 @@ import {
   type Endpoint,
   type Frame,
   Lane,
+  type NodeAnswer,
   type NodeId,
   type NodeIdentity,
   type Transport,
+  type TransportContext,
 } from '../ports/transport.ts';
 import { drawNonce } from '../time/seed.ts';
 import { fakeCalls } from './fake-calls.ts';
@@ -41,6 +44,10 @@ export interface BenchNode {
   frames(from: NodeId, lane: Lane): Frame[];
   items(): Frame['items'];
   refusals(code: string): ObservedEvent[];
+  /** `Transport.ask`, which the transport must have. */
+  ask(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;
+  /** Changes its identity, as a node does that joins a cluster. */
+  join(clusterId: string): void;
   /** Resolves when `condition` holds; it is asked whenever the transport has told something. */
   until(condition: () => boolean): Promise<void>;
 }
@@ -51,6 +58,8 @@ export interface NodeWish extends Partial<NodeIdentity> {
   readonly listen?: Endpoint;
   /** What other programs are answered. */
   readonly answers?: Partial<NodeCalls>;
+  /** What nodes that ask are answered. */
+  readonly answer?: TransportContext['answer'];
 }
 
 /** Transports of one network under test, opened with listeners that remember. */
@@ -116,7 +125,9 @@ async function openBenchNode(
     incarnation = 1,
     listen = subject.listen,
     answers,
+    answer,
   } = wish;
+  let identity = { clusterId, nodeId, incarnation, startId: drawNonce() };
   const refusedBy: BenchNode['refusedBy'] = [];
   const waiters = new Set<() => void>();
   const received: BenchNode['received'] = [];
@@ -126,7 +137,10 @@ async function openBenchNode(
     for (const waiter of waiters) waiter();
   };
   const endpoint = await transport.open({
-    identity: { clusterId, nodeId, incarnation, startId: drawNonce() },
+    get identity() {
+      return identity;
+    },
+    ...(answer && { answer }),
     listen,
     clock: subject.clock,
     observer(event) {
@@ -159,6 +173,13 @@ async function openBenchNode(
     items: () => received.flatMap(({ frame }) => frame.items),
     refusals: (code) =>
       events.filter(({ name, fields }) => name === 'peer-refused' && fields.code === code),
+    ask(to, question) {
+      assert(transport.ask !== undefined, 'the transport carries questions');
+      return transport.ask(to, question);
+    },
+    join(joined) {
+      identity = { ...identity, clusterId: joined, incarnation: incarnation + 1 };
+    },
     until: (condition) =>
       new Promise((resolve) => {
         const waiter = (): void => {

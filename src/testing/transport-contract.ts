@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { must } from '../base/assert.ts';
-import { isKommanderError } from '../base/errors.ts';
-import { type Frame, Lane } from '../ports/transport.ts';
+import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { type Frame, Lane, noClusterId, questionBytesMax } from '../ports/transport.ts';
 import { payloadOf } from '../raft/types.ts';
 import type { ContractRunner } from './contract-runner.ts';
 import { appendFrame, numberedFrame, plainFrame, sampleItems } from './sample-frames.ts';
@@ -19,7 +19,7 @@ export function transportContract(
   runner: ContractRunner,
   open: () => Promise<TransportSubject>,
 ): void {
-  const rule = (name: string, body: (bench: TransportBench) => Promise<void>): void => {
+  const rule: Rule = (name, body) => {
     runner.test(name, async () => {
       const subject = await open();
       const bench = transportBench(subject);
@@ -31,6 +31,12 @@ export function transportContract(
       }
     });
   };
+
+  questionRules((name, body) =>
+    rule(name, async (bench) => {
+      if (bench.make().ask !== undefined) await body(bench);
+    }),
+  );
 
   rule('frames arrive in order per lane, in both directions', async (bench) => {
     const [a, b] = await bench.connected('a', 'b');
@@ -355,4 +361,91 @@ export function transportContract(
     transport.setPeer('b', peer.endpoint);
     assert.equal(transport.send('b', Lane.control, numberedFrame(1)), false);
   });
+}
+
+type Rule = (name: string, body: (bench: TransportBench) => Promise<void>) => void;
+
+/** For transports that have `ask`. */
+function questionRules(rule: Rule): void {
+  const question = Uint8Array.of(0, 1, 255);
+
+  rule(
+    'a node is answered by a stranger, by a node with its own id, and by itself',
+    async (bench) => {
+      const askers: string[] = [];
+      const answer = async (from: string, bytes: Uint8Array): Promise<Uint8Array> => {
+        askers.push(from);
+        return bytes.reverse();
+      };
+      const a = await bench.node({ nodeId: 'a', clusterId: noClusterId, answer });
+      const b = await bench.node({ nodeId: 'b', answer });
+      const twin = await bench.node({ nodeId: 'a', answer });
+      for (const [{ endpoint }, expected] of [
+        [b, 'b'],
+        [twin, 'a'],
+        [a, 'a'],
+      ] as const) {
+        const { nodeId, bytes } = await a.ask(endpoint, question);
+        assert.deepEqual([nodeId, ...bytes], [expected, 255, 1, 0]);
+      }
+      assert.deepEqual(askers, ['a', 'a', 'a']);
+    },
+  );
+
+  rule(
+    'a question that fails gives a typed error, and the asking node logs nothing',
+    async (bench) => {
+      const details = { nodeId: 'x' };
+      const thrown = { code: 'UNKNOWN_NODE', details, mayHaveCommitted: true } as const;
+      const answer = () => Promise.reject(new KommanderError('unknown', thrown));
+      const a = await bench.node({ nodeId: 'a' });
+      const b = await bench.node({ nodeId: 'b', answer });
+      const eventCount = a.events.length;
+      await assert.rejects(a.ask(b.endpoint, question), { ...thrown, message: 'unknown' });
+      await assert.rejects(b.ask(a.endpoint, question), { code: 'PROTOCOL_VERSION' });
+      await assert.rejects(a.ask('no endpoint', question), { code: 'INVALID_ARGUMENT' });
+      const tooLarge = new Uint8Array(questionBytesMax + 1);
+      await assert.rejects(a.ask(b.endpoint, tooLarge), { code: 'INVALID_ARGUMENT' });
+      await b.transport.close();
+      await assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+      assert.deepEqual(a.events.slice(eventCount), []);
+    },
+  );
+
+  rule('close ends the questions that wait, and refuses new ones', async (bench) => {
+    const arrived = Promise.withResolvers<void>();
+    const a = await bench.node({ nodeId: 'a' });
+    const b = await bench.node({ nodeId: 'b', answer: () => new Promise(() => arrived.resolve()) });
+    const ended = assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+    await arrived.promise;
+    await a.transport.close();
+    await ended;
+    await assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+  });
+
+  rule(
+    'a peer without a cluster refuses nobody, and is reached once it has joined',
+    async (bench) => {
+      const a = await bench.node({ nodeId: 'a', clusterId: 'joined' });
+      const b = await bench.node({
+        nodeId: 'b',
+        clusterId: noClusterId,
+        answer: async () => question,
+      });
+      a.transport.setPeer('b', b.endpoint);
+      // Time for an attempt to connect.
+      for (let count = 0; count < 2; count++) await a.ask(b.endpoint, question);
+      assert.equal(a.transport.send('b', Lane.control, numberedFrame(1)), false);
+      b.join('joined');
+      b.transport.setPeer('a', a.endpoint);
+      for (const node of [a, b]) {
+        await node.until(() => node.reachability.at(-1)?.isReachable === true);
+        assert.deepEqual(node.refusedBy, []);
+        assert.deepEqual(
+          node.events.filter(({ name }) => name === 'peer-refused'),
+          [],
+        );
+      }
+    },
+  );
 }

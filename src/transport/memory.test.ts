@@ -9,6 +9,7 @@ import { numberedFrame, sampleEntries } from '../testing/sample-frames.ts';
 import { type BenchNode, transportBench } from '../testing/transport-bench.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
 import { type MemoryNetworkOptions, memoryNetwork } from './memory.ts';
+import { openQuestionsMax } from './questions/open-questions.ts';
 
 function benchOf(options: MemoryNetworkOptions = {}) {
   const network = memoryNetwork(options);
@@ -22,6 +23,7 @@ function benchOf(options: MemoryNetworkOptions = {}) {
   return {
     network,
     clock,
+    bench,
     pair: async (): Promise<readonly [BenchNode, BenchNode]> => {
       const a = await bench.node({ nodeId: 'a' });
       const b = await bench.node({ nodeId: 'b' });
@@ -147,4 +149,47 @@ test('limits that are not positive integers are refused by name', () => {
       (error) => isKommanderError(error, 'INVALID_OPTION') && error.details.option === option,
     );
   }
+});
+
+const question = Uint8Array.of(1);
+
+test('a question needs the links of both directions, and fails within 500 ms without one', async () => {
+  for (const state of ['cut', 'drop'] as const) {
+    for (const [from, to] of [
+      ['a', 'b'],
+      ['b', 'a'],
+    ] as const) {
+      const { network, clock, bench } = benchOf();
+      let hasArrived = false;
+      const answer = async () => {
+        hasArrived = true;
+        return question;
+      };
+      const a = await bench.node({ nodeId: 'a' });
+      const b = await bench.node({ nodeId: 'b', answer });
+      network.setLink(from, to, state);
+      const failed = assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+      assert.equal(hasArrived, false);
+      await clock.settle();
+      clock.advance(500);
+      await failed;
+      assert.equal(hasArrived, from === 'b');
+      assert.equal(clock.timerCount, 0);
+    }
+  }
+});
+
+test('questions to a paused node are bounded in number, and end by the clock of the asking node', async () => {
+  const { network, clock, bench } = benchOf();
+  const a = await bench.node({ nodeId: 'a' });
+  const paused = { make: network.transport, listen: 'memory:0', clock: virtualClock() };
+  const b = await transportBench({ ...paused, outboxBytesMax: 0 }).node({ nodeId: 'b' });
+  const timedOut = () => assert.rejects(a.ask(b.endpoint, question), /500 ms have passed/);
+  const open = Array.from({ length: openQuestionsMax }, timedOut);
+  await assert.rejects(a.ask(b.endpoint, question), /other questions are waiting/);
+  clock.advance(500);
+  await Promise.all(open);
+  const later = timedOut();
+  clock.advance(500);
+  await later;
 });

@@ -3,12 +3,13 @@
 // encoded and decoded, so that tests notice what the wire format does not carry.
 
 import { assert } from '../base/assert.ts';
-import { KommanderError } from '../base/errors.ts';
+import { isKommanderError, KommanderError } from '../base/errors.ts';
 import {
   type Endpoint,
   type Frame,
   Lane,
   type NodeId,
+  noClusterId,
   type Transport,
   type TransportContext,
 } from '../ports/transport.ts';
@@ -21,6 +22,16 @@ import {
   protocolVersionMax,
   reportRefusal,
 } from './handshake/handshake.ts';
+import {
+  answerOf,
+  notOpen,
+  OpenQuestions,
+  type Settle,
+  unanswered,
+} from './questions/open-questions.ts';
+
+/** Milliseconds in which a question has to be answered, on the clock of the node that asks. */
+const questionTimeoutMs = 500;
 
 export interface MemoryNetworkOptions {
   /** Encode and decode frames (default true). Otherwise they arrive by reference. */
@@ -123,6 +134,9 @@ interface Member {
   readonly peers: Map<NodeId, Peer>;
   readonly encoder: FrameEncoder;
   readonly decoder: FrameDecoder;
+  readonly questions: OpenQuestions;
+  /** Others wanted to connect while it had no cluster. They do when it sets its first peer. */
+  isAwaited: boolean;
   isOpen: boolean;
 }
 
@@ -168,12 +182,20 @@ function memoryTransport(network: Network): Transport {
       if (member?.isOpen === true) setPeer(member, peer, endpoint);
     },
     send: (peer, lane, frame) => member?.isOpen === true && trySend(member, { peer, lane, frame }),
+    async ask(endpoint, question) {
+      const asker = member;
+      if (asker === undefined) throw notOpen(endpoint);
+      return await asker.questions.ask(endpoint, question, (settle) =>
+        sendQuestion(asker, { endpoint, question: new Uint8Array(question) }, settle),
+      );
+    },
     async close() {
       isClosed = true;
       if (member?.isOpen !== true) return;
       member.isOpen = false;
       network.members.delete(member.endpoint);
       member.peers.clear();
+      member.questions.close();
       connectAll(network);
     },
   };
@@ -192,6 +214,8 @@ function openMember(network: Network, context: TransportContext): Member {
     peers: new Map(),
     encoder: new FrameEncoder({ frameBytesMax, frameBytesTarget: frameBytesMax, headroomBytes: 0 }),
     decoder: new FrameDecoder(),
+    questions: new OpenQuestions(context.clock, questionTimeoutMs),
+    isAwaited: false,
     isOpen: true,
   };
   network.members.set(endpoint, member);
@@ -208,7 +232,41 @@ function setPeer(member: Member, nodeId: NodeId, endpoint: Endpoint | undefined)
   if (endpoint === undefined) return;
   const peer: Peer = { nodeId, endpoint, connection: undefined };
   member.peers.set(nodeId, peer);
-  connect(member, peer);
+  if (!member.isAwaited) return connect(member, peer);
+  member.isAwaited = false;
+  connectAll(member.network);
+}
+
+/** A question or an answer that is lost leaves the asking node to its time limit. */
+function sendQuestion(
+  asker: Member,
+  { endpoint, question }: { readonly endpoint: Endpoint; readonly question: Uint8Array },
+  settle: Settle,
+): void {
+  const { clock, identity } = asker.context;
+  const target = asker.network.members.get(endpoint);
+  if (target === undefined || stateBetween(asker, target) === 'cut') {
+    const reason = target === undefined ? 'nothing listens there' : 'the link is cut';
+    return clock.defer(() => settle(unanswered(endpoint, reason)));
+  }
+  const { nodeId } = target.context.identity;
+  const reply = (outcome: Uint8Array | KommanderError): void => {
+    if (!target.isOpen || !asker.isOpen) return;
+    const answer = isKommanderError(outcome) ? outcome : { nodeId, bytes: new Uint8Array(outcome) };
+    clock.defer(() => {
+      if (stateBetween(target, asker) === 'up') settle(answer);
+    });
+  };
+  target.context.clock.defer(() => {
+    if (target.isOpen && stateBetween(asker, target) === 'up')
+      void answerOf(target.context, identity.nodeId, question).then(reply);
+  });
+}
+
+/** A node always reaches itself. */
+function stateBetween(from: Member, to: Member): MemoryLinkState {
+  if (from === to) return 'up';
+  return linkState(from.network, from.context.identity.nodeId, to.context.identity.nodeId);
 }
 
 /** Connects and disconnects according to which transports are open and which links are up. */
@@ -224,6 +282,10 @@ function connect(member: Member, peer: Peer): void {
   const wanted = target === undefined || isCut ? undefined : target;
   if (peer.connection?.target === wanted) return;
   disconnect(member, peer);
+  if (wanted?.context.identity.clusterId === noClusterId) {
+    wanted.isAwaited = true;
+    return;
+  }
   if (wanted === undefined || isRefused(member, peer, wanted)) return;
   const queues = { control: emptyQueue(), bulk: emptyQueue(), snapshot: emptyQueue() };
   peer.connection = { target: wanted, queues, isDue: false };

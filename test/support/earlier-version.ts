@@ -15,6 +15,9 @@ export function withoutType(transport: Transport, type: string): Transport {
     open: (context) =>
       transport.open({
         ...context,
+        get identity() {
+          return context.identity;
+        },
         receive: (from, lane, { timestamp, items }) => {
           const seen = items.map((item) =>
             item.kind === 'propose' ? { ...item, payloads: item.payloads.map(renamed) } : item,

@@ -156,7 +156,14 @@ class Replay {
   #connecting(): Transport {
     const transport = this.#transport;
     return {
-      open: (context) => transport.open({ ...context, clock: systemClock }),
+      open: (context) =>
+        transport.open({
+          ...context,
+          get identity() {
+            return context.identity;
+          },
+          clock: systemClock,
+        }),
       setPeer: (peer, endpoint) => transport.setPeer(peer, endpoint),
       send: (peer, lane, frame, sent) => transport.send(peer, lane, frame, sent),
       close: () => transport.close(),
