@@ -9,6 +9,7 @@ export {
   isKommanderError,
 } from './base/errors.ts';
 export type {
+  ClusterMember,
   CommitResult,
   KommanderNode,
   LogHold,
@@ -30,6 +31,8 @@ export type {
   SetMembersOptions,
   SetMembersResult,
   WaitOptions,
+  WantedMembers,
+  WantedRole,
 } from './node/api.ts';
 export { saveBackup } from './node/backup/backup-directory.ts';
 export {

@@ -120,7 +120,27 @@ export class ByteReader {
 
   /** A varint length and that many bytes of UTF-8. */
   text(): string {
-    return utf8Text(this.view(this.varint()));
+    return utf8Text(this.block());
+  }
+
+  /** A varint length, and a view of that many bytes. */
+  block(): Uint8Array {
+    return this.view(this.varint());
+  }
+
+  /** One byte: the position of a value among `values`. */
+  choice<Value>(values: readonly Value[]): Value {
+    const position = this.uint8();
+    const value = values[position];
+    if (value !== undefined) return value;
+    throw new MalformedBytesError(`choice ${position} among ${values.length} values`);
+  }
+
+  /** A varint count, and that many values. */
+  list<Value>(countMax: number, read: () => Value): Value[] {
+    const count = this.varint();
+    if (count > countMax) throw new MalformedBytesError(`a list of ${count}, above ${countMax}`);
+    return Array.from({ length: count }, read);
   }
 
   skip(length: number): void {
@@ -180,7 +200,10 @@ export class ByteWriter {
   }
 
   text(value: string): void {
-    const bytes = utf8Bytes(value);
+    this.block(utf8Bytes(value));
+  }
+
+  block(bytes: Uint8Array): void {
     this.varint(bytes.byteLength);
     this.raw(bytes);
   }

@@ -69,6 +69,11 @@ export function isLoopbackHost(host: string): boolean {
   );
 }
 
+/** Whether a valid endpoint stands for all addresses of a machine: a node can listen there, but cannot be called. */
+export function isWildcardEndpoint(endpoint: string): boolean {
+  return /^(?:0\.0\.0\.0|\[[0:]+\]):/.test(endpoint);
+}
+
 /** Describes a valid node id, for messages. */
 export const nodeIdRule = '1 to 64 characters of A-Z a-z 0-9 . _ -';
 

@@ -201,6 +201,21 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The data directory is an older copy, such as a restored machine image: it may lack votes and acknowledged writes. Use the newest directory, or empty this one and run `kommander members readmit NODE`.',
   ),
+  NODE_REMOVED: entry(
+    false,
+    true,
+    'The node was removed from its cluster; its data is kept. To bring it back, start it with an empty data directory and `--join`. A write that was handed over before may still commit.',
+  ),
+  NODE_ID_TAKEN: entry(
+    false,
+    false,
+    'A running node has the id with which this one wants to join. Choose another id, or remove that node first.',
+  ),
+  JOIN_TIMEOUT: entry(
+    true,
+    true,
+    'The node has not joined or formed a cluster within `joinTimeoutMs`: see `details.reason`. It may have been admitted. Start it again with the same directory to continue.',
+  ),
   NODE_COPIED: entry(
     false,
     false,

@@ -10,7 +10,7 @@ import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
 
 /** What a node is in a partition. `none`: it has no replica. */
-const memberRoles = ['voter', 'learner', 'none'] as const;
+export const memberRoles = ['voter', 'learner', 'none'] as const;
 export type MemberRole = (typeof memberRoles)[number];
 
 /** The members of a partition. */
@@ -44,32 +44,8 @@ export interface MemberWishes {
   readonly isCaughtUp: (partitionId: PartitionId, nodeId: NodeId) => boolean;
 }
 
-/**
- * Checks what a caller wants, which may come from another program.
- *
- * @param roster the ids of all nodes of the cluster
- * @throws INVALID_ARGUMENT, UNKNOWN_NODE
- */
-export function checkedRoles(wanted: unknown, roster: readonly NodeId[]): Map<NodeId, MemberRole> {
-  if (typeof wanted !== 'object' || wanted === null || Array.isArray(wanted))
-    throw invalidRoles(`${wanted === null ? 'null' : typeof wanted} is not a table of roles`);
-  const roles = new Map<NodeId, MemberRole>();
-  for (const [nodeId, given] of Object.entries(wanted)) {
-    const role = memberRoles.find((each) => each === given);
-    if (role === undefined) throw invalidRoles(`the role of "${nodeId}" is ${String(given)}`);
-    if (!roster.includes(nodeId)) {
-      throw new KommanderError(
-        `"${nodeId}" is not a member of the cluster; the members are ${roster.join(', ')}`,
-        { code: 'UNKNOWN_NODE', details: { nodeId } },
-      );
-    }
-    roles.set(nodeId, role);
-  }
-  return roles;
-}
-
-/** Learners are added; voters that are connected follow, then the others. */
-const partitionStepsMax = 3;
+/** Learners are added; voters that are connected follow, then the others; the last former voter leaves. */
+const partitionStepsMax = 4;
 
 /**
  * All steps from the present members to the wanted ones, in their order: partition by partition, the system partition
@@ -97,7 +73,8 @@ function stepsOf(present: PartitionMembers, wishes: MemberWishes): MemberStep[] 
     members = { ...members, voters: step.voters, learners: step.learners };
     step = nextMemberStep(members, wishes);
   }
-  if (steps.length > 0) checkMajority(members, wishes);
+  const problem = steps.length === 0 ? undefined : missingMajority(members.voters, wishes);
+  if (problem !== undefined) throw refused(present.partitionId, problem);
   return steps;
 }
 
@@ -131,10 +108,12 @@ export function nextMemberStep(
   const promoted = nextVoters(present, joining, wishes);
   // While others are missing, each new voter replaces one. Those that are not connected go first.
   const isLast = promoted.length === joining.length;
+  // One voter always stays for a step, so that the leader has a successor before it loses its vote.
+  const replacedCount = Math.min(isLast ? leaving.length : promoted.length, voters.length - 1);
   const replaced = [
     ...leaving.filter((nodeId) => !wishes.isReachable(nodeId)),
     ...leaving.filter(wishes.isReachable),
-  ].slice(0, isLast ? leaving.length : promoted.length);
+  ].slice(0, replacedCount);
   return stepOf(
     present,
     [...promoted.map((nodeId) => change('addVoter', nodeId)), ...replaced.map(leave)],
@@ -174,18 +153,15 @@ function wantedMembers(
   );
 }
 
-/** @param members those at the end of the plan */
-function checkMajority(
-  { partitionId, voters }: PartitionMembers,
+/** Why these voters could not decide anything now; undefined if they could. */
+export function missingMajority(
+  voters: readonly NodeId[],
   { isReachable }: MemberWishes,
-): void {
+): string | undefined {
   const missing = voters.filter((nodeId) => !isReachable(nodeId));
   const neededCount = Math.floor(voters.length / 2) + 1;
-  if (voters.length - missing.length >= neededCount) return;
-  throw refused(
-    partitionId,
-    `of its new voters ${voters.join(', ')}, ${neededCount} must be reachable, but ${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not; start them, or choose others`,
-  );
+  if (voters.length - missing.length >= neededCount) return undefined;
+  return `of its new voters ${voters.join(', ')}, ${neededCount} must be reachable, but ${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not; start them, or choose others`;
 }
 
 function stepOf(
@@ -207,13 +183,6 @@ function stepOf(
 
 function change(kind: MembershipChange['kind'], nodeId: NodeId): MembershipChange {
   return { kind, nodeId };
-}
-
-function invalidRoles(what: string): KommanderError {
-  return new KommanderError(
-    `the argument wanted is not valid: ${what}; pass a role for each node, for example { a: 'voter', b: 'learner', c: 'none' }`,
-    { code: 'INVALID_ARGUMENT', details: { argument: 'wanted' } },
-  );
 }
 
 function refused(partitionId: PartitionId, reason: string): KommanderError {

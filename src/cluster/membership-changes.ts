@@ -3,14 +3,27 @@
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import type { MembershipChange } from '../ports/calls.ts';
+import type { LogIndex } from '../raft/types.ts';
+
+export interface MembershipRequest {
+  readonly changes: readonly MembershipChange[];
+  /** The changes were planned for the members at this index, and are refused if there are newer ones. */
+  readonly plannedAtIndex: LogIndex | undefined;
+}
 
 const formatVersion = 1;
+/** The format with `plannedAtIndex`. */
+const plannedVersion = 2;
 /** The kinds by their encoded numbers. */
 const kinds = ['addVoter', 'addLearner', 'remove'] as const;
 
-export function encodeMembershipChanges(changes: readonly MembershipChange[]): Uint8Array {
+export function encodeMembershipChanges({
+  changes,
+  plannedAtIndex,
+}: MembershipRequest): Uint8Array {
   const writer = new ByteWriter();
-  writer.uint8(formatVersion);
+  writer.uint8(plannedAtIndex === undefined ? formatVersion : plannedVersion);
+  if (plannedAtIndex !== undefined) writer.varint(plannedAtIndex);
   writer.varint(changes.length);
   for (const { kind, nodeId } of changes) {
     writer.uint8(kinds.indexOf(kind));
@@ -20,18 +33,16 @@ export function encodeMembershipChanges(changes: readonly MembershipChange[]): U
 }
 
 /** @throws MalformedBytesError */
-export function decodeMembershipChanges(bytes: Uint8Array): MembershipChange[] {
+export function decodeMembershipChanges(bytes: Uint8Array): MembershipRequest {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
-  if (version !== formatVersion) throw new MalformedBytesError(`changes of version ${version}`);
-  const count = reader.varint();
-  const changes: MembershipChange[] = [];
-  for (let i = 0; i < count; i++) {
-    const number = reader.uint8();
-    const kind = kinds[number];
-    if (kind === undefined) throw new MalformedBytesError(`a change of kind ${number}`);
-    changes.push({ kind, nodeId: reader.text() });
-  }
+  if (version !== formatVersion && version !== plannedVersion)
+    throw new MalformedBytesError(`changes of version ${version}`);
+  const plannedAtIndex = version === plannedVersion ? reader.varint() : undefined;
+  const changes = reader.list(reader.remaining, () => ({
+    kind: reader.choice(kinds),
+    nodeId: reader.text(),
+  }));
   if (reader.remaining !== 0) throw new MalformedBytesError('extra bytes after membership changes');
-  return changes;
+  return { changes, plannedAtIndex };
 }

@@ -6,19 +6,14 @@ import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { ReplicaId } from '../raft/types.ts';
 import { brokenRuleOf, evenRanges, type HashRange, partitionCountMax } from './hash-ranges.ts';
-
-export interface RosterMember {
-  readonly nodeId: NodeId;
-  /**
-   * The node's number in every Raft group: its position in the roster (1 … `memberCountMax`), plus `memberCountMax` for
-   * each readmission. It is never reused.
-   */
-  readonly replicaId: ReplicaId;
-  /** Undefined when discovery has to find it. */
-  readonly endpoint: Endpoint | undefined;
-  /** The nonce of its data directory after a readmission; undefined before the first one. */
-  readonly nonce: string | undefined;
-}
+import {
+  decodeRoster,
+  encodeRoster,
+  memberCountMax,
+  nextReplicaId,
+  plainMember,
+  type Roster,
+} from './roster.ts';
 
 /** A member with an emptied disk returns as a new replica. */
 export interface Readmission {
@@ -29,17 +24,14 @@ export interface Readmission {
   readonly nonce: string;
 }
 
-export interface SystemState {
-  /** Ascending by node id. */
-  readonly members: readonly RosterMember[];
+export interface SystemState extends Roster {
   /** Which partition (1 … n) owns which hashes; ascending by hash. */
   readonly ranges: readonly HashRange[];
 }
 
-/** The highest number of nodes in a cluster. */
-export const memberCountMax = 1_024;
-
 const formatVersion = 1;
+/** The format with a versioned roster. Until its roster changes, a cluster keeps the first one, which all releases read. */
+const rosterFormatVersion = 2;
 
 /**
  * The first state of a static cluster. Nodes with the same member list get the same state.
@@ -52,12 +44,16 @@ export function genesisState(
 ): SystemState {
   const sorted = [...members].sort(([a], [b]) => (a < b ? -1 : 1));
   return {
-    members: sorted.map(([nodeId, endpoint], position) => ({
-      nodeId,
-      replicaId: position + 1,
-      endpoint,
-      nonce: undefined,
-    })),
+    version: 0,
+    removedIdMax: 0,
+    members: sorted.map(([nodeId, endpoint], position) =>
+      plainMember({
+        nodeId,
+        replicaId: position + 1,
+        endpoint,
+        nonce: undefined,
+      }),
+    ),
     ranges: evenRanges(partitionCount),
   };
 }
@@ -68,24 +64,15 @@ export function partitionIdsOf(state: SystemState): PartitionId[] {
   return [0, ...[...ids].sort((a, b) => a - b)];
 }
 
-/** The number that a member gets when it is readmitted. */
-export function nextReplicaId(replicaId: ReplicaId): ReplicaId {
-  return replicaId + memberCountMax;
-}
-
-/** Whether the member with the number `present` had the number `former` before. */
-export function isFormerOf(present: ReplicaId, former: ReplicaId): boolean {
-  return former < present && (present - former) % memberCountMax === 0;
-}
-
-/** The state after a readmission. It is unchanged when the readmission does not follow the member's current number. */
+/** The state after a readmission. Its members are unchanged when the readmission does not follow the member's current number. */
 export function readmitted(state: SystemState, readmission: Readmission): SystemState {
   const { nodeId, replicaId, nonce } = readmission;
   const members = state.members.map((member) => {
     const isNext = member.nodeId === nodeId && nextReplicaId(member.replicaId) === replicaId;
     return isNext ? { ...member, replicaId, nonce } : member;
   });
-  return { ...state, members };
+  // Earlier releases apply readmissions too, and all replicas must come to the same state.
+  return { ...state, version: state.version === 0 ? 0 : state.version + 1, members };
 }
 
 export function encodeReadmission({ nodeId, replicaId, nonce }: Readmission): Uint8Array {
@@ -109,13 +96,18 @@ export function decodeReadmission(bytes: Uint8Array): Readmission {
 
 export function encodeSystemState(state: SystemState): Uint8Array {
   const writer = new ByteWriter();
-  writer.uint8(formatVersion);
-  writer.varint(state.members.length);
-  for (const member of state.members) {
-    writer.text(member.nodeId);
-    writer.varint(member.replicaId);
-    writer.text(member.endpoint ?? '');
-    writer.text(member.nonce ?? '');
+  if (state.version === 0) {
+    writer.uint8(formatVersion);
+    writer.varint(state.members.length);
+    for (const member of state.members) {
+      writer.text(member.nodeId);
+      writer.varint(member.replicaId);
+      writer.text(member.endpoint ?? '');
+      writer.text(member.nonce ?? '');
+    }
+  } else {
+    writer.uint8(rosterFormatVersion);
+    writer.block(encodeRoster(state));
   }
   writer.varint(state.ranges.length);
   for (const range of state.ranges) {
@@ -129,22 +121,11 @@ export function encodeSystemState(state: SystemState): Uint8Array {
 export function decodeSystemState(bytes: Uint8Array): SystemState {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
-  if (version !== formatVersion) throw new MalformedBytesError(`system state version ${version}`);
-  const memberCount = reader.varint();
-  if (memberCount > memberCountMax) throw new MalformedBytesError(`${memberCount} members`);
-  const members: RosterMember[] = [];
-  for (let i = 0; i < memberCount; i++) {
-    const nodeId = reader.text();
-    const replicaId = reader.varint();
-    const endpoint = reader.text();
-    const nonce = reader.text();
-    members.push({
-      nodeId,
-      replicaId,
-      endpoint: endpoint === '' ? undefined : endpoint,
-      nonce: nonce === '' ? undefined : nonce,
-    });
-  }
+  if (version !== formatVersion && version !== rosterFormatVersion)
+    throw new MalformedBytesError(`system state version ${version}`);
+  const roster = version === formatVersion ? firstRoster(reader) : decodeRoster(reader.block());
+  if (version === rosterFormatVersion && roster.version === 0)
+    throw new MalformedBytesError('a first roster in the format of later ones');
   const rangeCount = reader.varint();
   if (rangeCount > partitionCountMax) throw new MalformedBytesError(`${rangeCount} hash ranges`);
   const ranges: HashRange[] = [];
@@ -158,5 +139,17 @@ export function decodeSystemState(bytes: Uint8Array): SystemState {
   if (reader.remaining !== 0) throw new MalformedBytesError('extra bytes after a system state');
   const broken = brokenRuleOf(ranges);
   if (broken !== undefined) throw new MalformedBytesError(`invalid hash ranges: ${broken}`);
-  return { members, ranges };
+  return { ...roster, ranges };
+}
+
+function firstRoster(reader: ByteReader): Roster {
+  const members = reader.list(memberCountMax, () =>
+    plainMember({
+      nodeId: reader.text(),
+      replicaId: reader.varint(),
+      endpoint: reader.text() || undefined,
+      nonce: reader.text() || undefined,
+    }),
+  );
+  return { version: 0, removedIdMax: 0, members };
 }

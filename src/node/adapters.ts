@@ -37,7 +37,9 @@ function reporter(
 /** If `send` throws, the frame counts as dropped. */
 export function guardedTransport(transport: Transport, observe: Observer): Transport {
   const { failed, worked } = reporter(observe, 'transport');
+  const ask = transport.ask?.bind(transport);
   return {
+    ...(ask && { ask }),
     open: async (context) => transport.open(context),
     setPeer(peer, endpoint) {
       try {

@@ -2,6 +2,7 @@
 // exports them.
 
 import type { MemberRole, MemberStep, PartitionMembers } from '../cluster/member-plan.ts';
+import type { WantedMembers, WantedRole } from '../cluster/wanted-members.ts';
 import type { MembershipChange, MembershipResult } from '../ports/calls.ts';
 import type { Clock, Timestamp } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
@@ -64,7 +65,16 @@ export interface ReadmissionResult {
 }
 
 /** What a node is in a partition. `learner`: it receives the log but does not vote. `none`: it has no replica. */
-export type { MemberRole, MemberStep, PartitionMembers };
+export type { MemberRole, MemberStep, PartitionMembers, WantedMembers, WantedRole };
+
+/** A node of the cluster. */
+export interface ClusterMember {
+  readonly nodeId: NodeId;
+  /** The member's address; undefined until discovery has found it. */
+  readonly endpoint: Endpoint | undefined;
+  /** `joining`: it is admitted, and still gets its replicas. `leaving`: its removal has begun. */
+  readonly phase: 'joining' | 'member' | 'leaving';
+}
 
 export interface SetMembersOptions extends WaitOptions {
   /** Milliseconds for the whole call, 1 … 2^31 - 1. Default: 600_000. */
@@ -80,6 +90,8 @@ export interface SetMembersResult {
   readonly steps: readonly MemberStep[];
   /** The members of the partitions, as their leaders know them after these steps; with `plan`, before them. */
   readonly partitions: readonly PartitionMembers[];
+  /** The nodes that have left the cluster; with `plan`, those that would. */
+  readonly removed: readonly NodeId[];
 }
 
 /** The position that the local state machine has reached. */
@@ -164,16 +176,16 @@ export interface NodeStatus {
   readonly incarnation: number;
   /**
    * `forming`: not all first members have accepted the genesis record yet. `refused`: the data directory is empty,
-   * but the cluster knows this node with another one; the node waits to be readmitted.
+   * but the cluster knows this node with another one; the node waits to be readmitted. `removed`: it has left the cluster
+   * and stopped.
    */
-  readonly state: 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';
+  readonly state: 'forming' | 'refused' | 'removed' | 'running' | 'closing' | 'closed' | 'failed';
   /** Why the node is refused or has failed, and what to do. */
   readonly failure: string | undefined;
   readonly endpoint: Endpoint;
-  readonly roster: readonly {
-    readonly nodeId: NodeId;
-    /** The member's address; undefined until discovery has found it. */
-    readonly endpoint: Endpoint | undefined;
+  /** Grows with every committed change of the roster. */
+  readonly rosterVersion: number;
+  readonly roster: readonly (ClusterMember & {
     readonly reachable: boolean;
     /** The member's replica id in every group; each readmission changes it. */
     readonly replicaId: ReplicaId;
@@ -186,7 +198,7 @@ export interface NodeStatus {
     readonly learnerOf: readonly PartitionId[];
     /** Partitions in which the member's readmission is not complete yet. */
     readonly readmittingIn: readonly PartitionId[];
-  }[];
+  })[];
   readonly partitions: readonly PartitionStatus[];
   readonly wal: WalStats;
   /**
@@ -210,6 +222,10 @@ export interface NodeEvents {
     readonly term: Term;
   };
   membershipChanged: { readonly partitionId: PartitionId; readonly confState: ConfState };
+  /** A node has joined, moved, changed its phase or left. A node that was behind may skip versions. */
+  rosterChanged: { readonly version: number; readonly members: readonly ClusterMember[] };
+  /** This node was removed from the cluster and has stopped. Close it. */
+  removed: { readonly version: number };
 }
 
 /** One listener per event. */
@@ -315,7 +331,10 @@ export interface KommanderNode extends AsyncDisposable {
   ): Promise<MembershipResult>;
   /**
    * Gives the partitions the members that are wanted, for example `{ a: 'voter', b: 'learner', c: 'none' }`. A node that
-   * is not named keeps its role in each partition. A new voter is a learner until it has caught up; in the step that
+   * is not named keeps its role in each partition; `removed` takes a node out of the cluster for good. A list names all nodes
+   * that stay, and the others are removed.
+   *
+   * A new voter is a learner until it has caught up; in the step that
    * gives it its vote, the voter that it replaces is removed. The system partition is changed last. Any node of the
    * cluster takes the call, with or without replicas. After an interruption, the same call continues where the partitions
    * are then; a change that somebody else has begun is waited for.
@@ -327,10 +346,14 @@ export interface KommanderNode extends AsyncDisposable {
    * @throws MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED what was done stays; call again to continue
    * @see dissertation 4.2.1, 4.3
    */
-  setMembers(
-    wanted: Readonly<Record<NodeId, MemberRole>>,
-    options?: SetMembersOptions,
-  ): Promise<SetMembersResult>;
+  setMembers(wanted: WantedMembers, options?: SetMembersOptions): Promise<SetMembersResult>;
+  /**
+   * Takes this node out of the cluster for good, then closes it. Its data stays, but no node starts with it again. For a
+   * restart, use `close`. `timeoutMs` is 600_000 by default.
+   *
+   * @throws as `setMembers`; the node then stays open
+   */
+  leave(options?: WaitOptions): Promise<void>;
   /**
    * Readmits a member that has lost its disk. With its new data directory, it becomes a new replica: in every
    * partition, it replaces the former one as a learner, catches up, and becomes a voter if the former one was a
@@ -398,13 +421,28 @@ export interface NodeOptions {
    */
   readonly members?: Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
   /**
+   * Instead of `members`: a node with an empty store joins the running cluster that it finds at these endpoints or by
+   * `discovery`; one member is enough. `true`: by `discovery` alone. Later starts use them only to find members that have moved.
+   */
+  readonly join?: readonly Endpoint[] | true;
+  /** The role that a joining node takes in every partition (default `voter`, once it has caught up). */
+  readonly joinAs?: MemberRole;
+  /**
+   * Instead of `members`, 0 … 1_024 (default 0: never): if `join` and `discovery` lead to no cluster, this many nodes with empty
+   * stores form one. The same on all of them; further nodes join.
+   */
+  readonly bootstrapExpect?: number;
+  /** Milliseconds that `openNode` waits to join or form a cluster (default 600_000). */
+  readonly joinTimeoutMs?: number;
+  /**
    * Number of application partitions, 1 … 65535 (default 1); the same on every first member. Partition 0 always
-   * exists in addition.
+   * exists in addition. A node that joins, or has started before, need not be told.
    */
   readonly partitions?: number;
   readonly wal: Wal;
   readonly transport: Transport;
-  readonly discovery: Discovery;
+  /** May be omitted when `join` lists endpoints, or with `bootstrapExpect`. */
+  readonly discovery?: Discovery;
   /** Creates the state machine of a partition (1 … n). Default: only the log is replicated. */
   readonly stateMachine?: (partitionId: PartitionId) => StateMachine;
   /** Default: the system's clock. */

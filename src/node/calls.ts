@@ -7,7 +7,8 @@ import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { KommanderNode } from './api.ts';
-import { type Host, leaderNode, partitionOf } from './host.ts';
+import { type Host, isGettingReplicas, leaderNode, partitionOf } from './host.ts';
+import type { NodeSettings } from './options.ts';
 import type { Partition } from './partition.ts';
 import { noLeader } from './proposals/proposal-errors.ts';
 import { Wait } from './wait.ts';
@@ -17,7 +18,7 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
   return {
     entryBytesMax: host.settings.entryBytesMax,
     statusJson: () => JSON.stringify(node.status()),
-    isReady: () => host.state === 'running',
+    isReady: () => host.state === 'running' && !isGettingReplicas(host),
     async propose(call) {
       const { partitionId, type, data, signal } = call;
       checkAccepted(partitionOf(host, partitionId), call);
@@ -42,6 +43,32 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
     },
     changeMembership: ({ partitionId, changes, signal }) =>
       node.changeMembership(partitionId, changes, signal === undefined ? {} : { signal }),
+  };
+}
+
+/** The calls of a node that listens before it has a cluster. @param joined undefined until it has one */
+export function callsOnceJoined(
+  { nodeId, entryBytesMax }: NodeSettings,
+  joined: () => NodeCalls | undefined,
+): NodeCalls {
+  const callsFor = (partitionId: number): NodeCalls => {
+    const calls = joined();
+    if (calls !== undefined) return calls;
+    throw new KommanderError(`"${nodeId}" has not joined a cluster yet; ask another node`, {
+      code: 'NO_REPLICA',
+      details: { partitionId, members: [] },
+    });
+  };
+  const status = { nodeId, state: 'forming', roster: [], partitions: [] };
+  return {
+    entryBytesMax,
+    statusJson: () => joined()?.statusJson() ?? JSON.stringify(status),
+    isReady: () => joined()?.isReady() ?? false,
+    members: () => joined()?.members() ?? [],
+    propose: async (call) => callsFor(call.partitionId).propose(call),
+    read: async (call) => callsFor(call.partitionId).read(call),
+    leaderOf: (partitionId) => callsFor(partitionId).leaderOf(partitionId),
+    changeMembership: async (call) => callsFor(call.partitionId).changeMembership(call),
   };
 }
 

@@ -16,6 +16,8 @@ export const eventNames: ReadonlySet<string> = new Set<keyof NodeEvents>([
   'replicationError',
   'leaderChanged',
   'membershipChanged',
+  'rosterChanged',
+  'removed',
 ]);
 
 export interface EventHub {

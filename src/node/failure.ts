@@ -47,12 +47,16 @@ export function failNode(host: Host, error: KommanderError): void {
   if (host.state === 'failed' || host.state === 'closed') return;
   host.state = 'failed';
   host.failure = error;
-  host.observe({ level: 'error', name: 'node-failed', fields: { error } });
+  const isRemoval = error.code === 'NODE_REMOVED';
+  if (isRemoval)
+    host.observe({ level: 'warn', name: 'node-removed', fields: { reason: error.message } });
+  else host.observe({ level: 'error', name: 'node-failed', fields: { error } });
   host.stopTimer();
   for (const partition of host.partitions.values()) {
-    host.events.emit('replicationError', { partitionId: partition.id, error });
+    if (!isRemoval) host.events.emit('replicationError', { partitionId: partition.id, error });
     failCallers(host, partition, error);
   }
+  if (isRemoval) host.events.emit('removed', { version: host.roster.version });
   // Closing the transport makes the followers elect a new leader after an election timeout. The delay lets the last
   // messages out.
   host.settings.clock.setTimer(host.settings.tickMs, () => {

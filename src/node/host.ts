@@ -1,11 +1,13 @@
 // The state of a node: its adapters, its partitions, and what each component keeps for the whole node. The other files of
 // this folder hold functions over it; `opening.ts` builds it, and `node.ts` is its public interface.
 
+import { must } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
-import { isFormerOf, type SystemState } from '../cluster/system-state.ts';
+import { isFormerOf, isJoining, isRemoved, memberNamed, type Roster } from '../cluster/roster.ts';
+import type { SystemState } from '../cluster/system-state.ts';
 import type { HybridClock, Timer, Timestamp } from '../ports/clock.ts';
-import type { Discovery } from '../ports/discovery.ts';
+import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import type { Observer } from '../ports/observer.ts';
 import type {
   Endpoint,
@@ -21,6 +23,7 @@ import type { Genesis } from './formation/genesis-record.ts';
 import type { NodeSettings } from './options.ts';
 import type { Outbox } from './outbox.ts';
 import type { Partition } from './partition.ts';
+import type { RosterWork } from './roster/state.ts';
 import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts';
 import type { StorageWriter } from './storage/requests.ts';
 
@@ -54,7 +57,7 @@ export interface Host {
   readonly incarnation: number;
   /** Drawn anew at every start. It distinguishes two processes that use copies of one directory. */
   readonly startId: string;
-  /** The current replica id of each node, the same in every partition. A readmission changes it (`genesis.ts`). */
+  /** The current replica id of each node, the same in every partition. A readmission changes it (`admissions.ts`). */
   readonly replicaIds: Map<NodeId, ReplicaId>;
   readonly nodeIds: Map<ReplicaId, NodeId>;
   /** By partition id, ascending. */
@@ -62,6 +65,9 @@ export interface Host {
   /** Roster and partition map: the genesis record until partition 0 has applied its replicated copy. */
   system: SystemState;
   isSystemKnown: boolean;
+  /** The newest committed roster that this node knows. Invariant: its version is at least that of `system`. */
+  roster: Roster;
+  readonly rosterWork: RosterWork;
   state: NodeState;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;
@@ -71,6 +77,8 @@ export interface Host {
   readonly reachable: Set<NodeId>;
   /** The last known addresses of peers (`endpoints.ts`). */
   readonly endpoints: Map<NodeId, Endpoint>;
+  /** The last report of discovery. */
+  discovered: readonly DiscoveredNode[];
   /** The addresses that peers announced about themselves. */
   readonly addresses: Map<NodeId, MemberAddress>;
   /** This start, and those before it with this directory. */
@@ -108,10 +116,19 @@ export interface Host {
   closing: Promise<void> | undefined;
 }
 
+export function ownReplicaId(host: Host): ReplicaId {
+  return must(host.replicaIds.get(host.settings.nodeId), 'a node is a member of its own cluster');
+}
+
+/** Whether this node has joined the cluster and does not have all its replicas yet. */
+export function isGettingReplicas({ roster, settings }: Host): boolean {
+  return isJoining(memberNamed(roster, settings.nodeId));
+}
+
 /** The nodes that have these replica ids, sorted. Ids from before a readmission belong to the same node. */
 export function nodesOf(host: Host, replicas: readonly ReplicaId[]): NodeId[] {
   const isOf = (present: ReplicaId, replica: ReplicaId): boolean =>
-    replica === present || isFormerOf(present, replica);
+    replica === present || (isFormerOf(present, replica) && !isRemoved(host.roster, replica));
   return [...host.replicaIds]
     .filter(([, present]) => replicas.some((replica) => isOf(present, replica)))
     .map(([nodeId]) => nodeId)

@@ -7,7 +7,7 @@ import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
-import { clusterIdOf, decodeGenesis } from './formation/genesis-record.ts';
+import { clusterIdOf, decodeGenesis, storedRoster } from './formation/genesis-record.ts';
 import { checkRestored, decodeMetadata, decodeNumber, metaKeys } from './meta.ts';
 import { decodePayload } from './proposals/payload.ts';
 import type { NamedSnapshot } from './snapshots/snapshot-descriptor.ts';
@@ -24,7 +24,7 @@ export interface NodeFacts {
   readonly clockFloor: Timestamp;
   /** Whether all first members had accepted the genesis record, as far as this node knew. */
   readonly isFormed: boolean;
-  /** The first members. */
+  /** The members, as far as this node knew. */
   readonly members: readonly {
     readonly nodeId: NodeId;
     readonly replicaId: ReplicaId;
@@ -69,13 +69,14 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
   const owner = meta.get(metaKeys.nodeId);
   const stored = meta.get(metaKeys.genesis);
   const genesis = stored === undefined ? undefined : decodeGenesis(stored);
+  const members = genesis === undefined ? [] : storedRoster(genesis, meta).members;
   return {
     nodeId: owner === undefined ? undefined : decodeMetadata('a node id', () => utf8Text(owner)),
     clusterId: genesis === undefined ? undefined : clusterIdOf(genesis),
     incarnation: decodeNumber(meta.get(metaKeys.incarnation)),
     clockFloor: decodeNumber(meta.get(metaKeys.clockFloor)),
     isFormed: genesis?.isComplete ?? false,
-    members: genesis?.record.members ?? [],
+    members: members.map(({ nodeId, replicaId, endpoint }) => ({ nodeId, replicaId, endpoint })),
     partitionCount: genesis?.record.ranges.length ?? 0,
   };
 }

@@ -6,6 +6,10 @@ import { KommanderError } from '../base/errors.ts';
 export const metaKeys = {
   /** The genesis record and this node's acceptance of it (`genesis-record.ts`). */
   genesis: 'genesis',
+  /** The newest committed roster that this node knows; absent at version 0 (`cluster/roster.ts`). */
+  roster: 'roster',
+  /** Present until a node that joins or forms a cluster has its genesis record (`cluster/pledge.ts`). */
+  pledge: 'pledge',
   /** Present while a backup is being restored into the store; no node may open it then. */
   restoring: 'restoring',
   /** The id of the node that owns the directory, as UTF-8. */

@@ -19,19 +19,20 @@ import type {
   ReadResult,
   ReplicateOptions,
   SetMembersOptions,
+  SetMembersResult,
   WaitOptions,
 } from './api.ts';
 import { reservedPrefix } from './apply/system-types.ts';
 import { backUp } from './backup/backup.ts';
 import { badArgument } from './bad-argument.ts';
 import { closeHost } from './closing.ts';
-import { type Host, isLeading, leaderNode, nowMs, partitionOf } from './host.ts';
+import { type Host, isGettingReplicas, isLeading, leaderNode, nowMs, partitionOf } from './host.ts';
 import { submitLeaderWait, submitTransfer } from './membership/leadership.ts';
 import { membershipProposal } from './membership/membership.ts';
 import { readmissionOf, readmissionPayload, readmissionResult } from './membership/readmission.ts';
 import { setMembers } from './membership/set-members.ts';
 import { openHost } from './opening.ts';
-import type { Partition } from './partition.ts';
+import { hasReplica, type Partition } from './partition.ts';
 import {
   copiedPayload,
   type OutgoingPayload,
@@ -42,6 +43,7 @@ import { checkpointProposal, LocalOrigin, Proposal } from './proposals/proposal.
 import { noReplica, notEncoded, notLeader } from './proposals/proposal-errors.ts';
 import { submitProposal } from './proposals/proposals.ts';
 import { submitLocalRead, submitRead } from './reads/reads.ts';
+import { hasLeft } from './roster/adoption.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
 import { guard, markDirty } from './turns.ts';
@@ -53,10 +55,12 @@ const setMembersMsMax = 600_000;
 /**
  * Opens a node. Resolves once the node has read its store, applied the entries that were already committed, and
  * started to listen. It joins the cluster as soon as it reaches its peers; use `waitForLeader` to learn when a
- * partition accepts writes.
+ * partition accepts writes. With `join` or `bootstrapExpect` and an empty store, it resolves once a cluster has admitted it.
  *
  * @throws INVALID_OPTION, WAL_LOCKED, WAL_CORRUPT, WAL_VERSION, DISK_FULL, MISSING_DEPENDENCY, TRANSPORT_FAILED,
- * APPLY_FAILED
+ * APPLY_FAILED, NODE_REMOVED
+ * @throws JOIN_TIMEOUT, NODE_ID_TAKEN, NODE_WIPED, WRONG_CLUSTER, MEMBERSHIP_REFUSED, NOT_AUTHENTICATED, PROTOCOL_VERSION it
+ * could not join
  */
 export async function openNode(options: NodeOptions): Promise<KommanderNode> {
   return nodeOf(await openHost(options, nodeOf));
@@ -106,24 +110,26 @@ export function nodeOf(host: Host): KommanderNode {
         submitProposal(
           host,
           partition,
-          membershipProposal(host, changes, {
-            origin: { kind: 'membership', wait },
-            mayForward: forward,
-          }),
+          membershipProposal(
+            host,
+            { changes, plannedAtIndex: undefined },
+            {
+              origin: { kind: 'membership', wait },
+              mayForward: forward,
+            },
+          ),
         ),
       ),
-    setMembers: async (wanted, options) => {
-      checkOpen(host);
-      const { partitions, plan = false, ...given } = checkedOptions(options);
-      if (typeof plan !== 'boolean') throw badArgument('plan', plan);
-      const ids: unknown = partitions ?? partitionIdsOf(host.system);
-      if (!Array.isArray(ids)) throw badArgument('partitions', ids);
-      return setMembers(host, {
-        wanted,
-        partitionIds: [...new Set<PartitionId>(ids)],
-        isPlan: plan,
-        ...limitsOf(host, { timeoutMs: setMembersMsMax, ...given }),
-      });
+    setMembers: (wanted, options) => changeMembers(host, wanted, options),
+    leave: async (options) => {
+      const { timeoutMs = setMembersMsMax, signal } = checkedOptions(options);
+      const limits = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
+      await changeMembers(host, { [host.settings.nodeId]: 'removed' }, limits).catch(
+        (error: unknown) => {
+          if (!hasLeft(host)) throw error;
+        },
+      );
+      await closeHost(host);
     },
     readmit: (nodeId, options) => readmit(host, nodeId, options),
     forgetLeader: (partitionId) => {
@@ -207,6 +213,24 @@ function checkedPayload(host: Host, type: string, data: Uint8Array): OutgoingPay
   }
 }
 
+async function changeMembers(
+  host: Host,
+  wanted: unknown,
+  options: SetMembersOptions | undefined,
+): Promise<SetMembersResult> {
+  checkOpen(host);
+  const { partitions, plan = false, ...given } = checkedOptions(options);
+  if (typeof plan !== 'boolean') throw badArgument('plan', plan);
+  const ids: unknown = partitions ?? partitionIdsOf(host.system);
+  if (!Array.isArray(ids)) throw badArgument('partitions', ids);
+  return setMembers(host, {
+    wanted,
+    partitionIds: [...new Set<PartitionId>(ids)],
+    isPlan: plan,
+    ...limitsOf(host, { timeoutMs: setMembersMsMax, ...given }),
+  });
+}
+
 async function readmit(
   host: Host,
   nodeId: NodeId,
@@ -261,7 +285,7 @@ function waiting<Result>(
     const partition = partitionOf(host, partitionId);
     if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
     const limits = limitsOf(host, options);
-    if (!partition.raft.progress.has(partition.raft.id)) throw noReplica(host, partition);
+    if (!hasReplica(partition) && !isGettingReplicas(host)) throw noReplica(host, partition);
     const wait = new Wait(resolve, reject, limits);
     if (wait.isSettled) return;
     try {

@@ -1,39 +1,38 @@
-// Opens a node. It reads the store, or accepts the genesis record if the store is empty. It opens the partitions and
-// applies the entries that were already committed. Then it listens and joins the cluster.
+// Opens a node. It reads the store, and if that is empty, accepts the listed members or finds a cluster. It opens the
+// partitions and applies the entries that were already committed. Then it connects to its peers.
 
-import { assert, must } from '../base/assert.ts';
+import { must } from '../base/assert.ts';
 import { utf8Bytes } from '../base/bytes.ts';
 import { invalidOption, isKommanderError } from '../base/errors.ts';
 import { type Random, seededRandom } from '../base/random.ts';
 import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
+import type { Discovery } from '../ports/discovery.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import type { Endpoint, NodeId } from '../ports/transport.ts';
-import type { PartitionId, StoredPartition, WalContents, WalEvents } from '../ports/wal.ts';
+import type { PartitionId, StoredPartition, Wal, WalContents, WalEvents } from '../ports/wal.ts';
 import { storageReady } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
-import type { ReplicaId } from '../raft/types.ts';
 import { hybridClock } from '../time/hybrid-clock.ts';
-import { drawNonce } from '../time/seed.ts';
 import { guardedTransport, guardedWal } from './adapters.ts';
 import type { KommanderNode, NodeListeners, NodeOptions } from './api.ts';
 import { systemMachine } from './apply/system-entries.ts';
 import { nodeCalls } from './calls.ts';
 import { type EventHub, eventHub } from './events.ts';
 import { failNode, refuseNode, stopPartition } from './failure.ts';
-import { connectMembers, noteDiscovered } from './formation/endpoints.ts';
-import { genesisOf, storedPartitions } from './formation/first-state.ts';
-import { clusterIdOf, encodeGenesis, formedBy, replicaIdsOf } from './formation/genesis-record.ts';
+import { type FirstState, firstStateOf, storedPartitions } from './formation/first-state.ts';
+import { clusterIdOf, membersMetadata, replicaIdsOf } from './formation/genesis-record.ts';
 import { encodeStarts, nextStart, storedStarts } from './formation/starts.ts';
-import type { Host } from './host.ts';
-import { noteReachable, noteRefused, receiveFrame } from './loop/inbox.ts';
+import { type Host, ownReplicaId } from './host.ts';
 import { runTurn } from './loop/ready-loop.ts';
 import { startTimer } from './loop/ticker.ts';
 import { decodeNumber, encodeNumber, metaKeys } from './meta.ts';
-import { checkFixedNodes, checkOptions, type FirstMembers, type NodeSettings } from './options.ts';
+import { checkFixedNodes, checkOptions, type NodeSettings } from './options.ts';
 import { Outbox } from './outbox.ts';
 import { openPartition, type Partition } from './partition.ts';
+import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { failUnsent } from './proposals/forwarded.ts';
+import { checkJoinOption } from './roster/lookups.ts';
+import { newRosterWork } from './roster/state.ts';
 import { restoreBase } from './snapshots/restoring.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
 import { baseDescriptor, openSnapshots } from './snapshots/stored-snapshots.ts';
@@ -57,12 +56,12 @@ export async function openHost(
   const settings = checkOptions(given);
   checkFrames(settings, given.transport.frameBytesMax);
   const options = {
-    ...given,
+    discovery: given.discovery ?? noDiscovery,
     wal: guardedWal(given.wal, settings.logger),
     transport: guardedTransport(given.transport, settings.logger),
   };
   const members = settings.members ?? checkFixedNodes(options.discovery);
-  const opened: Closable[] = [options.discovery];
+  const opened = new Set<Closable>([options.discovery]);
   let built: Host | undefined;
   const damages: Parameters<WalEvents['damaged']>[] = [];
   const processHold = settings.clock.keepAlive?.();
@@ -73,26 +72,42 @@ export async function openHost(
         else damages.push([partitionId, error]);
       },
     });
-    opened.push(options.wal);
-    const host = await buildHost(options, settings, { members, contents, trace, processHold });
+    opened.add(options.wal);
+    const presence = newPresence(settings, options);
+    const { wal } = options;
+    let first = firstStateOf(settings, members, contents);
+    if ('nonce' in first) {
+      opened.add(options.transport);
+      first = await enterCluster(presence, { wal, pledge: first, random: randomOf(settings) });
+    }
+    const host = await buildHost(presence, wal, { first, contents, trace, processHold });
     built = host;
     for (const damage of damages) stopReplica(host, ...damage);
     await restoreAll(host, contents);
-    opened.push(options.transport);
-    await startListening(host, faceOf(host));
-    connectMembers(host, members);
-    await startDiscovery(host);
+    opened.add(options.transport);
+    const calls = nodeCalls(host, faceOf(host));
+    await attachHost(presence, host, { calls, endpoints: first.endpoints });
     // Peers may have completed this node's admission while it was opening.
     if (host.genesis.isComplete && host.state === 'forming') host.state = 'running';
     startTimer(host);
+    if (presence.newcomer === undefined) checkJoinOption(host);
+    else reportJoined(host);
     return host;
   } catch (error) {
     // Turns and frames in progress check the state and stop.
     if (built !== undefined) built.state = 'closed';
-    await releaseAll(opened);
+    await releaseAll([...opened]);
     processHold?.cancel();
     throw error;
   }
+}
+
+/** For a node that gets all endpoints from the option `join` and the roster. */
+const noDiscovery: Discovery = { open: async () => {}, close: async () => {} };
+
+function reportJoined(host: Host): void {
+  const fields = { clusterId: clusterIdOf(host.genesis), replicaId: ownReplicaId(host) };
+  host.observe({ level: 'info', name: 'cluster-joined', fields });
 }
 
 interface Closable {
@@ -122,19 +137,20 @@ function checkFrames(settings: NodeSettings, frameBytesMax: number | undefined):
 }
 
 async function buildHost(
-  options: NodeOptions,
-  settings: NodeSettings,
+  presence: Presence,
+  wal: Wal,
   known: {
-    readonly members: FirstMembers;
+    readonly first: FirstState;
     readonly contents: WalContents;
     readonly trace: CoreTrace | undefined;
     readonly processHold: Timer | undefined;
   },
 ): Promise<Host> {
-  const { wal } = options;
-  const { members, contents, trace, processHold } = known;
-  const genesis = genesisOf(settings, members, contents);
-  const replicaIds = replicaIdsOf(genesis);
+  const { transport, discovery } = presence;
+  const { first, contents, trace, processHold } = known;
+  const { genesis, roster } = first;
+  const settings = { ...presence.settings, partitions: genesis.record.ranges.length };
+  const replicaIds = replicaIdsOf(genesis, roster);
   const incarnation = decodeNumber(contents.meta.get(metaKeys.incarnation)) + 1;
   const stored = storedPartitions(genesis, contents);
   const clock = hybridClock({
@@ -144,7 +160,7 @@ async function buildHost(
   });
   // Request ids start above those of earlier starts, whose responses may still arrive.
   const firstRequestId = clock.now();
-  const startId = drawNonce();
+  const { startId } = presence.identity;
   const ownStart = nextStart(contents.meta.get(metaKeys.ownStarts), {
     nodeId: settings.nodeId,
     nonce: must(genesis.admissions.get(settings.nodeId), 'a node knows its own nonce').nonce,
@@ -160,8 +176,9 @@ async function buildHost(
           base: partition.base,
         }),
       ),
-    meta: new Map([
-      [metaKeys.genesis, encodeGenesis(genesis)],
+    meta: new Map<string, Uint8Array | undefined>([
+      ...membersMetadata(first),
+      [metaKeys.pledge, undefined],
       [metaKeys.nodeId, utf8Bytes(settings.nodeId)],
       [metaKeys.incarnation, encodeNumber(incarnation)],
       [metaKeys.ownStarts, encodeStarts([ownStart])],
@@ -178,8 +195,8 @@ async function buildHost(
     hybridClock: clock,
     random,
     wal,
-    transport: options.transport,
-    discovery: options.discovery,
+    transport,
+    discovery,
     observe: settings.logger,
     events,
     genesis,
@@ -191,12 +208,15 @@ async function buildHost(
     partitions,
     system: genesis.record,
     isSystemKnown: false,
+    roster,
+    rosterWork: newRosterWork(),
     state: 'forming',
     isDrained: false,
     failure: undefined,
     endpoint: settings.listen,
     reachable: new Set(),
     endpoints: new Map(),
+    discovered: [],
     addresses: new Map(),
     starts: storedStarts(contents.meta.get(metaKeys.starts)),
     dirty: new Set(),
@@ -209,7 +229,7 @@ async function buildHost(
       refuseNode: (error) => refuseNode(host, error),
     },
     outbox: new Outbox({
-      transport: options.transport,
+      transport,
       clock,
       notSent: (peer, items) => failUnsent(host, peer, items),
     }),
@@ -284,10 +304,6 @@ function openOne(host: Host, stored: StoredPartition, trace: CoreTrace | undefin
 /** Stops a replica whose stored log cannot be read. */
 function stopReplica(host: Host, partitionId: PartitionId, error: unknown): void {
   withPartition(host, partitionId, (partition) => host.loop.stopPartition(partition, error));
-}
-
-function ownReplicaId(host: Host): ReplicaId {
-  return must(host.replicaIds.get(host.settings.nodeId), 'a node is a member of its own cluster');
 }
 
 function withPartition(
@@ -378,67 +394,4 @@ function restored(host: Host, partition: Partition): Promise<void> {
 function reasonOf(error: Error): Error {
   const isWrapped = isKommanderError(error, 'REPLICA_STOPPED');
   return isWrapped && isKommanderError(error.cause) ? error.cause : error;
-}
-
-async function startListening(host: Host, node: KommanderNode): Promise<void> {
-  const { settings, genesis, incarnation, startId } = host;
-  const { nodeId } = settings;
-  host.endpoint = await host.transport.open({
-    identity: {
-      clusterId: clusterIdOf(genesis),
-      nodeId,
-      incarnation,
-      startId,
-      formedBy: formedBy(genesis),
-    },
-    listen: settings.listen,
-    clock: settings.clock,
-    observer: host.observe,
-    calls: nodeCalls(host, node),
-    receive: (from, _lane, frame) => receiveFrame(host, from, frame, () => admitted(host)),
-    reachable: (peer, isReachable) => noteReachable(host, peer, isReachable),
-    refused: (peer, error) => noteRefused(host, peer, error),
-  });
-  if (settings.advertise !== undefined) host.endpoint = settings.advertise;
-}
-
-/**
- * Starts the discovery after the transport, because it announces the endpoint. It may report peers while it opens.
- */
-async function startDiscovery(host: Host): Promise<void> {
-  const { nodeId, clock, members, advertise } = host.settings;
-  const endpoint = advertise ?? members?.get(nodeId) ?? host.endpoint;
-  const found = new Map<NodeId, Endpoint>();
-  await host.discovery.open((nodes) => noteDiscovered(host, found, nodes), {
-    self: { nodeId, endpoint, startId: host.startId },
-    clock,
-    observer: host.observe,
-  });
-}
-
-/**
- * Starts to take part in the groups, once all first members have accepted or this node was readmitted.
- */
-function admitted(host: Host): void {
-  const clusterId = clusterIdOf(host.genesis);
-  const replicaId = ownReplicaId(host);
-  host.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });
-  // This is written in the same batch as the replica's first promises, or earlier.
-  host.writer.meta.set(metaKeys.genesis, encodeGenesis(host.genesis));
-  host.state = 'running';
-  host.failure = undefined;
-  for (const partition of host.partitions.values()) {
-    if (partition.raft.id !== replicaId) replaceReplicaId(partition, replicaId);
-  }
-  for (const partition of host.partitions.values()) markDirty(host, partition);
-}
-
-/** Gives an unused replica the id that its node got by the readmission. */
-function replaceReplicaId(partition: Partition, replicaId: ReplicaId): void {
-  const { log, currentTerm } = partition.raft;
-  assert(
-    log.lastIndex === 0 && currentTerm === 0,
-    'the former replica has neither voted nor stored entries',
-  );
-  partition.raft = partition.openCore(replicaId);
 }

@@ -3,7 +3,8 @@
 
 import { isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
-import { memberCountMax } from '../cluster/system-state.ts';
+import { type MemberRole, memberRoles } from '../cluster/member-plan.ts';
+import { memberCountMax } from '../cluster/roster.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import { guardedObserver, type Observer, silentObserver } from '../ports/observer.ts';
@@ -28,6 +29,8 @@ const mib = 1_048_576;
 
 type NumericOption =
   | 'partitions'
+  | 'bootstrapExpect'
+  | 'joinTimeoutMs'
   | 'tickMs'
   | 'heartbeatTicks'
   | 'electionTicks'
@@ -50,6 +53,8 @@ type NumericOption =
 /** Whole numbers with inclusive limits and a default. */
 const numericOptions: Readonly<Record<NumericOption, Bounds>> = {
   partitions: { min: 1, max: 65_535, byDefault: 1 },
+  bootstrapExpect: { min: 0, max: memberCountMax, byDefault: 0 },
+  joinTimeoutMs: { min: 1, max: 2_147_483_647, byDefault: 600_000 },
   tickMs: { min: 5, max: 10_000, byDefault: 50 },
   heartbeatTicks: { min: 1, max: 1_000, byDefault: 1 },
   electionTicks: { min: 3, max: 10_000, byDefault: 20 },
@@ -75,6 +80,8 @@ const knownOptions: ReadonlySet<string> = new Set<keyof NodeOptions>([
   'listen',
   'advertise',
   'members',
+  'join',
+  'joinAs',
   'wal',
   'transport',
   'discovery',
@@ -98,6 +105,11 @@ export interface NodeSettings extends Readonly<Record<NumericOption, number>> {
   readonly listen: Endpoint;
   readonly advertise: Endpoint | undefined;
   readonly members: FirstMembers | undefined;
+  /** Where to look for a cluster, besides discovery; undefined on a node that neither joins nor forms one without a list. */
+  readonly join: readonly Endpoint[] | undefined;
+  readonly joinAs: MemberRole;
+  /** Otherwise the number of an existing cluster is taken. */
+  readonly arePartitionsGiven: boolean;
   readonly stateMachine: ((partitionId: PartitionId) => StateMachine) | undefined;
   readonly clock: Clock;
   readonly seed: number;
@@ -128,9 +140,12 @@ export function checkOptions(options: NodeOptions): NodeSettings {
   numbers.trailingBytes = options.trailingBytes ?? trailingBytesFor(options, numbers);
   checkRelations(numbers);
   checkNodeId('nodeId', options.nodeId);
+  const join = checkJoin(options, numbers.bootstrapExpect);
+  const needsDiscovery = numbers.bootstrapExpect === 0 && (join?.length ?? 0) === 0;
   for (const name of ['wal', 'transport', 'discovery'] as const) {
+    if (name === 'discovery' && options.discovery === undefined && !needsDiscovery) continue;
     if (!isObject(options[name])) throw invalidOption(name, 'is missing: pass an adapter');
-    if (typeof options[name].open === 'function') continue;
+    if (typeof options[name]?.open === 'function') continue;
     throw invalidOption(
       name,
       'is not an adapter: it has no open(); pass the adapter itself, not a promise',
@@ -158,6 +173,9 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     listen: options.listen,
     advertise: options.advertise,
     members,
+    join,
+    joinAs: checkChoice(options, 'joinAs', memberRoles),
+    arePartitionsGiven: options.partitions !== undefined,
     stateMachine: options.stateMachine,
     clock: guardedClock(options.clock ?? systemClock, logger),
     seed,
@@ -180,6 +198,32 @@ function trailingBytesFor(
   const { max, byDefault } = numericOptions.trailingBytes;
   if (trailingEntries !== undefined) return max;
   return checkpointBytes === 0 ? byDefault : checkpointBytes;
+}
+
+function checkJoin(options: NodeOptions, bootstrapExpect: number): readonly Endpoint[] | undefined {
+  const { join, joinAs, members } = options;
+  if (join === undefined && bootstrapExpect === 0) {
+    if (joinAs === undefined) return undefined;
+    throw invalidOption('joinAs', 'has no effect without the option join');
+  }
+  if (members !== undefined)
+    throw invalidOption(
+      'members',
+      'cannot be combined with join or bootstrapExpect: a node is a listed first member, or looks for its cluster',
+    );
+  if (bootstrapExpect > 0 && (joinAs ?? 'voter') !== 'voter')
+    throw invalidOption(
+      'joinAs',
+      `is '${joinAs}', but nodes that form a cluster vote; use join instead of bootstrapExpect`,
+    );
+  if (join === undefined || join === true) return [];
+  if (!Array.isArray(join) || join.length > memberCountMax)
+    throw invalidOption(
+      'join',
+      `is neither true nor a list of at most ${memberCountMax} endpoints, such as ['a.example:8001']`,
+    );
+  for (const endpoint of join) checkEndpoint('join', endpoint, 1);
+  return [...join];
 }
 
 function checkRelations(numbers: Readonly<Record<NumericOption, number>>): void {
@@ -298,19 +342,16 @@ function checkFunction(option: string, value: unknown): void {
   throw invalidOption(option, 'is not a function');
 }
 
-/** Checks an option with two valid strings; the first one is the default. */
-function checkChoice<Name extends 'logOnlyCompaction' | 'snapshotsFrom'>(
+/** Checks an option with a few valid strings; the first one is the default. */
+function checkChoice<Name extends 'joinAs' | 'logOnlyCompaction' | 'snapshotsFrom'>(
   options: NodeOptions,
   name: Name,
-  choices: readonly [NodeSettings[Name], NodeSettings[Name]],
+  choices: readonly [NodeSettings[Name], ...NodeSettings[Name][]],
 ): NodeSettings[Name] {
   const given = options[name] as NodeSettings[Name] | undefined;
   if (given === undefined) return choices[0];
   if (choices.includes(given)) return given;
-  throw invalidOption(
-    name,
-    `is ${JSON.stringify(given)}; expected '${choices[0]}' or '${choices[1]}'`,
-  );
+  throw invalidOption(name, `is ${JSON.stringify(given)}; expected '${choices.join("' or '")}'`);
 }
 
 function checkDirectory(option: string, path: string | undefined): string | undefined {

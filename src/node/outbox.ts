@@ -55,6 +55,11 @@ export class Outbox {
     frame.bytes += bytes;
   }
 
+  /** Drops what is kept for a node that is no longer a peer. */
+  forget(peer: NodeId): void {
+    this.#peers.delete(peer);
+  }
+
   /** Sends all collected frames. */
   flush(): void {
     for (const [peer, { control, bulk }] of this.#peers) {

@@ -153,6 +153,11 @@ export function openPartition(options: {
   return partition;
 }
 
+/** Whether this node has a replica of the partition, as far as it knows. */
+export function hasReplica({ raft }: Partition): boolean {
+  return raft.progress.has(raft.id);
+}
+
 /** Size limit of one partition's recorded inputs. */
 export function recordingBytesFor(partitionCount: number): number {
   const share = Math.floor(nodeRecordingBytesMax / partitionCount);

@@ -1,6 +1,7 @@
 // The status of a node as plain values, for operators and programs.
 
-import type { NodeStatus, PartitionStatus } from './api.ts';
+import type { RosterMember } from '../cluster/roster.ts';
+import type { ClusterMember, NodeStatus, PartitionStatus } from './api.ts';
 import { clusterIdOf } from './formation/genesis-record.ts';
 import type { Host } from './host.ts';
 import { leaderNode } from './host.ts';
@@ -15,18 +16,24 @@ export function statusOf(host: Host): NodeStatus {
     nodeId,
     clusterId: clusterIdOf(host.genesis),
     incarnation: host.incarnation,
-    state: host.state,
+    state:
+      host.state === 'failed' && host.failure?.code === 'NODE_REMOVED' ? 'removed' : host.state,
     failure: host.failure?.message,
     endpoint: host.endpoint,
-    roster: host.system.members.map((member) => ({
-      nodeId: member.nodeId,
-      endpoint: member.nodeId === nodeId ? host.endpoint : host.endpoints.get(member.nodeId),
+    rosterVersion: host.roster.version,
+    roster: host.roster.members.map((member) => ({
+      ...shownMember(member),
+      endpoint:
+        member.nodeId === nodeId
+          ? host.endpoint
+          : (host.endpoints.get(member.nodeId) ?? member.endpoint),
       reachable: member.nodeId === nodeId || host.reachable.has(member.nodeId),
       replicaId: host.replicaIds.get(member.nodeId) ?? member.replicaId,
       refused:
         member.nodeId === nodeId
           ? host.state === 'refused'
-          : host.genesis.unknownDirectories.has(member.nodeId),
+          : host.genesis.unknownDirectories.has(member.nodeId) ||
+            host.rosterWork.emptied.has(member.nodeId),
       ...partsOf(host, member.nodeId),
     })),
     partitions: [...host.partitions.values()].map((partition) => partitionStatus(host, partition)),
@@ -34,6 +41,11 @@ export function statusOf(host: Host): NodeStatus {
     diskFull: isDiskFull(host),
     timerLatenessMsMax: host.timerLatenessMsMax,
   };
+}
+
+export function shownMember(member: RosterMember): ClusterMember {
+  const { nodeId, endpoint, phase } = member;
+  return { nodeId, endpoint, phase: phase === 'member' || phase === 'leaving' ? phase : 'joining' };
 }
 
 function partitionStatus(host: Host, partition: Partition): PartitionStatus {

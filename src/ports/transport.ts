@@ -139,6 +139,10 @@ export interface GenesisItem {
   readonly addresses: readonly MemberAddress[] | undefined;
   /** The last starts that the sender knows, including its own. Older versions do not send them. */
   readonly starts: readonly MemberStart[] | undefined;
+  /** The newest committed roster that the sender knows, encoded. Older versions do not send it. */
+  readonly roster?: Uint8Array | undefined;
+  /** The sender does not know whether the receiver has that roster. */
+  readonly wantsAnswer?: boolean | undefined;
 }
 
 export type FrameItem =

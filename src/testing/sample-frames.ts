@@ -157,6 +157,8 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
         earlier: [{ incarnation: 6, startId: '09ff' }],
       },
     ],
+    roster: Uint8Array.of(1, 3, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
+    wantsAnswer: true,
   },
 };
 

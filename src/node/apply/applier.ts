@@ -21,10 +21,11 @@ import {
 } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
-import type { Partition } from '../partition.ts';
+import { hasReplica, type Partition } from '../partition.ts';
 import { decodePayload } from '../proposals/payload.ts';
-import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
-import { releaseReads } from '../reads/reads.ts';
+import { noReplica, outcomeUnknown } from '../proposals/proposal-errors.ts';
+import { failProposals, settleApplied, settleSkipped } from '../proposals/proposals.ts';
+import { failReads, releaseReads } from '../reads/reads.ts';
 import { beginCheckpoint, countApplied, noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { restoreMachine } from '../snapshots/restoring.ts';
 import { storedName } from '../snapshots/snapshot-descriptor.ts';
@@ -222,8 +223,20 @@ function emitEntries(host: Host, committed: readonly CommittedEntry[]): void {
 
 function applyMembership(host: Host, partition: Partition, entry: Entry): void {
   const change = decodeConfChange(payloadOf(entry));
+  const hadReplica = hasReplica(partition);
   const confState = applyConfChange(partition.raft, change, entry.index);
   finish(host, partition, [entry], undefined);
+  if (hadReplica && !hasReplica(partition)) {
+    // No more entries arrive here, so callers would wait for their time-outs.
+    const refusal = noReplica(host, partition);
+    failProposals(
+      host,
+      partition,
+      outcomeUnknown(partition, "this node's replica was removed"),
+      refusal,
+    );
+    failReads(partition, refusal);
+  }
   host.events.emit('membershipChanged', { partitionId: partition.id, confState });
 }
 

@@ -1,20 +1,23 @@
 // Applies the library's own entries, except for checkpoints. The genesis entry makes the members and the partition
 // map replicated state of partition 0.
 
+import { committedRoster, decodeRoster } from '../../cluster/roster.ts';
 import {
   decodeReadmission,
   decodeSystemState,
   encodeSystemState,
   readmitted,
+  type SystemState,
 } from '../../cluster/system-state.ts';
 import { layOutRun } from '../../ports/run.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { propose } from '../../raft/raft.ts';
 import { type Entry, payloadOf, Role } from '../../raft/types.ts';
-import { noteAdmission } from '../formation/genesis.ts';
+import { noteAdmission } from '../formation/admissions.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { decodePayload, OutgoingPayload, typeBytes } from '../proposals/payload.ts';
+import { adoptRoster } from '../roster/adoption.ts';
 import { markDirty } from '../turns.ts';
 import { systemTypes } from './system-types.ts';
 
@@ -25,19 +28,14 @@ export function applySystemEntry(
   entry: Entry,
   type: string,
 ): void {
-  if (type === systemTypes.genesis && partition.id === 0 && !host.isSystemKnown) {
-    host.system = decodeSystemState(decodePayload(entry).data);
-    host.isSystemKnown = true;
-    return;
-  }
-  if (type === systemTypes.readmission && partition.id === 0) {
-    host.system = readmitted(host.system, decodeReadmission(decodePayload(entry).data));
-    // A readmission before the genesis entry changes the genesis record, which every node has. The later genesis
-    // entry must not undo it.
-    host.isSystemKnown = true;
-    noteReadmissions(host);
-    return;
-  }
+  const { system } = host;
+  const { data } = decodePayload(entry);
+  if (type === systemTypes.genesis && partition.id === 0 && !host.isSystemKnown)
+    return setSystem(host, decodeSystemState(data));
+  if (type === systemTypes.readmission && partition.id === 0)
+    return setSystem(host, readmitted(system, decodeReadmission(data)));
+  if (type === systemTypes.roster && partition.id === 0)
+    return setSystem(host, { ...system, ...committedRoster(system, decodeRoster(data)) });
   // A newer release may write types that this one does not know. Ignoring them would let the replicas diverge.
   if (type !== systemTypes.genesis) {
     throw new Error(
@@ -46,8 +44,14 @@ export function applySystemEntry(
   }
 }
 
-/** Records the new directories of readmitted members. */
-function noteReadmissions(host: Host): void {
+function setSystem(host: Host, system: SystemState): void {
+  host.system = system;
+  // An entry before the genesis entry changes the genesis record, which every node has. The genesis entry must not undo that.
+  host.isSystemKnown = true;
+  adoptRoster(host, system);
+  if (host.roster.version > 0) return;
+  // Readmissions do not change version 0.
+  host.roster = system;
   for (const { nodeId, nonce, replicaId } of host.system.members) {
     if (nonce !== undefined) noteAdmission(host, { nodeId, nonce, replicaId });
   }
@@ -73,9 +77,7 @@ export function systemMachine(host: Host): StateMachine {
     apply: () => undefined,
     snapshot: () => encodeSystemState(host.system),
     async restore(data) {
-      host.system = decodeSystemState(await data.bytes());
-      host.isSystemKnown = true;
-      noteReadmissions(host);
+      setSystem(host, decodeSystemState(await data.bytes()));
     },
   };
 }

@@ -13,6 +13,8 @@ export const systemTypes = {
    * Readmits a member that lost its disk, as a new replica: an encoded `Readmission`. Only in partition 0.
    */
   readmission: '_readmission',
+  /** The next version of the roster, encoded (`cluster/roster.ts`). Only in partition 0. */
+  roster: '_roster',
   /**
    * A request to the leader for a membership change (`cluster/membership-changes.ts`). Never written to a log.
    */

@@ -149,7 +149,7 @@ async function checkBackup(backup: BackupDirectory, members: FirstMembers): Prom
   if (ids.join() !== partitions.map(({ partition }) => partition).join()) {
     throw corruptBackup('the partitions in its manifest and in its partition map differ');
   }
-  return { members: genesisState(members, 1).members, ranges: system.ranges };
+  return { ...genesisState(members, 1), ranges: system.ranges };
 }
 
 async function readThrough(source: AsyncGenerator): Promise<void> {

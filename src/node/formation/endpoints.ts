@@ -1,8 +1,9 @@
-// Keeps track of the peers' endpoints. They come from the list of first members, from discovery, and from the peers
-// themselves, at every connection; the latest one counts. Which nodes are peers is decided elsewhere, by the genesis
-// record.
+// Keeps track of the peers' endpoints. They come from the roster, from the options, from discovery, and from the peers
+// themselves, at every connection; the latest one counts. Which nodes are peers is decided elsewhere, by the roster.
 
+import { isWildcardEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import { memberNamed } from '../../cluster/roster.ts';
 import type { DiscoveredNode } from '../../ports/discovery.ts';
 import type { Endpoint, MemberAddress, NodeId } from '../../ports/transport.ts';
 import type { Host } from '../host.ts';
@@ -10,16 +11,33 @@ import type { Host } from '../host.ts';
 /**
  * Connects to the members with a configured endpoint.
  *
- * @param given endpoints from this node's options; they override those in the genesis record, since members may have
+ * @param given endpoints from this node's options; they override those in the roster, since members may have
  * moved
  * @throws INVALID_OPTION an endpoint is malformed
  */
 export function connectMembers(host: Host, given: ReadonlyMap<NodeId, Endpoint | undefined>): void {
-  for (const { nodeId, endpoint: first } of host.genesis.record.members) {
-    const endpoint = given.get(nodeId) ?? first;
+  for (const { nodeId, endpoint: committed, movedAt } of host.roster.members) {
+    const listed = given.get(nodeId);
+    const endpoint = listed === undefined || isOutdated(host, nodeId, listed) ? committed : listed;
     if (nodeId === host.settings.nodeId || endpoint === undefined) continue;
     host.transport.setPeer(nodeId, endpoint);
     host.endpoints.set(nodeId, endpoint);
+    if (committed !== undefined && movedAt > 0 && !host.addresses.has(nodeId))
+      host.addresses.set(nodeId, { nodeId, endpoint: committed, startedAt: movedAt });
+  }
+}
+
+/** Whether this is the member's first endpoint, and it has committed another one. Lists in the options rarely follow. */
+function isOutdated({ genesis, roster }: Host, nodeId: NodeId, endpoint: Endpoint): boolean {
+  const isFirst = memberNamed(genesis.record, nodeId)?.endpoint === endpoint;
+  return isFirst && memberNamed(roster, nodeId)?.endpoint !== endpoint;
+}
+
+/** Connects to members that have joined, and have not called this node. */
+export function connectMissing(host: Host): void {
+  for (const { nodeId, endpoint } of host.roster.members) {
+    const isMissing = nodeId !== host.settings.nodeId && !host.endpoints.has(nodeId);
+    if (isMissing && endpoint !== undefined) noteEndpoint(host, nodeId, endpoint);
   }
 }
 
@@ -27,21 +45,14 @@ export function connectMembers(host: Host, given: ReadonlyMap<NodeId, Endpoint |
  * Handles a report of discovery, which always lists all nodes that it knows. Only changes since the last report
  * count: an unchanged entry must not override what a member has announced about itself since. Nodes that are not
  * members are ignored. A node missing from the report keeps its endpoint.
- *
- * @param found the last report; updated
  */
-export function noteDiscovered(
-  host: Host,
-  found: Map<NodeId, Endpoint>,
-  nodes: readonly DiscoveredNode[],
-): void {
+export function noteDiscovered(host: Host, nodes: readonly DiscoveredNode[]): void {
   if (host.state === 'closed' || host.state === 'failed') return;
-  const before = new Map(found);
-  found.clear();
+  const before = new Map(host.discovered.map(({ nodeId, endpoint }) => [nodeId, endpoint]));
+  host.discovered = [...nodes];
   for (const { nodeId, endpoint } of nodes) {
     if (nodeId === undefined || !host.replicaIds.has(nodeId)) continue;
-    found.set(nodeId, endpoint);
-    const isChanged = before.get(nodeId) !== endpoint;
+    const isChanged = before.get(nodeId) !== endpoint && !isOutdated(host, nodeId, endpoint);
     if (isChanged && nodeId !== host.settings.nodeId) noteEndpoint(host, nodeId, endpoint);
   }
 }
@@ -61,13 +72,27 @@ export function noteEndpoint(host: Host, peer: NodeId, endpoint: Endpoint): void
   }
 }
 
+/** Where peers reach this node; undefined if only their discovery can tell. */
+export function ownEndpoint(host: Host): Endpoint | undefined {
+  const { nodeId, advertise, members } = host.settings;
+  const { record } = host.genesis;
+  const first = memberNamed(record, nodeId);
+  const isListed =
+    record.version === 0 &&
+    first?.firstReplicaId === memberNamed(host.roster, nodeId)?.firstReplicaId;
+  const endpoint =
+    advertise ??
+    members?.get(nodeId) ??
+    (isListed && host.settings.join === undefined ? first?.endpoint : host.endpoint);
+  return endpoint === undefined || isWildcardEndpoint(endpoint) ? undefined : endpoint;
+}
+
 /** The announcements that this node sends to a peer: its own, and those that it has heard. */
 export function announcedAddresses(host: Host): MemberAddress[] {
-  const { settings, addresses, genesis, startedAt } = host;
-  const { nodeId, advertise, members } = settings;
-  const first = genesis.record.members.find((member) => member.nodeId === nodeId);
+  const { addresses, startedAt } = host;
+  const { nodeId } = host.settings;
   // Its listed endpoint too: peers may have heard of another one at an earlier start.
-  const endpoint = advertise ?? members?.get(nodeId) ?? first?.endpoint;
+  const endpoint = ownEndpoint(host);
   const heard = [...addresses.values()];
   return endpoint === undefined ? heard : [...heard, { nodeId, endpoint, startedAt }];
 }

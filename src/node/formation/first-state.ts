@@ -1,52 +1,117 @@
 // What a node begins with: the genesis record and the partitions of its store, or new ones from its options. Options that
 // contradict the store are refused.
 
+import { must } from '../../base/assert.ts';
 import { utf8Text } from '../../base/bytes.ts';
 import { invalidOption, KommanderError } from '../../base/errors.ts';
+import { decodePledge, type Pledge } from '../../cluster/pledge.ts';
+import { isRemoved, type Roster } from '../../cluster/roster.ts';
 import { genesisState, partitionIdsOf } from '../../cluster/system-state.ts';
 import type { StoredPartition, WalContents } from '../../ports/wal.ts';
 import { emptyConfState, emptyHardState } from '../../raft/types.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { checkRestored, decodeMetadata, metaKeys } from '../meta.ts';
 import type { FirstMembers, NodeSettings } from '../options.ts';
-import { acceptedAgain, decodeGenesis, type Genesis, newGenesis } from './genesis-record.ts';
+import { nodeRemoved } from '../roster/adoption.ts';
+import {
+  acceptedAgain,
+  decodeGenesis,
+  type Genesis,
+  newGenesis,
+  storedRoster,
+} from './genesis-record.ts';
 
-/** The genesis record that this node has stored, or a new one from its options. */
-export function genesisOf(
+/** The cluster that a node belongs to. */
+export interface FirstState {
+  readonly genesis: Genesis;
+  readonly roster: Roster;
+  /** Where members are, according to the options or to the member that admitted this node. */
+  readonly endpoints: FirstMembers;
+}
+
+/**
+ * The cluster that this node has stored, or a new one of the listed members; or the pledge with which it looks for one.
+ *
+ * @throws INVALID_OPTION, WAL_CORRUPT, WAL_VERSION, NODE_REMOVED
+ */
+export function firstStateOf(
   settings: NodeSettings,
   members: FirstMembers,
   contents: WalContents,
-): Genesis {
-  const { nodeId, partitions } = settings;
-  checkRestored(contents.meta);
-  const stored = contents.meta.get(metaKeys.genesis);
-  if (stored === undefined) {
-    if (contents.partitions.length > 0) {
-      throw new KommanderError(
-        'the store has partitions but no genesis record: it is damaged, or it was not written by a Kommander node',
-        { code: 'WAL_CORRUPT' },
-      );
-    }
-    if (members.size === 0) {
-      throw invalidOption(
-        'members',
-        'is missing: list all first members, the same on every node; discovery finds endpoints but does not make nodes members',
-      );
-    }
-    if (!members.has(nodeId))
-      throw invalidOption('members', `does not list this node, "${nodeId}"`);
-    return newGenesis(genesisState(members, partitions), nodeId, drawNonce());
+): FirstState | Pledge {
+  const { nodeId } = settings;
+  const stored = storedGenesis(settings, contents);
+  const isFree = stored === undefined || isReplaceable(stored, contents);
+  if (isFree && settings.join !== undefined)
+    return pledgeOf(contents, stored?.admissions.get(nodeId)?.nonce);
+  if (stored === undefined || (isFree && members.has(nodeId))) {
+    const genesis = listedGenesis(settings, members, stored);
+    return { genesis, roster: genesis.record, endpoints: members };
   }
-  const owner = contents.meta.get(metaKeys.nodeId);
+  const roster = storedRoster(stored, contents.meta);
+  // Once the members have changed, a list in the options only gives endpoints.
+  if (roster.version === 0)
+    checkFirstMembers(settings, settings.join === undefined ? members : new Map(), stored);
+  const own = must(stored.admissions.get(nodeId), 'a node knows its own nonce');
+  if (isRemoved(roster, own.replicaId)) throw nodeRemoved(nodeId);
+  checkPartitions(settings, stored);
+  return { genesis: stored, roster, endpoints: members };
+}
+
+function storedGenesis(
+  { nodeId }: NodeSettings,
+  { meta, partitions }: WalContents,
+): Genesis | undefined {
+  checkRestored(meta);
+  const stored = meta.get(metaKeys.genesis);
+  if (stored === undefined && partitions.length > 0) {
+    throw new KommanderError(
+      'the store has partitions but no genesis record: it is damaged, or it was not written by a Kommander node',
+      { code: 'WAL_CORRUPT' },
+    );
+  }
+  // Until it has a cluster, the node may get another id: its first one may be taken.
+  if (stored === undefined) return undefined;
+  const owner = meta.get(metaKeys.nodeId);
   const ownerId =
     owner === undefined ? undefined : decodeMetadata('a node id', () => utf8Text(owner));
   if (ownerId !== undefined && ownerId !== nodeId) {
     // This is another member's log and votes: with them, the node could vote twice or break the promises of both.
     throw invalidOption('nodeId', `is "${nodeId}", but the data directory belongs to "${ownerId}"`);
   }
-  const genesis = decodeGenesis(stored);
-  if (members.has(nodeId) && isReplaceable(genesis, contents))
-    return acceptedAgain(genesis, genesisState(members, partitions), nodeId);
+  return decodeGenesis(stored);
+}
+
+/** @param nonce with which the directory has accepted a list of members; they may have formed their cluster with it */
+function pledgeOf({ meta }: WalContents, nonce: string = drawNonce()): Pledge {
+  const stored = meta.get(metaKeys.pledge);
+  if (stored === undefined) return { nonce, promised: 0, accepted: undefined };
+  return decodeMetadata('the pledge', () => decodePledge(stored));
+}
+
+function listedGenesis(
+  { nodeId, partitions }: NodeSettings,
+  members: FirstMembers,
+  former: Genesis | undefined,
+): Genesis {
+  if (members.size === 0) {
+    throw invalidOption(
+      'members',
+      'is missing: list all first members, the same on every node, or use join or bootstrapExpect; discovery finds endpoints but does not make nodes members',
+    );
+  }
+  if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
+  const record = genesisState(members, partitions);
+  return former === undefined
+    ? newGenesis(record, nodeId, drawNonce())
+    : acceptedAgain(former, record, nodeId);
+}
+
+function checkFirstMembers(
+  { nodeId }: NodeSettings,
+  members: FirstMembers,
+  genesis: Genesis,
+): void {
   const known = genesis.record.members.map((member) => member.nodeId);
   if (!known.includes(nodeId)) {
     throw invalidOption(
@@ -62,11 +127,17 @@ export function genesisOf(
       `lists ${given}, but the cluster was formed by ${known.join(', ')}`,
     );
   }
+}
+
+/** @throws INVALID_OPTION the options name another number of partitions than the cluster has */
+export function checkPartitions(
+  { partitions, arePartitionsGiven }: NodeSettings,
+  genesis: Genesis,
+): void {
   const count = genesis.record.ranges.length;
-  if (count !== partitions) {
+  if (arePartitionsGiven && count !== partitions) {
     throw invalidOption('partitions', `is ${partitions}, but the cluster was formed with ${count}`);
   }
-  return genesis;
 }
 
 /**

@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto';
 import { must } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { decodeRoster, encodeRoster, type Roster } from '../../cluster/roster.ts';
 import {
   decodeSystemState,
   encodeSystemState,
@@ -12,7 +13,7 @@ import {
 } from '../../cluster/system-state.ts';
 import type { GenesisAcceptance, NodeId } from '../../ports/transport.ts';
 import type { ReplicaId } from '../../raft/types.ts';
-import { decodeMetadata } from '../meta.ts';
+import { decodeMetadata, metaKeys } from '../meta.ts';
 
 /**
  * The nonce of a member's data directory, and the replica id that the member has in every group with this directory.
@@ -70,6 +71,23 @@ export function acceptedAgain(former: Genesis, record: SystemState, nodeId: Node
   return genesis.recordHash === former.recordHash ? former : genesis;
 }
 
+/** The record that nodes without a list of members have agreed on. It contains their nonces. */
+export function chosenGenesis(record: SystemState): Genesis {
+  const admissions = new Map<NodeId, Admission>();
+  for (const { nodeId, nonce, replicaId } of record.members) {
+    if (nonce !== undefined) admissions.set(nodeId, { nonce, replicaId });
+  }
+  const recordHash = hashOf(record, undefined);
+  return {
+    record,
+    origin: undefined,
+    recordHash,
+    admissions,
+    isComplete: true,
+    unknownDirectories: new Map(),
+  };
+}
+
 interface Acceptance {
   readonly record: SystemState;
   readonly origin: string | undefined;
@@ -113,13 +131,34 @@ export function formedBy({ record: { members, ranges } }: Genesis): string {
 }
 
 /** The current replica id of every member, as far as this node knows. */
-export function replicaIdsOf({ record, admissions }: Genesis): Map<NodeId, ReplicaId> {
+export function replicaIdsOf({ admissions }: Genesis, { members }: Roster): Map<NodeId, ReplicaId> {
   return new Map(
-    record.members.map(({ nodeId, replicaId }) => [
+    members.map(({ nodeId, replicaId }) => [
       nodeId,
       admissions.get(nodeId)?.replicaId ?? replicaId,
     ]),
   );
+}
+
+/** The metadata of a store about the members. */
+export function membersMetadata({
+  genesis,
+  roster,
+}: {
+  readonly genesis: Genesis;
+  readonly roster: Roster;
+}): Map<string, Uint8Array> {
+  const meta = new Map<string, Uint8Array>([[metaKeys.genesis, encodeGenesis(genesis)]]);
+  if (roster.version > 0) meta.set(metaKeys.roster, encodeRoster(roster));
+  return meta;
+}
+
+/** The newest roster that a store has. @throws WAL_CORRUPT */
+export function storedRoster(genesis: Genesis, meta: ReadonlyMap<string, Uint8Array>): Roster {
+  const bytes = meta.get(metaKeys.roster);
+  return bytes === undefined
+    ? genesis.record
+    : decodeMetadata('the roster', () => decodeRoster(bytes));
 }
 
 export function encodeGenesis(genesis: Genesis): Uint8Array {
@@ -128,8 +167,7 @@ export function encodeGenesis(genesis: Genesis): Uint8Array {
   writer.uint8(genesis.origin === undefined ? formatVersion : restoredVersion);
   writer.uint8(genesis.isComplete ? 1 : 0);
   if (genesis.origin !== undefined) writer.text(genesis.origin);
-  writer.varint(record.byteLength);
-  writer.raw(record);
+  writer.block(record);
   writer.varint(genesis.admissions.size);
   for (const [nodeId, { nonce, replicaId }] of genesis.admissions) {
     writer.text(nodeId);
@@ -144,7 +182,8 @@ export function decodeGenesis(bytes: Uint8Array): Genesis {
   return decodeMetadata('the genesis record', () => readGenesis(bytes));
 }
 
-function readGenesis(bytes: Uint8Array): Genesis {
+/** @throws MalformedBytesError, WAL_VERSION */
+export function readGenesis(bytes: Uint8Array): Genesis {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
   if (version !== formatVersion && version !== restoredVersion) {
@@ -159,7 +198,7 @@ function readGenesis(bytes: Uint8Array): Genesis {
   const completeness = reader.uint8();
   if (completeness > 1) throw new MalformedBytesError(`invalid completeness ${completeness}`);
   const origin = version === restoredVersion ? reader.text() : undefined;
-  const record = decodeSystemState(reader.view(reader.varint()));
+  const record = decodeSystemState(reader.block());
   const admissions = new Map<NodeId, Admission>();
   const count = reader.varint();
   for (let i = 0; i < count; i++) {

@@ -63,7 +63,7 @@ test('a stopped replica receives no snapshots and ends the current transfer', ()
     },
   };
   partition.snapshots.receive = receive as SnapshotReceive;
-  receiveFrame(nodeOf(partition), 'a', beginningOfSnapshot(), () => {});
+  receiveFrame(nodeOf(partition), 'a', beginningOfSnapshot());
   assert.equal(partition.snapshots.receive, undefined);
   assert.equal(receive.isOver, true);
   assert.ok(isWoken, 'whoever writes it ends');

@@ -4,32 +4,32 @@
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Frame, FrameItem, NodeId } from '../../ports/transport.ts';
-import { reportUnreachable } from '../../raft/raft.ts';
 import type { PeerMessage } from '../../raft/types.ts';
-import { handleGenesis, sendGenesis } from '../formation/genesis.ts';
+import { handleGenesis } from '../formation/genesis.ts';
+import { sendGenesis } from '../formation/genesis-message.ts';
 import type { Host } from '../host.ts';
 import { observeTimestamp } from '../host.ts';
 import { noteDenial } from '../membership/denials.ts';
 import type { Partition } from '../partition.ts';
-import { failForwardsTo, handlePropose, handleProposeResponse } from '../proposals/forwarded.ts';
+import { releasePeer } from '../peers.ts';
+import { handlePropose, handleProposeResponse } from '../proposals/forwarded.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
-  endSnapshotReceives,
   handleSnapshotPiece,
 } from '../snapshots/snapshot-receiving.ts';
-import { endSnapshotSends, handleSnapshotProgress } from '../snapshots/snapshot-sending.ts';
-import { endSnapshotServes, handleSnapshotPieceRequest } from '../snapshots/snapshot-serving.ts';
+import { handleSnapshotProgress } from '../snapshots/snapshot-sending.ts';
+import { handleSnapshotPieceRequest } from '../snapshots/snapshot-serving.ts';
 import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
-import { guard, markDirty, stepPartition } from '../turns.ts';
+import { markDirty, stepPartition } from '../turns.ts';
 
-/** Processes a frame. Calls `admitted` if it completes this node's admission. */
-export function receiveFrame(host: Host, from: NodeId, frame: Frame, admitted: () => void): void {
+/** Processes a frame. */
+export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
   if (host.state === 'closed' || host.state === 'failed') return;
   observeTimestamp(host, from, frame.timestamp);
   for (const item of frame.items) {
     try {
-      receiveItem(host, from, item, admitted);
+      receiveItem(host, from, item);
     } catch (error) {
       handleItemError(host, from, item, error);
     }
@@ -50,13 +50,13 @@ function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unkno
   host.observe({ level: 'warn', name: 'item-refused', fields: { from, kind, error } });
 }
 
-function receiveItem(host: Host, from: NodeId, item: FrameItem, admitted: () => void): void {
-  // Knowing the cluster id is not enough: only members are accepted.
-  if (!host.replicaIds.has(from)) return;
+function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
   if (item.kind === 'genesis') {
-    handleGenesis(host, from, item, admitted);
+    handleGenesis(host, from, item);
     return;
   }
+  // Knowing the cluster id is not enough: only members are accepted.
+  if (!host.replicaIds.has(from)) return;
   if (!host.genesis.isComplete || host.genesis.unknownDirectories.has(from)) return;
   const partition = host.partitions.get(item.partitionId);
   if (partition === undefined) return;
@@ -148,22 +148,14 @@ export function noteRefused(host: Host, peer: NodeId, error: KommanderError): vo
 export function noteReachable(host: Host, peer: NodeId, isReachable: boolean): void {
   if (host.state === 'closed' || host.state === 'failed') return;
   if (isReachable) {
-    if (host.reachable.has(peer)) return;
+    if (host.reachable.has(peer) || !host.replicaIds.has(peer)) return;
+    host.rosterWork.emptied.delete(peer);
     host.reachable.add(peer);
     host.observe({ level: 'info', name: 'peer-connected', fields: { peer } });
     sendGenesis(host, peer);
     return;
   }
-  if (!host.reachable.delete(peer)) return;
+  if (!host.reachable.has(peer)) return;
   host.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
-  endSnapshotSends(host, peer);
-  endSnapshotServes(host, peer);
-  endSnapshotReceives(host, peer);
-  const replicaId = host.replicaIds.get(peer);
-  if (replicaId === undefined) return;
-  for (const partition of host.partitions.values()) {
-    failForwardsTo(host, partition, peer);
-    guard(host, partition, () => reportUnreachable(partition.raft, replicaId));
-    markDirty(host, partition);
-  }
+  releasePeer(host, peer);
 }

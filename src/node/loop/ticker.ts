@@ -5,14 +5,15 @@
 import type { Timer } from '../../ports/clock.ts';
 import { hasReady, stepDown, successors, tick, transferLeadership } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
-import { repeatGenesis } from '../formation/genesis.ts';
+import { repeatGenesis } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
-import { expireLeaderWaits } from '../membership/leadership.ts';
+import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
 import type { Partition } from '../partition.ts';
 import { timedOut } from '../proposals/proposal-errors.ts';
 import { expireProposals } from '../proposals/proposals.ts';
 import { sweepReads } from '../reads/reads.ts';
+import { tickRoster } from '../roster/upkeep.ts';
 import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
 import { tickSnapshotReceives } from '../snapshots/snapshot-receiving.ts';
 import { tickSnapshotSends } from '../snapshots/snapshot-sending.ts';
@@ -72,6 +73,7 @@ export function startTimer(host: Host): void {
 function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   host.tickCount += 1;
   repeatGenesis(host);
+  tickRoster(host);
   retryWrite(host);
   if (host.state === 'running' || host.state === 'closing') {
     for (const partition of host.partitions.values()) tickPartition(host, partition);
@@ -101,6 +103,7 @@ function tickPartition(host: Host, partition: Partition): void {
   if (partition.raft.role !== Role.leader && !canVote) return;
   guard(host, partition, () => {
     tick(partition.raft);
+    repeatHandOver(host, partition);
     if (hasReady(partition.raft)) markDirty(host, partition);
   });
 }

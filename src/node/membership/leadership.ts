@@ -9,7 +9,7 @@ import { type ReplicaId, Role } from '../../raft/types.ts';
 import { type Host, isLeading, leaderNode, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
-import { markDirty } from '../turns.ts';
+import { markDirty, sendMessage } from '../turns.ts';
 import type { Wait } from '../wait.ts';
 
 /**
@@ -41,6 +41,19 @@ export function handOverAll(host: Host): void {
     });
   }
   host.outbox.flush();
+}
+
+/**
+ * Tells the successor again to campaign. It ignores that while it has a change of the members to apply, such as its own
+ * promotion, and writes would wait until the transfer is given up. Called at every tick.
+ */
+export function repeatHandOver(host: Host, partition: Partition): void {
+  const { raft } = partition;
+  const { id: from, transferee: to, currentTerm: term } = raft;
+  if (to === undefined || raft.transferElapsed < 2) return;
+  if (raft.progress.get(to)?.matchIndex !== raft.log.lastIndex) return;
+  sendMessage(host, partition, { type: 'timeoutNow', from, to, term });
+  markDirty(host, partition);
 }
 
 /** Reports a change of the role or the leader. */

@@ -3,17 +3,19 @@
 // where it comes from, and peers of earlier versions refuse it instead of leaving it unanswered. Their format has no
 // place for a result but the details of a refusal.
 
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { clientError } from '../../base/http-errors.ts';
 import { Lane, type NodeId, type ProposeResponseItem } from '../../ports/transport.ts';
 import { isJoint } from '../../raft/membership.ts';
-import { type ReplicaId, Role } from '../../raft/types.ts';
+import { propose, transferLeadership } from '../../raft/raft.ts';
+import { EntryKind, type LogIndex, proposedEntry, type ReplicaId, Role } from '../../raft/types.ts';
 import type { ReadResult } from '../api.ts';
 import { type Host, nodesOf, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import type { PeerOrigin } from '../proposals/proposal.ts';
 import { notLeader } from '../proposals/proposal-errors.ts';
 import { submitRead } from '../reads/reads.ts';
-import { scheduleTurn } from '../turns.ts';
+import { guard, scheduleTurn } from '../turns.ts';
 import { Wait, type WaitLimits } from '../wait.ts';
 import { hasCaughtUp } from './readmission.ts';
 
@@ -24,12 +26,39 @@ export interface LeaderAnswer {
   /** A change is under way; `voters` and `learners` are those after it. */
   readonly isJoint: boolean;
   readonly caughtUp: readonly NodeId[];
+  /** These are the members at this index. */
+  readonly index: LogIndex;
+  /** No change is pending, and a quorum has stored that these members are committed. Only when it was asked for. */
+  readonly isSettled: boolean;
+  readonly rosterVersion: number;
+}
+
+/** What the leader is to do besides answering. */
+export interface LeaderQuestion {
+  /** Find out `isSettled`, which takes an entry. */
+  readonly settles: boolean;
+  /** Transfer the leadership to this voter. */
+  readonly successor: NodeId | undefined;
+}
+
+export function encodeLeaderQuestion({ settles, successor }: LeaderQuestion): Uint8Array {
+  const writer = new ByteWriter();
+  writer.uint8(Number(settles));
+  writer.text(successor ?? '');
+  return writer.finish();
+}
+
+/** @throws MalformedBytesError */
+export function decodeLeaderQuestion(bytes: Uint8Array): LeaderQuestion {
+  const reader = new ByteReader(bytes);
+  return { settles: reader.choice([false, true]), successor: reader.text() || undefined };
 }
 
 /** @throws NOT_LEADER, QUEUE_FULL, READ_TIMEOUT, ABORTED and what stopped the replica or the node */
 export function answerAsLeader(
   host: Host,
   partition: Partition,
+  question: LeaderQuestion,
   limits: WaitLimits,
 ): Promise<LeaderAnswer> {
   return new Promise((resolve, reject) => {
@@ -47,14 +76,35 @@ export function answerAsLeader(
     }
     try {
       submitRead(host, partition, read);
+      guard(host, partition, () => follow(host, partition, question));
     } catch (error) {
       read.fail(error as Error);
     }
   });
 }
 
+function follow(host: Host, partition: Partition, { settles, successor }: LeaderQuestion): void {
+  const { raft, membership } = partition;
+  const transferee = successor === undefined ? undefined : host.replicaIds.get(successor);
+  if (transferee !== undefined) transferLeadership(raft, transferee);
+  if (!settles || settlingIndex(partition) !== undefined) return;
+  // A replica that acknowledges this entry has stored the commit index that came with it. Without that, the remaining
+  // voters could restart with former members, and wait for the votes of nodes that are gone.
+  if (propose(raft, [proposedEntry(EntryKind.normal)]) === 'dropped') return;
+  membership.settling = {
+    term: raft.currentTerm,
+    confIndex: raft.confIndex,
+    index: raft.log.lastIndex,
+  };
+}
+
+function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex | undefined {
+  const isCurrent = settling?.term === raft.currentTerm && settling.confIndex === raft.confIndex;
+  return isCurrent ? settling.index : undefined;
+}
+
 function membersOf(host: Host, partition: Partition): LeaderAnswer {
-  const { confState } = partition.raft;
+  const { confState, confIndex, pendingConfChangeIndex, log } = partition.raft;
   const committedBefore = partition.membership.readmissionCommitIndex;
   const isReady = (replica: ReplicaId): boolean =>
     committedBefore !== undefined && hasCaughtUp(host, partition, replica, committedBefore);
@@ -63,6 +113,11 @@ function membersOf(host: Host, partition: Partition): LeaderAnswer {
     learners: nodesOf(host, [...confState.learners, ...confState.learnersNext]),
     isJoint: isJoint(confState),
     caughtUp: nodesOf(host, confState.learners.filter(isReady)),
+    index: Math.max(confIndex, log.appliedIndex),
+    isSettled:
+      pendingConfChangeIndex <= log.appliedIndex &&
+      (settlingIndex(partition) ?? Infinity) <= log.commitIndex,
+    rosterVersion: host.roster.version,
   };
 }
 
@@ -71,6 +126,7 @@ export function answerMembers(
   host: Host,
   partition: Partition,
   { peer, requestId }: PeerOrigin,
+  question: LeaderQuestion,
 ): void {
   const respond = (refused: ProposeResponseItem['refused']): void => {
     const { id: partitionId } = partition;
@@ -79,7 +135,7 @@ export function answerMembers(
     scheduleTurn(host);
   };
   const deadlineMs = nowMs(host) + host.settings.proposalTimeoutMs;
-  answerAsLeader(host, partition, { deadlineMs, signal: undefined }).then(
+  answerAsLeader(host, partition, question, { deadlineMs, signal: undefined }).then(
     (members) =>
       respond({ code: 'MEMBERSHIP_REFUSED', message: 'only asked', details: { ...members } }),
     (error: unknown) => {
@@ -92,9 +148,26 @@ export function answerMembers(
 
 /** What `answerMembers` sent; undefined when it was an error. */
 export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undefined {
-  const { voters, learners, caughtUp, isJoint: joint } = refused?.details ?? {};
+  const {
+    voters,
+    learners,
+    caughtUp,
+    isJoint: joint,
+    index,
+    isSettled,
+    rosterVersion,
+  } = refused?.details ?? {};
   if (!isNodeList(voters) || !isNodeList(learners) || !isNodeList(caughtUp)) return undefined;
-  return { voters, learners, caughtUp, isJoint: joint === true };
+  if (typeof index !== 'number' || typeof rosterVersion !== 'number') return undefined;
+  return {
+    voters,
+    learners,
+    caughtUp,
+    index,
+    rosterVersion,
+    isJoint: joint === true,
+    isSettled: isSettled === true,
+  };
 }
 
 function isNodeList(value: unknown): value is readonly NodeId[] {

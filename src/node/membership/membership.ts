@@ -3,11 +3,14 @@
 // entry. The caller waits until the group has left the joint configuration. The core decides which changes are
 // allowed at the moment.
 
+import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import {
   decodeMembershipChanges,
   encodeMembershipChanges,
+  type MembershipRequest,
 } from '../../cluster/membership-changes.ts';
+import { memberNamed } from '../../cluster/roster.ts';
 import type { MembershipChange } from '../../ports/calls.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import {
@@ -41,13 +44,13 @@ const kinds = {
  */
 export function membershipProposal(
   host: Host,
-  changes: readonly MembershipChange[],
+  request: MembershipRequest,
   { origin, mayForward }: { readonly origin: ProposalOrigin; readonly mayForward: boolean },
 ): Proposal {
-  checkChanges(host, changes);
+  checkChanges(host, request.changes);
   const payload = new OutgoingPayload(
     typeBytes(systemTypes.membership),
-    encodeMembershipChanges(changes),
+    encodeMembershipChanges(request),
   );
   return new Proposal([payload], {
     isBatch: false,
@@ -92,12 +95,28 @@ export function proposeMembershipChange(
   partition: Partition,
   [payload]: readonly OutgoingPayload[],
 ): ProposeOutcome {
-  const changes = payload === undefined ? [] : decodeMembershipChanges(payload.data);
+  const request = decodeMembershipChanges(must(payload, 'a request has a payload').data);
+  const { changes } = request;
   checkChanges(host, changes);
   const change = confChangeOf(host, partition, changes);
-  const reason = confChangeRefusal(partition.raft, change);
-  if (reason !== undefined) throw refused(partition, reason);
+  const reason =
+    requestRefusal(host, partition, request) ?? confChangeRefusal(partition.raft, change);
+  if (reason !== undefined) throw membershipRefused(partition, reason);
   return proposeConfChange(partition.raft, change);
+}
+
+function requestRefusal(
+  host: Host,
+  { raft }: Partition,
+  { changes, plannedAtIndex }: MembershipRequest,
+): string | undefined {
+  if (plannedAtIndex !== undefined && raft.confIndex > plannedAtIndex)
+    return 'another change came first';
+  const leaving = changes.find(
+    ({ kind, nodeId }) =>
+      kind !== 'remove' && memberNamed(host.roster, nodeId)?.phase === 'leaving',
+  );
+  return leaving && `"${leaving.nodeId}" is being removed from the cluster`;
 }
 
 function confChangeOf(
@@ -125,7 +144,7 @@ export function settleMembershipWaits(host: Host, { raft, membership }: Partitio
   membership.waits.settle(({ index, term }) => ({ index, term, voters, learners }));
 }
 
-function refused(partition: Partition, reason: string): KommanderError {
+export function membershipRefused(partition: Partition, reason: string): KommanderError {
   return new KommanderError(
     `the members of partition ${partition.id} cannot be changed now: ${reason}; nothing was changed`,
     { code: 'MEMBERSHIP_REFUSED', details: { partitionId: partition.id, reason } },

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isFormerOf, nextReplicaId } from '../../cluster/system-state.ts';
+import { isFormerOf, nextReplicaId } from '../../cluster/roster.ts';
 import { changedConfState, isJoint, leaveJoint } from '../../raft/membership.ts';
 import { type ConfState, emptyConfState, type ReplicaId } from '../../raft/types.ts';
 import { formerReplicas, nextReadmissionStep } from './readmission-step.ts';

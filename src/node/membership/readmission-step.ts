@@ -4,7 +4,7 @@
 // answers for. Its presence is the only record that the new one is to become a voter, and it is enough for a new
 // leader to continue.
 
-import { isFormerOf } from '../../cluster/system-state.ts';
+import { isFormerOf, isRemoved, type Roster } from '../../cluster/roster.ts';
 import { type ConfChange, ConfChangeKind, Transition } from '../../raft/conf-change.ts';
 import { isJoint, membersOf } from '../../raft/membership.ts';
 import type { ConfState, ReplicaId } from '../../raft/types.ts';
@@ -34,6 +34,14 @@ export function nextReadmissionStep(
     }
   }
   return undefined;
+}
+
+/** Removes a replica of a node that has left the cluster. A leader that had not heard of that may have added it. */
+export function leftoverRemoval(conf: ConfState, roster: Roster): ConfChange | undefined {
+  const replica = membersOf(conf).find((each) => isRemoved(roster, each));
+  if (replica === undefined) return undefined;
+  const changes = [{ kind: ConfChangeKind.remove, replica }];
+  return { transition: Transition.auto, changes, context: new Uint8Array(0) };
 }
 
 function stepOf(

@@ -4,12 +4,8 @@
 // leader continues where the last one stopped.
 
 import { KommanderError } from '../../base/errors.ts';
-import {
-  encodeReadmission,
-  nextReplicaId,
-  type Readmission,
-  type RosterMember,
-} from '../../cluster/system-state.ts';
+import { nextReplicaId, type RosterMember } from '../../cluster/roster.ts';
+import { encodeReadmission, type Readmission } from '../../cluster/system-state.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { confChangeRefusal, proposeConfChange } from '../../raft/raft.ts';
@@ -20,7 +16,7 @@ import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { OutgoingPayload, typeBytes } from '../proposals/payload.ts';
 import { markDirty } from '../turns.ts';
-import { formerReplicas, nextReadmissionStep } from './readmission-step.ts';
+import { formerReplicas, leftoverRemoval, nextReadmissionStep } from './readmission-step.ts';
 
 /**
  * The readmission to commit in partition 0; undefined if the member's current directory was already readmitted.
@@ -31,9 +27,11 @@ export function readmissionOf(host: Host, nodeId: NodeId): Readmission | undefin
   const member = memberOf(host, nodeId);
   if (nodeId === host.settings.nodeId)
     throw refused(nodeId, 'a node cannot readmit itself; send the request to another node');
-  const directory = host.genesis.unknownDirectories.get(nodeId);
+  const nonce = host.rosterWork.emptied.get(nodeId);
+  const directory =
+    nonce === undefined ? host.genesis.unknownDirectories.get(nodeId) : { nonce, isEmpty: true };
   if (directory === undefined) {
-    if (member.nonce !== undefined) return undefined;
+    if (member.replicaId !== member.firstReplicaId) return undefined;
     throw refused(
       nodeId,
       'it has not connected to this node with an empty directory; start it with one, then try again',
@@ -74,7 +72,7 @@ export function readmissionResult(
 }
 
 function memberOf(host: Host, nodeId: NodeId): RosterMember {
-  const { members } = host.system;
+  const { members } = host.roster;
   const member = members.find((each) => each.nodeId === nodeId);
   if (member !== undefined) return member;
   const names = members.map((each) => each.nodeId).join(', ');
@@ -94,7 +92,9 @@ export function advanceReadmissions(host: Host, partition: Partition): void {
     return;
   const isCaughtUp = (replica: ReplicaId): boolean =>
     hasCaughtUp(host, partition, replica, committedBefore);
-  const change = nextReadmissionStep(raft.confState, host.replicaIds.values(), isCaughtUp);
+  const change =
+    leftoverRemoval(raft.confState, host.roster) ??
+    nextReadmissionStep(raft.confState, host.replicaIds.values(), isCaughtUp);
   if (change === undefined || confChangeRefusal(raft, change) !== undefined) return;
   // If a change of leader drops this entry, the next leader proposes it again.
   proposeConfChange(raft, change);

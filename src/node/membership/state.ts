@@ -19,6 +19,10 @@ export interface Membership {
   readonly waits: Waits<MembershipResult, { readonly index: LogIndex; readonly term: Term }>;
   /** The commit index at the last check for readmissions; undefined on followers. */
   readmissionCommitIndex: LogIndex | undefined;
+  /** The empty entry that this leader has appended to learn when a quorum knows the members at `confIndex`. */
+  settling:
+    | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
+    | undefined;
   /** How often in a row each peer denied what it had acknowledged to this leader. */
   readonly denials: Map<NodeId, number>;
 }
@@ -28,5 +32,10 @@ export function newLeadership(): Leadership {
 }
 
 export function newMembership(): Membership {
-  return { waits: new Waits(), readmissionCommitIndex: undefined, denials: new Map() };
+  return {
+    waits: new Waits(),
+    readmissionCommitIndex: undefined,
+    settling: undefined,
+    denials: new Map(),
+  };
 }

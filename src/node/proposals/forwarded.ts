@@ -4,12 +4,13 @@ import { must } from '../../base/assert.ts';
 import { utf8Text } from '../../base/bytes.ts';
 import { FreeKommanderError, KommanderError } from '../../base/errors.ts';
 import { decodeMembershipChanges } from '../../cluster/membership-changes.ts';
+import { decodeRoster } from '../../cluster/roster.ts';
 import { decodeReadmission } from '../../cluster/system-state.ts';
 import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { isReserved, systemTypes } from '../apply/system-types.ts';
 import type { Host } from '../host.ts';
-import { answerMembers } from '../membership/members-answer.ts';
+import { answerMembers, decodeLeaderQuestion } from '../membership/members-answer.ts';
 import type { Partition } from '../partition.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
 import { answerRefusal } from './forwarding.ts';
@@ -35,7 +36,13 @@ export function handlePropose(
       throw isDiskFull(host) ? diskFull(host, partition) : dropped(partition);
     }
     checkForwarded(host, partition, proposal);
-    if (proposal.systemType === systemTypes.members) answerMembers(host, partition, origin);
+    if (proposal.systemType === systemTypes.members)
+      answerMembers(
+        host,
+        partition,
+        origin,
+        decodeLeaderQuestion(must(payloads[0], 'a question has a payload').data),
+      );
     else submitProposal(host, partition, proposal);
   } catch (error) {
     if (!(error instanceof KommanderError)) throw error;
@@ -65,7 +72,7 @@ function checkForwarded(host: Host, partition: Partition, proposal: Proposal): v
   }
   const { entryBytesMax } = host.settings;
   const tooLong = payloads.find(({ data }) => data.byteLength > entryBytesMax);
-  if (tooLong === undefined) return;
+  if (tooLong === undefined || proposal.systemType !== undefined) return;
   const bytes = tooLong.data.byteLength;
   throw new KommanderError(
     `the data has ${bytes} bytes, but the limit of the leader is ${entryBytesMax}; split it, or raise the limit on all nodes`,
@@ -84,6 +91,9 @@ function isKnown({ id }: Partition, type: string, data: Uint8Array): boolean {
       return true;
     case systemTypes.readmission:
       if (id === 0) decodeReadmission(data);
+      return id === 0;
+    case systemTypes.roster:
+      if (id === 0) decodeRoster(data);
       return id === 0;
     default:
       return false;

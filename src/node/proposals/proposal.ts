@@ -108,3 +108,9 @@ export function checkpointProposal(wait: Wait<CommitResult>, mayForward = false)
   const payload = new OutgoingPayload(typeBytes(systemTypes.checkpoint), noData);
   return new Proposal([payload], { isBatch: false, mayForward, origin: new LocalOrigin(wait) });
 }
+
+/** A proposal of one of the library's own types, which any leader may take. */
+export function systemProposal(type: string, data: Uint8Array, origin: ProposalOrigin): Proposal {
+  const payload = new OutgoingPayload(typeBytes(type), data);
+  return new Proposal([payload], { isBatch: false, mayForward: true, origin });
+}

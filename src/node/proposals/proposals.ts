@@ -329,15 +329,20 @@ export function expireProposals(host: Host, partition: Partition): void {
   proposals.pending = proposals.pending.filter((proposal) => !isOver(proposal));
 }
 
-/** Fails all writes, because nothing more is applied here. */
-export function failProposals(host: Host, partition: Partition, error: KommanderError): void {
+/** Fails all writes, because nothing more is applied here. @param refusal for those that are only queued */
+export function failProposals(
+  host: Host,
+  partition: Partition,
+  error: KommanderError,
+  refusal: KommanderError = withoutEffect(error),
+): void {
   const { proposals } = partition;
   const { queue } = proposals;
   const handedOver = [...proposals.forwarded.values(), ...proposals.pending];
   proposals.queue = [];
   proposals.forwarded.clear();
   proposals.pending = [];
-  for (const proposal of queue) refuse(host, partition, proposal, withoutEffect(error));
+  for (const proposal of queue) refuse(host, partition, proposal, refusal);
   for (const proposal of handedOver) refuse(host, partition, proposal, error);
   host.outbox.flush();
 }

@@ -1,7 +1,7 @@
 // The operator of a simulated cluster: a node that is refused because its disk was emptied is readmitted after a while,
 // or given up. Whoever is asked may crash, stand still or be cut off meanwhile; the operator asks again until it is done.
 
-import { isFormerOf } from '../../cluster/system-state.ts';
+import { isFormerOf } from '../../cluster/roster.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { isJoint, isMember, membersOf } from '../../raft/membership.ts';
 import { Role } from '../../raft/types.ts';

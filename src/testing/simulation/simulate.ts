@@ -5,7 +5,7 @@
 import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
-import { memberCountMax } from '../../cluster/system-state.ts';
+import { memberCountMax } from '../../cluster/roster.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
 import type { KommanderNode } from '../../node/api.ts';
 import { crashReportOf } from '../../node/crash-reports/crash-report.ts';

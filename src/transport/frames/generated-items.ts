@@ -86,6 +86,8 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         endpoint: item.value.endpoint || undefined,
         addresses: item.value.addresses.length === 0 ? undefined : plain(item.value).addresses,
         starts: item.value.starts.length === 0 ? undefined : plain(item.value).starts,
+        roster: item.value.roster.byteLength === 0 ? undefined : ownedBytes(item.value.roster),
+        wantsAnswer: item.value.wantsAnswer || undefined,
       };
     default:
       return undefined;

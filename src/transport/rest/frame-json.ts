@@ -196,6 +196,8 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
         }),
       ),
     ),
+    roster: optional(base64),
+    wantsAnswer: optional(flag),
   },
 };
 

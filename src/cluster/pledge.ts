@@ -1,0 +1,76 @@
+// How nodes without a list of members agree on one genesis record. Raft needs known members, so this is one decision of
+// Paxos (Lamport, "Paxos Made Simple", 2.2), in which every new node is an acceptor. Pure functions; a pledge is durable
+// before another node hears of it.
+
+import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
+import { decodeSystemState, encodeSystemState, type SystemState } from './system-state.ts';
+
+export interface BallotRecord {
+  readonly ballot: number;
+  readonly record: SystemState;
+}
+
+/** What a node without a cluster has stored. */
+export interface Pledge {
+  /** Of its data directory. A cluster that has admitted it recognises it by this after a crash. */
+  readonly nonce: string;
+  /** It accepts no record of a lower ballot. */
+  readonly promised: number;
+  /** Invariant: its ballot is at most `promised`. */
+  readonly accepted: BallotRecord | undefined;
+}
+
+/**
+ * How many nodes must agree. Two such quorums share a node if fewer than twice `expectedCount` nodes exist, or if both
+ * proposers know of all nodes.
+ */
+export function foundingQuorum(nodes: {
+  readonly expectedCount: number;
+  readonly knownCount: number;
+}): number {
+  return Math.max(nodes.expectedCount, Math.floor(nodes.knownCount / 2) + 1);
+}
+
+/** The pledge after a promise; undefined if it is refused. A ballot is promised once, so only one proposer can use it. */
+export function afterPrepare(pledge: Pledge, ballot: number): Pledge | undefined {
+  return ballot > pledge.promised ? { ...pledge, promised: ballot } : undefined;
+}
+
+/** The pledge after it has accepted a record; undefined if it is refused. */
+export function afterAccept(pledge: Pledge, { ballot, record }: BallotRecord): Pledge | undefined {
+  if (ballot < pledge.promised) return undefined;
+  return { ...pledge, promised: ballot, accepted: { ballot, record } };
+}
+
+/** The record that must be proposed after these promises, because it may have been chosen; undefined if any will do. */
+export function boundRecord(promises: readonly Pledge[]): SystemState | undefined {
+  const accepted = promises.flatMap((pledge) => pledge.accepted ?? []);
+  return accepted.sort((a, b) => b.ballot - a.ballot)[0]?.record;
+}
+
+const formatVersion = 1;
+
+export function encodePledge({ nonce, promised, accepted }: Pledge): Uint8Array {
+  const writer = new ByteWriter();
+  writer.uint8(formatVersion);
+  writer.text(nonce);
+  writer.varint(promised);
+  if (accepted !== undefined) {
+    writer.varint(accepted.ballot);
+    writer.raw(encodeSystemState(accepted.record));
+  }
+  return writer.finish();
+}
+
+/** @throws MalformedBytesError */
+export function decodePledge(bytes: Uint8Array): Pledge {
+  const reader = new ByteReader(bytes);
+  const version = reader.uint8();
+  if (version !== formatVersion) throw new MalformedBytesError(`a pledge of version ${version}`);
+  const nonce = reader.text();
+  const promised = reader.varint();
+  if (reader.remaining === 0) return { nonce, promised, accepted: undefined };
+  const ballot = reader.varint();
+  const record = decodeSystemState(reader.view(reader.remaining));
+  return { nonce, promised, accepted: { ballot, record } };
+}

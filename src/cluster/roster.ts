@@ -1,0 +1,197 @@
+// The roster: which nodes belong to the cluster, where they are, and which of them are joining or leaving. Partition 0
+// commits each version as a whole, and only on top of the version before it. So a change that arrives late, or twice, has
+// no effect. Pure functions; which partitions a node holds is decided in their own logs.
+
+import { assert } from '../base/assert.ts';
+import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
+import type { Timestamp } from '../ports/clock.ts';
+import type { Endpoint, NodeId } from '../ports/node-id.ts';
+import type { ReplicaId } from '../raft/types.ts';
+
+/** By their encoded numbers. */
+const phases = ['member', 'joiningAsVoter', 'joiningAsLearner', 'leaving'] as const;
+export type MemberPhase = (typeof phases)[number];
+
+export interface RosterMember {
+  readonly nodeId: NodeId;
+  /** The node's number in every Raft group: `firstReplicaId`, plus `memberCountMax` for each readmission. Never reused. */
+  readonly replicaId: ReplicaId;
+  /** Invariant: no two members have the same remainder by `memberCountMax`. */
+  readonly firstReplicaId: ReplicaId;
+  /** Undefined when discovery has to find it. */
+  readonly endpoint: Endpoint | undefined;
+  /** When the node announced this endpoint; 0 for its first one. */
+  readonly movedAt: Timestamp;
+  /** The nonce of its data directory; undefined for a listed first member before its first readmission. */
+  readonly nonce: string | undefined;
+  readonly phase: MemberPhase;
+  /** The version of the roster in which that phase began. */
+  readonly phaseVersion: number;
+}
+
+export interface Roster {
+  /** 0 as long as it lists the first members in a form that releases without versions can read. */
+  readonly version: number;
+  /** The highest replica id that a removed node had; 0 if there is none. Nodes that join get higher ones. */
+  readonly removedIdMax: ReplicaId;
+  /** Ascending by node id. */
+  readonly members: readonly RosterMember[];
+}
+
+/** The highest number of nodes in a cluster. */
+export const memberCountMax = 1_024;
+
+/** A member that has neither moved nor changed its phase. */
+export function plainMember(
+  member: Pick<RosterMember, 'nodeId' | 'replicaId' | 'endpoint' | 'nonce'>,
+): RosterMember {
+  const firstReplicaId = slotOf(member.replicaId);
+  return { ...member, firstReplicaId, movedAt: 0, phase: 'member', phaseVersion: 0 };
+}
+
+function slotOf(replicaId: ReplicaId): number {
+  return ((replicaId - 1) % memberCountMax) + 1;
+}
+
+export function memberNamed({ members }: Roster, nodeId: NodeId): RosterMember | undefined {
+  return members.find((member) => member.nodeId === nodeId);
+}
+
+/** Whether the member has yet to get its replicas. */
+export function isJoining(member: RosterMember | undefined): boolean {
+  return member?.phase === 'joiningAsVoter' || member?.phase === 'joiningAsLearner';
+}
+
+/** The number that a member gets when it is readmitted. */
+export function nextReplicaId(replicaId: ReplicaId): ReplicaId {
+  return replicaId + memberCountMax;
+}
+
+/** Whether the member with the number `present` had the number `former` before. */
+export function isFormerOf(present: ReplicaId, former: ReplicaId): boolean {
+  return former < present && (present - former) % memberCountMax === 0;
+}
+
+/** Whether the replica belongs to a removed node. False for one that only a later version knows. */
+export function isRemoved({ members, removedIdMax }: Roster, replicaId: ReplicaId): boolean {
+  const isOwner = ({ firstReplicaId }: RosterMember): boolean =>
+    firstReplicaId === replicaId || isFormerOf(replicaId, firstReplicaId);
+  return replicaId <= removedIdMax && !members.some(isOwner);
+}
+
+/** The next version, with one more node. */
+export function withMember(
+  roster: Roster,
+  node: Pick<RosterMember, 'nodeId' | 'endpoint' | 'nonce' | 'phase'>,
+): Roster {
+  assert(roster.members.length < memberCountMax, 'the roster has room');
+  assert(memberNamed(roster, node.nodeId) === undefined, 'the node id is free');
+  const taken = new Set(roster.members.map((member) => slotOf(member.replicaId)));
+  let replicaId = roster.removedIdMax + 1;
+  while (taken.has(slotOf(replicaId))) replicaId += 1;
+  const phaseVersion = roster.version + 1;
+  const member = { ...node, replicaId, firstReplicaId: replicaId, movedAt: 0, phaseVersion };
+  const members = [...roster.members, member].sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+  return nextVersion(roster, members);
+}
+
+/** The next version, in which members have these phases; undefined if they have them already. */
+export function withPhases(
+  roster: Roster,
+  phaseOf: (member: RosterMember) => MemberPhase,
+): Roster | undefined {
+  const isSame = (member: RosterMember): boolean => phaseOf(member) === member.phase;
+  if (roster.members.every(isSame)) return undefined;
+  const phaseVersion = roster.version + 1;
+  const members = roster.members.map((member) =>
+    isSame(member) ? member : { ...member, phase: phaseOf(member), phaseVersion },
+  );
+  return nextVersion(roster, members);
+}
+
+/** The next version, in which a member has moved; undefined if it has this endpoint already. */
+export function withEndpoint(
+  roster: Roster,
+  { nodeId, endpoint, movedAt }: Pick<RosterMember, 'nodeId' | 'endpoint' | 'movedAt'>,
+): Roster | undefined {
+  const former = memberNamed(roster, nodeId);
+  if (former === undefined || former.endpoint === endpoint) return undefined;
+  // The clock of a readmitted node may be behind that of its lost directory.
+  const moved = { ...former, endpoint, movedAt: Math.max(movedAt, former.movedAt + 1) };
+  const members = roster.members.map((member) => (member === former ? moved : member));
+  return nextVersion(roster, members);
+}
+
+/** The next version, without these nodes; undefined if it has none of them. */
+export function withoutMembers(roster: Roster, nodeIds: readonly NodeId[]): Roster | undefined {
+  const removed = roster.members.filter(({ nodeId }) => nodeIds.includes(nodeId));
+  if (removed.length === 0) return undefined;
+  const isLeaving = removed.every(({ phase }) => phase === 'leaving');
+  assert(isLeaving, 'a node is leaving before it is removed');
+  const members = roster.members.filter((member) => !removed.includes(member));
+  assert(members.length > 0, 'a member remains');
+  const removedIdMax = Math.max(roster.removedIdMax, ...removed.map((each) => each.replicaId));
+  return { ...nextVersion(roster, members), removedIdMax };
+}
+
+function nextVersion({ version, removedIdMax }: Roster, members: Roster['members']): Roster {
+  return { version: version + 1, removedIdMax, members };
+}
+
+/** The roster after the entry with `proposed` was applied. */
+export function committedRoster(present: Roster, proposed: Roster): Roster {
+  if (proposed.version !== present.version + 1) return present;
+  // Version 0 does not count its readmissions, so the proposer may have missed one.
+  const members = proposed.members.map((member) => {
+    const known = memberNamed(present, member.nodeId);
+    if (known === undefined || known.replicaId <= member.replicaId) return member;
+    return { ...member, replicaId: known.replicaId, nonce: known.nonce };
+  });
+  return { ...proposed, members };
+}
+
+const formatVersion = 1;
+
+export function encodeRoster({ version, removedIdMax, members }: Roster): Uint8Array {
+  const writer = new ByteWriter();
+  writer.uint8(formatVersion);
+  writer.varint(version);
+  writer.varint(removedIdMax);
+  writer.varint(members.length);
+  for (const member of members) {
+    writer.text(member.nodeId);
+    writer.varint(member.replicaId);
+    writer.varint(member.firstReplicaId);
+    writer.text(member.endpoint ?? '');
+    writer.varint(member.movedAt);
+    writer.text(member.nonce ?? '');
+    writer.uint8(phases.indexOf(member.phase));
+    writer.varint(member.phaseVersion);
+  }
+  return writer.finish();
+}
+
+/** @throws MalformedBytesError */
+export function decodeRoster(bytes: Uint8Array): Roster {
+  const reader = new ByteReader(bytes);
+  const format = reader.uint8();
+  if (format !== formatVersion) throw new MalformedBytesError(`a roster of format ${format}`);
+  const version = reader.varint();
+  const removedIdMax = reader.varint();
+  const members = reader.list(memberCountMax, () => ({
+    nodeId: reader.text(),
+    replicaId: reader.varint(),
+    firstReplicaId: reader.varint(),
+    endpoint: reader.text() || undefined,
+    movedAt: reader.varint(),
+    nonce: reader.text() || undefined,
+    phase: reader.choice(phases),
+    phaseVersion: reader.varint(),
+  }));
+  if (reader.remaining !== 0) throw new MalformedBytesError('extra bytes after a roster');
+  const names = new Set(members.map(({ nodeId }) => nodeId));
+  const slots = new Set(members.map(({ replicaId }) => slotOf(replicaId)));
+  if (members.length === 0 || slots.has(0) || Math.min(names.size, slots.size) < members.length)
+    throw new MalformedBytesError('a roster needs members, each with ids of its own');
+  return { version, removedIdMax, members };
+}

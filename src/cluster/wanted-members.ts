@@ -1,0 +1,75 @@
+// Checks what a caller of `setMembers` wants, which may come from another program, and applies it to a roster.
+
+import { KommanderError } from '../base/errors.ts';
+import type { NodeId } from '../ports/node-id.ts';
+import { type MemberRole, memberRoles } from './member-plan.ts';
+
+/** A role in the partitions, or `removed`: the node loses its replicas and leaves the cluster for good. */
+export type WantedRole = MemberRole | 'removed';
+const wantedRoles: readonly WantedRole[] = [...memberRoles, 'removed'];
+
+/**
+ * Either a table of the nodes that are to change, or a list of all nodes that are to stay. In the list, an id alone means
+ * a voter.
+ */
+export type WantedMembers =
+  | Readonly<Record<NodeId, WantedRole>>
+  | readonly (NodeId | { readonly nodeId: NodeId; readonly role: MemberRole })[];
+
+/** Checked `WantedMembers`. */
+export interface Wanted {
+  readonly named: ReadonlyMap<NodeId, WantedRole>;
+  readonly removesOthers: boolean;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function checkedWanted(wanted: unknown): Wanted {
+  if (typeof wanted !== 'object' || wanted === null)
+    throw invalid(`${wanted === null ? 'null' : typeof wanted} is neither a table nor a list`);
+  const isList = Array.isArray(wanted);
+  if (isList && wanted.length === 0) throw invalid('the list is empty');
+  const named = new Map<NodeId, WantedRole>();
+  for (const [nodeId, given] of isList ? wanted.map(pairOf) : Object.entries(wanted)) {
+    const role = wantedRoles.find((each) => each === given);
+    if (role === undefined)
+      throw invalid(`the role of "${nodeId}" is not one of ${wantedRoles.join(', ')}`);
+    if (named.has(nodeId)) throw invalid(`"${nodeId}" appears twice`);
+    named.set(nodeId, role);
+  }
+  return { named, removesOthers: isList };
+}
+
+function pairOf(entry: unknown): readonly [NodeId, unknown] {
+  if (typeof entry === 'string') return [entry, 'voter'];
+  const { nodeId, role } = (entry ?? {}) as Readonly<Record<string, unknown>>;
+  if (typeof nodeId === 'string') return [nodeId, role];
+  throw invalid('an entry of the list is neither a node id nor { nodeId, role }');
+}
+
+/**
+ * The wanted role of each member that is concerned. A node that is to be removed need not be a member: an earlier call
+ * may have removed it.
+ *
+ * @throws UNKNOWN_NODE
+ */
+export function rolesAmong(
+  { named, removesOthers }: Wanted,
+  members: readonly NodeId[],
+): Map<NodeId, WantedRole> {
+  for (const [nodeId, role] of named) {
+    if (role === 'removed' || members.includes(nodeId)) continue;
+    throw new KommanderError(
+      `"${nodeId}" is not a member of the cluster; the members are ${members.join(', ')}. Start a new node with the option join (--join) first`,
+      { code: 'UNKNOWN_NODE', details: { nodeId } },
+    );
+  }
+  const concerned = members.filter((nodeId) => removesOthers || named.has(nodeId));
+  return new Map(concerned.map((nodeId) => [nodeId, named.get(nodeId) ?? 'removed']));
+}
+
+function invalid(what: string): KommanderError {
+  return new KommanderError(
+    `the argument wanted is not valid: ${what}; pass roles, for example { a: 'voter', b: 'learner', c: 'removed' }, or all nodes that stay: ['a', 'b', 'd']`,
+    { code: 'INVALID_ARGUMENT', details: { argument: 'wanted' } },
+  );
+}

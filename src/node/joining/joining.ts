@@ -1,0 +1,167 @@
+// Finds a cluster for a node with an empty directory. In rounds, it asks every endpoint that it knows. If members answer,
+// it asks them for admission until their roster has it; if none does, it may form a cluster (`founding.ts`). The node
+// gets its replicas later, as a member (`roster/own-entry.ts`).
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { memberNamed } from '../../cluster/roster.ts';
+import type { Endpoint } from '../../ports/transport.ts';
+import { wiped } from '../formation/admissions.ts';
+import { checkPartitions, type FirstState } from '../formation/first-state.ts';
+import { chosenGenesis, clusterIdOf } from '../formation/genesis-record.ts';
+import { tryFound } from './founding.ts';
+import { askAll, type Newcomer, noteHint } from './newcomer.ts';
+import type { Heard, MemberAnswer } from './questions.ts';
+
+/** What a round ends with: the cluster, or the error to give if the time is over. */
+type Outcome = FirstState | KommanderError;
+
+/** Reasons to wait that are logged, each once. */
+const reasonsMax = 64;
+
+/**
+ * Resolves when this node is a member.
+ *
+ * @param discovered the endpoints that discovery knows now
+ * @throws NODE_ID_TAKEN, WRONG_CLUSTER, INVALID_OPTION, MEMBERSHIP_REFUSED, NOT_AUTHENTICATED, PROTOCOL_VERSION at once
+ * @throws JOIN_TIMEOUT, NODE_WIPED after `joinTimeoutMs`
+ */
+export async function findCluster(
+  newcomer: Newcomer,
+  discovered: () => readonly Endpoint[],
+): Promise<FirstState> {
+  const { clock, tickMs, electionTicks, joinTimeoutMs, join = [] } = newcomer.settings;
+  const deadlineMs = clock.monotonicMs() + joinTimeoutMs;
+  const logged = new Set<string>();
+  try {
+    for (;;) {
+      const outcome = founded(newcomer) ?? (await runRound(newcomer, [...join, ...discovered()]));
+      if (newcomer.failure !== undefined) throw newcomer.failure;
+      if (!isKommanderError(outcome)) return outcome;
+      if (clock.monotonicMs() >= deadlineMs) throw outcome;
+      logOnce(newcomer, logged, outcome);
+      await new Promise<void>((resolve) => {
+        clock.setTimer((tickMs * electionTicks) / 4, resolve);
+      });
+    }
+  } finally {
+    // The store takes one write at a time, and belongs to the caller from here on.
+    newcomer.mayFound = false;
+    await newcomer.storing;
+  }
+}
+
+function logOnce({ settings }: Newcomer, logged: Set<string>, error: KommanderError): void {
+  if (logged.has(error.message) || logged.size >= reasonsMax) return;
+  logged.add(error.message);
+  if (error.code !== 'JOIN_TIMEOUT')
+    settings.logger({ level: 'error', name: 'node-refused', fields: { error } });
+  else settings.logger({ level: 'info', name: 'join-waits', fields: { ...error.details } });
+}
+
+/** The new cluster, if this node is one of its first members. */
+function founded({ chosen, settings, pledge }: Newcomer): FirstState | undefined {
+  if (chosen === undefined || memberNamed(chosen, settings.nodeId)?.nonce !== pledge.nonce)
+    return undefined;
+  return { genesis: chosenGenesis(chosen), roster: chosen, endpoints: new Map() };
+}
+
+async function runRound(newcomer: Newcomer, listed: readonly Endpoint[]): Promise<Outcome> {
+  const { others, errors } = await lookUpAll(newcomer, listed);
+  const members = others.filter((other) => other.kind === 'member');
+  if (members.length > 0) return askMembers(newcomer, members);
+  const [error] = errors;
+  const isHopeless = errors.every(
+    ({ code }) => code === 'NOT_AUTHENTICATED' || code === 'PROTOCOL_VERSION',
+  );
+  if (error !== undefined && isHopeless && others.length === 0) throw error;
+  const newcomers = others.filter((other) => other.kind === 'newcomer');
+  const reason = newcomer.mayFound
+    ? await tryFound(newcomer, newcomers, errors.length)
+    : 'no member of a cluster has answered';
+  return waiting(error === undefined ? reason : `${reason} (${error.message})`);
+}
+
+/** @returns the other nodes, each once, and why listed endpoints did not answer */
+async function lookUpAll(
+  newcomer: Newcomer,
+  listed: readonly Endpoint[],
+): Promise<{ readonly others: readonly Heard[]; readonly errors: readonly KommanderError[] }> {
+  const { endpoint, hints, pledge, settings } = newcomer;
+  const endpoints = [...new Set([...listed, ...hints])].filter((each) => each !== endpoint);
+  hints.clear();
+  const answers = await askAll(newcomer, endpoints, { kind: 'lookup', endpoint });
+  const others = new Map<string, Heard>();
+  const errors: KommanderError[] = [];
+  for (const [at, answer] of answers.entries()) {
+    if (isKommanderError(answer)) {
+      if (listed.some((each) => each === endpoints[at])) errors.push(answer);
+      continue;
+    }
+    // This node itself, under another name of its address.
+    if (answer.kind === 'newcomer' && answer.pledge.nonce === pledge.nonce) continue;
+    if (answer.nodeId === settings.nodeId) throw idTaken(answer);
+    const cluster = answer.kind === 'member' ? answer.genesis.recordHash : '';
+    others.set(`${answer.nodeId} ${cluster}`, answer);
+    for (const hint of answer.endpoints.values()) noteHint(newcomer, hint);
+  }
+  newcomer.reached = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
+  return { others: [...others.values()], errors };
+}
+
+async function askMembers(
+  newcomer: Newcomer,
+  answers: readonly Heard<MemberAnswer>[],
+): Promise<Outcome> {
+  const { settings, pledge, endpoint } = newcomer;
+  const { nodeId, joinAs: role } = settings;
+  const formed = answers.filter(({ genesis }) => genesis.isComplete);
+  const version = Math.max(...formed.map(({ roster }) => roster.version));
+  const newest = formed.filter(({ roster }) => roster.version === version);
+  const [one] = newest;
+  if (one === undefined) return waiting('the cluster still waits for its first members');
+  newcomer.mayFound = false;
+  checkOneCluster(one, formed);
+  checkPartitions(settings, one.genesis);
+  const welcome = newest.find(
+    ({ genesis }) => genesis.admissions.get(nodeId)?.nonce === pledge.nonce,
+  );
+  if (welcome !== undefined) return welcome;
+  const isMember = memberNamed(one.roster, nodeId) !== undefined;
+  // One member is enough for an admission. A readmission may be asked of any, so all must know the directory.
+  const asked = isMember ? formed : [newest[newcomer.random.below(newest.length)] ?? one];
+  const [answer] = await askAll(
+    newcomer,
+    asked.map(({ askedAt }) => askedAt),
+    { kind: 'join', clusterId: clusterIdOf(one.genesis), nonce: pledge.nonce, endpoint, role },
+  );
+  if (isMember && one.endpoints.has(nodeId)) return waiting(`a member "${nodeId}" is connected`);
+  if (isMember) return wiped(nodeId, one.nodeId);
+  if (isKommanderError(answer, 'MEMBERSHIP_REFUSED')) throw answer;
+  if (isKommanderError(answer)) return waiting(answer.message);
+  const problem = answer?.kind === 'member' ? answer.problem : undefined;
+  return waiting(problem ?? 'partition 0 has not committed its admission yet');
+}
+
+function checkOneCluster(one: Heard<MemberAnswer>, all: readonly Heard<MemberAnswer>[]): void {
+  const other = all.find(({ genesis }) => genesis.recordHash !== one.genesis.recordHash);
+  if (other === undefined) return;
+  const details = { expected: clusterIdOf(one.genesis), actual: clusterIdOf(other.genesis) };
+  throw new KommanderError(
+    `the nodes at ${one.askedAt} and ${other.askedAt} belong to different clusters; let the options join and discovery lead to only one`,
+    { code: 'WRONG_CLUSTER', details },
+  );
+}
+
+function waiting(reason: string): KommanderError {
+  return new KommanderError(
+    `this node has not joined a cluster in time: ${reason}; start it again with the same directory to continue`,
+    { code: 'JOIN_TIMEOUT', details: { reason } },
+  );
+}
+
+function idTaken({ nodeId, askedAt: endpoint }: Heard): KommanderError {
+  return new KommanderError(
+    `the node id "${nodeId}" is taken by the node at ${endpoint}; choose another id, or remove that node first`,
+    { code: 'NODE_ID_TAKEN', details: { nodeId, endpoint } },
+  );
+}

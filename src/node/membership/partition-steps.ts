@@ -1,0 +1,245 @@
+// Gives partitions the members that are wanted. `cluster/member-plan.ts` decides the steps; here they are made, each as one
+// membership change. Before every step, the leader is asked what is true now. So a call continues after another one that
+// was interrupted, and a change that somebody else has begun is waited for.
+
+import {
+  type MemberRole,
+  type MemberStep,
+  type MemberWishes,
+  missingMajority,
+  nextMemberStep,
+  type PartitionMembers,
+  planMembers,
+} from '../../cluster/member-plan.ts';
+import type { MembershipChange, MembershipResult } from '../../ports/calls.ts';
+import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { SetMembersResult } from '../api.ts';
+import { hasReplica, type Partition } from '../partition.ts';
+import { sendProposal, submitProposal } from '../proposals/proposals.ts';
+import {
+  askLeader,
+  type Call,
+  type Found,
+  findMembers,
+  isOver,
+  moreSteps,
+  passing,
+  pause,
+  timedOut,
+  waited,
+  writeLimits,
+} from './leader-calls.ts';
+import { membershipProposal } from './membership.ts';
+
+/**
+ * Partitions that are changed at the same time. More would only share the same disks and network, and leave more of
+ * them unfinished after an interruption.
+ */
+const partitionsAtOnceMax = 8;
+
+export interface Goal {
+  readonly partitions: readonly Partition[];
+  /** Nodes that are not named keep their roles. */
+  readonly roles: ReadonlyMap<NodeId, MemberRole>;
+  /**
+   * Set when nodes are about to stop for good: the version of the roster that says so. A partition is then done only when
+   * its leader knows that version, and its members are settled.
+   */
+  readonly leavingVersion?: number | undefined;
+}
+
+/** Steps, and the members of the partitions. */
+export type PartitionSteps = Pick<SetMembersResult, 'steps' | 'partitions'>;
+
+interface Run extends Call, Goal {
+  readonly steps: MemberStep[];
+  /** What the leaders have said last. */
+  readonly found: Map<PartitionId, Found>;
+  /** One partition has failed: the others begin nothing new. */
+  isFailed: boolean;
+}
+
+/** The steps to the goal, and the present members. @throws MEMBERSHIP_REFUSED, NO_LEADER */
+export async function planPartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
+  const run: Run = { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
+  await eachOf(run, goal.partitions, (partition) => findMembers(run, partition));
+  const partitions = shownMembers(run);
+  return { steps: planMembers(partitions, wishesOf(run, [...run.found.values()])), partitions };
+}
+
+/** Changes the partitions, the system partition last. @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED */
+export async function changePartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
+  const run: Run = { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
+  const system = goal.partitions.filter(({ id }) => id === 0);
+  const others = goal.partitions.filter(({ id }) => id !== 0);
+  for (const group of [others, system])
+    await eachOf(run, group, (partition) => changePartition(run, partition));
+  return { steps: run.steps, partitions: shownMembers(run) };
+}
+
+function shownMembers({ partitions, found }: Run): PartitionMembers[] {
+  return partitions
+    .flatMap(({ id }) => found.get(id) ?? [])
+    .map(({ partitionId, voters, learners, isJoint }) => ({
+      partitionId,
+      voters,
+      learners,
+      isJoint,
+    }));
+}
+
+function wishesOf({ host, roles }: Run, found: readonly Found[]): MemberWishes {
+  const caughtUp = new Map(found.map((each) => [each.partitionId, each.caughtUp]));
+  return {
+    wanted: roles,
+    isReachable: (nodeId) => nodeId === host.settings.nodeId || host.reachable.has(nodeId),
+    isCaughtUp: (partitionId, nodeId) => caughtUp.get(partitionId)?.includes(nodeId) === true,
+  };
+}
+
+/** Makes the steps of one partition, until its members are the wanted ones. */
+async function changePartition(run: Run, partition: Partition): Promise<Found> {
+  const settles = run.leavingVersion !== undefined;
+  const handedOver = new Set<NodeId>();
+  let tried: MemberStep | undefined;
+  let reason: string | undefined;
+  for (;;) {
+    const found = await findMembers(run, partition, { missing: reason, settles });
+    const wishes = wishesOf(run, [found]);
+    const step = nextMemberStep(found, wishes);
+    if (tried !== undefined && isDone(tried, found)) {
+      run.steps.push(tried);
+      tried = undefined;
+    }
+    if (run.isFailed || (step === undefined && isFinal(run, found))) return found;
+    // Callers that want different members could change them for ever.
+    if (isOver(run)) throw timedOut(run, partition, reason ?? moreSteps);
+    reason = obstacle(found, step, wishes);
+    if (step !== undefined && reason === undefined) {
+      tried = step;
+      reason =
+        (await tryHandOver(run, partition, { found, step, handedOver })) ??
+        (await tryChange(run, partition, found, step.changes));
+    }
+    if (reason !== undefined) await pause(run, partition, reason);
+  }
+}
+
+function isFinal({ leavingVersion }: Run, { isJoint, isSettled, rosterVersion }: Found): boolean {
+  if (isJoint) return false;
+  return leavingVersion === undefined || (isSettled && rosterVersion >= leavingVersion);
+}
+
+/** Why the next step cannot be made yet. */
+function obstacle(
+  { isJoint, voters }: Found,
+  step: MemberStep | undefined,
+  wishes: MemberWishes,
+): string | undefined {
+  if (step === undefined || isJoint) return 'a change that was under way is not complete';
+  const { waitsFor } = step;
+  // Nodes may have failed since the plan was made.
+  const losesVoter = voters.some((nodeId) => !step.voters.includes(nodeId));
+  if (waitsFor.length === 0) return losesVoter ? missingMajority(step.voters, wishes) : undefined;
+  const lost = waitsFor.filter((nodeId) => !wishes.isReachable(nodeId));
+  const hint = lost.length === 0 ? '' : `, and ${lost.join(', ')} cannot be reached`;
+  return `${waitsFor.join(', ')} must catch up first${hint}`;
+}
+
+function isDone(step: MemberStep, { voters, learners }: PartitionMembers): boolean {
+  return JSON.stringify([step.voters, step.learners]) === JSON.stringify([voters, learners]);
+}
+
+/**
+ * Before a leader loses its vote, a voter that stays takes over. Otherwise writes would wait for an election. Each leader
+ * is asked once; if that does not work, the step is made anyway.
+ *
+ * @returns what the step waits for
+ */
+async function tryHandOver(
+  run: Run,
+  partition: Partition,
+  {
+    found,
+    step,
+    handedOver,
+  }: { readonly found: Found; readonly step: MemberStep; readonly handedOver: Set<NodeId> },
+): Promise<string | undefined> {
+  const { leader, voters } = found;
+  if (step.voters.includes(leader) || handedOver.has(leader)) return undefined;
+  handedOver.add(leader);
+  const { isReachable } = wishesOf(run, []);
+  const staying = voters.filter((nodeId) => step.voters.includes(nodeId) && isReachable(nodeId));
+  // Not all partitions get the same leader.
+  const successor = staying[partition.id % staying.length];
+  if (successor === undefined) return undefined;
+  await askLeader(run, partition, leader, { settles: false, successor });
+  return `${leader} hands the leadership over`;
+}
+
+/**
+ * Makes one membership change. What became of it after a problem shows in the members that the leader has next.
+ *
+ * @returns the problem, when it may pass
+ */
+async function tryChange(
+  run: Run,
+  partition: Partition,
+  { leader, voters, learners, index }: Found,
+  changes: readonly MembershipChange[],
+): Promise<string | undefined> {
+  const { host } = run;
+  const own = host.settings.nodeId;
+  const ownLimits = writeLimits(run);
+  const request = { changes, plannedAtIndex: index };
+  // A replica that is removed may never hear that the change is complete.
+  const isStaying =
+    [...voters, ...learners].includes(own) &&
+    !changes.some(({ kind, nodeId }) => kind === 'remove' && nodeId === own);
+  try {
+    if (leader === own || (hasReplica(partition) && isStaying)) {
+      await waited<MembershipResult>(ownLimits, (wait) => {
+        const proposal = membershipProposal(host, request, {
+          origin: { kind: 'membership', wait },
+          mayForward: true,
+        });
+        submitProposal(host, partition, proposal);
+      });
+      return undefined;
+    }
+    const { refused } = await waited<ProposeResponseItem>(ownLimits, (wait) => {
+      const proposal = membershipProposal(host, request, {
+        origin: { kind: 'response', wait },
+        mayForward: true,
+      });
+      sendProposal(host, partition, proposal, leader);
+    });
+    return refused?.message ?? 'the change is not complete';
+  } catch (error) {
+    return passing(error).message;
+  }
+}
+
+/** Does `work` for all partitions, a few at a time. @throws the first error, when none is at work any more */
+async function eachOf(
+  run: Run,
+  partitions: readonly Partition[],
+  work: (partition: Partition) => Promise<Found>,
+): Promise<void> {
+  const rest = partitions.values();
+  const errors: unknown[] = [];
+  const workers = Array.from({ length: partitionsAtOnceMax }, async () => {
+    for (const partition of rest) {
+      if (run.isFailed) return;
+      try {
+        run.found.set(partition.id, await work(partition));
+      } catch (error) {
+        run.isFailed = true;
+        errors.push(error);
+      }
+    }
+  });
+  await Promise.all(workers);
+  if (errors.length > 0) throw errors[0];
+}

@@ -1,0 +1,157 @@
+// Opens the transport and the discovery, and leads what they report to the node. A node that joins a cluster needs both
+// before it has partitions, so they may be open before the host exists.
+
+import { MalformedBytesError } from '../base/bytes.ts';
+import { isWildcardEndpoint } from '../base/endpoint.ts';
+import { invalidOption, KommanderError } from '../base/errors.ts';
+import type { Random } from '../base/random.ts';
+import type { Pledge } from '../cluster/pledge.ts';
+import type { NodeCalls } from '../ports/calls.ts';
+import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
+import {
+  type Endpoint,
+  type NodeId,
+  type NodeIdentity,
+  noClusterId,
+  type Transport,
+} from '../ports/transport.ts';
+import type { Wal } from '../ports/wal.ts';
+import { drawNonce } from '../time/seed.ts';
+import { callsOnceJoined } from './calls.ts';
+import { connectMembers, noteDiscovered } from './formation/endpoints.ts';
+import type { FirstState } from './formation/first-state.ts';
+import { clusterIdOf, formedBy } from './formation/genesis-record.ts';
+import type { Host } from './host.ts';
+import { answerAsMember } from './joining/admitting.ts';
+import { findCluster } from './joining/joining.ts';
+import { answerAsNewcomer, type Newcomer, writePledge } from './joining/newcomer.ts';
+import { type Answer, decodeQuestion, encodeAnswer, type Question } from './joining/questions.ts';
+import { noteReachable, noteRefused, receiveFrame } from './loop/inbox.ts';
+import type { FirstMembers, NodeSettings } from './options.ts';
+
+/** A node as the network sees it. */
+export interface Presence {
+  readonly settings: NodeSettings;
+  readonly transport: Transport;
+  readonly discovery: Discovery;
+  /** Changed in place when the host is attached: the transport keeps this object. */
+  readonly identity: NodeIdentity;
+  /** The last report of discovery. */
+  discovered: readonly DiscoveredNode[];
+  /** Set from the start of a join on; the transport and the discovery are open then. */
+  newcomer: Newcomer | undefined;
+  host: Host | undefined;
+  calls: NodeCalls | undefined;
+}
+
+export function newPresence(
+  settings: NodeSettings,
+  { transport, discovery }: Pick<Presence, 'transport' | 'discovery'>,
+): Presence {
+  const { nodeId } = settings;
+  return {
+    settings,
+    transport,
+    discovery,
+    identity: { clusterId: noClusterId, nodeId, incarnation: 1, startId: drawNonce() },
+    discovered: [],
+    newcomer: undefined,
+    host: undefined,
+    calls: undefined,
+  };
+}
+
+/** Joins or forms a cluster. @throws INVALID_OPTION, and as `findCluster` */
+export async function enterCluster(
+  presence: Presence,
+  { wal, pledge, random }: { readonly wal: Wal; readonly pledge: Pledge; readonly random: Random },
+): Promise<FirstState> {
+  const { settings, transport } = presence;
+  if (transport.ask === undefined)
+    throw invalidOption('transport', 'has no ask(), which a node needs to join a cluster');
+  const address = settings.advertise ?? settings.listen;
+  if (isWildcardEndpoint(address))
+    throw invalidOption('advertise', `is needed: other nodes cannot reach this one at ${address}`);
+  await writePledge(wal, settings.nodeId, pledge);
+  const endpoint = await listen(presence);
+  presence.newcomer = {
+    ...{ settings, wal, transport, random, endpoint, pledge },
+    storing: undefined,
+    failure: undefined,
+    mayFound: settings.bootstrapExpect > 0,
+    chosen: undefined,
+    hints: new Set(),
+    reached: new Map(),
+    candidates: undefined,
+  };
+  await discover(presence, endpoint);
+  return findCluster(presence.newcomer, () => presence.discovered.map((node) => node.endpoint));
+}
+
+/** Makes the host reachable, and connects it to its peers. @throws TRANSPORT_FAILED, DISCOVERY_FAILED, INVALID_OPTION */
+export async function attachHost(
+  presence: Presence,
+  host: Host,
+  { calls, endpoints }: { readonly calls: NodeCalls; readonly endpoints: FirstMembers },
+): Promise<void> {
+  const { genesis, incarnation } = host;
+  const { nodeId, advertise, members } = host.settings;
+  const { newcomer, identity } = presence;
+  const clusterId = clusterIdOf(genesis);
+  Object.assign(identity, { clusterId, incarnation, formedBy: formedBy(genesis) });
+  presence.host = host;
+  presence.calls = calls;
+  host.endpoint = newcomer?.endpoint ?? (await listen(presence));
+  connectMembers(host, endpoints);
+  if (newcomer !== undefined) noteDiscovered(host, presence.discovered);
+  else await discover(presence, advertise ?? members?.get(nodeId) ?? host.endpoint);
+}
+
+async function listen(presence: Presence): Promise<Endpoint> {
+  const { settings, identity } = presence;
+  const endpoint = await presence.transport.open({
+    identity,
+    listen: settings.listen,
+    clock: settings.clock,
+    observer: settings.logger,
+    calls: presence.calls ?? callsOnceJoined(settings, () => presence.calls),
+    receive: (from, _lane, frame) => presence.host && receiveFrame(presence.host, from, frame),
+    reachable: (peer, isUp) => presence.host && noteReachable(presence.host, peer, isUp),
+    refused: (peer, error) => presence.host && noteRefused(presence.host, peer, error),
+    answer: async (from, bytes) => encodeAnswer(await answer(presence, from, questionIn(bytes))),
+  });
+  return settings.advertise ?? endpoint;
+}
+
+async function answer(presence: Presence, from: NodeId, question: Question): Promise<Answer> {
+  const { host, newcomer, settings } = presence;
+  if (host !== undefined) return answerAsMember(host, from, question);
+  if (newcomer !== undefined) return answerAsNewcomer(newcomer, question);
+  throw new KommanderError(`"${settings.nodeId}" is still starting`, {
+    code: 'TRANSPORT_FAILED',
+    details: { endpoint: settings.listen },
+  });
+}
+
+function questionIn(bytes: Uint8Array): Question {
+  try {
+    return decodeQuestion(bytes);
+  } catch (cause) {
+    if (!(cause instanceof MalformedBytesError)) throw cause;
+    const message = `the question is not valid: ${cause.message}`;
+    throw new KommanderError(message, { code: 'MALFORMED_MESSAGE', cause });
+  }
+}
+
+/** After the transport, because it announces the endpoint. It may report nodes while it opens. */
+async function discover(presence: Presence, endpoint: Endpoint): Promise<void> {
+  const { nodeId, clock, logger: observer } = presence.settings;
+  const self = { nodeId, endpoint, startId: presence.identity.startId };
+  await presence.discovery.open(
+    (nodes) => {
+      presence.discovered = nodes;
+      if (presence.host !== undefined) noteDiscovered(presence.host, nodes);
+    },
+    { self, clock, observer },
+  );
+}

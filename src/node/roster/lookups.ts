@@ -1,0 +1,87 @@
+// Asks other endpoints for the roster when no peer can be expected to bring it. Members do not call a removed node, nor one
+// whose address they do not know. So this is how a node that was down learns that it was removed, or where the others
+// are now, also from a discovery that finds only addresses.
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { Endpoint } from '../../ports/transport.ts';
+import { Role } from '../../raft/types.ts';
+import { noteEndpoint, ownEndpoint } from '../formation/endpoints.ts';
+import { clusterIdOf } from '../formation/genesis-record.ts';
+import { type Host, partitionOf } from '../host.ts';
+import { askNode, type Heard, type MemberAnswer } from '../joining/questions.ts';
+import { hearRoster } from './adoption.ts';
+
+/** Endpoints that are asked at a time. The next call continues with the others. */
+const lookupsMax = 3;
+
+export function lookAround(host: Host): void {
+  const endpoints = worthAsking(host);
+  for (let count = Math.min(lookupsMax, endpoints.length); count > 0; count--) {
+    const endpoint = endpoints[host.rosterWork.lookupCount++ % endpoints.length];
+    if (endpoint !== undefined) lookUp(host, endpoint);
+  }
+}
+
+function worthAsking(host: Host): Endpoint[] {
+  const { raft } = partitionOf(host, 0);
+  const isLed = raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks;
+  const isInformed = isLed || raft.role === Role.leader;
+  if (isInformed && host.reachable.size === host.replicaIds.size - 1) return [];
+  const listed = [...host.discovered, ...host.roster.members].flatMap((one) => one.endpoint ?? []);
+  const endpoints = new Set([...listed, ...(host.settings.join ?? [])]);
+  for (const endpoint of host.endpoints.values()) {
+    if (isInformed) endpoints.delete(endpoint);
+    else endpoints.add(endpoint);
+  }
+  return [...endpoints].filter((endpoint) => endpoint !== ownEndpoint(host));
+}
+
+/** Asks the first endpoints of the option `join`: they may belong to another cluster than the data directory does. */
+export function checkJoinOption(host: Host): void {
+  for (const endpoint of host.settings.join?.slice(0, lookupsMax) ?? []) {
+    lookUp(host, endpoint, (other) => {
+      const error = otherCluster(host, other);
+      // The address may have passed to another cluster since this node joined: that must not stop a working one.
+      if (host.replicaIds.size === 1) host.loop.failNode(error);
+      else host.observe({ level: 'error', name: 'join-ignored', fields: { error } });
+    });
+  }
+}
+
+function lookUp(
+  host: Host,
+  endpoint: Endpoint,
+  onOtherCluster?: (answer: Heard<MemberAnswer>) => void,
+): void {
+  askNode(host.transport, endpoint, { kind: 'lookup', endpoint: undefined })
+    .then((answer) => {
+      if (host.state === 'closing' || host.state === 'closed' || host.state === 'failed') return;
+      if (isKommanderError(answer) || answer.kind !== 'member') return;
+      if (!answer.genesis.isComplete) return;
+      if (answer.genesis.recordHash === host.genesis.recordHash) noteAnswer(host, answer);
+      else onOtherCluster?.(answer);
+    })
+    .catch((error: unknown) => {
+      const fields = { from: endpoint, kind: 'lookup', error };
+      host.observe({ level: 'warn', name: 'item-refused', fields });
+    });
+}
+
+function noteAnswer(host: Host, answer: Heard<MemberAnswer>): void {
+  const { nodeId, genesis, roster } = answer;
+  const admission = genesis.admissions.get(nodeId);
+  if (admission === undefined) return;
+  hearRoster(host, { nodeId, ...admission }, roster);
+  const isPeer =
+    nodeId !== host.settings.nodeId && host.replicaIds.get(nodeId) === admission.replicaId;
+  if (isPeer && !host.reachable.has(nodeId))
+    noteEndpoint(host, nodeId, answer.endpoints.get(nodeId) ?? answer.askedAt);
+}
+
+function otherCluster(host: Host, { askedAt, genesis }: Heard<MemberAnswer>): KommanderError {
+  const details = { expected: clusterIdOf(host.genesis), actual: clusterIdOf(genesis) };
+  return new KommanderError(
+    `the data directory belongs to cluster ${details.expected}, but the node to join at ${askedAt} to cluster ${details.actual}; to join that one, start with an empty directory, otherwise correct the option join (--join)`,
+    { code: 'WRONG_CLUSTER', details },
+  );
+}

@@ -1,0 +1,75 @@
+// Brings this node's own entry in the roster up to date: it commits its endpoint after a move, and gets its replicas after
+// it was admitted. The roster says what is left to do, so the work continues after a restart.
+
+import { isKommanderError } from '../../base/errors.ts';
+import {
+  isJoining,
+  memberNamed,
+  type Roster,
+  type RosterMember,
+  withEndpoint,
+  withPhases,
+} from '../../cluster/roster.ts';
+import { ownEndpoint } from '../formation/endpoints.ts';
+import type { Host } from '../host.ts';
+import { backgroundCall, type Call, pause } from '../membership/leader-calls.ts';
+import { changePartitions } from '../membership/partition-steps.ts';
+import { hasReplica } from '../partition.ts';
+import { commitRoster } from './committing.ts';
+
+/** Begins what is to be done, unless it is under way. */
+export function advanceOwnEntry(host: Host): void {
+  const { rosterWork: work, roster } = host;
+  const own = memberNamed(roster, host.settings.nodeId);
+  if (own === undefined || (!isJoining(own) && afterMove(host, roster) === undefined)) {
+    work.ownChange?.abort();
+    return;
+  }
+  if (work.ownChange !== undefined) return;
+  work.ownChange = new AbortController();
+  void update(backgroundCall(host, work.ownChange.signal), own);
+}
+
+/** Never rejects: what has failed is logged, and begun again. */
+async function update(call: Call, own: RosterMember): Promise<void> {
+  const { host } = call;
+  const { rosterWork: work } = host;
+  try {
+    if (afterMove(host, host.roster) === undefined) await takeReplicas(call, own);
+    else await commitRoster(call, (roster) => afterMove(host, roster));
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : String(error);
+    const isOver = isKommanderError(error, 'ABORTED') || host.state !== 'running';
+    if (isOver || reason === work.ownProblem) return;
+    work.ownProblem = reason;
+    const level = isKommanderError(error) ? 'info' : 'error';
+    if (isJoining(own)) host.observe({ level, name: 'join-waits', fields: { reason } });
+    else host.observe({ level, name: 'move-waits', fields: { reason } });
+  } finally {
+    work.ownChange = undefined;
+  }
+}
+
+/** The next roster, if this node is not where the present one says. */
+function afterMove(host: Host, roster: Roster): Roster | undefined {
+  const { nodeId } = host.settings;
+  const endpoint = ownEndpoint(host);
+  // A cluster that was formed without endpoints gets no new format merely because it was upgraded.
+  const isLeftOpen = roster.version === 0 && memberNamed(roster, nodeId)?.endpoint === undefined;
+  if (endpoint === undefined || isLeftOpen) return undefined;
+  return withEndpoint(roster, { nodeId, endpoint, movedAt: host.startedAt });
+}
+
+async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promise<void> {
+  const partitions = [...call.host.partitions.values()];
+  const role = phase === 'joiningAsVoter' ? 'voter' : 'learner';
+  await changePartitions(call, { partitions, roles: new Map([[nodeId, role]]) });
+  for (const partition of partitions) {
+    while (!hasReplica(partition)) await pause(call, partition, `${nodeId} must catch up first`);
+  }
+  await commitRoster(call, (roster) =>
+    withPhases(roster, (each) =>
+      each.nodeId === nodeId && isJoining(each) ? 'member' : each.phase,
+    ),
+  );
+}
