@@ -167,12 +167,14 @@ export function fakeService(partitionCount = 2): FakeService {
       return {
         steps: [{ partitionId: 1, changes, waitsFor: [], voters, learners: [] }],
         partitions: [{ partitionId: 1, voters: ['a'], learners: [], isJoint: false }],
+        removed: [],
       };
     },
     async readmit(nodeId, options) {
       await enter({ name: 'readmit', partitionId: 0, forward: undefined, signal: options?.signal });
       return { nodeId, replicaId: 1_026 };
     },
+    leave: async () => {},
     forgetLeader: () => {},
     async *backup({ signal } = {}) {
       await enter({ name: 'backup', partitionId: 0, forward: undefined, signal });
@@ -186,10 +188,12 @@ export function fakeService(partitionCount = 2): FakeService {
       incarnation: 1,
       state: service.state,
       endpoint: '127.0.0.1:8001',
+      rosterVersion: 0,
       roster: [
         {
           nodeId: 'a',
           endpoint: '127.0.0.1:8001',
+          phase: 'member',
           reachable: true,
           replicaId: 1,
           refused: false,

@@ -9,7 +9,6 @@ import { ConfChangeKind, Transition } from '../raft/conf-change.ts';
 import { changedConfState, isJoint, leaveJoint } from '../raft/membership.ts';
 import { emptyConfState } from '../raft/types.ts';
 import {
-  checkedRoles,
   type MemberRole,
   type MemberStep,
   type MemberWishes,
@@ -26,7 +25,7 @@ function members(voters: string, learners = '', partitionId = 1): PartitionMembe
 
 function wishes(wanted: Record<string, MemberRole>, lost = '', behind = 'abcdefg'): MemberWishes {
   return {
-    wanted: checkedRoles(wanted, roster),
+    wanted: new Map(Object.entries(wanted)),
     isReachable: (nodeId) => !lost.includes(nodeId),
     isCaughtUp: (_, nodeId) => !behind.includes(nodeId),
   };
@@ -100,11 +99,9 @@ test('a plan without a voter, or without a majority that can be reached, is refu
   assert.deepEqual(planMembers([members('abc')], wishes({ b: 'none' }, 'b')).length, 1);
 });
 
-test('roles and nodes that do not exist are refused by name', () => {
-  for (const wanted of [undefined, null, 'a', ['a'], { a: 'leader' }, { a: undefined }]) {
-    assert.throws(() => checkedRoles(wanted, roster), { code: 'INVALID_ARGUMENT' });
-  }
-  assert.throws(() => checkedRoles({ z: 'voter' }, roster), { code: 'UNKNOWN_NODE' });
+test('one voter stays until the new ones vote, so that a leader can hand over', () => {
+  const swap = wishes({ a: 'none', d: 'voter' });
+  assert.deepEqual(planMembers([members('a')], swap).map(shown), ['1: ~d', '1: +d (d)', '1: -a']);
 });
 
 const kinds = {

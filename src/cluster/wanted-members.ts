@@ -27,9 +27,11 @@ export function checkedWanted(wanted: unknown): Wanted {
   if (typeof wanted !== 'object' || wanted === null)
     throw invalid(`${wanted === null ? 'null' : typeof wanted} is neither a table nor a list`);
   const isList = Array.isArray(wanted);
+  if (!isList && Symbol.iterator in wanted)
+    throw invalid('it is neither a plain object nor an array');
   if (isList && wanted.length === 0) throw invalid('the list is empty');
   const named = new Map<NodeId, WantedRole>();
-  for (const [nodeId, given] of isList ? wanted.map(pairOf) : Object.entries(wanted)) {
+  for (const [nodeId, given] of isList ? Array.from(wanted, pairOf) : Object.entries(wanted)) {
     const role = wantedRoles.find((each) => each === given);
     if (role === undefined)
       throw invalid(`the role of "${nodeId}" is not one of ${wantedRoles.join(', ')}`);

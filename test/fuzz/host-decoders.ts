@@ -7,6 +7,8 @@ import {
   decodeMembershipChanges,
   encodeMembershipChanges,
 } from '../../src/cluster/membership-changes.ts';
+import { decodePledge, encodePledge } from '../../src/cluster/pledge.ts';
+import { decodeRoster, encodeRoster, withMember } from '../../src/cluster/roster.ts';
 import {
   decodeReadmission,
   decodeSystemState,
@@ -37,6 +39,16 @@ import {
 } from '../../src/node/formation/genesis-record.ts';
 import { decodeStarts, encodeStarts } from '../../src/node/formation/starts.ts';
 import { describeEntry } from '../../src/node/inspection.ts';
+import {
+  decodeAnswer,
+  decodeQuestion,
+  encodeAnswer,
+  encodeQuestion,
+} from '../../src/node/joining/questions.ts';
+import {
+  decodeLeaderQuestion,
+  encodeLeaderQuestion,
+} from '../../src/node/membership/members-answer.ts';
 import { decodeNumber, encodeNumber } from '../../src/node/meta.ts';
 import {
   decodePayload,
@@ -75,6 +87,16 @@ const readmittedSystem = {
   ...system,
   members: first === undefined ? [] : [{ ...first, replicaId: 1_025, nonce: '5e' }, ...others],
 };
+
+const roster = withMember(system, {
+  nodeId: 'd',
+  endpoint: 'd:1',
+  nonce: '4d',
+  phase: 'joiningAsVoter',
+});
+const accepted = { ballot: 2, record: { ...system, ...roster } };
+const pledge = { nonce: '1f', promised: 3, accepted };
+const endpoints = new Map([['a', 'a:1']]);
 
 const payload = new OutgoingPayload(textSample('order'), textSample('{"id":7}'));
 payload.timestamp = 7_000_000_000_000;
@@ -164,16 +186,99 @@ export const hostDecoders: readonly Decoder[] = [
     name: 'membership-changes',
     covers: ['cluster/membership-changes.ts#decodeMembershipChanges'],
     form: 'bytes',
-    samples: [
-      encodeMembershipChanges([
-        { kind: 'addVoter', nodeId: 'a' },
-        { kind: 'remove', nodeId: 'nöde' },
-      ]),
-    ],
+    samples: [undefined, 7].map((plannedAtIndex) =>
+      encodeMembershipChanges({
+        plannedAtIndex,
+        changes: [
+          { kind: 'addVoter', nodeId: 'a' },
+          { kind: 'remove', nodeId: 'nöde' },
+        ],
+      }),
+    ),
     decode: decodeMembershipChanges,
     encode: encodeMembershipChanges,
     throws: ['MalformedBytesError'],
     bytesPerByte: 40,
+  }),
+  decoderOf({
+    name: 'roster',
+    covers: ['cluster/roster.ts#decodeRoster'],
+    form: 'bytes',
+    samples: [encodeRoster(roster)],
+    decode: decodeRoster,
+    encode: encodeRoster,
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 60,
+  }),
+  decoderOf({
+    name: 'pledge',
+    covers: ['cluster/pledge.ts#decodePledge'],
+    form: 'bytes',
+    samples: [encodePledge(pledge), encodePledge({ ...pledge, accepted: undefined })],
+    decode: decodePledge,
+    encode: encodePledge,
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 120,
+  }),
+  decoderOf({
+    name: 'join-question',
+    covers: ['node/joining/questions.ts#decodeQuestion'],
+    form: 'bytes',
+    samples: [
+      encodeQuestion({ kind: 'lookup', endpoint: 'd:1' }),
+      encodeQuestion({
+        kind: 'join',
+        clusterId: 'f00d',
+        nonce: '4d',
+        endpoint: 'd:1',
+        role: 'learner',
+      }),
+      encodeQuestion({ kind: 'prepare', ballot: 1 }),
+      encodeQuestion({ kind: 'accept', ...accepted }),
+    ],
+    decode: decodeQuestion,
+    encode: encodeQuestion,
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 120,
+  }),
+  decoderOf({
+    name: 'join-answer',
+    covers: [
+      'node/joining/questions.ts#decodeAnswer',
+      'node/formation/genesis-record.ts#readGenesis',
+    ],
+    form: 'bytes',
+    samples: [
+      encodeAnswer({
+        kind: 'member',
+        endpoints,
+        genesis: newGenesis(system, 'a', '1f'),
+        roster,
+        problem: 'no leader',
+      }),
+      encodeAnswer({
+        kind: 'newcomer',
+        endpoints,
+        pledge,
+        expectedCount: 3,
+        partitionCount: 8,
+        isGranted: true,
+      }),
+    ],
+    decode: decodeAnswer,
+    encode: encodeAnswer,
+    throws: ['MalformedBytesError', 'WAL_VERSION'],
+    bytesPerByte: 120,
+  }),
+  decoderOf({
+    name: 'leader-question',
+    covers: ['node/membership/members-answer.ts#decodeLeaderQuestion'],
+    form: 'bytes',
+    samples: [encodeLeaderQuestion({ settles: true, successor: 'b' })],
+    decode: decodeLeaderQuestion,
+    encode: encodeLeaderQuestion,
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 16,
   }),
   decoderOf({
     name: 'readmission',

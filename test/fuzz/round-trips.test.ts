@@ -201,8 +201,12 @@ goesAround(
 );
 goesAround(
   'changes of members that are passed on',
-  fc.array(fc.record({ kind: fc.constantFrom('addVoter', 'addLearner', 'remove'), nodeId }), {
-    maxLength: 5,
+  fc.record({
+    changes: fc.array(
+      fc.record({ kind: fc.constantFrom('addVoter', 'addLearner', 'remove'), nodeId }),
+      { maxLength: 5 },
+    ),
+    plannedAtIndex: fc.option(fc.nat(), { nil: undefined }),
   }),
   encodeMembershipChanges,
   decodeMembershipChanges,

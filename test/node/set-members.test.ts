@@ -5,66 +5,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import type { SetMembersResult } from '../../src/node/api.ts';
+import { beginWrites, membersOf } from '../support/changing-cluster.ts';
 import { withoutType } from '../support/earlier-version.ts';
-import {
-  codeOf,
-  electionMs,
-  type NodeCluster,
-  nodeCluster,
-  text,
-} from '../support/node-cluster.ts';
-
-/** The members of each partition, as one of its voters knows them. */
-function membersOf(cluster: NodeCluster, nodeId = 'a'): string[] {
-  const { roster } = cluster.node(nodeId).status();
-  return cluster
-    .node(nodeId)
-    .partitionIds()
-    .map((id) => {
-      const voters = roster.filter(({ voterOf }) => voterOf.includes(id));
-      const learners = roster.filter(({ learnerOf }) => learnerOf.includes(id));
-      const shown = (list: typeof roster): string => list.map((each) => each.nodeId).join('');
-      return `${shown(voters)}/${shown(learners)}`;
-    });
-}
+import { codeOf, electionMs, nodeCluster, text } from '../support/node-cluster.ts';
 
 function shown({ steps }: SetMembersResult): string[] {
   return steps.map(({ partitionId, voters, learners }) => {
     return `${partitionId}: ${voters.join('')}/${learners.join('')}`;
   });
-}
-
-/** Writes to all partitions until it is told to end. @returns what was acknowledged, by partition */
-function beginWrites(
-  cluster: NodeCluster,
-  nodeId: string,
-): { readonly acknowledged: string[][]; end(): Promise<void> } {
-  const node = cluster.node(nodeId);
-  const acknowledged: string[][] = node.partitionIds().map(() => []);
-  let isEnding = false;
-  const writers = node.partitionIds().slice(1);
-  const work = writers.map(async (id) => {
-    for (let number = 0; !isEnding; number++) {
-      const value = `${id}-${number}`;
-      try {
-        await node.replicate(id, 'put', text(value));
-        acknowledged[id]?.push(value);
-      } catch (error) {
-        // Writes may fail while leadership moves; only the acknowledged ones count.
-        assert.ok(isKommanderError(error) && error.retryable, codeOf(error));
-      }
-      await new Promise<void>((resolve) => {
-        cluster.time.setTimer(3, resolve);
-      });
-    }
-  });
-  return {
-    acknowledged,
-    async end() {
-      isEnding = true;
-      await cluster.drive(Promise.all(work));
-    },
-  };
 }
 
 test('nodes leave and come to all partitions under writes, and no acknowledged write is lost', async () => {

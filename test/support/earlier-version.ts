@@ -27,3 +27,17 @@ export function withoutType(transport: Transport, type: string): Transport {
       }),
   };
 }
+
+/** Sends what releases send that have no versions of the roster. */
+export function withoutRoster(transport: Transport): Transport {
+  return {
+    ...transport,
+    open: (context) => transport.open({ ...context, answer: undefined as never }),
+    send(peer, lane, { timestamp, items }, sent) {
+      const earlier = items.map((item) =>
+        item.kind === 'genesis' ? { ...item, roster: undefined, starts: undefined } : item,
+      );
+      return transport.send(peer, lane, { timestamp, items: earlier }, sent);
+    },
+  };
+}

@@ -20,6 +20,8 @@ import { type NodeDisk, nodeDisk } from './node-disk.ts';
 export interface NodeClusterOptions {
   /** 1 … 9 (default 3); they are called a, b, c, … */
   readonly nodes?: number;
+  /** How many of them are listed as first members (default: all). The others are opened with `join` or `bootstrapExpect`. */
+  readonly firstMembers?: number;
   readonly seed?: number;
   readonly partitions?: number;
   /** Settings of every node. */
@@ -53,6 +55,9 @@ export interface NodeCluster extends AsyncDisposable {
   journal(nodeId: NodeId, partitionId?: number): Journal;
   /** Opens a node on its seat's disk; `settings` go over those of the cluster. */
   open(nodeId: NodeId, settings?: Partial<NodeOptions>): Promise<KommanderNode>;
+  /** As `open`, without letting time pass. */
+  begin(nodeId: NodeId, settings?: Partial<NodeOptions>): Promise<KommanderNode>;
+  /** Opens the first members. */
   openAll(): Promise<void>;
   /** The process is gone at once; its disk keeps what was synced. */
   crash(nodeId: NodeId): Promise<void>;
@@ -101,7 +106,8 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
   const hasMachine = !('machine' in options) || makeMachine !== undefined;
   const nodeIds = 'abcdefghi'.slice(0, nodes).split('');
   const members: Record<NodeId, Endpoint> = {};
-  for (const [position, nodeId] of nodeIds.entries()) members[nodeId] = `127.0.0.1:${position + 1}`;
+  const endpointOf = (nodeId: NodeId): Endpoint => `127.0.0.1:${nodeIds.indexOf(nodeId) + 1}`;
+  for (const nodeId of nodeIds.slice(0, options.firstMembers)) members[nodeId] = endpointOf(nodeId);
   const time = virtualClock();
   const network = memoryNetwork();
   const seats = new Map<NodeId, Seat>();
@@ -109,7 +115,7 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
   for (const nodeId of nodeIds) {
     seats.set(nodeId, {
       nodeId,
-      endpoint: must(members[nodeId], 'every seat has an endpoint'),
+      endpoint: endpointOf(nodeId),
       disk: nodeDisk(),
       node: undefined,
       clock: undefined,
@@ -138,14 +144,13 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
     seat.clock = clock;
     seat.transport = transport;
     seat.journals.clear();
+    const isListed = (ownSettings.join ?? ownSettings.bootstrapExpect) === undefined;
     const node = await openNode({
       nodeId,
       listen: seat.endpoint,
-      members,
-      partitions,
+      ...(isListed ? { members, partitions, discovery: staticDiscovery(members) } : {}),
       wal: seat.disk.attach(clock),
       transport,
-      discovery: staticDiscovery(members),
       clock,
       seed: seed * 1_000 + lives,
       logger: (event) => {
@@ -170,8 +175,9 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
     journal: (nodeId, partitionId = 1) =>
       must(cluster.seat(nodeId).journals.get(partitionId), 'the partition has a journal'),
     open: (nodeId, ownSettings) => cluster.drive(begin(nodeId, ownSettings)),
+    begin,
     async openAll() {
-      await cluster.drive(Promise.all(nodeIds.map((nodeId) => begin(nodeId))));
+      await cluster.drive(Promise.all(Object.keys(members).map((nodeId) => begin(nodeId))));
     },
     async crash(nodeId) {
       const seat = cluster.seat(nodeId);
