@@ -360,7 +360,7 @@ async function copyStore(from: string, to: string): Promise<void> {
 /** Flips a bit in the first copy of entry `index`'s payload in the journal. */
 async function damageJournal(path: string, index: number): Promise<void> {
   const file = join(path, journalName);
-  const at = (await readFile(file)).indexOf(`entry ${index}`);
+  const at = (await readFile(file)).indexOf(`entry ${index};`);
   assert.ok(at > 0);
   await flipFile(file, at, 0x20);
 }

@@ -29,7 +29,8 @@ export async function inDirectory(body: (path: string) => Promise<void>): Promis
 export function entriesFrom(index: number, term: number, count: number): Entry[] {
   const payloads = Array.from({ length: count }, (_, i) => ({
     kind: EntryKind.normal,
-    bytes: Uint8Array.from(Buffer.from(`entry ${index + i}`)),
+    // With an end mark, a search for entry 20 does not find entry 2 and whatever byte follows it.
+    bytes: Uint8Array.from(Buffer.from(`entry ${index + i};`)),
   }));
   return numbered(laidOut(payloads), { index, term });
 }
