@@ -1,6 +1,6 @@
 // The listening side of a node: hands what was asked to the part that answers it. Frames of peers come over gRPC
-// (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts); every other path is a call of a client, which is authenticated as
-// peers are.
+// (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), questions of other nodes go to questions/question-handler.ts; every
+// other path is a call of a client, which is authenticated as peers are.
 
 import {
   Http2ServerRequest,
@@ -19,6 +19,8 @@ import type { HttpRequest, HttpResponse } from './http/request-body.ts';
 import { type Listener, openListener } from './inbound/listener.ts';
 import { PeerGate } from './inbound/peer-gate.ts';
 import type { NetworkNode } from './network-node.ts';
+import { QuestionHandler } from './questions/question-handler.ts';
+import { askRoute, introduceRoute } from './questions/question-wire.ts';
 import { isPeerRoute, RestHandler } from './rest/rest-handler.ts';
 import { unansweredMessage } from './session-monitor.ts';
 
@@ -52,10 +54,9 @@ export class NetworkServer {
     const gate = this.#gate;
     const { http1, http2 } = this.#listener;
     const rest = new RestHandler(gate);
-    const routes = nodeRouteServer({
-      ...this.#node.context,
-      authorize: authorizeBy(this.#node),
-    });
+    const questions = new QuestionHandler(gate);
+    const { calls, clock, observer } = this.#node.context;
+    const routes = nodeRouteServer({ calls, clock, observer, authorize: authorizeBy(this.#node) });
     const answerCall = (request: HttpRequest, response: HttpResponse): void => {
       this.#calls.take(request, response, () => void routes.take(request, response));
     };
@@ -71,6 +72,7 @@ export class NetworkServer {
       const path = String(headers[':path']);
       if (path === streamPath) takeGrpcStream(gate, stream, headers);
       else if (isPeerRoute(path)) rest.take(stream, headers);
+      else if (path === introduceRoute || path === askRoute) questions.take(stream, headers);
       else {
         const request = new Http2ServerRequest(stream, headers, {}, rawHeaders);
         answerCall(request, new Http2ServerResponse(stream));

@@ -11,6 +11,7 @@ import {
   type Endpoint,
   type Frame,
   Lane,
+  type NodeAnswer,
   type NodeId,
   type Transport,
   type TransportContext,
@@ -28,6 +29,8 @@ import { NetworkServer } from './network-server.ts';
 import { ConnectQueue } from './outbound/connect-queue.ts';
 import { PeerAddresses } from './outbound/peer-addresses.ts';
 import { type OpenLink, PeerLane } from './outbound/peer-lane.ts';
+import { notOpen } from './questions/open-questions.ts';
+import { QuestionClient } from './questions/question-client.ts';
 import { RefusalLog } from './refusal-log.ts';
 import { checkListen, openSecurity, type Security } from './security/security.ts';
 import { SessionMonitor } from './session-monitor.ts';
@@ -56,6 +59,7 @@ class OpenableTransport implements NetworkTransport {
   readonly #peers: Map<NodeId, Peer> = new Map();
   #node: NetworkNode | undefined;
   #server: NetworkServer | undefined;
+  #questions: QuestionClient | undefined;
   #closing: Promise<void> | undefined;
   /** Set by the first call of `open`. */
   #opening: Promise<Endpoint> | undefined;
@@ -114,6 +118,7 @@ class OpenableTransport implements NetworkTransport {
       refusals: new RefusalLog(clock, observer),
       security,
     };
+    this.#questions = new QuestionClient(this.#node);
     this.#renewOnChange(security);
     return new NetworkServer(this.#node, (peer) => this.#wake(peer));
   }
@@ -155,6 +160,11 @@ class OpenableTransport implements NetworkTransport {
     return peer !== undefined && laneFor(peer, lane).trySend(frame, sent);
   }
 
+  async ask(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer> {
+    if (this.#questions === undefined || this.#closing !== undefined) throw notOpen(endpoint);
+    return await this.#questions.ask(endpoint, question);
+  }
+
   stats(): TransportStats {
     return { ...this.#counters };
   }
@@ -167,6 +177,7 @@ class OpenableTransport implements NetworkTransport {
   async #close(): Promise<void> {
     for (const peer of this.#peers.values()) for (const lane of lanesOf(peer)) lane.close();
     this.#peers.clear();
+    this.#questions?.close();
     await this.#server?.answered();
     this.#node?.sessions.close();
     this.#node?.security.close();

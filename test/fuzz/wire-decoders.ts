@@ -31,6 +31,13 @@ import {
 import { nonceBytes } from '../../src/transport/handshake/challenge.ts';
 import { handshakeWith, protocolVersionMax } from '../../src/transport/handshake/handshake.ts';
 import { malformed } from '../../src/transport/malformed.ts';
+import { unanswered } from '../../src/transport/questions/open-questions.ts';
+import {
+  decodeFailure,
+  encodeFailure,
+  introductionHeaders,
+  readIntroduction,
+} from '../../src/transport/questions/question-wire.ts';
 import { decodeItems, encodeItems, routeOf } from '../../src/transport/rest/frame-json.ts';
 import {
   decodeAnswer,
@@ -267,6 +274,29 @@ export const wireDecoders: readonly Decoder[] = [
     encode: (nonce) => headerLines({ 'kommander-nonce': Buffer.from(nonce).toString('hex') }),
     throws: ['MALFORMED_MESSAGE', 'NOT_AUTHENTICATED'],
     bytesPerByte: 200,
+    weight: 0.25,
+  }),
+  decoderOf({
+    name: 'question-introduction',
+    covers: ['transport/questions/question-wire.ts#readIntroduction'],
+    form: 'text',
+    samples: [undefined, new Uint8Array(nonceBytes)].map((nonce) =>
+      headerLines(introductionHeaders({ nodeId: 'node-a', nonce })),
+    ),
+    decode: (bytes) => readIntroduction(headersOf(bytes)),
+    encode: (introduction) => headerLines(introductionHeaders(introduction)),
+    throws: ['MALFORMED_MESSAGE'],
+    bytesPerByte: 200,
+    weight: 0.25,
+  }),
+  decoderOf({
+    name: 'question-failure',
+    covers: ['transport/questions/question-wire.ts#decodeFailure'],
+    form: 'json',
+    samples: [encodeFailure(unanswered('[::1]:8001', 'the link is cut'))],
+    decode: decodeFailure,
+    throws: ['MALFORMED_MESSAGE'],
+    bytesPerByte: 128,
     weight: 0.25,
   }),
   decoderOf({

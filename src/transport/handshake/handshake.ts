@@ -4,7 +4,13 @@
 import { isNodeId } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Observer } from '../../ports/observer.ts';
-import type { Endpoint, Lane, NodeId, NodeIdentity } from '../../ports/transport.ts';
+import {
+  type Endpoint,
+  type Lane,
+  type NodeId,
+  type NodeIdentity,
+  noClusterId,
+} from '../../ports/transport.ts';
 
 /** Protocol versions that this release supports, inclusive. */
 export const protocolVersionMin = 1;
@@ -67,6 +73,11 @@ export function handshakeProblem(
   ownVersionMax: number,
 ): KommanderError | undefined {
   const { clusterId, nodeId, formedBy } = identity;
+  if (clusterId === noClusterId) {
+    return new KommanderError(`node ${nodeId} has not joined a cluster yet`, {
+      code: 'TRANSPORT_FAILED',
+    });
+  }
   if (handshake.clusterId !== clusterId) {
     const formed = formedBy === undefined ? '' : `, formed by ${formedBy}`;
     return new KommanderError(
@@ -92,6 +103,11 @@ export function handshakeProblem(
     );
   }
   return undefined;
+}
+
+/** Whether the code of a refusal only says "not yet": nothing is wrong, so neither side reports `peer-refused`. */
+export function isPostponed(code: unknown): boolean {
+  return code === 'TRANSPORT_FAILED';
 }
 
 /** The error for an endpoint at which an unexpected node answers. */

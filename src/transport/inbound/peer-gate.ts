@@ -7,7 +7,7 @@ import type { KommanderError } from '../../base/errors.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import { type DecodedFrame, FrameDecoder } from '../frames/frame-decoder.ts';
 import { notProven } from '../handshake/challenge.ts';
-import { type Handshake, handshakeProblem } from '../handshake/handshake.ts';
+import { type Handshake, handshakeProblem, isPostponed } from '../handshake/handshake.ts';
 import { type NetworkNode, widen } from '../network-node.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { tlsSocketOf } from '../security/security.ts';
@@ -36,7 +36,7 @@ export class PeerGate {
     const lanes = new InboundLanes(node.context.clock);
     this.#lanes = lanes;
     // When a secret is removed, peers that authenticated with it have to use another one.
-    node.security.secrets?.onChange(() => lanes.endWhere(({ secret }) => this.#isRemoved(secret)));
+    node.security.secrets?.onChange(() => lanes.endWhere(({ secret }) => this.isRemoved(secret)));
   }
 
   get isClosed(): boolean {
@@ -65,11 +65,12 @@ export class PeerGate {
       handshakeProblem(context.identity, handshake, settings.protocolVersionMax);
     if (error !== undefined) return decide(error);
     this.#lanes.admit(handshake, (refusal) =>
-      decide(refusal ?? (this.#isRemoved(secret) ? notProven(handshake.nodeId) : undefined)),
+      decide(refusal ?? (this.isRemoved(secret) ? notProven(handshake.nodeId) : undefined)),
     );
   }
 
-  #isRemoved(secret: Secret | undefined): boolean {
+  /** Whether the secret that a caller authenticated with is no longer accepted. */
+  isRemoved(secret: Secret | undefined): boolean {
     return secret !== undefined && this.node.security.secrets?.current().includes(secret) !== true;
   }
 
@@ -114,6 +115,7 @@ export class PeerGate {
     peer: NodeId | undefined,
     error: KommanderError,
   ): void {
+    if (isPostponed(error.code)) return;
     const { counters, refusals } = this.node;
     counters.peersRefused += 1;
     const endpoint = remoteEndpoint(session);

@@ -8,6 +8,7 @@ import type { Endpoint, Frame, Lane, NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../deadline.ts';
 import {
   type AcceptedHandshake,
+  isPostponed,
   protocolVersionMin,
   sameClusterAdvice,
   wrongNode,
@@ -215,6 +216,7 @@ export class PeerLane {
 
   #refuse(connection: Connection, error: KommanderError): void {
     if (!this.#isCurrent(connection)) return;
+    if (isPostponed(error.details.code)) return this.#lose(connection, error.message);
     const { context, counters, refusals } = this.#node;
     const { peer, endpoint } = this.#options.target;
     counters.peersRefused += 1;

@@ -6,6 +6,7 @@ import { connect as connectTcp, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import { firstHttp2Settings, type NetworkNode, sessionMemory, widen } from '../network-node.ts';
 import { bodyBytesMax } from '../rest/requests.ts';
 import { tlsSocketOf } from '../security/security.ts';
@@ -19,7 +20,13 @@ export interface SessionEvents {
   refused(error: KommanderError): void;
   /** It takes no new streams, and closes when the present ones have ended. */
   retiring(): void;
-  lost(reason: string): void;
+  lost(reason: string, cause?: Error): void;
+}
+
+/** Where a session goes. */
+export interface SessionTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'> {
+  /** Undefined: not known yet. The caller checks the owner of the certificate once it is. */
+  readonly peer: NodeId | undefined;
 }
 
 /**
@@ -31,7 +38,7 @@ const silentPart = 1 / 4;
 /** Opens a session; no callback is called before this has returned. */
 export function openPeerSession(
   node: NetworkNode,
-  { peer, endpoint, addresses }: LaneTarget,
+  { peer, endpoint, addresses }: SessionTarget,
   events: SessionEvents,
 ): ClientHttp2Session {
   const { tls, secrets } = node.security;
@@ -67,7 +74,7 @@ export function openPeerSession(
   });
   session.on('error', (error: Error) => {
     if (isKommanderError(error)) events.refused(error);
-    else events.lost(error.message);
+    else events.lost(error.message, error);
   });
   session.on('goaway', (code) => {
     if (code === constants.NGHTTP2_NO_ERROR) events.retiring();

@@ -8,6 +8,7 @@ import { Lane } from '../../ports/transport.ts';
 import type { AcceptedHandshake, Handshake } from '../handshake/handshake.ts';
 import {
   choice,
+  type FieldCodecs,
   type JsonCodec,
   optional,
   readBody,
@@ -56,16 +57,17 @@ export interface HandshakeAnswer {
   readonly proof: string | undefined;
 }
 
+/** An error as it is sent to another node. */
+export const refusalFields: FieldCodecs<NonNullable<HandshakeAnswer['refused']>> = {
+  code: text(64),
+  message: text(4_096),
+  details: { write: (details) => details, read: detailsOf },
+};
+
 const answerCodec = record<HandshakeAnswer>({
   challenged: optional(record({ nonce })),
   accepted: optional(record({ clusterId, nodeId, incarnation: number, protocolVersion: number })),
-  refused: optional(
-    record({
-      code: text(64),
-      message: text(4_096),
-      details: { write: (details) => details, read: detailsOf },
-    }),
-  ),
+  refused: optional(record(refusalFields)),
   proof: optional(hash),
 });
 

@@ -1,6 +1,6 @@
 // Receives the bodies of HTTP/2 requests with a limit, and answers in JSON.
 
-import type { ServerHttp2Stream } from 'node:http2';
+import type { Http2Stream, ServerHttp2Stream } from 'node:http2';
 import { ByteWriter } from '../../base/bytes.ts';
 
 /**
@@ -9,7 +9,7 @@ import { ByteWriter } from '../../base/bytes.ts';
  * @param mayHold called for every chunk, with its size and the size so far; after false the rest is ignored
  */
 export function readWhole(
-  stream: ServerHttp2Stream,
+  stream: Http2Stream,
   mayHold: (pieceBytes: number, bytes: number) => boolean,
   take: (body: Uint8Array) => void,
 ): void {

@@ -106,9 +106,9 @@ export class TlsMaterial {
   /**
    * For `connect` of `node:tls`, to node `peer`; the caller adds the address and `ALPNProtocols`. The handshake fails with
    * `WRONG_CERTIFICATE` if another node answers. With pinned keys it does not fail: call `peerProblem` once connected,
-   * before sending.
+   * before sending. Without `peer` the certificate may be anybody's, but has to be valid.
    */
-  clientOptions(peer: NodeId): ConnectionOptions {
+  clientOptions(peer: NodeId | undefined): ConnectionOptions {
     return {
       secureContext: this.#contents.context,
       rejectUnauthorized: this.#pinned === undefined,
@@ -119,9 +119,10 @@ export class TlsMaterial {
 
   /**
    * Returns `WRONG_CERTIFICATE` if the other side of a connection is not node `nodeId`; undefined if its certificate
-   * belongs to that node, or if the other side is a caller without a certificate in mode `tls`.
+   * belongs to that node, or if the other side is a caller without a certificate in mode `tls`. Without `nodeId` any valid
+   * certificate will do.
    */
-  peerProblem(socket: TLSSocket, nodeId: NodeId): KommanderError | undefined {
+  peerProblem(socket: TLSSocket, nodeId: NodeId | undefined): KommanderError | undefined {
     const certificate = shownBy(socket);
     if (certificate === undefined && this.#context.mode === 'tls') return undefined;
     return this.#proofProblem(socket, certificate) ?? this.#ownerProblem(certificate, nodeId);
@@ -196,9 +197,10 @@ export class TlsMaterial {
 
   #ownerProblem(
     certificate: X509Certificate | undefined,
-    nodeId: NodeId,
+    nodeId: NodeId | undefined,
   ): KommanderError | undefined {
-    if (certificate === undefined || belongsTo(certificate, nodeId, this.#pinned)) return undefined;
+    if (certificate === undefined || nodeId === undefined) return undefined;
+    if (belongsTo(certificate, nodeId, this.#pinned)) return undefined;
     const names = ownerNames(certificate, this.#pinned);
     const way = this.#pinned === undefined ? `give it one with the DNS name ${nodeId}` : 'see pins';
     return wrongCertificate(
