@@ -22,7 +22,7 @@ const state = genesisState(
 
 test('a readmission follows on the present number of a member, and any other one comes too late', () => {
   const once = readmitted(state, { nodeId: 'b', replicaId: 1_026, nonce: 'n' });
-  assert.deepEqual(once.members[1], { nodeId: 'b', replicaId: 1_026, endpoint: 'h:2', nonce: 'n' });
+  assert.deepEqual(once.members[1], { ...state.members[1], replicaId: 1_026, nonce: 'n' });
   assert.deepEqual(once.members[0], state.members[0]);
   for (const late of [
     { nodeId: 'b', replicaId: 1_026, nonce: 'other' },

@@ -74,8 +74,9 @@ test('of two addresses of a member the one of its later start counts, whoever pa
   await cluster.run(electionMs);
   assert.equal(endpointOf('c'), moved, 'what b knew before is outdated');
   passOn('127.0.0.1:10', Number.MAX_SAFE_INTEGER);
-  await cluster.run(electionMs);
+  await cluster.time.settle();
   assert.equal(endpointOf('c'), '127.0.0.1:10');
+  await cluster.until(() => endpointOf('c') === moved, 'a finds c at its committed address again');
 });
 
 test('a member that returns to its first address is found there, without a word about it in its options', async () => {

@@ -256,7 +256,7 @@ test('an abort that comes during a handover is not passed on to the new leader',
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
-  // The successor never hears of its luck: the handover goes on for an election timeout.
+  // The successor is not told yet, so the handover goes on.
   cluster.network.dropWhen(({ frame }) =>
     frame.items.some((item) => item.kind === 'raft' && item.message.type === 'timeoutNow'),
   );
@@ -270,8 +270,8 @@ test('an abort that comes during a handover is not passed on to the new leader',
   controller.abort();
   assert.equal((await cluster.driveFailure(queued)).code, 'ABORTED');
   cluster.network.dropWhen(undefined);
-  await cluster.driveFailure(transfer);
-  await cluster.makeLeader('b');
+  // The leader repeats its word at every tick.
+  await cluster.drive(transfer);
   await cluster.drive(cluster.node('a').replicate(1, 'put', text('after')));
   assert.deepEqual(
     cluster.journal('a').entries.map((entry) => entry.text),

@@ -282,7 +282,7 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
     if (other.type === 'heartbeat' && other.readRound === undefined) return true;
   }
   // Nodes of that time skip fields that they do not know.
-  const known = said.kind === 'genesis' ? { ...said, starts: undefined } : said;
+  const known = said.kind === 'genesis' ? { ...said, starts: undefined, roster: undefined } : said;
   return isDeepStrictEqual(shownItems([known]), shownItems([recorded]));
 }
 

@@ -83,11 +83,14 @@ test('the cluster id depends on the members and the number of partitions', () =>
 
 test('partition 0 restores members and partition map from its snapshot, not from the options', async () => {
   const replicated = genesisState(members, 3);
-  const holder = { system: genesisState(new Map([['a', 'h:1']]), 1), isSystemKnown: false };
+  const system = genesisState(new Map([['a', 'h:1']]), 1);
+  const holder = { system, roster: system, isSystemKnown: false };
   const machine = systemMachine({ system: replicated, isSystemKnown: true } as Host);
   const source = await (machine.snapshot?.() ?? assert.fail('it gives its state'));
-  await systemMachine(holder as Host).restore?.(snapshotDataOf(await bytesOfSnapshot(source)));
-  assert.deepEqual(holder, { system: replicated, isSystemKnown: true });
+  await systemMachine(holder as unknown as Host).restore?.(
+    snapshotDataOf(await bytesOfSnapshot(source)),
+  );
+  assert.deepEqual(holder, { system: replicated, roster: replicated, isSystemKnown: true });
 });
 
 test('the stored form of a genesis record does not change', () => {

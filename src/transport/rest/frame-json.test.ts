@@ -160,6 +160,8 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
         earlier: [{ incarnation: 2, startId: '0b5a66f1' }],
       },
     ],
+    roster: Uint8Array.of(1, 3, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
+    wantsAnswer: true,
   },
 };
 
