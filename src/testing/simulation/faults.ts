@@ -7,6 +7,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import { syncMsHealthy } from './disk.ts';
 import type { PlannedFault } from './fault-plan.ts';
+import { fleetChanges } from './fleet/changes.ts';
 import { restoreWhenKnown, takeImage } from './images.ts';
 import {
   askForCheckpoint,
@@ -58,6 +59,8 @@ export function happen(world: World, fault: PlannedFault): void {
 }
 
 const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void>> = {
+  ...fleetChanges,
+
   crash(world, random) {
     const life = someLife(world, random);
     if (life === undefined) return;

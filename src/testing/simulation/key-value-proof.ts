@@ -17,9 +17,9 @@ export function keyValueProof(
   over: Partial<KeyValueSimulation> = {},
 ): KeyValueSimulation {
   const random = streamOf(seed, 'proof');
-  const nodes = oneOf(random, [3, 3, 5, 5, 7]);
+  const nodes = oneOf(random, profile === 'fleet' ? [4, 5, 7] : [3, 3, 5, 5, 7]);
   // One partition under many writers of large values: its log is long, and every entry is a message of its own.
-  const isHeavy = random.below(4) === 0;
+  const isHeavy = random.below(4) === 0 && profile !== 'fleet';
   // Entries that travel one by one reach a quorum one by one.
   const isApart = profile === 'moments';
   const partitions = isHeavy ? 1 : oneOf(random, [1, 2, 4]);

@@ -1,7 +1,6 @@
 // The processes of a simulated cluster: how they start on a seat's disk, what they report, and how they end. A process
 // that failed is restarted as an operator would.
 
-import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
@@ -14,6 +13,8 @@ import type { TraceEvent } from '../../raft/trace.ts';
 import { Role } from '../../raft/types.ts';
 import type { CrashKind } from './disk.ts';
 import { newDurableView, watchedWal } from './durable-view.ts';
+import { entranceOptions } from './fleet/entrances.ts';
+import { checkRemoved } from './fleet/rules.ts';
 import { crashStates } from './machine-store.ts';
 import { logListeners, machineOf, noteJump, noteMembers } from './machines.ts';
 import { streamOf } from './options.ts';
@@ -46,6 +47,7 @@ export function beginLife(world: World, seat: Seat): void {
     ended,
     diskFailuresBefore: seat.disk.failureCount,
     diskRefusalsBefore: seat.disk.refusedCount,
+    isRemoved: false,
     host: undefined,
     node: undefined,
   };
@@ -62,12 +64,13 @@ async function openLife(world: World, life: Life): Promise<void> {
   const host = await openHost(
     {
       nodeId,
-      listen: must(world.members[nodeId], 'every seat has an endpoint'),
-      members: world.members,
+      listen: seat.endpoint,
+      ...(world.fleet === undefined
+        ? { members: world.members, discovery: staticDiscovery(world.members) }
+        : entranceOptions(world, life)),
       partitions: world.settings.partitions,
       wal: watchedWal(disk.wal(clock), seat.durable),
       transport: world.network.transport(nodeId, clock),
-      discovery: staticDiscovery(world.members),
       ...(world.settings.machines === 'none'
         ? { listeners: logListeners(world, life) }
         : { stateMachine: (partitionId) => machineOf(world, life, partitionId) }),
@@ -93,6 +96,17 @@ function noteOpenFailed(world: World, life: Life, error: unknown): void {
   if (isKommanderError(error, 'WAL_CORRUPT') && seat.expected === 'damaged') {
     world.coverage.damageFound += 1;
     loseSeat(world, seat);
+    return;
+  }
+  if (isKommanderError(error, 'NODE_REMOVED')) {
+    world.coverage.removedNotOpened += 1;
+    retireSeat(world, seat);
+    return;
+  }
+  const isWaiting = isKommanderError(error, 'NODE_WIPED') && seat.expected === 'readmission';
+  if (isWaiting || isKommanderError(error, 'JOIN_TIMEOUT')) {
+    world.coverage.joinRepeated += 1;
+    beginLater(world, seat, world.random.below(500));
     return;
   }
   if (isRot(seat, error)) {
@@ -158,6 +172,20 @@ export function loseSeat(world: World, seat: Seat): void {
   if (seat.life !== undefined) endLife(world, seat.life, 'kill');
   seat.isLost = true;
   world.log.note('lost', { nodeId: seat.nodeId }, { expected: seat.expected });
+}
+
+/** The process of a removed node is left running for a while, to see that it stays silent. */
+export function noteRemoved(world: World, life: Life): void {
+  if (life.isRemoved) return;
+  life.isRemoved = true;
+  world.coverage.removedStopped += 1;
+  life.clock.setTimer(2 * world.settings.electionMs, () => retireSeat(world, life.seat));
+}
+
+function retireSeat(world: World, seat: Seat): void {
+  checkRemoved(world, seat);
+  seat.expected = undefined;
+  loseSeat(world, seat);
 }
 
 /** Empties the disk of a seat without a process. */
@@ -230,7 +258,8 @@ function afterDiskFailure(world: World, seat: Seat): void {
 function observed(world: World, life: Life, { name, level, fields }: ObservedEvent): void {
   if (life.clock.isDead) return;
   const { nodeId } = life.seat;
-  const { partitionId, error, ...rest } = fields;
+  // The id of a cluster without listed members is truly random.
+  const { partitionId, error, clusterId: _clusterId, ...rest } = fields;
   const reported = error === undefined ? rest : { ...rest, error: textOf(error) };
   const where = typeof partitionId === 'number' ? { nodeId, partitionId } : { nodeId };
   if (level !== 'debug' || world.log.isRecording) world.log.note(name, where, reported);

@@ -3,11 +3,14 @@
 // bandwidth, silence in one direction. What is on its way when its sender dies still arrives.
 
 import { must } from '../../base/assert.ts';
+import { KommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
+  type Endpoint,
   type Frame,
   Lane,
+  type NodeAnswer,
   type NodeId,
   type Transport,
   type TransportContext,
@@ -17,6 +20,7 @@ import { type EncodedFrame, FrameEncoder } from '../../transport/frames/frame-en
 import {
   handshakeProblem,
   handshakeWith,
+  isPostponed,
   protocolVersionMax,
   reportRefusal,
 } from '../../transport/handshake/handshake.ts';
@@ -99,6 +103,7 @@ interface Port {
 
 interface Peer {
   readonly nodeId: NodeId;
+  readonly endpoint: Endpoint;
   connection: Connection | undefined;
   failures: number;
 }
@@ -114,6 +119,7 @@ interface Connection {
 
 /** As the gRPC transport's `keepAliveMs`, three times. */
 const keepAliveMs = 3_000;
+const questionTimeoutMs = 2_000;
 const reconnectMsMin = 10;
 const reconnectMsMax = 320;
 const outboxBytesMax = 33_554_432;
@@ -183,10 +189,17 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
       network.ports.set(nodeId, port);
       return context.listen;
     },
-    setPeer(peerId) {
+    setPeer(peerId, endpoint) {
       const opened = must(port, 'peers are set after the transport was opened');
-      if (!opened.isOpen || opened.peers.has(peerId)) return;
-      const peer: Peer = { nodeId: peerId, connection: undefined, failures: 0 };
+      const former = opened.peers.get(peerId);
+      if (!opened.isOpen || former?.endpoint === endpoint) return;
+      opened.peers.delete(peerId);
+      if (former?.connection !== undefined) {
+        former.connection.isBroken = true;
+        clock.defer(() => opened.context.reachable(peerId, false));
+      }
+      if (endpoint === undefined) return;
+      const peer: Peer = { nodeId: peerId, endpoint, connection: undefined, failures: 0 };
       opened.peers.set(peerId, peer);
       connectSoon(network, opened, peer);
     },
@@ -199,6 +212,8 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
       for (const encoded of frames) dispatch(network, connection, lane, encoded);
       return oversizedCount === 0;
     },
+    ask: (endpoint, question) =>
+      ask(network, must(port, 'a transport is opened before it asks'), endpoint, question),
     async close() {
       if (port?.isOpen !== true) return;
       port.isOpen = false;
@@ -206,6 +221,59 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
       for (const connection of connectionsTo(network, port)) breakLater(network, connection, 0.5);
     },
   };
+}
+
+function portAt({ ports }: Network, endpoint: Endpoint): Port | undefined {
+  return [...ports.values()].find(({ context }) => context.listen === endpoint);
+}
+
+/** The question and its answer may each be lost, or arrive after the caller has given up. */
+function ask(
+  network: Network,
+  port: Port,
+  endpoint: Endpoint,
+  question: Uint8Array,
+): Promise<NodeAnswer> {
+  return new Promise((resolve, reject) => {
+    const target = port.isOpen ? portAt(network, endpoint) : undefined;
+    const isReset =
+      target === undefined || linkOf(network, port.nodeId, target.nodeId).state === 'cut';
+    const deadline = port.clock.setTimer(isReset ? 1 : questionTimeoutMs, () => {
+      if (!isReset) network.coverage.questionLost += 1;
+      const details = { endpoint };
+      reject(
+        new KommanderError(`${endpoint} does not answer`, { code: 'TRANSPORT_FAILED', details }),
+      );
+    });
+    if (isReset) return;
+    const reply = (settle: () => void): void =>
+      carry(network, { from: target, to: port }, () => {
+        deadline.cancel();
+        settle();
+      });
+    carry(network, { from: port, to: target }, () => {
+      target.context.answer?.(port.nodeId, question).then(
+        (bytes) => reply(() => resolve({ nodeId: target.nodeId, bytes })),
+        (error: Error) => reply(() => reject(error)),
+      );
+    });
+  });
+}
+
+function carry(
+  network: Network,
+  { from, to }: Pick<Connection, 'from' | 'to'>,
+  arrive: () => void,
+): void {
+  const { random, time } = network;
+  const { state, quality } = linkOf(network, from.nodeId, to.nodeId);
+  if (!from.isOpen || state !== 'up' || happens(random, quality.loss)) return;
+  const spreadMs = quality.jitterMs + (happens(random, quality.spikes) ? quality.spikeMs : 0);
+  time.setTimer(quality.delayMs + random.unit() * spreadMs, () =>
+    to.clock.input(() => {
+      if (to.isOpen) arrive();
+    }),
+  );
 }
 
 function* connectionsTo(network: Network, port: Port): Generator<Connection> {
@@ -221,8 +289,9 @@ function connectSoon(network: Network, port: Port, peer: Peer): void {
   const backoffMs = Math.min(reconnectMsMin * 2 ** peer.failures, reconnectMsMax);
   const delayMs = 0.5 + random.unit() * backoffMs;
   port.clock.setTimer(delayMs, () => {
-    if (!port.isOpen || peer.connection !== undefined) return;
-    const target = network.ports.get(peer.nodeId);
+    if (!port.isOpen || peer.connection !== undefined || port.peers.get(peer.nodeId) !== peer)
+      return;
+    const target = portAt(network, peer.endpoint);
     const isOpen =
       target !== undefined &&
       !target.clock.isPaused &&
@@ -249,7 +318,8 @@ function isRefused(port: Port, peer: Peer, target: Port): boolean {
   const greeting = handshakeWith(peer.nodeId, Lane.control, port.context.identity);
   const error = handshakeProblem(target.context.identity, greeting, protocolVersionMax);
   if (error === undefined) return false;
-  const endpoint = target.context.listen;
+  if (isPostponed(error.code)) return true;
+  const { endpoint } = peer;
   reportRefusal(
     port.context.observer,
     { direction: 'outbound', peer: peer.nodeId, endpoint },

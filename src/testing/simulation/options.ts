@@ -9,7 +9,13 @@ import type { StateMachine } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { SequentialModel } from '../linearizability/history.ts';
-import { type FaultProfile, type ProfileName, profiles } from './profiles.ts';
+import {
+  type FaultProfile,
+  fixedNodeFaults,
+  fleetFaultKinds,
+  type ProfileName,
+  profiles,
+} from './profiles.ts';
 
 /** What a client does next. The workload draws it; the run carries it out and writes down what the client saw. */
 export type SimulatedOperation<Input, Output, Machine extends StateMachine> =
@@ -121,6 +127,8 @@ export interface SimulationSettings {
   readonly nodeIds: readonly NodeId[];
   readonly partitions: number;
   readonly profile: FaultProfile;
+  /** Nodes join, leave or move. */
+  readonly isFleet: boolean;
   readonly durationMs: number;
   readonly clients: number;
   readonly operationsMax: number;
@@ -179,6 +187,7 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
     nodeIds: 'abcdefg'.slice(0, nodes).split(''),
     partitions: whole('partitions', options.partitions ?? 4, 1, 64),
     profile,
+    isFleet: isFleet(profile),
     durationMs: whole('durationMs', options.durationMs ?? 60_000, 1, 86_400_000),
     clients: whole('clients', options.clients ?? 8, 1, 64),
     operationsMax: options.operationsMax ?? Number.POSITIVE_INFINITY,
@@ -189,6 +198,15 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
     hasClockFaults: random.below(2) === 0,
     machines: machinesOf(options),
   };
+}
+
+function isFleet({ weights }: FaultProfile): boolean {
+  const kinds = Object.entries(weights).flatMap(([kind, weight]) => (weight > 0 ? kind : []));
+  const changing = kinds.find((kind) => kind in fleetFaultKinds);
+  const fixed = fixedNodeFaults.find((kind) => kinds.includes(kind));
+  if (changing !== undefined && fixed !== undefined)
+    throw invalid('faults', `has ${changing} and ${fixed}, which needs nodes that stay the same`);
+  return changing !== undefined;
 }
 
 function machinesOf({ machines = 'inMemory', model }: AnySimulationOptions): MachineKind {

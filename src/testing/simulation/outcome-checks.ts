@@ -13,6 +13,7 @@ import { type Entry, EntryKind, type ReplicaId, Role } from '../../raft/types.ts
 import { bytesOfSnapshot } from '../snapshot-bytes.ts';
 import { type AppliedPlace, contentOf, lastPlace } from './applied-order.ts';
 import { type Clients, checkAcknowledged } from './clients.ts';
+import { fleetUnrest } from './fleet/rest.ts';
 import { partitionRecord } from './safety.ts';
 import { ViolationError } from './violation.ts';
 import { type Life, openLives, type World } from './world.ts';
@@ -63,7 +64,8 @@ function firstUnrest(world: World): Unrest | undefined {
     const what = partitionUnrest(world, partitionId);
     if (what !== undefined) return { partitionId, what };
   }
-  return undefined;
+  const what = world.fleet === undefined ? undefined : fleetUnrest(world);
+  return what === undefined ? undefined : { partitionId: undefined, what };
 }
 
 function partitionUnrest(world: World, partitionId: PartitionId): string | undefined {

@@ -4,6 +4,20 @@
 
 import type { CoverageState } from './coverage.ts';
 
+/** Changes of the cluster's nodes (`fleet/`). A run with any of them begins with only some of its nodes. */
+export const fleetFaultKinds = {
+  join: 'a node with an empty disk joins, perhaps under the name of a removed one',
+  remove: 'a node leaves or is removed, sometimes after its machine is gone',
+  replace: 'one call removes a voter and gives another node a vote',
+  setRole: 'a node becomes a voter, a learner, or a member without replicas',
+  setList: 'one call names all nodes that stay, with their roles',
+  startRemoved: 'a removed node is started again with its directory',
+  loseDisk: 'the disk of a member is emptied, and the member readmitted',
+  move: 'one or several nodes restart at other addresses',
+} as const;
+
+export type FleetFaultKind = keyof typeof fleetFaultKinds;
+
 /** Faults that are planned: each one begins at a moment and, where it lasts, ends by itself. */
 export const faultKinds = {
   crash: 'a process is killed, or its machine loses power',
@@ -40,7 +54,17 @@ export const faultKinds = {
   lostWord: 'the one message that a leader waits for is lost, and the connection stays',
 } as const;
 
-export type FaultKind = keyof typeof faultKinds;
+export type FaultKind = keyof typeof faultKinds | FleetFaultKind;
+
+/** Faults that count quorums among the first nodes, so that a fleet cannot have them. */
+export const fixedNodeFaults: readonly FaultKind[] = [
+  'damage',
+  'wipe',
+  'rollBack',
+  'rot',
+  'membership',
+  'divide',
+];
 
 export interface FaultProfile {
   /** How likely each kind is, beside the others; what is absent never happens. */
@@ -159,6 +183,7 @@ export type ProfileName =
   | 'pauses'
   | 'moments'
   | 'images'
+  | 'fleet'
   | 'long'
   | 'calm';
 
@@ -326,7 +351,66 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     noiseMax: 0,
     promises: [...alwaysPromised, 'outdatedFailed', 'wipedRefused', 'readmitted'],
   }),
-  /** Everything but older images, and it must reach everything. */
+  /** Nodes join, leave and move, among crashes and failures of the network. */
+  fleet: profile({
+    weights: {
+      join: 24,
+      remove: 8,
+      replace: 6,
+      setRole: 8,
+      setList: 4,
+      startRemoved: 4,
+      loseDisk: 8,
+      move: 5,
+      crash: 6,
+      crashInWrite: 6,
+      restart: 2,
+      blackout: 2,
+      isolate: 6,
+      split: 5,
+      noise: 2,
+      slowLink: 2,
+      pause: 3,
+      wallJump: 1,
+      slowDisk: 2,
+      fullDisk: 1,
+      failedSync: 1,
+      transfer: 3,
+      checkpoint: 5,
+    },
+    offPercent: 15,
+    gapMs: [100, 300, 800],
+    promises: [
+      ...alwaysPromised,
+      'snapshotInstalled',
+      'jointAtCrash',
+      'learnerPromoted',
+      'readmitted',
+      'founded',
+      'founderJoined',
+      'joinedAsVoter',
+      'joinedAsLearner',
+      'joinedAsNone',
+      'joinRepeated',
+      'nameJoinedAgain',
+      'roleSet',
+      'nodeRemoved',
+      'nodeLeft',
+      'nodeReplaced',
+      'listSet',
+      'removedWhileDown',
+      'removedStopped',
+      'removedNotOpened',
+      'readmittedByJoin',
+      'moveCommitted',
+      'movedTogether',
+      'callRepeated',
+      'callsOverlapped',
+      'callsContested',
+      'questionLost',
+    ],
+  }),
+  /** Everything but older images and changes of the nodes, and it must reach everything. */
   long: profile({
     weights: { ...everything, ...atMoments },
     trailingEntries: [0, 3, 20, 4_096],

@@ -23,6 +23,9 @@ import { type SimulatedDisk, simulatedDisk } from './disk.ts';
 import { eventLog } from './event-log.ts';
 import { type PlannedFault, planFaults } from './fault-plan.ts';
 import { happen, powerLossBehindSplit } from './faults.ts';
+import { operate } from './fleet/operator.ts';
+import { checkMaySend } from './fleet/rules.ts';
+import { newFleet } from './fleet/state.ts';
 import { checkHistory } from './history-check.ts';
 import { beginLife } from './lives.ts';
 import { healthyLink, type LinkQuality, simulatedNetwork } from './network.ts';
@@ -48,7 +51,15 @@ import { checkSent, newSafety } from './safety.ts';
 import { segmentDisk } from './segment-disk.ts';
 import { checkTouched } from './step-checks.ts';
 import { asViolation, ViolationError } from './violation.ts';
-import { type Life, newSeat, openLives, type Seat, type World } from './world.ts';
+import {
+  endpointAt,
+  type Life,
+  newSeat,
+  openLives,
+  type Seat,
+  seatOf,
+  type World,
+} from './world.ts';
 
 export interface SimulationResult {
   readonly seed: number;
@@ -162,6 +173,7 @@ async function trouble(
 ): Promise<void> {
   const { time, settings } = world;
   for (const seat of world.seats.values()) beginLife(world, seat);
+  if (world.fleet !== undefined) operate(world);
   for (const fault of parts.faults) {
     time.setTimer(fault.atMs, () => {
       if (!world.isOver) happen(world, fault);
@@ -303,13 +315,16 @@ function newWorld(
   const coverage = newCoverage();
   const time = virtualClock({ afterStep: () => checkTouched(world) });
   const members: Record<NodeId, Endpoint> = {};
-  for (const [place, nodeId] of nodeIds.entries()) members[nodeId] = `10.0.0.${place + 1}:8101`;
+  for (const [place, nodeId] of nodeIds.entries()) members[nodeId] = endpointAt(place);
+  const fleet = settings.isFleet ? newFleet(settings) : undefined;
   const clockRandom = streamOf(seed, 'clocks');
   const seats = new Map<NodeId, Seat>(
     nodeIds.map((nodeId) => [
       nodeId,
       newSeat({
         nodeId,
+        endpoint: endpointAt(nodeIds.indexOf(nodeId)),
+        isLost: fleet?.firstNodes.includes(nodeId) === false,
         replicaId: nodeIds.indexOf(nodeId) + 1,
         disk: newDisk(seed, nodeId, time),
         wallOffsetMs: settings.hasClockFaults ? clockRandom.below(20_000) - 10_000 : 0,
@@ -318,11 +333,12 @@ function newWorld(
     ]),
   );
   const nodeIdOf = (replicaId: ReplicaId): NodeId | undefined =>
-    nodeIds[(replicaId - 1) % memberCountMax];
+    fleet === undefined ? nodeIds[(replicaId - 1) % memberCountMax] : fleet.owners.get(replicaId);
   const safety = newSafety({
     coverage,
     durable: (nodeId) => must(seats.get(nodeId), 'every node has a seat').durable,
     durableOf(replicaId) {
+      if (fleet !== undefined) return [fleet.disks.get(replicaId) ?? []].flat();
       const seat = seats.get(nodeIdOf(replicaId) ?? '');
       if (seat === undefined) return [];
       // An older image in the place of the disk supports no commit.
@@ -346,6 +362,7 @@ function newWorld(
     coverage,
     sending: (from, _to, frame) => {
       try {
+        checkMaySend(seatOf(world, from));
         checkSent(safety, from, frame, (partitionId) => {
           const host = seats.get(from)?.life?.host;
           return host?.partitions.get(partitionId)?.raft;
@@ -376,6 +393,7 @@ function newWorld(
     safety,
     seats,
     members,
+    fleet,
     random: streamOf(seed, 'world'),
     makeMachine: options.stateMachine,
     invariant: options.invariant,

@@ -3,11 +3,20 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { Partition } from '../../node/partition.ts';
+import { hasLeft } from '../../node/roster/adoption.ts';
 import { lastTerm, termAt } from '../../raft/log.ts';
 import { quorumIndex } from '../../raft/quorum.ts';
 import type { RaftState } from '../../raft/state.ts';
 import { Role } from '../../raft/types.ts';
-import { afterMachineFailure, isRot, loseSeat, noteRotten, replaceFailed } from './lives.ts';
+import { checkFleetNode } from './fleet/rules.ts';
+import {
+  afterMachineFailure,
+  isRot,
+  loseSeat,
+  noteRemoved,
+  noteRotten,
+  replaceFailed,
+} from './lives.ts';
 import { noteLogOnly } from './machines.ts';
 import { noteRefused } from './operator.ts';
 import { checkReplica, newReplicaWatch, partitionRecord, type ReplicaWatch } from './safety.ts';
@@ -27,6 +36,11 @@ export function checkTouched(world: World): void {
 function checkLife(world: World, life: Life): void {
   const { host } = life;
   if (host === undefined) return;
+  if (world.fleet !== undefined) checkFleetNode(world, life.seat, host);
+  if (host.failure?.code === 'NODE_REMOVED' || (host.state === 'closed' && hasLeft(host))) {
+    noteRemoved(world, life);
+    return;
+  }
   if (host.state === 'failed') {
     replaceFailed(world, life);
     return;

@@ -16,6 +16,7 @@ import type { Coverage } from './coverage.ts';
 import type { SimulatedDisk } from './disk.ts';
 import { type DurableView, newDurableView } from './durable-view.ts';
 import type { EventLog } from './event-log.ts';
+import type { Fleet } from './fleet/state.ts';
 import type { MachineWork } from './machine-on-disk.ts';
 import type { MachineStore } from './machine-store.ts';
 import type { LinkQuality, SimulatedNetwork } from './network.ts';
@@ -39,6 +40,8 @@ export interface MachineTrouble {
 /** One machine of the cluster: its disk persists, and processes start and end on it. */
 export interface Seat {
   readonly nodeId: NodeId;
+  /** Where its next process listens. */
+  endpoint: Endpoint;
   readonly disk: SimulatedDisk;
   /** How far its wall clock is from the true one. */
   readonly wallOffsetMs: number;
@@ -50,7 +53,7 @@ export interface Seat {
   durableBefore: { readonly replicaId: ReplicaId; readonly view: DurableView } | undefined;
   life: Life | undefined;
   livesCount: number;
-  /** The disk was emptied or a record on it rotted, and its operator gave it up: the node takes no further part. */
+  /** No process is started here: the operator gave up an emptied or damaged disk, or a fleet has no use for the machine now. */
   isLost: boolean;
   /**
    * The disk was emptied, damaged or replaced by an older image of itself, which was not noticed yet; or the node is being
@@ -83,6 +86,8 @@ export interface Life {
   readonly diskFailuresBefore: number;
   /** Writes and opens that its disk had had no room for. */
   readonly diskRefusalsBefore: number;
+  /** Its node was removed from the cluster and has stopped. */
+  isRemoved: boolean;
   /** There once it is open. */
   host: Host | undefined;
   node: KommanderNode | undefined;
@@ -122,7 +127,10 @@ export interface World {
   readonly network: SimulatedNetwork;
   readonly safety: Safety;
   readonly seats: ReadonlyMap<NodeId, Seat>;
+  /** The first endpoints. */
   readonly members: Readonly<Record<NodeId, Endpoint>>;
+  /** Undefined unless nodes join, leave or move in this run. */
+  readonly fleet: Fleet | undefined;
   readonly random: Random;
   readonly makeMachine: (partitionId: PartitionId) => StateMachine;
   readonly invariant:
@@ -159,6 +167,15 @@ export function seatOf(world: World, nodeId: NodeId): Seat {
   return must(world.seats.get(nodeId), `there is a seat ${nodeId}`);
 }
 
+export function fleetOf({ fleet }: World): Fleet {
+  return must(fleet, 'the run has a fleet');
+}
+
+/** The address with this number, from 0. */
+export function endpointAt(place: number): Endpoint {
+  return `10.0.0.${place + 1}:8101`;
+}
+
 /** Processes that are open. */
 export function openLives(world: World): Life[] {
   const lives: Life[] = [];
@@ -187,7 +204,10 @@ export function notTyped(error: unknown): ViolationError {
 }
 
 export function newSeat(
-  parts: Pick<Seat, 'nodeId' | 'replicaId' | 'disk' | 'wallOffsetMs' | 'rate'>,
+  parts: Pick<
+    Seat,
+    'nodeId' | 'endpoint' | 'isLost' | 'replicaId' | 'disk' | 'wallOffsetMs' | 'rate'
+  >,
 ): Seat {
   return {
     ...parts,
@@ -195,7 +215,6 @@ export function newSeat(
     durableBefore: undefined,
     life: undefined,
     livesCount: 0,
-    isLost: false,
     expected: undefined,
     machineStores: new Map(),
   };
