@@ -161,11 +161,12 @@ async function buildHost(
   // Request ids start above those of earlier starts, whose responses may still arrive.
   const firstRequestId = clock.now();
   const { startId } = presence.identity;
-  const ownStart = nextStart(contents.meta.get(metaKeys.ownStarts), {
+  const ownStart = nextStart(contents.meta, {
     nodeId: settings.nodeId,
     nonce: must(genesis.admissions.get(settings.nodeId), 'a node knows its own nonce').nonce,
     incarnation,
     startId,
+    syncedAt: 0,
   });
   await wal.write({
     writes: stored

@@ -46,7 +46,7 @@ const numbers: readonly {
   readonly atMin?: object;
   readonly atMax?: object;
 }[] = [
-  { name: 'bootstrapExpect', min: 0, max: 1_024, byDefault: 0 },
+  { name: 'bootstrapExpect', min: 0, max: 1_024, byDefault: 0, atMax: { members: undefined } },
   { name: 'joinTimeoutMs', min: 1, max: 2_147_483_647, byDefault: 600_000 },
   { name: 'partitions', min: 1, max: 65_535, byDefault: 1 },
   { name: 'tickMs', min: 5, max: 10_000, byDefault: 50 },

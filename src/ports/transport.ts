@@ -113,6 +113,8 @@ export interface MemberAddress {
 export interface NodeStart {
   readonly incarnation: number;
   readonly startId: string;
+  /** The directory has everything that this start had written by then. */
+  readonly syncedAt: Timestamp;
 }
 
 /** The last known start of a member with its data directory. Members keep those of each other. */

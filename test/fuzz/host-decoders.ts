@@ -319,13 +319,21 @@ export const hostDecoders: readonly Decoder[] = [
     form: 'bytes',
     samples: [
       encodeStarts([
-        { nodeId: 'a', nonce: '1f', incarnation: 3, startId: '9c', earlier: [] },
+        {
+          nodeId: 'a',
+          nonce: '1f',
+          incarnation: 3,
+          startId: '9c',
+          syncedAt: 891_250_518_000_000,
+          earlier: [],
+        },
         {
           nodeId: 'nöde',
           nonce: '2e',
           incarnation: Number.MAX_SAFE_INTEGER,
           startId: '',
-          earlier: [{ incarnation: 4, startId: '1a' }],
+          syncedAt: 891_250_516_000_000,
+          earlier: [{ incarnation: 4, startId: '1a', syncedAt: 891_250_517_000_000 }],
         },
       ]),
       encodeStarts([]),

@@ -224,8 +224,11 @@ goesAround(
       nodeId,
       nonce: text,
       incarnation: number,
+      syncedAt: number,
       startId: text,
-      earlier: fc.array(fc.record({ incarnation: number, startId: text }), { maxLength: 3 }),
+      earlier: fc.array(fc.record({ incarnation: number, syncedAt: number, startId: text }), {
+        maxLength: 3,
+      }),
     }),
     { maxLength: 5 },
   ),

@@ -123,3 +123,29 @@ test('an image of a running node is older too: its leader knows what the node ha
   await cluster.converge();
   assert.deepEqual(entriesOf(cluster, 'b'), ['early', 'one', 'two', 'three']);
 });
+
+for (const isLossy of [false, true]) {
+  const when = isLossy ? 'also when the first messages are lost' : 'when the leader is gone';
+  test(`a member that was behind recognises the image of a running node, ${when}`, async () => {
+    await using cluster = nodeCluster();
+    await cluster.openAll();
+    await cluster.makeLeader('a');
+    await cluster.converge();
+    const mountImage = cluster.seat('b').disk.image();
+    cluster.network.setLink('a', 'c', 'drop');
+    await write(cluster, ['only on a and b']);
+    await cluster.run(2 * electionMs);
+    for (const nodeId of ['a', 'b']) await cluster.crash(nodeId);
+    await cluster.close('c');
+    await mountImage();
+    if (isLossy)
+      cluster.network.dropWhen(({ frame }) => frame.items.some(({ kind }) => kind === 'genesis'));
+    const b = await cluster.open('b');
+    const c = await cluster.open('c');
+    await cluster.run(10 * electionMs);
+    assert.equal(c.leaderOf(1), undefined);
+    cluster.network.dropWhen(undefined);
+    await cluster.until(() => b.status().state === 'failed', 'b stops');
+    assert.equal(codeOf(await cluster.driveFailure(b.read(1))), 'NODE_OUTDATED');
+  });
+}

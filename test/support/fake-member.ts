@@ -34,8 +34,13 @@ export async function fakeMember(cluster: NodeCluster, nodeId: NodeId): Promise<
     clock: cluster.time,
     observer: () => {},
     calls: fakeCalls(),
-    receive(_peer, _lane, frame) {
+    receive(peer, _lane, frame) {
       for (const item of frame.items) {
+        // It agrees with what a restarted node knows of the members.
+        if (item.kind === 'genesis' && item.wantsAnswer === true) {
+          const answer = { ...item, endpoint: undefined, wantsAnswer: undefined };
+          transport.send(peer, 'control', { timestamp: 1, items: [answer] });
+        }
         if (item.kind !== 'raft' || item.partitionId !== partitionId) continue;
         heard.push({ atMs: cluster.time.monotonicMs(), message: item.message });
       }

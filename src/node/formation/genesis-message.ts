@@ -36,10 +36,32 @@ export function tellPeers(host: Host): void {
   for (const peer of host.reachable) sendGenesis(host, peer);
 }
 
-/** Repeats the genesis message until the cluster is complete, since messages can be lost. */
+/** Repeats the genesis message until the cluster is complete and the peer has answered, since messages can be lost. */
 export function repeatGenesis(host: Host): void {
-  if (host.genesis.isComplete || host.tickCount % repeatTicks !== 0) return;
+  if (host.tickCount % repeatTicks !== 0) return;
   for (const peer of host.replicaIds.keys()) {
-    if (peer !== host.settings.nodeId) sendGenesis(host, peer);
+    if (peer === host.settings.nodeId) continue;
+    if (!host.genesis.isComplete) sendGenesis(host, peer);
+    else if (host.reachable.has(peer) && isUnheard(host, peer))
+      sendGenesis(host, peer, { wantsAnswer: true });
   }
+}
+
+/**
+ * Whether a peer may know that this node's directory is an older copy, and has not said since this start what it knows. The two
+ * hold no election until then. Earlier releases keep no starts.
+ */
+export function isUnheard({ starts, roster, rosterWork }: Host, peer: NodeId): boolean {
+  return !rosterWork.peerVersions.has(peer) && (starts.has(peer) || roster.version > 0);
+}
+
+/** Peers that hear of a node's writes at a time. The message grows with the cluster, and one peer that knows is enough to stop a node. */
+const witnessesMax = 8;
+
+/** Tells peers how far this node's directory has come, so that they recognise an older image. Called once per election timeout. */
+export function tellSynced(host: Host): void {
+  if (host.writer.isSyncTold) return;
+  host.writer.isSyncTold = true;
+  const witnesses = [...host.reachable].filter((peer) => host.starts.has(peer));
+  for (const peer of witnesses.slice(0, witnessesMax)) sendGenesis(host, peer);
 }

@@ -7,7 +7,7 @@ import type { Host } from '../host.ts';
 import { noteStarts } from './starts.ts';
 
 const startOf = (nodeId: string, incarnation: number, id: string, earlier: NodeStart[] = []) =>
-  ({ nodeId, nonce: nodeId, incarnation, startId: id, earlier }) satisfies MemberStart;
+  ({ nodeId, nonce: nodeId, incarnation, startId: id, syncedAt: 0, earlier }) satisfies MemberStart;
 
 function hostOfA(): Host {
   return {

@@ -1,13 +1,14 @@
 // Recognises an older copy of a data directory: a restored machine image, or a volume that was rolled back. It has forgotten
 // votes and acknowledged entries, like an emptied disk, but it looks complete. Every start of a node has a number, which grows
-// with its directory, and a random id. Members keep the last start that they know of each other. A node takes no part if its
-// directory lacks that start, or has another one with the same number, however often it was started since.
+// with its directory, and a random id. Members keep the last start that they know of each other, with the time of its last
+// synced write. A node takes no part if its directory lacks that start or that write, or has another start with the same
+// number, however often it was started since.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { MemberStart, NodeId, NodeStart } from '../../ports/transport.ts';
 import type { Host } from '../host.ts';
-import { decodeMetadata, metaKeys } from '../meta.ts';
+import { decodeMetadata, decodeNumber, metaKeys } from '../meta.ts';
 
 const formatVersion = 1;
 
@@ -19,7 +20,7 @@ export function storedStarts(bytes: Uint8Array | undefined): Map<NodeId, MemberS
 
 /** The starts that this node knows, including its own. */
 export function knownStarts(host: Host): MemberStart[] {
-  return [...host.starts.values(), host.ownStart];
+  return [...host.starts.values(), { ...host.ownStart, syncedAt: host.writer.syncedAt }];
 }
 
 /** Earlier starts that a directory keeps: enough to outlast a node that is restarted again and again. */
@@ -30,19 +31,22 @@ const earlierKept = 8;
 /**
  * The start that begins now.
  *
- * @param stored what the directory has of the last one
+ * @param meta of the directory, as the last start has left it
  * @throws WAL_CORRUPT
  */
 export function nextStart(
-  stored: Uint8Array | undefined,
+  meta: ReadonlyMap<string, Uint8Array>,
   start: Omit<MemberStart, 'earlier'>,
 ): MemberStart {
+  const stored = meta.get(metaKeys.ownStarts);
   const [last] = stored === undefined ? [] : decodeStarts(stored);
   if (last?.nonce !== start.nonce) return { ...start, earlier: [] };
   const { earlier, incarnation, startId } = last;
   // The first one that a peer does not know is what gives an older copy away: it must stay, so the newest one goes.
   const kept = earlier.slice(0, earlierMax - 1);
-  return { ...start, earlier: [...kept, { incarnation, startId }] };
+  // Every write stores its time as the floor of the clock.
+  const syncedAt = decodeNumber(meta.get(metaKeys.clockFloor));
+  return { ...start, earlier: [...kept, { incarnation, startId, syncedAt }] };
 }
 
 /** A peer has compared the earlier starts with what it knows: most of them have served. */
@@ -92,7 +96,9 @@ function isBehind(start: MemberStart, known: MemberStart): boolean {
   const same = [...start.earlier, start].find(
     ({ incarnation }) => incarnation === known.incarnation,
   );
-  return same !== undefined && same.startId !== known.startId;
+  if (same === undefined) return false;
+  // Only the time of a start that has ended is final.
+  return same.startId !== known.startId || (same !== start && same.syncedAt < known.syncedAt);
 }
 
 /** Only a member itself says which start it has, for only it can show that its directory has the one before. */
@@ -108,7 +114,11 @@ function isNews(
     return isPresent && known?.incarnation !== voidIncarnation;
   }
   if (start.nodeId !== from) return false;
-  return start.nonce !== known?.nonce || start.incarnation > known.incarnation;
+  return (
+    start.nonce !== known?.nonce ||
+    start.incarnation > known.incarnation ||
+    start.syncedAt > known.syncedAt
+  );
 }
 
 /** The number of a start that no directory can have. */
@@ -116,12 +126,22 @@ const voidIncarnation = Number.MAX_SAFE_INTEGER;
 
 /** Makes every later start with a directory that of an older copy. */
 export function voidDirectory(host: Host, nodeId: NodeId, nonce: string): void {
-  keepStart(host, { nodeId, nonce, incarnation: voidIncarnation, startId: '', earlier: [] });
+  keepStart(host, {
+    nodeId,
+    nonce,
+    incarnation: voidIncarnation,
+    startId: '',
+    syncedAt: 0,
+    earlier: [],
+  });
 }
 
-function keepStart(host: Host, start: MemberStart): void {
-  host.starts.set(start.nodeId, { ...start, earlier: [] });
-  host.writer.meta.set(metaKeys.starts, encodeStarts(host.starts.values()));
+function keepStart({ starts, writer }: Host, start: MemberStart): void {
+  const known = starts.get(start.nodeId);
+  const isOnlyLater = known?.startId === start.startId && known.nonce === start.nonce;
+  starts.set(start.nodeId, { ...start, earlier: [] });
+  const meta = isOnlyLater && !writer.meta.has(metaKeys.starts) ? writer.lazyMeta : writer.meta;
+  meta.set(metaKeys.starts, encodeStarts(starts.values()));
 }
 
 function outdated(own: MemberStart, peer: NodeId): KommanderError {
@@ -135,15 +155,17 @@ function outdated(own: MemberStart, peer: NodeId): KommanderError {
 export function encodeStarts(starts: Iterable<MemberStart>): Uint8Array {
   const writer = new ByteWriter();
   writer.uint8(formatVersion);
-  for (const { nodeId, nonce, incarnation, startId, earlier } of starts) {
+  for (const { nodeId, nonce, incarnation, startId, syncedAt, earlier } of starts) {
     writer.text(nodeId);
     writer.text(nonce);
     writer.varint(incarnation);
     writer.text(startId);
+    writer.varint(syncedAt);
     writer.varint(earlier.length);
     for (const start of earlier) {
       writer.varint(start.incarnation);
       writer.text(start.startId);
+      writer.varint(start.syncedAt);
     }
   }
   return writer.finish();
@@ -161,11 +183,16 @@ export function decodeStarts(bytes: Uint8Array): MemberStart[] {
       const nonce = reader.text();
       const incarnation = reader.varint();
       const startId = reader.text();
+      const syncedAt = reader.varint();
       const earlier: NodeStart[] = [];
       for (let count = reader.varint(); count > 0; count--) {
-        earlier.push({ incarnation: reader.varint(), startId: reader.text() });
+        earlier.push({
+          incarnation: reader.varint(),
+          startId: reader.text(),
+          syncedAt: reader.varint(),
+        });
       }
-      starts.push({ nodeId, nonce, incarnation, startId, earlier });
+      starts.push({ nodeId, nonce, incarnation, startId, syncedAt, earlier });
     }
     return starts;
   });

@@ -6,7 +6,7 @@ import { KommanderError } from '../../base/errors.ts';
 import type { Frame, FrameItem, NodeId } from '../../ports/transport.ts';
 import type { PeerMessage } from '../../raft/types.ts';
 import { handleGenesis } from '../formation/genesis.ts';
-import { sendGenesis } from '../formation/genesis-message.ts';
+import { isUnheard, sendGenesis } from '../formation/genesis-message.ts';
 import type { Host } from '../host.ts';
 import { observeTimestamp } from '../host.ts';
 import { noteDenial } from '../membership/denials.ts';
@@ -100,6 +100,8 @@ function receiveMessage(
   // A peer may send messages only for its own replica.
   if (!isAddressed) return;
   if (!canTake(host, partition, message)) return;
+  const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
+  if (isVote && isUnheard(host, from)) return;
   // The core answers the announcement of a deposed leader; the current leader's transfer continues.
   if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {
     beginSnapshotReceive(host, partition, from, message);

@@ -153,7 +153,7 @@ function noteRoom(host: Host): void {
   host.observe({ level: 'info', name: 'disk-has-room', fields: { fullMs } });
 }
 
-/** Writes the waiting commit indexes without a sync: they only shorten a restart. */
+/** Writes the waiting commit indexes, which only shorten a restart, and `lazyMeta`, without a sync. */
 export async function flushLazyHardStates(host: Host): Promise<void> {
   const { writer } = host;
   if (isWriterBusy(host) || isDiskFull(host) || host.state === 'failed') return;
@@ -165,7 +165,7 @@ export async function flushLazyHardStates(host: Host): Promise<void> {
     } = partition;
     return hardState === undefined || stopped !== undefined ? [] : [{ partition, hardState }];
   });
-  if (flushed.length === 0) return;
+  if (flushed.length === 0 && writer.lazyMeta.size === 0) return;
   writer.busySinceMs = nowMs(host);
   const writes = flushed.map(({ partition, hardState }) =>
     partitionWrite(partition.id, { hardState }),
@@ -209,14 +209,24 @@ async function write(host: Host, writes: readonly PartitionWrite[], sync: boolea
   const { writer } = host;
   const metadata = writer.meta;
   writer.meta = new Map();
-  const clockFloor = encodeNumber(host.hybridClock.now());
-  const meta = new Map([...metadata, [metaKeys.clockFloor, clockFloor] as const]);
+  const now = host.hybridClock.now();
+  const clockFloor = encodeNumber(now);
+  const meta = new Map([
+    ...writer.lazyMeta,
+    ...metadata,
+    [metaKeys.clockFloor, clockFloor] as const,
+  ]);
+  writer.lazyMeta.clear();
   try {
     await host.wal.write({ writes, meta, sync });
   } catch (error) {
     writer.meta = new Map([...metadata, ...writer.meta]);
     throw error;
   }
+  // Metadata alone does not count: peers would store each other's times for ever.
+  if (!sync || writes.length === 0) return;
+  writer.syncedAt = now;
+  writer.isSyncTold = false;
 }
 
 function complete(host: Host, requests: readonly StorageRequest[]): void {

@@ -5,7 +5,7 @@
 import type { Timer } from '../../ports/clock.ts';
 import { hasReady, stepDown, successors, tick, transferLeadership } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
-import { repeatGenesis } from '../formation/genesis-message.ts';
+import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
 import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
@@ -79,6 +79,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
     for (const partition of host.partitions.values()) tickPartition(host, partition);
     if (host.tickCount % host.settings.electionTicks === 0) {
       readmitAll(host);
+      tellSynced(host);
       for (const { pages } of host.partitions.values()) pages.clearIfUnused();
     }
     tickSnapshotSends(host);

@@ -1,5 +1,6 @@
 // The storage requests of all partitions, and the state of the node's only writer.
 
+import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionWrite } from '../../ports/wal.ts';
 import type { Message, Snapshot } from '../../raft/types.ts';
 import type { Partition } from '../partition.ts';
@@ -35,6 +36,12 @@ export interface StorageWriter {
   idleWaits: (() => void)[];
   /** Metadata of the node for the next write. */
   meta: Map<string, Uint8Array>;
+  /** Metadata that is not worth a sync: it goes with the next write, or when the disk is idle. `meta` is newer. */
+  readonly lazyMeta: Map<string, Uint8Array>;
+  /** When the last synced write for a partition began; 0 before the first one. */
+  syncedAt: Timestamp;
+  /** Whether peers were told that time (`formation/starts.ts`). */
+  isSyncTold: boolean;
 }
 
 export function newStorageWriter(): StorageWriter {
@@ -45,5 +52,8 @@ export function newStorageWriter(): StorageWriter {
     full: undefined,
     idleWaits: [],
     meta: new Map(),
+    lazyMeta: new Map(),
+    syncedAt: 0,
+    isSyncTold: true,
   };
 }

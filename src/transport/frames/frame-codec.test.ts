@@ -210,6 +210,8 @@ const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameItem> } =
     kind: fc.constant('genesis'),
     recordHash: text,
     complete: fc.boolean(),
+    roster: fc.option(fc.uint8Array({ minLength: 1 }), { nil: undefined }),
+    wantsAnswer: fc.constantFrom(true, undefined),
     acceptances: fc.array(fc.record({ nodeId: text, nonce: text, replicaId: replica }), {
       maxLength: 3,
     }),
@@ -227,8 +229,11 @@ const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameItem> } =
           nodeId: text,
           nonce: text,
           incarnation: number,
+          syncedAt: number,
           startId: text,
-          earlier: fc.array(fc.record({ incarnation: number, startId: text }), { maxLength: 2 }),
+          earlier: fc.array(fc.record({ incarnation: number, syncedAt: number, startId: text }), {
+            maxLength: 2,
+          }),
         }),
         { minLength: 1, maxLength: 3 },
       ),
