@@ -128,6 +128,16 @@ test('a question between nodes with different security fails with advice, and do
   }
 });
 
+test('a node whose pins list only the others can ask itself', async (t) => {
+  const { certificateFile, keyFile } = (await testCertificates(t, ['a']))('a');
+  const pins = { b: `sha256/${Buffer.alloc(32).toString('base64')}` };
+  const a = await open(t, {
+    nodeId: 'a',
+    security: { mode: 'mtls', certificateFile, keyFile, pins },
+  });
+  assert.equal((await a.ask(a.endpoint, question)).nodeId, 'a');
+});
+
 test('a server with a certificate of the authority cannot answer in the name of another node', async (t) => {
   const files = await testCertificates(t, ['a', 'b']);
   const [cert, key] = [readFileSync(files('b').certificateFile), readFileSync(files('b').keyFile)];

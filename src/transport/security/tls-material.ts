@@ -50,7 +50,7 @@ export async function openTlsMaterial(
 export class TlsMaterial {
   readonly #files: TlsFiles;
   readonly #context: TlsMaterialContext;
-  readonly #pinned: PinnedKeys | undefined;
+  #pinned: PinnedKeys | undefined;
   readonly #listeners: Set<() => void> = new Set();
   /** The node that the certificate must belong to; undefined until `checkOwner`. */
   #owner: NodeId | undefined;
@@ -142,6 +142,7 @@ export class TlsMaterial {
   checkOwner(nodeId: NodeId): void {
     this.#owner = nodeId;
     this.#checkOwned(this.#contents);
+    this.#pinOwnKey();
   }
 
   /** The names in the other side's certificate, for logs; empty if the certificate is not valid. */
@@ -241,11 +242,19 @@ export class TlsMaterial {
 
   #use(contents: TlsContents): void {
     this.#contents = contents;
+    this.#pinOwnKey();
     const { certificateFile: file } = this.#files;
     this.#report('info', 'certificate-read', { file, endsOn: dayOf(contents.certificate) });
     this.#endWarnedMs = undefined;
     this.#warnOfEnd();
     for (const listener of this.#listeners) listener();
+  }
+
+  /** Pins need to list only the others' keys, but a node that joins may ask at its own address. */
+  #pinOwnKey(): void {
+    const listed = pinnedKeys(this.#files);
+    if (listed === undefined || this.#owner === undefined) return;
+    this.#pinned = new Map([[fingerprintOf(this.#contents.certificate), [this.#owner]], ...listed]);
   }
 
   #keepPresent(problem: string): void {
