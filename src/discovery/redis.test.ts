@@ -238,6 +238,16 @@ test('redis: what answers and is no Redis is said to be none, without the passwo
   assert.match(said[1] ?? '', /unknown command 'AUTH' …: /);
 });
 
+/** Introduces `other` until `server` knows it: Redis gives up an introduction that takes too long. */
+async function meet(server: RedisBackend, other: RedisBackend): Promise<void> {
+  const id = String(await other.command('CLUSTER', 'MYID'));
+  await until(async () => {
+    if (String(await server.command('CLUSTER', 'NODES')).includes(id)) return true;
+    await server.command('CLUSTER', 'MEET', '127.0.0.1', ...other.ports.map(String));
+    return false;
+  });
+}
+
 test('redis: in a cluster the keys are written where they belong, also when they move', {
   skip,
   timeout: 60_000,
@@ -253,24 +263,25 @@ test('redis: in a cluster the keys are written where they belong, also when they
   };
   await using one = await startRedis(clustered);
   await using two = await startRedis(clustered);
+  // The higher epoch wins a slot that both claim. Left to chance, the second server may lose, and become a replica.
+  await one.command('CLUSTER', 'SET-CONFIG-EPOCH', '1');
+  await two.command('CLUSTER', 'SET-CONFIG-EPOCH', '2');
   await one.command('CLUSTER', 'ADDSLOTSRANGE', '0', '16383');
   await using a = await announced(one, 'a', { ttlMs: 2_000 });
   await a.knows({});
   await until(async () => (await one.entries()).a === endpointOf('a'));
 
   // The second server takes the keys over: the first one sends everybody on.
-  const [host = '', port = ''] = new URL(two.url).host.split(':');
-  await one.command('CLUSTER', 'MEET', host, port, String(two.ports[1]));
+  await meet(one, two);
+  await meet(two, one);
+  await until(async () =>
+    String(await two.command('CLUSTER', 'INFO')).includes('cluster_state:ok'),
+  );
   const slot = String(await one.command('CLUSTER', 'KEYSLOT', indexKey));
   const id = String(await two.command('CLUSTER', 'MYID'));
-  const known = new RegExp(`^${id} .* master .* connected$`, 'm');
-  await until(async () => known.test(String(await one.command('CLUSTER', 'NODES'))));
-  await one.command('FLUSHALL');
+  // When the first server hears of it, it gives up the slot and removes its keys in one step.
   await two.command('CLUSTER', 'SETSLOT', slot, 'NODE', id);
-  await until(async () => {
-    await one.command('CLUSTER', 'SETSLOT', slot, 'NODE', id);
-    return String(await two.command('CLUSTER', 'INFO')).includes('cluster_state:ok');
-  });
+  await until(async () => (await one.command('DBSIZE')) === 0);
   await using b = await announced(one, 'b');
   await a.knows({ b: endpointOf('b') });
   await b.knows({ a: endpointOf('a') });
