@@ -9,15 +9,19 @@ const partCount = 8;
 
 /** Calls `callback` after `delayMs`, or later if this process could not read for part of that time. */
 export function setDeadline(clock: Clock, delayMs: number, callback: () => void): Timer {
+  const partMs = delayMs / partCount;
   let partsLeft = partCount;
   let timer = wait();
   return { cancel: () => timer.cancel() };
 
   function wait(): Timer {
-    return clock.setTimer(delayMs / partCount, () => {
+    const dueMs = clock.monotonicMs() + partMs;
+    return clock.setTimer(partMs, () => {
       partsLeft -= 1;
-      if (partsLeft === 0) callback();
-      else timer = wait();
+      // After a pause, timers run before input is read. So the last part is repeated if it ends late, but only once.
+      const isLate = clock.monotonicMs() - dueMs > partMs;
+      if (partsLeft > 0 || (partsLeft === 0 && isLate)) timer = wait();
+      else callback();
     });
   }
 }

@@ -57,7 +57,7 @@ export class SessionMonitor {
         watched.streamCount -= 1;
       });
     });
-    this.#timer ??= this.#clock.setTimer(this.#intervalMs, () => this.#turn());
+    this.#timer ??= this.#nextTurn();
   }
 
   /** The inbound session of a peer, which may be idle for any time. */
@@ -77,20 +77,27 @@ export class SessionMonitor {
     });
   }
 
-  #turn(): void {
-    this.#timer = undefined;
-    for (const [session, watched] of this.#sessions) this.#check(session, watched);
-    if (this.#sessions.size > 0)
-      this.#timer = this.#clock.setTimer(this.#intervalMs, () => this.#turn());
+  #nextTurn(): Timer {
+    const dueMs = this.#clock.monotonicMs() + this.#intervalMs;
+    return this.#clock.setTimer(this.#intervalMs, () =>
+      this.#turn(this.#clock.monotonicMs() - dueMs > this.#intervalMs),
+    );
   }
 
-  #check(session: Http2Session, watched: Watched): void {
+  #turn(isLate: boolean): void {
+    this.#timer = undefined;
+    for (const [session, watched] of this.#sessions) this.#check(session, watched, isLate);
+    if (this.#sessions.size > 0) this.#timer = this.#nextTurn();
+  }
+
+  #check(session: Http2Session, watched: Watched, isLate: boolean): void {
     if (session.destroyed) {
       if (watched.isLeaving) watched.connection?.destroy();
       watched.isLeaving = true;
       return;
     }
-    if (watched.unansweredCount >= unansweredMax) {
+    // After a pause, timers run before input is read: the answers may be there, and get one more turn.
+    if (watched.unansweredCount >= unansweredMax + Number(isLate)) {
       session.destroy(new Error(unansweredMessage));
       return;
     }
