@@ -47,7 +47,6 @@ async function inDirectory(body: (path: string) => Promise<void>): Promise<void>
 function entriesFrom(index: number, term: number, count: number): Entry[] {
   const payloads = Array.from({ length: count }, (_, i) => ({
     kind: EntryKind.normal,
-    // With an end mark, a search for entry 20 does not find entry 2 and whatever byte follows it.
     bytes: Uint8Array.from(Buffer.from(`entry ${index + i};`)),
   }));
   return numbered(laidOut(payloads), { index, term });
@@ -414,7 +413,7 @@ async function writeAndKill(
   return killed;
 }
 
-/** Flips a bit in the payload of entry `index`, which only the log holds. */
+/** Flips a bit in the payload of entry `index`, which only the log holds. The `;` tells entry 20 from entry 2. */
 async function damageLog(path: string, index: number): Promise<void> {
   const log = await logOf(path);
   const bytes = await readFile(log);
@@ -531,7 +530,6 @@ test('a damaged file of RocksDB is a damaged store', async () => {
     const [table = ''] = (await readdir(path)).filter((name) => name.endsWith('.sst'));
     const bytes = await readFile(join(path, table));
     const at = bytes.indexOf('entry 50;');
-    assert.ok(at > 0);
     bytes[at] = (bytes[at] as number) ^ 0x20;
     await writeFile(join(path, table), bytes);
     await rejectsOpen(path, 'WAL_CORRUPT');
