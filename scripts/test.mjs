@@ -22,6 +22,8 @@ process.env.NODE_COMPILE_CACHE ??= path.join(root, '.kommander/compile-cache');
 
 /** Milliseconds for one test. */
 const timeoutMs = isSoak ? 7_200_000 : 120_000;
+// Room for a test that times out, and for its clean-up. No prefix: servers refuse unknown KOMMANDER_ variables.
+process.env.TEST_HANG_MS ??= String(timeoutMs + 180_000);
 
 if (isSoak) {
   process.env.KOMMANDER_TEST_SIZE = 'full';
@@ -37,6 +39,7 @@ become([
   '--test',
   '--import=./test/support/property-seed.ts',
   '--import=./test/support/untracked-promises.ts',
+  '--test-global-setup=./scripts/test-watchdog.mjs',
   '--test-reporter=spec',
   `--test-timeout=${timeoutMs}`,
   `--test-concurrency=${testFilesAtOnce}`,

@@ -11,7 +11,6 @@ import { staticDiscovery } from '../src/discovery/static.ts';
 import { type KommanderNode, openNode } from '../src/index.ts';
 import type { Frame, NodeId } from '../src/ports/transport.ts';
 import { sampleItems } from '../src/testing/sample-frames.ts';
-import { systemClock } from '../src/time/system-clock.ts';
 import { FrameDecoder } from '../src/transport/frames/frame-decoder.ts';
 import { FrameEncoder } from '../src/transport/frames/frame-encoder.ts';
 import { FrameSchema, StreamEventSchema } from '../src/transport/generated/kommander/v1/raft_pb.ts';
@@ -22,6 +21,7 @@ import { type Journal, journal } from './support/journal.ts';
 import { freePorts } from './support/ports.ts';
 import { type RecordedStep, readSession, shownFrame } from './support/session-record.ts';
 import { replaySession } from './support/session-replay.ts';
+import { until } from './support/until.ts';
 
 const session = readSession(new URL('./fixtures/protocol-1.ndjson', import.meta.url));
 
@@ -186,7 +186,3 @@ test('a cluster is upgraded node by node, and each two speak the newest version 
     await check(upgraded);
   }
 });
-
-async function until(isDone: () => boolean): Promise<void> {
-  while (!isDone()) await new Promise<void>((resolve) => systemClock.defer(resolve));
-}

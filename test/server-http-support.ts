@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { type ErrorCode, errorCatalogue } from '../src/base/errors.ts';
+import { until } from './support/until.ts';
 
 export interface ErrorJson {
   readonly code: ErrorCode;
@@ -70,6 +71,4 @@ export async function rawClient(t: TestContext, endpoint: string): Promise<RawCl
   };
 }
 
-export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) await new Promise((resolve) => setTimeout(resolve, 2));
-}
+export { until };

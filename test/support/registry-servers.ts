@@ -7,8 +7,8 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { freePorts } from './ports.ts';
+import { until as poll } from './until.ts';
 
 /** Where Debian puts them; a user's PATH often lacks the last one. */
 const searchPath = `${process.env.PATH ?? ''}:/usr/bin:/usr/sbin`;
@@ -143,9 +143,14 @@ export async function startServer(server: ServerCommand): Promise<RegistryServer
         said = (said + text).slice(-2_000);
       });
     }
-    while (!(await (server.isUp?.(port) ?? accepts(port)))) {
-      if (started.exitCode !== null) throw new Error(`${server.command} ended: ${said}`);
-      await sleep(20);
+    try {
+      await until(() => {
+        if (started.exitCode !== null) throw new Error(`${server.command} ended: ${said}`);
+        return server.isUp?.(port) ?? accepts(port);
+      });
+    } catch (error) {
+      await stop();
+      throw error;
     }
   }
 
@@ -170,7 +175,7 @@ function accepts(port: number): Promise<boolean> {
   return promise.finally(() => socket.destroy());
 }
 
-/** Waits until `isSo`; the test's own timeout ends a wait in vain. */
+/** Waits until `isSo`, with pauses that suit questions to a server; rejects if that takes too long. */
 export async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await isSo())) await sleep(20);
+  await poll(isSo, 20);
 }
