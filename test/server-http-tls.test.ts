@@ -184,7 +184,9 @@ test('a node whose both doors ask for certificates is asked by commands that hav
   const node = ['--node-id', 'a', '--members', `a=127.0.0.1:${port}`, '--wal', 'memory'];
   const security = ['--security', 'mtls', '--http-security', 'mtls', '--http', '127.0.0.1:0'];
   const flags = [...node, ...own, ...security, '--stop-with-parent'];
-  const server = spawn(process.execPath, [entryFile, 'serve', ...flags]);
+  // A server refuses the KOMMANDER_ variables of a soak.
+  const env = { NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE };
+  const server = spawn(process.execPath, [entryFile, 'serve', ...flags], { env });
   t.after(() => server.kill('SIGKILL'));
   server.stderr.resume();
   let printed = '';
