@@ -18,6 +18,7 @@ import { submitRead } from '../reads/reads.ts';
 import { guard, scheduleTurn } from '../turns.ts';
 import { Wait, type WaitLimits } from '../wait.ts';
 import { hasCaughtUp } from './readmission.ts';
+import { formerReplicas } from './readmission-step.ts';
 
 /** The members as their leader knows them. Node ids, ascending. */
 export interface LeaderAnswer {
@@ -26,6 +27,8 @@ export interface LeaderAnswer {
   /** A change is under way; `voters` and `learners` are those after it. */
   readonly isJoint: boolean;
   readonly caughtUp: readonly NodeId[];
+  /** Nodes whose replica from before a readmission is still a member. */
+  readonly readmitting: readonly NodeId[];
   /** These are the members at this index. */
   readonly index: LogIndex;
   /** No change is pending, and a quorum has stored that these members are committed. Only when it was asked for. */
@@ -113,6 +116,10 @@ function membersOf(host: Host, partition: Partition): LeaderAnswer {
     learners: nodesOf(host, [...confState.learners, ...confState.learnersNext]),
     isJoint: isJoint(confState),
     caughtUp: nodesOf(host, confState.learners.filter(isReady)),
+    readmitting: nodesOf(
+      host,
+      [...host.replicaIds.values()].flatMap((id) => formerReplicas(confState, id)),
+    ),
     index: Math.max(confIndex, log.appliedIndex),
     isSettled:
       pendingConfChangeIndex <= log.appliedIndex &&
@@ -152,6 +159,7 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
     voters,
     learners,
     caughtUp,
+    readmitting,
     isJoint: joint,
     index,
     isSettled,
@@ -163,6 +171,7 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
     voters,
     learners,
     caughtUp,
+    readmitting: isNodeList(readmitting) ? readmitting : [],
     index,
     rosterVersion,
     isJoint: joint === true,

@@ -19,10 +19,10 @@ import {
   type SingleChange,
   Transition,
 } from '../../raft/conf-change.ts';
-import { isJoint } from '../../raft/membership.ts';
+import { isJoint, isMember } from '../../raft/membership.ts';
 import { confChangeRefusal, proposeConfChange } from '../../raft/raft.ts';
 import type { ProposeOutcome } from '../../raft/replication.ts';
-import type { ReplicaId } from '../../raft/types.ts';
+import type { ConfState, ReplicaId } from '../../raft/types.ts';
 import { systemTypes } from '../apply/system-types.ts';
 import { type Host, nodesOf } from '../host.ts';
 import type { Partition } from '../partition.ts';
@@ -112,11 +112,32 @@ function requestRefusal(
 ): string | undefined {
   if (plannedAtIndex !== undefined && raft.confIndex > plannedAtIndex)
     return 'another change came first';
+  const readmitted =
+    plannedAtIndex === undefined ? undefined : mistakenForVoter(host, raft.confState, changes);
+  if (readmitted !== undefined) return `"${readmitted}" is being readmitted`;
   const leaving = changes.find(
     ({ kind, nodeId }) =>
       kind !== 'remove' && memberNamed(host.roster, nodeId)?.phase === 'leaving',
   );
   return leaving && `"${leaving.nodeId}" is being removed from the cluster`;
+}
+
+/**
+ * A plan knows nodes by name, so it may count on the vote of a lost replica, or promote a new one because the lost one had
+ * caught up. @returns such a node
+ */
+function mistakenForVoter(
+  host: Host,
+  conf: ConfState,
+  changes: readonly MembershipChange[],
+): NodeId | undefined {
+  for (const [nodeId, replica] of host.replicaIds) {
+    const kind = changes.find((change) => change.nodeId === nodeId)?.kind;
+    if (kind === 'addVoter' && !isMember(conf, replica)) return nodeId;
+    const hasLostVoter = formerReplicas(conf, replica).some((id) => conf.voters.includes(id));
+    if (kind === undefined && hasLostVoter) return nodeId;
+  }
+  return undefined;
 }
 
 function confChangeOf(

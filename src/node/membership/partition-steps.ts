@@ -93,7 +93,10 @@ function wishesOf({ host, roles }: Run, found: readonly Found[]): MemberWishes {
   const caughtUp = new Map(found.map((each) => [each.partitionId, each.caughtUp]));
   return {
     wanted: roles,
-    isReachable: (nodeId) => nodeId === host.settings.nodeId || host.reachable.has(nodeId),
+    // A node with an emptied or outdated directory is connected, but cannot vote.
+    isReachable: (nodeId) =>
+      nodeId === host.settings.nodeId ||
+      (host.reachable.has(nodeId) && !host.genesis.unknownDirectories.has(nodeId)),
     isCaughtUp: (partitionId, nodeId) => caughtUp.get(partitionId)?.includes(nodeId) === true,
   };
 }
@@ -107,7 +110,7 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
   for (;;) {
     const found = await findMembers(run, partition, { missing: reason, settles });
     const wishes = wishesOf(run, [found]);
-    const step = nextMemberStep(found, wishes);
+    const step = nextMemberStep(withLastingLearners(run, found), wishes);
     if (tried !== undefined && isDone(tried, found)) {
       run.steps.push(tried);
       tried = undefined;
@@ -124,6 +127,13 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
     }
     if (reason !== undefined) await pause(run, partition, reason);
   }
+}
+
+/** A readmitted voter is a learner only until it has caught up. To stay one, it must be added explicitly. */
+function withLastingLearners({ roles }: Run, found: Found): PartitionMembers {
+  const isPassing = (nodeId: NodeId): boolean =>
+    roles.get(nodeId) === 'learner' && found.readmitting.includes(nodeId);
+  return { ...found, learners: found.learners.filter((nodeId) => !isPassing(nodeId)) };
 }
 
 function isFinal({ leavingVersion }: Run, { isJoint, isSettled, rosterVersion }: Found): boolean {

@@ -114,7 +114,9 @@ export function hasCaughtUp(
   const progress = raft.progress.get(replica);
   const nodeId = host.nodeIds.get(replica);
   if (progress === undefined || nodeId === undefined || !host.reachable.has(nodeId)) return false;
-  return progress.state === 'replicate' && progress.matchIndex >= committedBefore;
+  // A voter that does not know the present members could not be elected, nor tell whose votes it needs.
+  const neededIndex = Math.max(committedBefore, raft.confIndex);
+  return progress.state === 'replicate' && progress.matchIndex >= neededIndex;
 }
 
 /**
