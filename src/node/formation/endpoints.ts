@@ -98,6 +98,26 @@ export function announcedAddresses(host: Host): MemberAddress[] {
 }
 
 /**
+ * Takes the announcements in a peer's message. What it says of itself counts whatever its time: the clock of a readmitted
+ * node may be behind that of its lost directory.
+ *
+ * @returns as `noteAddresses`
+ */
+export function hearAddresses(
+  host: Host,
+  peer: NodeId,
+  announced: readonly MemberAddress[],
+): boolean {
+  const known = host.addresses.get(peer);
+  const renewed = announced.map((address) => {
+    const isMove = address.nodeId === peer && address.endpoint !== known?.endpoint;
+    if (!isMove || known === undefined) return address;
+    return { ...address, startedAt: Math.max(address.startedAt, known.startedAt + 1) };
+  });
+  return noteAddresses(host, renewed);
+}
+
+/**
  * Takes announcements, first-hand or passed on by a peer.
  *
  * @returns whether a member has moved, which other peers may not know yet

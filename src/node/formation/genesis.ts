@@ -17,7 +17,7 @@ import {
   rejectDirectory,
   takePart,
 } from './admissions.ts';
-import { noteAddresses, noteEndpoint } from './endpoints.ts';
+import { hearAddresses, noteEndpoint } from './endpoints.ts';
 import { sendGenesis, tellPeers } from './genesis-message.ts';
 import { noteStarts, voidDirectory } from './starts.ts';
 
@@ -29,7 +29,7 @@ export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void
   if (!isMember(host, presented, item)) return;
   if (!isCurrent(host, presented, item.starts ?? [])) return;
   // Before the endpoint below, which says the same of the sender: a move would no longer look like news.
-  if (noteAddresses(host, item.addresses ?? [])) tellPeers(host);
+  if (hearAddresses(host, from, item.addresses ?? [])) tellPeers(host);
   if (item.endpoint !== undefined) noteEndpoint(host, from, item.endpoint);
   if (item.complete && !isOtherDirectory(host, presented)) {
     const known = item.acceptances.find(({ nodeId }) => nodeId === settings.nodeId);

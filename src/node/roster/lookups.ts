@@ -29,8 +29,9 @@ function worthAsking(host: Host): Endpoint[] {
   if (isInformed && host.reachable.size === host.replicaIds.size - 1) return [];
   const listed = [...host.discovered, ...host.roster.members].flatMap((one) => one.endpoint ?? []);
   const endpoints = new Set([...listed, ...(host.settings.join ?? [])]);
-  for (const endpoint of host.endpoints.values()) {
-    if (isInformed) endpoints.delete(endpoint);
+  for (const [peer, endpoint] of host.endpoints) {
+    // Another member may have taken the endpoint of one that is not reached.
+    if (isInformed && host.reachable.has(peer)) endpoints.delete(endpoint);
     else endpoints.add(endpoint);
   }
   return [...endpoints].filter((endpoint) => endpoint !== ownEndpoint(host));

@@ -51,7 +51,7 @@ async function update(call: Call, own: RosterMember): Promise<void> {
 }
 
 /** The next roster, if this node is not where the present one says. */
-function afterMove(host: Host, roster: Roster): Roster | undefined {
+export function afterMove(host: Host, roster: Roster): Roster | undefined {
   const { nodeId } = host.settings;
   const endpoint = ownEndpoint(host);
   // A cluster that was formed without endpoints gets no new format merely because it was upgraded.

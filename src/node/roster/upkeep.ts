@@ -7,7 +7,7 @@ import type { Host } from '../host.ts';
 import { isWriterBusy } from '../storage/storage-queue.ts';
 import { disconnectRemoved, nodeRemoved } from './adoption.ts';
 import { lookAround } from './lookups.ts';
-import { advanceOwnEntry } from './own-entry.ts';
+import { advanceOwnEntry, afterMove } from './own-entry.ts';
 
 /** Called at every tick. */
 export function tickRoster(host: Host): void {
@@ -36,9 +36,11 @@ function endRemoved(host: Host): void {
 }
 
 function repeatRoster(host: Host): void {
+  // To commit a move, this node needs answers from peers, which must know of the move to send them.
+  const hasMoved = afterMove(host, host.roster) !== undefined;
   for (const peer of host.reachable) {
     const version = host.rosterWork.peerVersions.get(peer) ?? 0;
-    if (version !== 'earlierRelease' && version < host.roster.version)
+    if (version !== 'earlierRelease' && (hasMoved || version < host.roster.version))
       sendGenesis(host, peer, { wantsAnswer: true });
   }
 }
