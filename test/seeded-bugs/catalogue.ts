@@ -331,6 +331,43 @@ export const seededBugs: readonly SeededBug[] = [
     places: [{ function: 'applyConfChange', change: { condition: 'never', at: 4 } }],
   },
 
+  // Nodes that join and leave
+  {
+    id: 'founders-need-no-quorum',
+    says: 'A node forms a cluster with whichever nodes it reaches.',
+    profile: 'fleet',
+    seed: 1,
+    places: [{ function: 'foundingQuorum', change: { returns: '1' } }],
+  },
+  {
+    id: 'roster-on-any-version',
+    says: 'A roster is committed although another one came first.',
+    profile: 'fleet',
+    seed: 1,
+    places: [{ function: 'committedRoster', change: { condition: 'never' } }],
+  },
+  {
+    id: 'replica-id-used-again',
+    says: 'A node that joins gets the replica id of a removed one.',
+    profile: 'fleet',
+    seed: 1,
+    places: [{ function: 'withMember', change: { only: 'right', of: '+' } }],
+  },
+  {
+    id: 'vote-before-catching-up',
+    says: 'A learner gets its vote whatever it has stored.',
+    profile: 'fleet',
+    seed: 1,
+    places: [{ function: 'hasCaughtUp', change: { returns: 'true' } }],
+  },
+  {
+    id: 'dropped-before-settled',
+    says: 'The roster drops a node before the partitions know that it has lost its vote.',
+    profile: 'fleet',
+    seed: 1,
+    places: [{ function: 'isFinal', change: { returns: 'true' } }],
+  },
+
   // Reads, and what callers are told
   {
     id: 'read-before-first-commit',

@@ -26,7 +26,7 @@ async function recorded(
   return { digest: result.digest ?? '', lines };
 }
 
-for (const profile of ['quick', 'snapshots'] as const) {
+for (const profile of ['quick', 'snapshots', 'fleet'] as const) {
   for (const seed of seedsOf(1, 50)) {
     test(`a seed and its options give the same events, byte for byte (${profile}, seed ${seed})`, async () => {
       const first = await recorded(seed, profile);

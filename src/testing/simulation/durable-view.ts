@@ -62,6 +62,15 @@ export function holdsDurably(
   return durableTerm(stored, position.index) === position.term;
 }
 
+/** What a replica would know to be committed after a power failure. */
+export function storedCommitIndex(
+  view: DurableView | undefined,
+  partitionId: PartitionId,
+): LogIndex {
+  const stored = view?.partitions.get(partitionId);
+  return stored === undefined ? 0 : Math.max(stored.hardState.commitIndex, stored.base.index);
+}
+
 function withoutData(stored: StoredPartition): StoredPartition {
   if (stored.base.data === undefined) return stored;
   return { ...stored, base: { ...stored.base, data: undefined } };

@@ -17,13 +17,15 @@ export function keyValueProof(
   over: Partial<KeyValueSimulation> = {},
 ): KeyValueSimulation {
   const random = streamOf(seed, 'proof');
-  const nodes = oneOf(random, profile === 'fleet' ? [4, 5, 7] : [3, 3, 5, 5, 7]);
+  // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
+  const isFleet = profile === 'fleet';
+  const nodes = oneOf(random, isFleet ? [4, 5, 7] : [3, 3, 5, 5, 7]);
   // One partition under many writers of large values: its log is long, and every entry is a message of its own.
-  const isHeavy = random.below(4) === 0 && profile !== 'fleet';
+  const isHeavy = random.below(4) === 0 && !isFleet;
   // Entries that travel one by one reach a quorum one by one.
   const isApart = profile === 'moments';
-  const partitions = isHeavy ? 1 : oneOf(random, [1, 2, 4]);
-  const clients = isHeavy ? 32 : oneOf(random, [4, 8, 16]);
+  const partitions = isHeavy ? 1 : oneOf(random, isFleet ? [1, 1, 2] : [1, 2, 4]);
+  const clients = isHeavy ? 32 : oneOf(random, isFleet ? [1, 2, 4] : [4, 8, 16]);
   const workload = keyValueWorkload({
     partitions,
     keys: oneOf(random, [1, 3, 8]),
@@ -51,6 +53,7 @@ export function keyValueProof(
     machines,
     workload,
     ...(isApart ? { settings: { appendBytesMax: 1_024 } } : {}),
+    ...(isFleet ? { settings: { tickMs: 40, electionTicks: 6, heartbeatTicks: 2 } } : {}),
     ...(machines === 'none' ? {} : { model: keyValueModel() }),
     ...over,
   };

@@ -5,6 +5,7 @@ import type { Random } from '../../../base/random.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { storedCommitIndex } from '../durable-view.ts';
 import { someMs } from '../interventions.ts';
 import { beginLater, beginLife, emptySeat, endLife, loseSeat } from '../lives.ts';
 import { oneOf } from '../options.ts';
@@ -181,7 +182,7 @@ function hasTwoSureVoters(world: World, except: readonly NodeId[]): boolean {
     if (role !== 'voter' || isContested || except.includes(nodeId)) return false;
     const { life, replicaId, durable } = seatOf(world, nodeId);
     return [...configurations].every(([partitionId, { index, confState }]) => {
-      const storedIndex = durable.partitions.get(partitionId)?.hardState.commitIndex ?? 0;
+      const storedIndex = storedCommitIndex(durable, partitionId);
       const isKnown = life?.host?.state === 'running' && storedIndex >= index;
       return (
         isKnown && confState.votersOutgoing.length === 0 && confState.voters.includes(replicaId)

@@ -6,6 +6,8 @@ import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../..
 import { type Host, ownReplicaId } from '../../../node/host.ts';
 import type { Partition } from '../../../node/partition.ts';
 import { membersOf, votersOf } from '../../../raft/membership.ts';
+import { quorumSize } from '../../../raft/quorum.ts';
+import { storedCommitIndex } from '../durable-view.ts';
 import { ViolationError } from '../violation.ts';
 import { fleetOf, type Seat, type World } from '../world.ts';
 import { type Fleet, setWish } from './state.ts';
@@ -64,13 +66,15 @@ function checkRoster(world: World, seat: Seat, roster: Roster): void {
 
 function followRoster(world: World, roster: Roster): void {
   const fleet = fleetOf(world);
-  for (const { nodeId, replicaId, endpoint } of fleet.roster?.members ?? []) {
+  for (const member of fleet.roster?.members ?? []) {
+    const { nodeId, replicaId, endpoint } = member;
     if (!isRemoved(roster, replicaId)) {
       if (memberNamed(roster, nodeId)?.endpoint !== endpoint) world.coverage.moveCommitted += 1;
       continue;
     }
     if (fleet.wishes.get(nodeId)?.mayBeRemoved !== true)
       throw new ViolationError('A node is removed only on request', `${nodeId} was removed`);
+    checkSettled(fleet, member);
     fleet.wishes.delete(nodeId);
     if (world.seats.get(nodeId)?.life === undefined) world.coverage.removedWhileDown += 1;
   }
@@ -116,7 +120,10 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   const former = fleet.configurations.get(partitionId);
   if (former !== undefined && index <= former.index) return;
   const addedAt = new Map(membersOf(confState).map((id) => [id, former?.addedAt.get(id) ?? index]));
-  fleet.configurations.set(partitionId, { index, confState, addedAt });
+  const votedUntil = new Map(former?.votedUntil);
+  for (const id of former === undefined ? [] : votersOf(former.confState))
+    votedUntil.set(id, index);
+  fleet.configurations.set(partitionId, { index, confState, addedAt, votedUntil });
   checkVoters(fleet);
   for (const id of confState.voters) {
     if (former === undefined || former.confState.voters.includes(id)) continue;
@@ -131,12 +138,27 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   }
 }
 
+const droppedRule = 'No partition needs the vote of a node that the roster has dropped';
+
+/** Even after a power failure, most voters know that the node has lost its vote. */
+function checkSettled({ configurations, disks }: Fleet, { nodeId, replicaId }: RosterMember): void {
+  for (const [partitionId, { confState, votedUntil }] of configurations) {
+    const index = votedUntil.get(replicaId) ?? 0;
+    const voters =
+      confState.votersOutgoing.length > 0 ? confState.votersOutgoing : confState.voters;
+    const knowing = voters.filter((id) => storedCommitIndex(disks.get(id), partitionId) >= index);
+    if (knowing.length >= quorumSize(voters.length)) continue;
+    const what = `${knowing.length} of ${voters.length} voters have stored that ${nodeId} lost its vote at ${index}`;
+    throw new ViolationError(droppedRule, what, partitionId);
+  }
+}
+
 function checkVoters({ roster, configurations, owners }: Fleet): void {
   for (const [partitionId, { confState }] of configurations) {
     const gone = votersOf(confState).find((id) => roster !== undefined && isRemoved(roster, id));
     if (gone === undefined) continue;
     throw new ViolationError(
-      'No partition has a voter that the roster has dropped',
+      droppedRule,
       `${owners.get(gone)} (${gone}) is one at version ${roster?.version}`,
       partitionId,
     );
@@ -161,6 +183,6 @@ export function checkRemoved(world: World, { nodeId, replicaId, durable }: Seat)
 
 /** A node sends a frame. @throws ViolationError */
 export function checkMaySend({ nodeId, life }: Seat): void {
-  if (life?.host?.failure?.code !== 'NODE_REMOVED') return;
+  if (life?.isRemoved !== true) return;
   throw new ViolationError('A removed node that has stopped sends nothing', `${nodeId} does`);
 }

@@ -42,6 +42,8 @@ export interface Configuration {
   readonly confState: ConfState;
   /** The index of the change that made each replica a member. */
   readonly addedAt: ReadonlyMap<ReplicaId, LogIndex>;
+  /** The index of the change after the last configuration in which each replica voted. */
+  readonly votedUntil: ReadonlyMap<ReplicaId, LogIndex>;
 }
 
 export interface Fleet {

@@ -1,0 +1,52 @@
+// The profile in which nodes join, leave and move: short runs here, and long ones at full size in `quick.test.ts`.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { addCoverage, type Coverage, newCoverage } from '../../src/testing/simulation/coverage.ts';
+import {
+  type KeyValueSimulation,
+  keyValueProof,
+} from '../../src/testing/simulation/key-value-proof.ts';
+import { profiles } from '../../src/testing/simulation/profiles.ts';
+import { simulate } from '../../src/testing/simulation/simulate.ts';
+import { seedsOf } from '../support/test-size.ts';
+
+async function reached(
+  seeds: readonly number[],
+  over: Partial<KeyValueSimulation>,
+): Promise<Coverage> {
+  const sum = newCoverage();
+  for (const seed of seeds) {
+    const { report, coverage } = await simulate(keyValueProof(seed, 'fleet', over));
+    assert.equal(report, undefined);
+    addCoverage(sum, coverage);
+  }
+  return sum;
+}
+
+test('nodes join, leave and move among faults, and the cluster comes to rest', async () => {
+  const faults = { ...profiles.fleet, offPercent: 0, gapMs: [150] };
+  const sum = await reached(seedsOf(4, 200), { faults, nodes: 5, durationMs: 6_000 });
+  for (const state of ['joinedAsVoter', 'removedStopped', 'moveCommitted', 'callRepeated'] as const)
+    assert.ok(sum[state] > 0, state);
+});
+
+test('nodes that crash and are cut off while they form a cluster form only one', async () => {
+  const weights = {
+    crashInWrite: 6,
+    crash: 1,
+    isolate: 3,
+    split: 3,
+    slowDisk: 2,
+    noise: 2,
+    move: 1,
+  };
+  const faults = { ...profiles.fleet, weights, gapMs: [50, 150] };
+  const sum = await reached(seedsOf(4, 1_000), { faults, nodes: 5, clients: 1, durationMs: 3_000 });
+  assert.ok(sum.founded > 0);
+});
+
+test('a fleet cannot have faults that count on the first nodes', async () => {
+  const faults = { ...profiles.fleet, weights: { join: 1, wipe: 1 } };
+  await assert.rejects(reached([1], { faults }), { code: 'INVALID_ARGUMENT' });
+});
