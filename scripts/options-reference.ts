@@ -17,6 +17,8 @@ export const optionsPage = 'docs/reference/cli.md';
 
 /** Where the documentation says more of an option of `serve`. */
 const links: Readonly<Record<string, string>> = {
+  join: '[joining](#joining)',
+  bootstrapExpect: '[joining](#joining)',
   discovery: '[discovery](#discovery)',
   security: '[security](#security)',
   checkpointBytes: '[the option of a node](api.md#options)',
@@ -74,7 +76,8 @@ function tableOf([head = [], ...rows]: readonly (readonly string[])[]): string {
   return `${lineOf(head)}|${head.map(() => '---|').join('')}\n${rows.map(lineOf).join('')}`;
 }
 
-function optionText(name: string, { value: { placeholder } }: OptionRow): string {
+function optionText(name: string, { value: { placeholder, isOptional } }: OptionRow): string {
+  if (isOptional) return `\`${flagOf(name)} [${placeholder}]\``;
   return `\`${flagOf(name)}${placeholder === undefined ? '' : ` ${placeholder}`}\``;
 }
 

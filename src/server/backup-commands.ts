@@ -4,6 +4,7 @@
 import { mkdir } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
 import type { BackupManifest } from '../index.ts';
 import { silentObserver } from '../ports/observer.ts';
@@ -43,7 +44,7 @@ export function addBackupCommands(
     )
     .requiredOption('--from <DIR>', 'what `kommander backup` wrote');
   const { nodeId, members, discovery, data, wal } = serveOptionTable;
-  addOptions(restore, { nodeId, members, discovery, data, wal });
+  addOptions(restore, { nodeId, members: { ...members, isRequired: true }, discovery, data, wal });
   restore.action(runRestore);
 }
 
@@ -92,8 +93,9 @@ function summary(
 }
 
 async function runRestore({ from, ...flags }: RestoreFlags): Promise<void> {
-  const options = readServeOptions({ flags, environment: process.env });
-  const { nodeId, members, discovery, data } = options;
+  const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
+  const { nodeId, discovery, data } = options;
+  const members = must(options.members, 'the options were read with needsMembers');
   if (data !== undefined) await checkEmpty(data);
   const { openWal } = await import('./serve.ts');
   const { name, wal } = await openWal(options, silentObserver);

@@ -1,9 +1,9 @@
 // The command line of `kommander`: names, options and help of the commands. What they do is in other files. Exit codes: 0 done,
-// 1 failed, 2 invalid command line.
+// 1 failed, 2 invalid command line, 3 `serve` on the directory of a removed node.
 
 import { readFileSync } from 'node:fs';
 import { Command, CommanderError, Option } from 'commander';
-import { KommanderError } from '../base/errors.ts';
+import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { harmless } from '../base/shown-json.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { addCertificateCommands } from './certificate-commands.ts';
@@ -17,7 +17,7 @@ import { addReplay } from './replay.ts';
 import { configOption, readServeOptions, serveOptionTable } from './serve-options.ts';
 import { addWalCommands } from './wal-commands.ts';
 
-const exitCodes = { done: 0, failed: 1, usage: 2 } as const;
+const exitCodes = { done: 0, failed: 1, usage: 2, removed: 3 } as const;
 
 /**
  * Runs one command line; sets the exit code, or ends the process when a server has stopped.
@@ -90,16 +90,24 @@ function addServe(program: Command): void {
   addOptions(command, { ...serveOptionTable, config: configOption });
   command.addHelpText(
     'after',
-    '\nExample:\n' +
+    '\nExamples:\n' +
       '  kommander serve --node-id a --http 127.0.0.1:7101 --data ./data/a \\\n' +
-      '    --members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003',
+      '    --members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003\n' +
+      '  kommander serve --node-id d --http 127.0.0.1:7104 --data ./data/d \\\n' +
+      '    --listen 127.0.0.1:8004 --join 127.0.0.1:8001',
   );
   command.action(async (flags: Record<string, string | boolean>) => {
     const options = readServeOptions({ flags, environment: process.env });
     const { runServe } = await import('./serve.ts');
     // The server's listeners (signals, standard input) must not keep a failed process alive.
-    process.exit(await runServe(options).catch(reportFailure));
+    process.exit(await runServe(options).catch(reportFailedStart));
   });
+}
+
+/** A removed node has an exit code of its own, so that a service manager can be told not to try again. */
+function reportFailedStart(error: unknown): number {
+  const exitCode = reportFailure(error);
+  return isKommanderError(error, 'NODE_REMOVED') ? exitCodes.removed : exitCode;
 }
 
 function addDemo(program: Command, entryFile: string): void {
@@ -120,9 +128,10 @@ function addDemo(program: Command, entryFile: string): void {
 
 function addOptions(command: Command, table: OptionTable): void {
   for (const [name, row] of Object.entries(table)) {
-    const { placeholder, isSecret } = row.value;
+    const { placeholder, isSecret, isOptional } = row.value;
     if (isSecret) continue;
-    const value = placeholder === undefined ? '' : ` <${placeholder}>`;
+    const named = isOptional ? ` [${placeholder}]` : ` <${placeholder}>`;
+    const value = placeholder === undefined ? '' : named;
     command.addOption(new Option(`${flagOf(name)}${value}`, helpOf(row)));
   }
 }

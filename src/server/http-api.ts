@@ -37,6 +37,8 @@ export interface HttpApiOptions {
   readonly tls?: HttpTlsOptions | undefined;
   /** Allow unauthenticated access from other machines. */
   readonly insecure?: boolean;
+  /** Until a service is attached: why the node has no cluster yet; undefined while it restores its data. */
+  readonly waitReason?: () => string | undefined;
   /** For refusals and tokens. */
   readonly clock?: Clock;
 }
@@ -58,6 +60,7 @@ interface ApiState {
   readonly server: Server;
   readonly limits: HttpLimits;
   readonly guard: HttpGuard;
+  readonly waitReason: HttpApiOptions['waitReason'];
   service: KeyValueService | undefined;
   isClosing: boolean;
 }
@@ -88,13 +91,20 @@ async function openApi(
   options: HttpApiOptions & { readonly observer: Observer; readonly clock: Clock },
   tls: TlsMaterial | undefined,
 ): Promise<HttpApi> {
-  const { tokens, observer, clock } = options;
+  const { tokens, observer, clock, waitReason } = options;
   const limits = { ...defaultHttpLimits, ...options.limits };
   const certificateProblem =
     options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
   const server = newServer(limits, tls);
   const guard = new HttpGuard({ tokens, certificateProblem, clock, observer });
-  const state: ApiState = { server, limits, guard, service: undefined, isClosing: false };
+  const state: ApiState = {
+    server,
+    limits,
+    guard,
+    waitReason,
+    service: undefined,
+    isClosing: false,
+  };
   const routes = new RouteServer<HttpRoute>({
     router: openRouter(httpRoutes, httpParameters),
     limits,
@@ -180,13 +190,21 @@ function authorize(guard: HttpGuard, request: IncomingMessage): void {
 }
 
 function answer(
-  { service, isClosing }: ApiState,
+  { service, isClosing, waitReason }: ApiState,
   route: HttpRoute,
   context: RouteContext,
 ): Answer | Promise<Answer> {
   if (service === undefined) {
     if (route === httpRoutes['GET /healthz']) return jsonAnswer(200, { status: 'starting' });
-    throw refusal('SERVER_STARTING', 'the node is restoring its data');
+    const reason = waitReason?.();
+    if (reason === undefined) throw refusal('SERVER_STARTING', 'the node is restoring its data');
+    const waits = 'the node waits for its cluster';
+    // The reason names nodes and addresses, and this route needs no authentication.
+    if (route === httpRoutes['GET /readyz']) throw refusal('SERVER_STARTING', waits);
+    throw new KommanderError(`${waits}: ${reason}`, {
+      code: 'SERVER_STARTING',
+      details: { reason },
+    });
   }
   if (isClosing) throw refusal('SERVER_CLOSING', 'the server is shutting down');
   return route.answer(service, context);

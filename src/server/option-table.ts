@@ -10,6 +10,8 @@ import { shownJson } from '../base/shown-json.ts';
 export interface OptionValue<Output> {
   /** Stands for the value in the help. Absent: the option is a switch. */
   readonly placeholder?: string;
+  /** The flag may also stand alone, which means `true`. */
+  readonly isOptional?: true;
   /** The texts that are valid, or the form that they have. */
   readonly choices?: readonly string[];
   /** The valid values as a phrase, where they are not a list. */

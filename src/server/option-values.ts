@@ -108,6 +108,39 @@ export const discovery: OptionValue<string> = {
   redact: withoutPassword,
 };
 
+const joinExpected =
+  'expected host:port,host:port,… (in the file also: ["host:port", …]), or true to use only --discovery';
+
+/** Endpoints, or `true` for those that discovery finds. */
+export const joinAddresses: OptionValue<readonly Endpoint[] | true> = {
+  placeholder: 'LIST',
+  isOptional: true,
+  schema: v.pipe(
+    v.union(
+      [
+        v.literal(true),
+        v.pipe(
+          v.string(),
+          v.transform((text) => text === 'true' || text.split(',').map((part) => part.trim())),
+        ),
+        v.array(v.string()),
+      ],
+      joinExpected,
+    ),
+    v.check(
+      (list) => joinProblem(list) === undefined,
+      ({ input }) => `${joinExpected}: ${joinProblem(input)}`,
+    ),
+  ),
+};
+
+function joinProblem(list: readonly string[] | true): string | undefined {
+  if (list === true) return undefined;
+  if (list.length === 0) return 'the list is empty';
+  if (list.some((each) => each.includes('='))) return 'leave out the node ids';
+  return list.map((each) => endpointProblem(each)).find((problem) => problem !== undefined);
+}
+
 const membersExpected =
   'expected id=host:port,id=host:port,… with different ids and endpoints (in the file: {"id": "host:port", …}), or id,id,… (in the file: ["id", …])';
 

@@ -38,7 +38,6 @@ test('three options are enough, the others have stated defaults', () => {
     http: '127.0.0.1:7101',
     httpKeepAliveMs: 60_000,
     data: '/tmp/a',
-    partitions: 8,
     tickMs: 50,
     electionTicks: 20,
     checkpointBytes: 67_108_864,
@@ -107,7 +106,7 @@ test('every option can be given as a variable, the config file too', () => {
   const options = readServeOptions({ flags: {}, environment });
   for (const name of names) {
     if (name === 'members') continue;
-    assert.equal(String(options[name]), values[name], name);
+    assert.equal(String(options[name]), String(values[name]), name);
   }
   const fromFile = readServeOptions({
     flags: {},
@@ -203,7 +202,6 @@ test('all problems are reported at once, each with its origin', () => {
   assert.match(error.message, /^"partitions" in k\.json: -1 is not valid/m);
   assert.match(error.message, /^"nodeID" in k\.json: there is no such option$/m);
   assert.match(error.message, /^--node-id is required$/m);
-  assert.match(error.message, /^--members is required$/m);
 });
 
 test('a durable log needs a directory, one in memory does not', () => {

@@ -7,7 +7,7 @@
 import { KommanderError } from '../base/errors.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import { protocolVersionMax, protocolVersionMin } from '../transport/handshake/handshake.ts';
-import { discoveryFor, isIdList } from './discovery-option.ts';
+import { isIdList } from './discovery-option.ts';
 import {
   badOptions,
   checkOptions,
@@ -24,13 +24,14 @@ import {
   discovery,
   endpoint,
   file,
-  idsOf,
   integer,
+  joinAddresses,
   members,
   nodeId,
   secret,
   switched,
 } from './option-values.ts';
+import { clusterOptionsOf, clusterProblem, usualPartitionCount } from './serve-cluster.ts';
 import { checkVariables, plainText } from './serve-variables.ts';
 import { checkDirectory, parseWrittenObject, readWrittenText } from './written-file.ts';
 
@@ -41,12 +42,26 @@ export type WalName = (typeof walNames)[number];
 
 /** In the order of the help. */
 export const serveOptionTable = {
-  nodeId: { value: nodeId, help: 'id of this node, one of the members', isRequired: true },
+  nodeId: { value: nodeId, help: 'id of this node', isRequired: true },
   members: {
     value: members,
     help: 'first members of the cluster',
     note: 'the same on every node',
-    isRequired: true,
+  },
+  join: {
+    value: joinAddresses,
+    help: 'instead of --members: join the cluster of the nodes at HOST:PORT,…',
+    note: 'without a list (variable and file: true), the one that --discovery finds',
+  },
+  joinAs: {
+    value: choice('ROLE', ['voter', 'learner', 'none']),
+    help: 'role that a joining node takes in every partition',
+    otherwise: 'voter',
+  },
+  bootstrapExpect: {
+    value: integer('N', 1, 1_024),
+    help: 'instead of --members: this many nodes form a cluster, unless --join or --discovery leads to one',
+    note: 'the same on every node',
   },
   listen: {
     value: endpoint(),
@@ -125,7 +140,7 @@ export const serveOptionTable = {
     value: integer('N', 1, 65_535),
     help: 'number of application partitions',
     note: 'the same on every node',
-    byDefault: 8,
+    otherwise: `${usualPartitionCount}; a node that joins takes the number of its cluster`,
   },
   tickMs: { value: integer('MS', 5, 10_000), help: 'milliseconds of a tick', byDefault: 50 },
   electionTicks: {
@@ -177,6 +192,8 @@ export interface OptionSources {
   /** Flags as given, by camelCase name; `config` among them. */
   readonly flags: Readonly<Record<string, string | boolean | undefined>>;
   readonly environment: Readonly<Record<string, string | undefined>>;
+  /** For a command that can only prepare a listed first member. */
+  readonly needsMembers?: true;
   /** Reads the config file; default: the file system. */
   readonly readText?: (path: string) => string;
 }
@@ -211,7 +228,11 @@ export function readServeOptions(sources: OptionSources): ServeOptions {
     if (typeof option?.value !== 'string' || kind.isVerbatim) continue;
     given.set(name, { ...option, value: plainText(option.value) });
   }
-  return completed(checkOptions(serveOptionTable, given, help));
+  const options = completed(checkOptions(serveOptionTable, given, help));
+  if (sources.needsMembers && options.members === undefined)
+    throw badOptions([{ name: 'members', problem: '--members is required' }], help);
+  checkTogether(options, given);
+  return options;
 }
 
 function secretInFile(name: string, { origin }: GivenOption): KommanderError {
@@ -219,24 +240,30 @@ function secretInFile(name: string, { origin }: GivenOption): KommanderError {
   return badOptions([{ name, problem }], help);
 }
 
-/** Checks what depends on several options, and fills in the defaults that do. */
-function completed(checked: OptionsOf<typeof serveOptionTable>): ServeOptions {
-  const { wal, data } = checked;
-  const ids = idsOf(checked.members);
-  if (!ids.includes(checked.nodeId)) {
-    const problem = `--node-id: "${checked.nodeId}" is not among the members (${ids.join(', ')})`;
-    throw badOptions([{ name: 'nodeId', problem }], help);
-  }
+/** Checks what depends on several options. */
+function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOption>): void {
+  const { wal, data } = options;
+  const contradiction = clusterProblem(options, (name) => {
+    const flag = flagOf(name);
+    const origin = given.get(name)?.origin ?? flag;
+    return origin === flag ? flag : `${flag} (${origin})`;
+  });
+  if (contradiction !== undefined) throw badOptions([contradiction], help);
   if (wal !== 'memory' && data === undefined) {
     const withWal = wal === undefined ? '' : ` with --wal ${wal}`;
     const problem = `--data is required${withWal}: the directory of the durable log`;
     throw badOptions([{ name: 'data', problem }], help);
   }
   if (wal !== 'memory' && data !== undefined) checkDirectory(data, 'data');
-  discoveryFor(checked.discovery, checked.members);
-  const listed = isIdList(checked.members)
-    ? undefined
-    : Object.entries(checked.members).find(([id]) => id === checked.nodeId)?.[1];
+  clusterOptionsOf(options);
+}
+
+/** Fills in the defaults that depend on other options. */
+function completed(checked: OptionsOf<typeof serveOptionTable>): ServeOptions {
+  const listed =
+    checked.members === undefined || isIdList(checked.members)
+      ? undefined
+      : Object.entries(checked.members).find(([id]) => id === checked.nodeId)?.[1];
   const listen = checked.listen ?? listed ?? '127.0.0.1:8001';
   return { ...checked, listen, advertise: checked.advertise ?? listed ?? listen };
 }

@@ -4,18 +4,20 @@
 import { write } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../base/assert.ts';
+import { isKommanderError } from '../base/errors.ts';
 import { type KommanderNode, openNode } from '../index.ts';
 import type { Observer } from '../ports/observer.ts';
-import type { Endpoint } from '../ports/transport.ts';
+import type { Endpoint, Transport } from '../ports/transport.ts';
 import type { PartitionId, Wal } from '../ports/wal.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../wal/durable.ts';
 import { memoryWal } from '../wal/memory.ts';
-import { discoveryFor } from './discovery-option.ts';
 import { type HttpApi, openHttpApi } from './http-api.ts';
+import type { KeyValueService } from './http-service.ts';
 import { KeyValueMachine } from './key-value.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
+import { clusterOptionsOf } from './serve-cluster.ts';
 import type { ServeOptions, WalName } from './serve-options.ts';
 import { httpSecurityOf, openTransport } from './serve-security.ts';
 import { onEndSignals, onOtherSignals } from './signals.ts';
@@ -37,63 +39,113 @@ export interface Server {
   /** Address of the HTTP API. */
   readonly http: Endpoint;
   readonly log: ServerLog;
+  /** Resolves when the node was removed from its cluster. The server still has to be closed. */
+  readonly removed: Promise<void>;
   /** Idempotent. */
   close(): Promise<void>;
 }
 
+/** How far the start of a server is. */
+interface Start {
+  /** Why the node has no cluster yet; undefined when it does not wait for one. */
+  waitReason: string | undefined;
+}
+
 /**
- * Opens a node and its HTTP API. The API listens first, so that a restoring node passes liveness probes.
+ * Opens a node and its HTTP API. The API listens first, so that a node that restores its data or waits for its cluster passes
+ * liveness probes.
  *
+ * @param start is kept up to date
  * @throws what `openNode` and `openHttpApi` throw; nothing stays open then
  */
-export async function openServer(options: ServeOptions, observer: Observer): Promise<Server> {
-  const discovery = discoveryFor(options.discovery, options.members);
+export async function openServer(
+  options: ServeOptions,
+  observer: Observer,
+  start: Start = { waitReason: undefined },
+): Promise<Server> {
   const shares = connectionShares(openFilesMax());
-  const transport = openTransport(options, { inboundSessionsMax: shares.node });
+  const newTransport = (): Transport => openTransport(options, { inboundSessionsMax: shares.node });
+  const transport = newTransport();
   const api = await openHttpApi({
     listen: options.http,
     observer,
+    waitReason: () => start.waitReason,
     limits: { connectionsMax: shares.http, keepAliveTimeoutMs: options.httpKeepAliveMs },
     ...httpSecurityOf(options),
   });
   try {
-    const machines = new Map<PartitionId, KeyValueMachine>();
-    const log = await openWal(options, observer);
-    const { wal } = log;
-    const node = await openNode({
-      nodeId: options.nodeId,
-      listen: options.listen,
-      advertise: options.advertise,
-      members: options.members,
-      partitions: options.partitions,
-      wal,
-      transport,
-      discovery,
-      stateMachine: (partitionId) => {
-        const machine = new KeyValueMachine();
-        machines.set(partitionId, machine);
-        return machine;
+    const logger = notingWaits(observer, start);
+    const { node, machines, log, removed } = await openService(options, transport, logger).catch(
+      (error: unknown) => {
+        if (!isOtherPartitionCount(options, error)) throw error;
+        const joining = { ...options, bootstrapExpect: undefined, join: options.join ?? true };
+        return openService(joining, newTransport(), logger);
       },
-      logger: observer,
-      tickMs: options.tickMs,
-      electionTicks: options.electionTicks,
-      checkpointBytes: options.checkpointBytes,
-      snapshotsFrom: options.snapshotsFrom,
-      ...(options.wal === 'memory'
-        ? {}
-        : { evidenceDirectory: join(directoryOf(options), 'evidence') }),
-    });
-    api.attach({ node, machines, log: wal });
-    return { node, http: api.endpoint, log, close: once(() => closeServer(api, node)) };
+    );
+    api.attach({ node, machines, log: log.wal });
+    return { node, http: api.endpoint, log, removed, close: once(() => closeServer(api, node)) };
   } catch (error) {
     await api.close();
     throw error;
   }
 }
 
+/** Until `openNode` resolves, only its events tell what it waits for. */
+function notingWaits(observer: Observer, start: Start): Observer {
+  return (event) => {
+    const { name, fields } = event;
+    if (name === 'join-waits') start.waitReason = String(fields.reason);
+    if (name === 'node-refused' && fields.error instanceof Error)
+      start.waitReason = fields.error.message;
+    observer(event);
+  };
+}
+
+async function openService(
+  options: ServeOptions,
+  transport: Transport,
+  logger: Observer,
+): Promise<Pick<Server, 'node' | 'log' | 'removed'> & Pick<KeyValueService, 'machines'>> {
+  const machines = new Map<PartitionId, KeyValueMachine>();
+  const removal = Promise.withResolvers<void>();
+  const log = await openWal(options, logger);
+  const node = await openNode({
+    ...clusterOptionsOf(options),
+    nodeId: options.nodeId,
+    listen: options.listen,
+    advertise: options.advertise,
+    wal: log.wal,
+    transport,
+    stateMachine: (partitionId) => {
+      const machine = new KeyValueMachine();
+      machines.set(partitionId, machine);
+      return machine;
+    },
+    listeners: { removed: () => removal.resolve() },
+    logger,
+    tickMs: options.tickMs,
+    electionTicks: options.electionTicks,
+    checkpointBytes: options.checkpointBytes,
+    snapshotsFrom: options.snapshotsFrom,
+    ...(options.wal === 'memory'
+      ? {}
+      : { evidenceDirectory: join(directoryOf(options), 'evidence') }),
+  });
+  return { node, machines, log, removed: removal.promise };
+}
+
+/** Whether a node that would have formed a cluster with the usual number of partitions has found one with another number. */
+function isOtherPartitionCount(
+  { bootstrapExpect, partitions }: ServeOptions,
+  error: unknown,
+): boolean {
+  if (bootstrapExpect === undefined || partitions !== undefined) return false;
+  return isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'partitions';
+}
+
 /**
- * Runs a server until SIGTERM, SIGINT or SIGQUIT, or with `stopWithParent` until the end of standard input. A second signal ends
- * the process at once. Other signals, and output streams without a reader, have no effect.
+ * Runs a server until SIGTERM, SIGINT or SIGQUIT, until its node is removed, or with `stopWithParent` until the end of standard
+ * input. A second signal ends the process at once. Other signals, and output streams without a reader, have no effect.
  *
  * @returns the exit code
  */
@@ -105,19 +157,29 @@ export async function runServe(options: ServeOptions): Promise<number> {
   });
   process.on('uncaughtException', (error, origin) => endBroken(log, error, origin));
   try {
-    const opening = openServer(options, log.observer);
+    const start: Start = { waitReason: undefined };
+    const opening = openServer(options, log.observer, start);
     const isReady = await Promise.race([opening.then(() => true), stopped.then(() => false)]);
     if (isReady) announce(options, await opening, log.observer);
-    const reason = await stopped;
+    const reason = await (isReady ? Promise.race([stopped, removalOf(await opening)]) : stopped);
     log.observer({ level: 'info', name: 'server-closing', fields: { reason } });
     const closed = opening.then((server) => server.close());
-    const isOrderly = await endsWithin(closed, isReady ? closeMsMax : startMsMax);
+    // A start that waits for other nodes will not end by itself.
+    const startMs = start.waitReason === undefined ? startMsMax : 0;
+    const isOrderly = await endsWithin(closed, isReady ? closeMsMax : startMs);
     log.observer({ level: 'info', name: 'server-closed', fields: { isOrderly } });
     // Before it was ready, this process had acknowledged nothing: a long restore may end as in a power failure.
     return isOrderly || !isReady ? 0 : 1;
   } finally {
     await endsWithin(log.flush(), flushMsMax);
   }
+}
+
+/** Resolves with the reason to stop when the node was removed, and says so at every log level. */
+async function removalOf({ node, removed }: Server): Promise<string> {
+  await removed;
+  write(standardOutput, `kommander removed node=${node.nodeId}\n`, () => {});
+  return 'the node was removed from its cluster';
 }
 
 /** After an uncaught error the state of the process is unknown: it logs the error and ends. */
@@ -146,8 +208,9 @@ function reportMissing(node: KommanderNode, observer: Observer): void {
  * The line on standard output that says that this node accepts requests. Another line comes first when the log store has an
  * unusual engine.
  */
-function readyText(options: ServeOptions, { http, log }: Server): string {
-  const { nodeId, listen, partitions, data, httpSecurity } = options;
+function readyText(options: ServeOptions, { node, http, log }: Server): string {
+  const { nodeId, listen, data, httpSecurity } = options;
+  const partitions = node.status().partitions.filter(({ partitionId }) => partitionId > 0).length;
   const { name, choice } = log;
   const scheme = httpSecurity === undefined ? 'http' : 'https';
   const where = name === 'memory' ? '' : ` data=${data}`;
