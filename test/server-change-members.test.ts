@@ -34,12 +34,20 @@ test('the members of all partitions are changed and shown by commands', {
     runCommand(['members', ...words.split(' '), '--http', places[at]?.url ?? '']);
   const [onA, onC] = [on(0), on(2)];
 
-  assert.deepEqual(lines(await onA('remove b --plan')), [columns, '0-2 | b leaves | a,c | -']);
-  assert.deepEqual(lines(await onA('remove b')), [columns, '0-2 | b leaves | a,c | -', 'done']);
-  assert.deepEqual(lines(await onC('remove b')), ['nothing to change']);
+  assert.deepEqual(lines(await onA('remove b --plan')), [
+    columns,
+    '0-2 | b leaves | a,c | -',
+    'b leaves the cluster for good',
+  ]);
+  assert.deepEqual(lines(await onA('remove b --partitions 0-2')), [
+    columns,
+    '0-2 | b leaves | a,c | -',
+    'done',
+  ]);
+  assert.deepEqual(lines(await onC('set b=none')), ['nothing to change']);
   const nowhere = 'nothing to change: there is no partition where b is a learner';
   assert.deepEqual(lines(await onA('promote b')), [nowhere]);
-  assert.deepEqual(lines(await on(1)('replace c b')), [
+  assert.deepEqual(lines(await on(1)('replace c b --partitions 0-2')), [
     columns,
     '0-2 | b learns | a,c | b',
     '0-2 | when b has caught up: b votes, c leaves | a,b | -',
@@ -61,7 +69,7 @@ test('the members of all partitions are changed and shown by commands', {
   const none = await onA('remove a --partitions 0');
   assert.equal(none.code, 1);
   assert.match(none.stderr, /no voter would remain.*make another node a voter/);
-  assert.match((await onA('remove z')).stderr, /"z" is not a member.*the members are a, b, c/);
+  assert.match((await onA('replace a z')).stderr, /"z" is not a member.*the members are a, b, c/);
 });
 
 test('a wrong role, partition or time exits with 2 and says what would be right', async () => {
@@ -69,6 +77,8 @@ test('a wrong role, partition or time exits with 2 and says what would be right'
     ['set a=leader', /"a=leader" is not valid: expected NODE=ROLE,… with the roles voter, /],
     ['set a', /expected NODE=ROLE/],
     ['set a=voter,a=none', /each node once/],
+    ['set a,b --only --partitions 1', /--only takes nodes out of the whole cluster/],
+    ['remove a,b', /expected the id of one node/],
     ['replace a a', /another node than OLD/],
     ['remove a --partitions 3-1', /expected partitions, for example 1-3,7/],
     ['remove a --timeout 0', /expected seconds/],
@@ -102,11 +112,17 @@ test('a change that takes long is continued by further requests, and the user he
   let requests = 0;
   const server = createServer((request, response) => {
     void text(request).then((body) => {
-      const isPlan = (JSON.parse(body) as { plan?: boolean }).plan === true;
+      const isPlan = body === '' || (JSON.parse(body) as { plan?: boolean }).plan === true;
       if (!isPlan) requests += 1;
       const isLate = !isPlan && requests <= 3;
       response.statusCode = isLate ? 504 : 200;
-      response.end(JSON.stringify(isLate ? late : { steps: [step], partitions: [partition] }));
+      response.end(
+        JSON.stringify(
+          isLate
+            ? late
+            : { steps: [step], partitions: [partition], removed: [], members: [{ node: 'b' }] },
+        ),
+      );
     });
   });
   t.after(() => server.close());

@@ -35,6 +35,7 @@ test('the members are listed, and a readmission is 200, or says why it is not', 
       voterOf: [0, 1, 2],
       learnerOf: [],
       readmittingIn: [],
+      phase: 'member',
     },
   ]);
   const readmit = (nodeId: string): Promise<Response> =>
@@ -48,6 +49,16 @@ test('the members are listed, and a readmission is 200, or says why it is not', 
     service.fail(fakeError(code, { reason: 'it is alive' }));
     assert.deepEqual(await refusalOf(await readmit('b')), [409, code, 'it is alive']);
   }
+});
+
+test('a node that still joins is live, but not ready although it knows all leaders', async (t) => {
+  const { url, service } = await openFake(t);
+  const status = service.node.status();
+  const roster = status.roster.map((member) => ({ ...member, phase: 'joining' as const }));
+  service.node.status = () => ({ ...status, roster });
+  assert.equal((await fetch(`${url}/healthz`)).status, 200);
+  const reasons = ['the node is joining: it still gets its replicas'];
+  assert.deepEqual(await (await fetch(`${url}/readyz`)).json(), { ready: false, reasons });
 });
 
 test('a change of the members of a partition is 200 when it is done, and goes to the node as it was asked for', async (t) => {
@@ -79,6 +90,7 @@ test('the wanted members of all partitions go to the node, and its steps come ba
   assert.deepEqual(await planned.json(), {
     steps: [{ partition: 1, changes: [change], waitsFor: [], voters: ['a', 'b'], learners: [] }],
     partitions: [{ partition: 1, voters: ['a'], learners: [], isJoint: false }],
+    removed: [],
   });
   assert.deepEqual(
     [service.calls.at(-1)?.name, service.calls.at(-1)?.partitionId],

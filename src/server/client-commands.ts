@@ -138,7 +138,12 @@ interface StatusJson {
   readonly node: string;
   readonly clusterId: string;
   readonly state: string;
-  readonly roster: readonly { node: string; endpoint: string | null; reachable: boolean }[];
+  readonly roster: readonly {
+    node: string;
+    endpoint: string | null;
+    reachable: boolean;
+    phase?: string;
+  }[];
   readonly partitions: readonly Readonly<Record<string, string | number | null>>[];
   /** Missing in the answers of released nodes. */
   readonly failure?: string | null;
@@ -157,8 +162,8 @@ function statusTable(status: StatusJson): string {
   ];
   const rows = status.partitions.map((each) => columns.map((name) => String(each[name] ?? '-')));
   const roster = status.roster.map(
-    ({ node, endpoint, reachable }) =>
-      `${node}=${endpoint ?? '?'}${reachable ? '' : ' (unreachable)'}`,
+    ({ node, endpoint, reachable, phase = 'member' }) =>
+      `${node}=${endpoint ?? '?'}${phase === 'member' ? '' : ` (${phase})`}${reachable ? '' : ' (unreachable)'}`,
   );
   const stopped = status.partitions.filter(({ stopped: why }) => typeof why === 'string');
   return [

@@ -2,7 +2,7 @@
 
 import * as v from 'valibot';
 import { badArgument } from '../base/http-errors.ts';
-import type { MemberRole, SetMembersOptions } from '../index.ts';
+import type { NodeStatus, SetMembersOptions, WantedMembers } from '../index.ts';
 import type { MembershipChange } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import { type Answer, jsonAnswer } from '../transport/http/answers.ts';
@@ -25,10 +25,12 @@ export function getStatus(service: KeyValueService, context: RouteContext): Answ
     state,
     failure: rest.failure,
     endpoint,
+    rosterVersion: rest.rosterVersion,
     roster: rest.roster.map((member) => ({
       node: member.nodeId,
       endpoint: member.endpoint,
       reachable: member.reachable,
+      phase: member.phase,
     })),
     partitions: partitions.map((each) => ({
       partition: each.partitionId,
@@ -92,7 +94,10 @@ export async function changeMembers(
 }
 
 const wantedSchema = v.strictObject({
-  members: v.record(v.string(), v.string()),
+  members: v.union([
+    v.array(v.union([v.string(), v.strictObject({ node: v.string(), role: v.string() })])),
+    v.record(v.string(), v.string()),
+  ]),
   partitions: v.optional(v.array(v.number())),
   plan: v.optional(v.boolean()),
   timeoutMs: v.optional(v.number()),
@@ -104,12 +109,17 @@ export async function setMembers(service: KeyValueService, context: RouteContext
   const parsed = v.safeParse(wantedSchema, jsonOf(await context.readBody(membersBytesMax)));
   if (!parsed.success) {
     const form =
-      '{"members": {"<node id>": "voter|learner|none"}}, with "partitions": [1, 2], "plan": true and "timeoutMs": 1000 if you want';
+      '{"members": {"<node id>": "voter|learner|none|removed"}}, or list all nodes that stay: {"members": ["a", {"node": "b", "role": "learner"}]}; with "partitions": [1, 2], "plan": true and "timeoutMs": 1000 if you want';
     throw badArgument('body', `the body must be ${form}`);
   }
   const { members, ...options } = parsed.output;
-  const { steps, partitions } = await service.node.setMembers(
-    members as Readonly<Record<NodeId, MemberRole>>,
+  const wanted = Array.isArray(members)
+    ? members.map((each) =>
+        typeof each === 'string' ? each : { nodeId: each.node, role: each.role },
+      )
+    : members;
+  const { steps, partitions, removed } = await service.node.setMembers(
+    wanted as WantedMembers,
     { ...options, signal: context.signal } as SetMembersOptions,
   );
   return jsonAnswer(200, {
@@ -122,6 +132,7 @@ export async function setMembers(service: KeyValueService, context: RouteContext
       partition: partitionId,
       ...members,
     })),
+    removed,
   });
 }
 
@@ -133,7 +144,8 @@ export async function takeBackup(service: KeyValueService, context: RouteContext
 
 export function getMembers(service: KeyValueService, context: RouteContext): Answer {
   parseQuery(context.query, []);
-  const members = service.node.status().roster.map((member) => ({
+  const { roster, rosterVersion: version, partitions } = service.node.status();
+  const members = roster.map((member) => ({
     node: member.nodeId,
     replica: member.replicaId,
     endpoint: member.endpoint,
@@ -142,8 +154,9 @@ export function getMembers(service: KeyValueService, context: RouteContext): Ans
     voterOf: member.voterOf,
     learnerOf: member.learnerOf,
     readmittingIn: member.readmittingIn,
+    phase: member.phase,
   }));
-  return jsonAnswer(200, { members });
+  return jsonAnswer(200, { members, version, partitionCount: partitions.length });
 }
 
 export async function startReadmission(
@@ -171,9 +184,12 @@ export function getHealth(service: KeyValueService): Answer {
   return jsonAnswer(state === 'failed' ? 503 : 200, { status: state });
 }
 
-/** Ready: restored, part of a cluster, and every hosted partition has a known leader. */
+/** Ready: restored, a member with its replicas, and every hosted partition has a known leader. */
 export function getReadiness(service: KeyValueService): Answer {
-  const { state, partitions } = service.node.status();
+  const status = service.node.status();
+  const { state, partitions } = status;
+  const absence = state === 'running' ? absenceOf(status) : undefined;
+  if (absence !== undefined) return jsonAnswer(503, { ready: false, reasons: [absence] });
   const reasons = partitions.flatMap(({ partitionId, leader, stopped }) => {
     // The status has the reason; unlike this route, it needs authentication.
     if (stopped !== undefined) return [`partition ${partitionId} has stopped`];
@@ -181,4 +197,12 @@ export function getReadiness(service: KeyValueService): Answer {
   });
   if (state !== 'running') reasons.unshift(`the node is ${state}`);
   return jsonAnswer(reasons.length === 0 ? 200 : 503, { ready: reasons.length === 0, reasons });
+}
+
+/** Why a running node should get no clients, whatever leaders it knows. */
+function absenceOf({ nodeId, roster }: NodeStatus): string | undefined {
+  const own = roster.find((member) => member.nodeId === nodeId);
+  if (own === undefined || own.phase === 'leaving') return 'the node is leaving the cluster';
+  if (own.phase === 'joining') return 'the node is joining: it still gets its replicas';
+  return own.voterOf.length + own.learnerOf.length === 0 ? 'the node has no replicas' : undefined;
 }

@@ -1,26 +1,27 @@
-// The command `members` and those below it: who the members are, and changes of all partitions. The node decides which
-// steps are safe. A change that takes long is continued by further requests, so that no connection has to last.
+// The command `members` and those below it: their arguments and options. `members-change.ts` makes the changes.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { FreeKommanderError, isKommanderError, KommanderError } from '../base/errors.ts';
-import type { MemberRole } from '../index.ts';
+import { isNodeId } from '../base/endpoint.ts';
+import { isKommanderError, KommanderError } from '../base/errors.ts';
+import type { WantedRole } from '../index.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { addCommand, type Target, textOf } from './client-commands.ts';
-import { type MembersJson, membersTable, type StepsJson, stepsTable } from './members-table.ts';
+import {
+  type Change,
+  type Roles,
+  removeNode,
+  replaceNode,
+  setRoles,
+  switchRole,
+} from './members-change.ts';
+import { type MembersJson, membersTable } from './members-table.ts';
 import { print } from './output.ts';
 
-/** Milliseconds of one request for a change; the next one continues. Less than a request may take. */
-const requestMs = 15_000;
-/** The same for the first one, so that the user soon hears what a change waits for. */
-const firstRequestMs = 3_000;
 const watchMs = 1_000;
 /** The highest number of a partition. */
 const partitionIdMax = 65_535;
-const memberRoles: readonly MemberRole[] = ['voter', 'learner', 'none'];
-
-type Roles = Readonly<Record<string, MemberRole>>;
-type PartitionJson = StepsJson['partitions'][number];
+const wantedRoles: readonly WantedRole[] = ['voter', 'learner', 'none', 'removed'];
 
 interface ShowFlags extends Target {
   readonly json?: true;
@@ -57,50 +58,50 @@ export function addMembersCommands(program: Command): void {
       print(await textOf(flags, path, { method: 'POST' }));
     });
 
-  addChange(members, 'set', 'give nodes their roles: a=voter,b=learner,c=none')
+  addChange(members, 'set', 'give nodes their roles: a=voter,b=learner,c=none,d=removed')
     .argument('<ROLES>')
-    .action(async (text: string, _flags: object, command: Command) => {
-      const roles = rolesIn(text);
-      await changeMembers(command, { named: roles, rolesOf: () => roles });
+    .option(
+      '--only',
+      'remove all other nodes from the cluster; a node without a role is a voter: a,c,d=learner',
+    )
+    .action(async (text: string, { only = false }: { only?: boolean }, command: Command) => {
+      const roles = rolesIn(text, only);
+      const { partitions } = command.opts<ChangeFlags>();
+      if (partitions !== undefined && (only || Object.values(roles).includes('removed'))) {
+        const why = `${only ? '--only' : 'the role removed'} takes nodes out of the whole cluster; NODE=none takes one out of some partitions`;
+        throw badOption('--partitions', partitions, why);
+      }
+      await setRoles(changeOf(command), roles, only);
     });
   addChange(members, 'promote', 'give a learner its vote, wherever it is one')
     .argument('<NODE>')
     .action(async (node: string, _flags: object, command: Command) => {
-      await changeMembers(command, {
-        named: { [node]: 'voter' },
-        rolesOf: ({ learners }) => (learners.includes(node) ? { [node]: 'voter' } : {}),
-        needed: `${node} is a learner`,
-      });
+      await switchRole(changeOf(command), node, { from: 'learner', to: 'voter' });
     });
   addChange(members, 'demote', 'make a voter a learner, wherever it votes')
     .argument('<NODE>')
     .action(async (node: string, _flags: object, command: Command) => {
-      await changeMembers(command, {
-        named: { [node]: 'learner' },
-        rolesOf: ({ voters }) => (voters.includes(node) ? { [node]: 'learner' } : {}),
-        needed: `${node} is a voter`,
-      });
+      await switchRole(changeOf(command), node, { from: 'voter', to: 'learner' });
     });
-  addChange(members, 'remove', 'remove a node from all partitions')
+  addChange(
+    members,
+    'remove',
+    'take a node out of the cluster for good, or only out of --partitions',
+  )
     .argument('<NODE>')
     .action(async (node: string, _flags: object, command: Command) => {
-      const roles: Roles = { [node]: 'none' };
-      await changeMembers(command, { named: roles, rolesOf: () => roles });
+      await removeNode(changeOf(command), oneNode('NODE', node));
     });
-  addChange(members, 'replace', 'give NEW the roles of OLD, and remove OLD')
+  addChange(
+    members,
+    'replace',
+    'give NEW, which was started with --join, the roles of OLD, and remove OLD',
+  )
     .argument('<OLD>')
     .argument('<NEW>')
     .action(async (old: string, next: string, _flags: object, command: Command) => {
       if (old === next) throw badOption('NEW', next, 'expected another node than OLD');
-      await changeMembers(command, {
-        named: { [old]: 'none', [next]: 'voter' },
-        rolesOf({ voters, learners }) {
-          if (voters.includes(old)) return { [old]: 'none', [next]: 'voter' };
-          if (!learners.includes(old)) return {};
-          return { [old]: 'none', ...(voters.includes(next) ? {} : { [next]: 'learner' }) };
-        },
-        needed: `${old} has a role`,
-      });
+      await replaceNode(changeOf(command), { old: oneNode('OLD', old), next });
     });
 }
 
@@ -135,113 +136,29 @@ function problemIn(error: unknown): string {
   throw error;
 }
 
-/** Partitions that get the same roles. */
-interface Group {
-  readonly roles: Roles;
-  readonly partitions: number[];
-}
-
-interface Change {
-  /** The nodes that must exist. */
-  readonly named: Roles;
-  /** The roles that a partition gets, by its present members. */
-  readonly rolesOf: (partition: PartitionJson) => Roles;
-  /** What is true in every partition that is changed. */
-  readonly needed?: string;
-}
-
-/** Shows the steps and, without `--plan`, makes them. */
-async function changeMembers(command: Command, { named, rolesOf, needed }: Change): Promise<void> {
+function changeOf(command: Command): Change {
   const flags = command.optsWithGlobals<ChangeFlags>();
-  const deadlineMs = systemClock.monotonicMs() + 1_000 * secondsIn(flags.timeout);
-  const partitions = flags.partitions === undefined ? undefined : idsIn(flags.partitions);
-  // Also refuses nodes that do not exist.
-  await post(flags, { members: named, partitions: [], plan: true });
-  const present = await post(flags, { members: {}, partitions, plan: true });
-  const groups = groupsOf(present.partitions, rolesOf);
-  const plans: StepsJson[] = [];
-  for (const { roles, partitions: ids } of groups)
-    plans.push(await post(flags, { members: roles, partitions: ids, plan: true }));
-  const steps = plans.flatMap((plan) => plan.steps);
-  if (steps.length === 0) {
-    const isNowhere = groups.length === 0 && needed !== undefined;
-    print(`nothing to change${isNowhere ? `: there is no partition where ${needed}` : ''}\n`);
-    return;
-  }
-  print(stepsTable(steps));
-  if (flags.plan) return;
-  for (const group of groups) await carryOut(flags, group, deadlineMs);
-  print('done\n');
+  return {
+    target: flags,
+    partitions: flags.partitions === undefined ? undefined : idsIn(flags.partitions),
+    isPlan: flags.plan === true,
+    deadlineMs: systemClock.monotonicMs() + 1_000 * secondsIn(flags.timeout),
+  };
 }
 
-/** The partitions by the roles that they get; the system partition is in the last group. */
-function groupsOf(
-  partitions: readonly PartitionJson[],
-  rolesOf: (partition: PartitionJson) => Roles,
-): Group[] {
-  const groups = new Map<string, Group>();
-  for (const partition of partitions) {
-    const roles = rolesOf(partition);
-    if (Object.keys(roles).length === 0) continue;
-    const key = JSON.stringify(roles);
-    const group = groups.get(key) ?? { roles, partitions: [] };
-    group.partitions.push(partition.partition);
-    groups.set(key, group);
-  }
-  const rank = (group: Group): number => (group.partitions.includes(0) ? 1 : 0);
-  return [...groups.values()].sort((a, b) => rank(a) - rank(b));
+/** The removal of a node that is not a member succeeds, so a list or an address must not pass for one. */
+function oneNode(argument: string, text: string): string {
+  if (isNodeId(text)) return text;
+  throw badOption(argument, text, 'expected the id of one node');
 }
 
-/** Sends requests until the change is complete or the time is over. */
-async function carryOut(flags: ChangeFlags, group: Group, deadlineMs: number): Promise<void> {
-  let told = '';
-  for (;;) {
-    const restMs = Math.max(1, Math.ceil(deadlineMs - systemClock.monotonicMs()));
-    const timeoutMs = Math.min(told === '' ? firstRequestMs : requestMs, restMs);
-    try {
-      await post(flags, { members: group.roles, partitions: group.partitions, timeoutMs });
-      return;
-    } catch (error) {
-      const isLate = isKommanderError(error, 'MEMBERSHIP_TIMEOUT');
-      if (!isLate || systemClock.monotonicMs() >= deadlineMs) throw error;
-      const { partitionId, reason } = error.details;
-      if (reason !== told) process.stderr.write(`partition ${partitionId}: ${reason}\n`);
-      told = reason;
-    }
-  }
-}
-
-interface Wish {
-  readonly members: Roles;
-  readonly partitions: readonly number[] | undefined;
-  readonly plan?: true;
-  readonly timeoutMs?: number;
-}
-
-async function post(target: Target, wish: Wish): Promise<StepsJson> {
-  try {
-    const text = await textOf(target, '/v1/members', {
-      method: 'POST',
-      body: JSON.stringify(wish),
-    });
-    return JSON.parse(text) as StepsJson;
-  } catch (error) {
-    const isUnknown =
-      isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
-    if (!isUnknown) throw error;
-    throw new FreeKommanderError(
-      `the node at ${target.http} runs an earlier version, which cannot do this: upgrade it, or ask another node with --http`,
-      { code: error.code },
-    );
-  }
-}
-
-function rolesIn(text: string): Roles {
-  const pairs = text.split(',').map((part): readonly [string, MemberRole] => {
-    const [node = '', given, ...others] = part.split('=');
-    const role = memberRoles.find((each) => each === given);
-    if (node !== '' && role !== undefined && others.length === 0) return [node, role];
-    const expected = `expected NODE=ROLE,… with the roles ${memberRoles.join(', ')}`;
+/** Without `--only`, ids alone are refused: they would look like the whole cluster. */
+function rolesIn(text: string, isWhole: boolean): Roles {
+  const pairs = text.split(',').map((part): readonly [string, WantedRole] => {
+    const [node = '', given = isWhole ? 'voter' : '', ...others] = part.split('=');
+    const role = wantedRoles.find((each) => each === given);
+    if (isNodeId(node) && role !== undefined && others.length === 0) return [node, role];
+    const expected = `expected NODE=ROLE,… with the roles ${wantedRoles.join(', ')}; or all nodes that stay: a,c,d=learner --only`;
     throw badOption('ROLES', part, expected);
   });
   const roles = Object.fromEntries(pairs);

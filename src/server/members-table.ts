@@ -1,14 +1,17 @@
 // The members of a cluster on a terminal: who has which role in which partition, and the steps to other roles.
 
-import type { MembershipChange } from '../index.ts';
+import type { ClusterMember, MembershipChange } from '../index.ts';
 import { alignedLines } from './table.ts';
 
-/** The answer of `GET /v1/members`. */
+/** The answer of `GET /v1/members`. Released nodes do not send the optional fields. */
 export interface MembersJson {
+  readonly version?: number;
+  readonly partitionCount?: number;
   readonly members: readonly {
     readonly node: string;
     readonly replica: number;
     readonly endpoint: string | null;
+    readonly phase?: ClusterMember['phase'];
     readonly reachable: boolean;
     readonly refused: boolean;
     readonly voterOf: readonly number[];
@@ -17,7 +20,8 @@ export interface MembersJson {
   }[];
 }
 
-export function membersTable({ members }: MembersJson): string {
+/** Phases and version appear from the first change of the list on. Until then, scripts get the table of released versions. */
+export function membersTable({ members, version = 0, partitionCount = 0 }: MembersJson): string {
   const columns = ['node', 'replica', 'endpoint', 'state', 'voter', 'learner', 'readmitting'];
   const rows = members.map((member) => [
     member.node,
@@ -27,8 +31,16 @@ export function membersTable({ members }: MembersJson): string {
     idsText(member.voterOf),
     idsText(member.learnerOf),
     idsText(member.readmittingIn),
+    ...(version === 0 ? [] : [phaseText(member, partitionCount)]),
   ]);
-  return [...alignedLines([columns, ...rows]), ''].join('\n');
+  if (version === 0) return [...alignedLines([columns, ...rows]), ''].join('\n');
+  return [...alignedLines([[...columns, 'phase'], ...rows]), `version ${version}`, ''].join('\n');
+}
+
+function phaseText(member: MembersJson['members'][number], partitionCount: number): string {
+  const { phase = 'member', voterOf, learnerOf } = member;
+  if (phase === 'member') return phase;
+  return `${phase}, in ${voterOf.length + learnerOf.length} of ${partitionCount} partitions`;
 }
 
 function memberState({ reachable, refused }: MembersJson['members'][number]): string {
@@ -38,6 +50,7 @@ function memberState({ reachable, refused }: MembersJson['members'][number]): st
 
 /** The answer of `POST /v1/members`. */
 export interface StepsJson {
+  readonly removed: readonly string[];
   readonly steps: readonly {
     readonly partition: number;
     readonly changes: readonly { readonly kind: MembershipChange['kind']; readonly node: string }[];
