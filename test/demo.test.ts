@@ -154,3 +154,13 @@ test('a cluster that loses acknowledged writes is found out', async (t) => {
   assert.ok((summary.lost ?? 0) > 0);
   assert.match(demo.stderr, /demo-\d+-\d+: .*acknowledged/);
 });
+
+test('a demo grows from one node to five and shrinks to three others without a loss', async (t) => {
+  const demo = startDemo(t, '--grow', '--json', '--partitions', '1', '--clients', sized('1', '8'));
+  assert.equal(await exitCode(demo), 0, demo.stderr);
+  const { lost, acknowledged = 0 } = JSON.parse(demo.stdout) as Record<string, number>;
+  assert.equal(lost, 0);
+  assert.ok(acknowledged > 0);
+  assert.match(demo.stderr, /^e joined .* members a b c d e +longest gap \d+ ms$/m);
+  assert.match(demo.stderr, /^b left .* members c d e +longest gap \d+ ms$/m);
+});

@@ -5,6 +5,7 @@
 export class Availability {
   readonly #lastMs = new Map<number, number>();
   #longestMs = 0;
+  #recentMs = 0;
 
   /** Begins to measure: every partition is available now. */
   constructor(partitions: Iterable<number>, nowMs: number) {
@@ -20,7 +21,15 @@ export class Availability {
     const lastMs = this.#lastMs.get(partition);
     if (lastMs === undefined) return;
     if (nowMs - lastMs > this.#longestMs) this.#longestMs = nowMs - lastMs;
+    this.#recentMs = Math.max(this.#recentMs, nowMs - lastMs);
     this.#lastMs.set(partition, nowMs);
+  }
+
+  /** Like `longestMs`, of the gaps that had not ended at the previous call. */
+  takeRecentMs(nowMs: number): number {
+    const recentMs = Math.max(this.#recentMs, nowMs - Math.min(...this.#lastMs.values()));
+    this.#recentMs = 0;
+    return recentMs;
   }
 
   /** The longest gap so far, gaps that have not ended included, in milliseconds. */

@@ -1,4 +1,4 @@
-// The demo's cluster: starts, kills, restarts and stops its three processes, and asks them for their status twice a second to see
+// The demo's cluster: starts, kills, restarts and stops its processes, and asks them for their status twice a second to see
 // which node leads which partition and whether all are healthy.
 
 import { setTimeout as pause } from 'node:timers/promises';
@@ -10,6 +10,7 @@ import { NodeProcess, type NodeProcessOptions } from './node-process.ts';
 /** What the demo reads of `GET /v1/status`. */
 export interface NodeView {
   readonly state: string;
+  readonly roster: readonly { readonly node: string; readonly phase: string }[];
   readonly partitions: readonly {
     readonly partition: number;
     readonly role: string;
@@ -37,9 +38,11 @@ export class Cluster {
     this.nodes = options.map((each) => new NodeProcess(each));
   }
 
-  /** Starts every node and the polling. */
-  async start(): Promise<void> {
-    await Promise.all(this.nodes.map((node) => node.start()));
+  /** Starts the first `count` nodes, which form the cluster, and the polling. */
+  async start(count: number): Promise<void> {
+    const first = this.nodes.slice(0, count);
+    for (const node of first) node.phase = 'member';
+    await Promise.all(first.map((node) => node.start()));
     this.#polled = this.#poll(this.#polling.signal);
   }
 
@@ -53,9 +56,16 @@ export class Cluster {
     return this.nodes.filter((node) => node.state === 'running');
   }
 
-  /** Every node runs, knows every partition's leader, agrees with the others about it, and has caught up. */
+  /** Nodes that get new connections, as behind a load balancer. Those to a leaving node stay in use until a request fails. */
+  serving(): readonly NodeProcess[] {
+    return this.running().filter(({ phase }) => phase === 'member');
+  }
+
+  /** Every member runs, knows every partition's leader, agrees with the others about it, and has caught up. */
   isHealthy(): boolean {
-    const views = this.nodes.map((node) => this.viewOf(node));
+    const views = this.nodes
+      .filter(({ phase }) => phase === 'member')
+      .map((node) => this.viewOf(node));
     const [first] = views;
     if (first === undefined || first.partitions.length === 0) return false;
     return first.partitions.every((_, at) => {

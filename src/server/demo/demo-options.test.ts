@@ -6,6 +6,7 @@ import { readDemoOptions } from './demo-options.ts';
 
 test('without flags the demo runs until it is stopped, with a durable log and without killing nodes', () => {
   assert.deepEqual(readDemoOptions({}), {
+    grow: false,
     json: false,
     partitions: 8,
     data: '.kommander',
@@ -35,6 +36,8 @@ test('bad values are refused with their name, the value and the valid options', 
       { wal: 'paper' },
       /--wal: "paper" is not valid: expected one of rocksdb, segment, sqlite, memory/,
     ],
+    [{ grow: true, seconds: '5' }, /--seconds cannot be used with --grow/],
+    [{ grow: true, killLeaderEvery: '5' }, /--kill-leader-every cannot be used with --grow/],
     [{ data: '' }, /--data: ""/],
     [{ clients: '-1' }, /--clients: "-1"/],
     [{ discovery: 'x' }, /--discovery: "x" is not valid: expected one of static, multicast/],

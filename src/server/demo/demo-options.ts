@@ -18,6 +18,11 @@ export const demoOptionTable = {
     value: integer('S', 1, 3_600),
     help: 'kill -9 a node that leads a partition every S seconds, and restart it',
   },
+  grow: {
+    value: switched,
+    help: 'grow from one node to five, shrink to three others, and end',
+    byDefault: false,
+  },
   json: { value: switched, help: 'print only the summary, as one line of JSON', byDefault: false },
   wal: {
     value: choice('ENGINE', walNames),
@@ -61,6 +66,16 @@ export function readDemoOptions(flags: Readonly<Record<string, unknown>>): DemoO
     ([name, value]) => [name, { value, origin: flagOf(name) }] as const,
   );
   const options = checkOptions(demoOptionTable, new Map(given), help);
+  for (const [name, why] of [
+    ['seconds', 'the run ends when the cluster has grown and shrunk'],
+    ['killLeaderEvery', 'a cluster of one or two nodes cannot write while one is down'],
+  ] as const) {
+    if (!options.grow || options[name] === undefined) continue;
+    throw badOptions(
+      [{ name, problem: `${flagOf(name)} cannot be used with --grow: ${why}.` }],
+      help,
+    );
+  }
   if (options.killLeaderEvery !== undefined && options.wal === 'memory') {
     const problem =
       '--kill-leader-every cannot be used with --wal memory: a killed node forgets everything that it\n' +

@@ -1,4 +1,4 @@
-// `kommander demo`: a cluster of three processes under load, with leaders that are killed on request, and at the end
+// `kommander demo`: a cluster of processes under load, whose leaders are killed or members changed on request, and at the end
 // the proof that nothing acknowledged was lost. This file has the order of events; the parts are in the files next to it.
 
 import { randomInt } from 'node:crypto';
@@ -12,6 +12,7 @@ import { onEndSignals } from '../signals.ts';
 import { Cluster, mustBecomeHealthy } from './cluster.ts';
 import type { DemoOptions } from './demo-options.ts';
 import { findFreePorts, type NodePorts } from './free-ports.ts';
+import { growAndShrink, growingIds } from './growth.ts';
 import { type Load, startLoad } from './load.ts';
 import { loopbackMulticast } from './multicast-check.ts';
 import type { NodeProcess } from './node-process.ts';
@@ -27,7 +28,9 @@ import {
 import { makeRunDirectory } from './run-directory.ts';
 import { verify } from './verify.ts';
 
-const nodeIds = ['a', 'b', 'c'] as const;
+const usualIds = ['a', 'b', 'c'] as const;
+/** Half of the default: on one machine there is no network to wait for, and a killed leader is missed sooner. */
+const electionTicks = 10;
 const healthyMsMax = 60_000;
 /** Milliseconds that a killed node stays away. */
 const awayMs = 1_000;
@@ -51,6 +54,8 @@ interface Run {
 /** Where progress is shown. */
 interface Screen {
   say(text: string): void;
+  /** Says a line that stays above the figures. */
+  readonly sayAbove: (text: string) => void;
   /** Shows the latest figures: as a table that is redrawn, or as a line. */
   show(figures: LiveFigures): void;
   readonly everyMs: number;
@@ -66,17 +71,22 @@ export async function runDemo(given: DemoOptions, entryFile: string): Promise<nu
   const screen = given.json ? jsonScreen() : textScreen();
   const options = { ...given, wal: given.wal ?? (await usualEngine(screen)) };
   const directory = makeRunDirectory(options.data, systemClock.wallMs());
+  const nodeIds: readonly string[] = options.grow ? growingIds : usualIds;
   const ports = await findFreePorts(nodeIds.length);
-  const { members, discovery } = await meeting(options, ports);
+  const discovery = options.discovery === 'multicast' ? await loopbackMulticast() : 'static';
   const security = await openNodeSecurity(options, { directory, nodeIds });
   const cluster = new Cluster(
     nodeIds.flatMap((nodeId, at) => {
-      const { wal, partitions, transport } = options;
-      const flags = ['--transport', transport, ...(security.flags.get(nodeId) ?? [])];
+      const { wal, transport } = options;
+      const flags = [
+        ...meetingFlags(options, ports, at),
+        ...['--discovery', discovery, '--transport', transport],
+        ...(security.flags.get(nodeId) ?? []),
+      ];
       const own = ports[at];
       if (own === undefined) return [];
-      const where = { nodeId, ports: own, entryFile, directory, members, discovery };
-      return [{ ...where, wal, partitions, flags, onUnexpectedExit: nodeEnded }];
+      const where = { nodeId, ports: own, entryFile, directory };
+      return [{ ...where, wal, flags, onUnexpectedExit: nodeEnded }];
     }),
   );
   const seed = randomInt(2 ** 32);
@@ -98,9 +108,11 @@ export async function runDemo(given: DemoOptions, entryFile: string): Promise<nu
   }
 
   using _ = stopOnSignals(run);
-  screen.say(`Starting three nodes; data and logs are in ${directory}`);
+  screen.say(
+    `Starting ${options.grow ? 'one node' : 'three nodes'}; data and logs are in ${directory}`,
+  );
   try {
-    await cluster.start();
+    await cluster.start(options.grow ? 1 : nodeIds.length);
     await mustBecomeHealthy(cluster, healthyMsMax, ending.signal);
     return await runLoad(run, directory);
   } catch (error) {
@@ -118,22 +130,23 @@ async function usualEngine(screen: Screen): Promise<WalName> {
   return engine;
 }
 
-/** How the nodes find each other, in the options of `serve`. */
-async function meeting(
-  { discovery }: DemoOptions,
-  ports: readonly NodePorts[],
-): Promise<{ readonly members: string; readonly discovery: string }> {
-  if (discovery === 'multicast') {
-    return { members: nodeIds.join(','), discovery: await loopbackMulticast() };
-  }
-  const members = nodeIds.map((id, at) => `${id}=127.0.0.1:${ports[at]?.raft}`).join(',');
-  return { members, discovery };
+/** How the node at position `at` comes to its cluster, as flags of `serve`. */
+function meetingFlags(options: DemoOptions, ports: readonly NodePorts[], at: number): string[] {
+  const endpoints = ports.map(({ raft }) => `127.0.0.1:${raft}`);
+  const isStatic = options.discovery === 'static';
+  const partitions = ['--partitions', `${options.partitions}`];
+  // These keep the default election timeout: a shorter one would hide part of a pause.
+  if (options.grow && at === 0) return ['--bootstrap-expect', '1', ...partitions];
+  if (options.grow) return isStatic ? ['--join', endpoints.slice(0, at).join()] : ['--join'];
+  const members = usualIds.map((id, each) => (isStatic ? `${id}=${endpoints[each]}` : id));
+  return ['--members', members.join(), ...partitions, '--election-ticks', `${electionTicks}`];
 }
 
 async function runLoad(run: Run, directory: string): Promise<number> {
   const { options, cluster, random, screen, ending } = run;
   const [first, second] = cluster.nodes;
-  if (options.seconds === undefined && first !== undefined && second !== undefined) {
+  const isEndless = options.seconds === undefined && !options.grow;
+  if (isEndless && first !== undefined && second !== undefined) {
     const [url, otherUrl] = [first, second].map((node) => `http://127.0.0.1:${node.httpPort}`);
     screen.say(`\n${invitation(url ?? '', otherUrl ?? '')}\n`);
   }
@@ -141,9 +154,9 @@ async function runLoad(run: Run, directory: string): Promise<number> {
   const load = startLoad({ cluster, clientCount, partitionCount, random });
   const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
   const watching = watch(run, load);
-  const troubles = [killLeaders(run), rotateSecrets(run)].map((trouble) =>
+  const troubles = [killLeaders(run), rotateSecrets(run), changeMembers(run, load)].map((trouble) =>
     trouble.catch((error: unknown) => {
-      run.failure = error instanceof Error ? error.message : String(error);
+      run.failure ??= error instanceof Error ? error.message : String(error);
       ending.abort();
     }),
   );
@@ -206,11 +219,20 @@ async function rotateSecrets(run: Run): Promise<void> {
   }
 }
 
+/** With `grow`: changes the members, and ends the load after the last change. */
+async function changeMembers(run: Run, { availability }: Load): Promise<void> {
+  const { options, cluster, screen, ending } = run;
+  if (!options.grow) return;
+  await growAndShrink({ cluster, availability, signal: ending.signal, say: screen.sayAbove });
+  ending.abort();
+}
+
 /** Shows progress until the load ends. */
 async function watch(run: Run, load: Load): Promise<void> {
   const { options, cluster, screen, ending } = run;
   const { partitions, wal, clients, transport, security = 'no security' } = options;
-  const title = `three nodes · ${partitions} partitions · ${wal} · ${transport} · ${security} · ${clients} writers`;
+  const nodes = options.grow ? '1 → 5 → 3 nodes' : 'three nodes';
+  const title = `${nodes} · ${partitions} partitions · ${wal} · ${transport} · ${security} · ${clients} writers`;
   let lastMs = performance.now();
   let lastCount = 0;
   while (!ending.signal.aborted) {
@@ -272,23 +294,28 @@ function lineScreen(stream: NodeJS.WritableStream): Screen {
   return {
     everyMs: progressMs,
     say: (text) => void stream.write(`${text}\n`),
+    sayAbove: (text) => void stream.write(`${text}\n`),
     show: (figures) => void stream.write(`${progressLine(figures)}\n`),
   };
 }
 
 function tableScreen(stream: WriteStream): Screen {
-  let drawnLines = 0;
+  let drawn: readonly string[] = [];
+  function draw(above: readonly string[], table: readonly string[]): void {
+    const up = drawn.length === 0 ? '' : `\u001b[${drawn.length}A`;
+    stream.write(`${up}${[...above, ...table].map((line) => `${line}\u001b[K\n`).join('')}`);
+    drawn = table;
+  }
   return {
     everyMs: tableMs,
     say(text) {
-      drawnLines = 0;
+      drawn = [];
       stream.write(`${text}\n`);
     },
+    sayAbove: (text) => draw([text], drawn),
     show(figures) {
       const lines = tableLines(figures).map((line) => line.slice(0, stream.columns - 1));
-      const up = drawnLines === 0 ? '' : `\u001b[${drawnLines}A`;
-      stream.write(`${up}${lines.map((line) => `${line}\u001b[K\n`).join('')}`);
-      drawnLines = lines.length;
+      draw([], lines);
     },
   };
 }

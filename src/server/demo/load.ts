@@ -179,7 +179,7 @@ function connectionOf(
 ): HttpConnection | undefined {
   writer.requestsLeft -= 1;
   if (writer.requestsLeft > 0 && writer.connection !== undefined) return writer.connection;
-  const nodes: readonly NodeProcess[] = cluster.running();
+  const nodes: readonly NodeProcess[] = cluster.serving();
   const node = nodes[random.below(Math.max(1, nodes.length))];
   if (node === undefined) return undefined;
   writer.connection?.close();

@@ -16,10 +16,6 @@ export interface NodeProcessOptions {
   readonly entryFile: string;
   /** The run's directory: data in `<nodeId>/`, log in `<nodeId>.log`. */
   readonly directory: string;
-  readonly members: string;
-  /** `--discovery` of `serve`. */
-  readonly discovery: string;
-  readonly partitions: number;
   readonly wal: string;
   /** Further flags of `serve`. */
   readonly flags: readonly string[];
@@ -32,8 +28,6 @@ const stopMsMax = 30_000;
 const logTailLines = 15;
 /** Small, so that a demo that runs for hours keeps a small log, and shows that compaction does no harm. */
 const checkpointBytes = 4_194_304;
-/** Half of the default: on one machine there is no network to wait for, and a killed leader is missed sooner. */
-const electionTicks = 10;
 
 export type NodeProcessState = 'stopped' | 'starting' | 'running' | 'ending';
 
@@ -41,6 +35,8 @@ export class NodeProcess {
   readonly nodeId: string;
   readonly httpPort: number;
   readonly logFile: string;
+  /** What the demo has asked of the node. One that is `leaving` ends by itself. */
+  phase: 'outside' | 'joining' | 'member' | 'leaving' | 'removed' = 'outside';
   readonly #options: NodeProcessOptions;
   #state: NodeProcessState = 'stopped';
   #child: ChildProcess | undefined;
@@ -112,19 +108,14 @@ export class NodeProcess {
   }
 
   #commandLine(): string[] {
-    const { nodeId, ports, entryFile, directory, members, discovery, partitions, wal } =
-      this.#options;
+    const { nodeId, ports, entryFile, directory, wal } = this.#options;
     const options = {
       'node-id': nodeId,
-      members,
-      discovery,
       listen: `127.0.0.1:${ports.raft}`,
       http: `127.0.0.1:${ports.http}`,
       data: join(directory, nodeId),
-      partitions,
       wal,
       'checkpoint-bytes': checkpointBytes,
-      'election-ticks': electionTicks,
     };
     const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, `${value}`]);
     const program = [process.execPath, ...process.execArgv, entryFile];
@@ -170,7 +161,8 @@ export class NodeProcess {
     const wasRunning = this.#state === 'running';
     this.#child = undefined;
     this.#state = 'stopped';
-    if (wasRunning) this.#options.onUnexpectedExit(this, reason);
+    if (this.phase === 'leaving' && child.exitCode === 0) this.phase = 'removed';
+    else if (wasRunning) this.#options.onUnexpectedExit(this, reason);
   }
 }
 

@@ -91,7 +91,7 @@ export function tableLines(figures: LiveFigures): readonly string[] {
     return [
       node.nodeId.padEnd(6),
       `127.0.0.1:${node.httpPort}`.padEnd(16),
-      node.state.padEnd(10),
+      (node.phase === 'member' ? node.state : node.phase).padEnd(10),
       `${leads}`.padStart(5),
       (applied === undefined ? '-' : count(applied)).padStart(13),
       hasColumns ? `  ${roles}` : '',

@@ -24,7 +24,7 @@ export async function verify(
   let next = 0;
 
   async function run(reader: number): Promise<void> {
-    const nodes = cluster.running();
+    const nodes = cluster.serving();
     const connections = nodes.map((node) => new HttpConnection(node.httpPort, requestMsMax));
     for (let ledger = ledgers[next++]; ledger !== undefined; ledger = ledgers[next++]) {
       const problem = await problemOf(ledger, connections, reader + next);

@@ -1,0 +1,87 @@
+// `demo --grow`: four nodes join the first one, then the two oldest are removed. It uses only what an operator has: `serve
+// --join` and the HTTP API.
+
+import { setTimeout as pause } from 'node:timers/promises';
+import { must } from '../../base/assert.ts';
+import { textOf } from '../client-commands.ts';
+import type { Availability } from './availability.ts';
+import type { Cluster } from './cluster.ts';
+import type { NodeProcess } from './node-process.ts';
+
+/** In the order in which they start. */
+export const growingIds = ['a', 'b', 'c', 'd', 'e'] as const;
+const removedCount = 2;
+/** Milliseconds of load after each change, so that a pause that it causes is counted for it. */
+const steadyMs = 1_000;
+const changeMsMax = 120_000;
+const pollMs = 50;
+
+interface Growth {
+  readonly cluster: Cluster;
+  readonly availability: Availability;
+  readonly say: (text: string) => void;
+  /** Ends it early. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Makes the changes one after the other, and says what each has cost.
+ *
+ * @throws Error a change was refused, or did not end in time
+ */
+export async function growAndShrink(growth: Growth): Promise<void> {
+  const { cluster, signal } = growth;
+  try {
+    await report(growth, `${growingIds[0]} runs alone`);
+    for (const node of cluster.nodes.slice(1))
+      await report(growth, `${node.nodeId} joined in ${await timeOf(join(growth, node))}`);
+    for (const node of cluster.nodes.slice(0, removedCount))
+      await report(growth, `${node.nodeId} left in ${await timeOf(remove(growth, node))}`);
+  } catch (error) {
+    if (!signal.aborted) throw error;
+  }
+}
+
+async function timeOf(work: Promise<void>): Promise<string> {
+  const beganMs = performance.now();
+  await work;
+  return `${((performance.now() - beganMs) / 1_000).toFixed(1)} s`;
+}
+
+async function report({ cluster, availability, say, signal }: Growth, what: string): Promise<void> {
+  await pause(steadyMs, undefined, { signal });
+  const gapMs = Math.round(availability.takeRecentMs(performance.now()));
+  const members = cluster.serving().map(({ nodeId }) => nodeId);
+  say(`${what.padEnd(21)}members ${members.join(' ').padEnd(12)}longest gap ${gapMs} ms`);
+}
+
+async function join({ cluster, signal }: Growth, node: NodeProcess): Promise<void> {
+  node.phase = 'joining';
+  await node.start();
+  await until(signal, `${node.nodeId} has not got its replicas; see ${node.logFile}`, () => {
+    const own = cluster.viewOf(node)?.roster.find((each) => each.node === node.nodeId);
+    return own?.phase === 'member';
+  });
+  node.phase = 'member';
+}
+
+async function remove({ cluster, signal }: Growth, node: NodeProcess): Promise<void> {
+  node.phase = 'leaving';
+  const { httpPort } = must(cluster.nodes.at(-1), 'the newest node stays');
+  const body = JSON.stringify({ members: { [node.nodeId]: 'removed' }, timeoutMs: changeMsMax });
+  await textOf({ http: `http://127.0.0.1:${httpPort}` }, '/v1/members', {
+    method: 'POST',
+    body,
+    signal,
+  });
+  const problem = `${node.nodeId} was removed but still runs; see ${node.logFile}`;
+  await until(signal, problem, () => node.phase === 'removed');
+}
+
+async function until(signal: AbortSignal, problem: string, isDone: () => boolean): Promise<void> {
+  const endMs = performance.now() + changeMsMax;
+  while (!isDone()) {
+    if (performance.now() > endMs) throw new Error(`after ${changeMsMax} ms, ${problem}`);
+    await pause(pollMs, undefined, { signal });
+  }
+}
