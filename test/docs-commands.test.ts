@@ -30,7 +30,7 @@ const withPrograms = { skip: skipWithout('bash', 'curl', 'openssl') };
 
 for (const [file, subject] of [
   ['secure-a-cluster', 'a secure cluster'],
-  ['change-members', 'other members'],
+  ['change-members', 'growing, replacing and moving'],
 ] as const) {
   test(`the commands of the guide to ${subject} do what the page says`, withPrograms, async () => {
     await inDirectory(async (directory) => {
