@@ -6,13 +6,15 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, globSync } from 'node:fs';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { openServer, type Server } from '../src/server/serve.ts';
+import { allReady, assertKeys, NodeProcess, writeKeys } from './server-node-process.ts';
 import { eventually, isReady, serveOptions } from './server-support.ts';
+import { runCommand } from './support/command-line.ts';
 import { endOf, root } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 import { sized } from './support/test-size.ts';
@@ -93,3 +95,80 @@ test(
     assert.match(said, /^ok /m, 'something was checked');
   },
 );
+
+/** The last release whose nodes cannot join or leave. */
+const fixedRelease = path.join(releases, '98b10a7/released.tgz');
+
+test(
+  'joins and removals are refused while a node of a release without them runs, and work after the last upgrade',
+  sized({ ...limits, skip: 'it takes a minute: npm run soak' }, limits),
+  async (t) => {
+    const directory = await mkdtemp(path.join(tmpdir(), 'kommander-released-'));
+    const started: NodeProcess[] = [];
+    t.after(async () => {
+      for (const node of started) if (!node.hasEnded) await node.end('SIGKILL');
+      await rm(directory, { recursive: true });
+    });
+    const released = await install(fixedRelease, directory);
+    const endpoints = (await freePorts(8)).map((port) => `127.0.0.1:${port}`);
+    const members = nodeIds.map((id, at) => `${id}=${endpoints[at]}`).join();
+    const listed = ['--members', members, '--partitions', `${partitions}`];
+    const joining = (at: number): string[] => [
+      '--listen',
+      `${endpoints[3]}`,
+      '--join',
+      `${endpoints[at]}`,
+    ];
+    function start(nodeId: string, flags: readonly string[], entry?: string): NodeProcess {
+      const http = endpoints[4 + 'abcd'.indexOf(nodeId)] ?? '';
+      const store = ['--data', path.join(directory, nodeId), '--wal', 'segment'];
+      const node = new NodeProcess(nodeId, http, [...flags, ...store], entry);
+      started.push(node);
+      return node;
+    }
+    const nodes = nodeIds.map((nodeId) => start(nodeId, listed, released));
+    await allReady(nodes);
+
+    for (const [at, nodeId] of nodeIds.entries()) {
+      // The first node is upgraded first, and the third one last.
+      for (const asked of [0, 2]) {
+        const removal = await runCommand([
+          'members',
+          'remove',
+          'b',
+          '--http',
+          `${nodes[asked]?.url}`,
+        ]);
+        assert.equal(removal.code, 1, removal.stdout);
+        assert.match(removal.stderr, /earlier version.*upgrade/);
+        const refused = start('d', joining(asked));
+        await eventually(
+          'd is refused',
+          () => refused.hasEnded && /^kommander: /m.test(refused.stderr),
+        );
+        assert.match(refused.stderr, /^kommander: .*earlier (version|release).*upgrade/m);
+      }
+      await writeKeys(nodes[at], `before-${nodeId}`, 20);
+      assert.equal(await nodes[at]?.end('SIGTERM'), 0);
+      nodes[at] = start(nodeId, listed);
+      await allReady(nodes);
+    }
+
+    const d = start('d', joining(0));
+    await allReady([d]);
+    const removal = await runCommand(['members', 'remove', 'b', '--http', d.url]);
+    assert.equal(removal.code, 0, removal.stderr);
+    await eventually('b exits', () => nodes[1]?.child.exitCode === 0);
+    await writeKeys(d, 'after', 20);
+    for (const nodeId of nodeIds) await assertKeys(d, `before-${nodeId}`, 20);
+  },
+);
+
+/** Installs a release as a user does. @returns the script of its command line */
+async function install(archive: string, directory: string): Promise<string> {
+  await writeFile(path.join(directory, 'package.json'), '{"private":true}');
+  const parameters = ['install', '--no-audit', '--no-fund', archive];
+  const { status, stderr } = spawnSync('npm', parameters, { cwd: directory, encoding: 'utf8' });
+  assert.equal(status, 0, stderr);
+  return path.join(directory, 'node_modules/kommander/dist/server/main.js');
+}
