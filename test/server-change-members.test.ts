@@ -120,7 +120,12 @@ test('a change that takes long is continued by further requests, and the user he
         JSON.stringify(
           isLate
             ? late
-            : { steps: [step], partitions: [partition], removed: [], members: [{ node: 'b' }] },
+            : {
+                steps: [step],
+                partitions: [partition],
+                removed: [],
+                members: [{ node: 'b', reachable: true }],
+              },
         ),
       );
     });

@@ -227,7 +227,9 @@ test('status tells node, cluster, roster and every partition, absent values as n
   const status = (await response.json()) as Record<string, unknown> & { partitions: unknown[] };
   assert.equal(status.node, 'a');
   assert.equal(status.clusterId, 'fake-cluster');
-  assert.deepEqual(status.roster, [{ node: 'a', endpoint: '127.0.0.1:8001', reachable: true }]);
+  assert.deepEqual(status.roster, [
+    { node: 'a', endpoint: '127.0.0.1:8001', reachable: true, phase: 'member' },
+  ]);
   assert.deepEqual(status.partitions[1], {
     partition: 2,
     role: 'leader',

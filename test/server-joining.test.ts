@@ -95,6 +95,7 @@ test('a node is replaced by one that has only just joined, whatever role that ha
   await writeKeys(old, 'key', 4);
   for (const joinAs of ['voter', 'learner', 'none']) {
     const next = await open(servers, `as-${joinAs}`, { join: old.listen, joinAs });
+    if (joinAs === 'none') await shows(old, /^as-none .* reachable /m);
     const words = `replace ${old.nodeId} ${next.nodeId}`;
     assert.match(await members(old, words), /for good\ndone\n$/);
     assert.match(await members(next, words), /is not a member/);
@@ -116,6 +117,7 @@ test('an interrupted replacement is taken back or continued, and roles that diff
   ]);
   await ready(a, b, c);
   assert.match(await (await fetch(`${d.url}/readyz`)).text(), /has no replicas/);
+  assert.match(await members(d), /roles may be out of date where d has no replica/);
   await failing[Symbol.asyncDispose]();
   await eventually('it runs out of time', async () =>
     (await attempt(a, 'replace b x --timeout 1')).stderr.includes('x must catch up first'),

@@ -144,7 +144,7 @@ export async function takeBackup(service: KeyValueService, context: RouteContext
 
 export function getMembers(service: KeyValueService, context: RouteContext): Answer {
   parseQuery(context.query, []);
-  const { roster, rosterVersion: version, partitions } = service.node.status();
+  const { nodeId, roster, rosterVersion: version, partitions } = service.node.status();
   const members = roster.map((member) => ({
     node: member.nodeId,
     replica: member.replicaId,
@@ -156,7 +156,7 @@ export function getMembers(service: KeyValueService, context: RouteContext): Ans
     readmittingIn: member.readmittingIn,
     phase: member.phase,
   }));
-  return jsonAnswer(200, { members, version, partitionCount: partitions.length });
+  return jsonAnswer(200, { members, node: nodeId, version, partitionCount: partitions.length });
 }
 
 export async function startReadmission(

@@ -1,6 +1,7 @@
 // Plans a change of the members, shows it and carries it out, through the HTTP API. The node decides which steps are safe.
 // A change that takes long is continued by further requests, so that no connection has to last.
 
+import { setTimeout as pause } from 'node:timers/promises';
 import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
 import type { MemberRole, WantedRole } from '../index.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -12,6 +13,9 @@ import { print } from './output.ts';
 const requestMs = 15_000;
 /** The same for the first one, so that the user soon hears what a change waits for. */
 const firstRequestMs = 3_000;
+/** Milliseconds for a node that was just admitted to connect. */
+const connectMsMax = 2_000;
+const pollMs = 100;
 
 export type Roles = Readonly<Record<string, WantedRole>>;
 type PartitionJson = StepsJson['partitions'][number];
@@ -122,7 +126,20 @@ async function rosterFor(change: Change, named: Roles): Promise<Roster> {
     process.stderr.write(`${node} is still joining; ${effect}\n`);
     if (!change.isPlan) await carryOut(change, { members: { [node]: 'none' }, partitions: [] });
   }
+  await awaitSpares(
+    change,
+    Object.keys(named).filter((node) => named[node] === 'voter'),
+  );
   return roster;
+}
+
+/** A node that joins without a role is a member a moment before it is connected. A vote for it could be refused meanwhile. */
+async function awaitSpares(change: Change, nodes: readonly string[]): Promise<void> {
+  const isAwaited = ({ node, reachable, voterOf, learnerOf }: Roster[number]): boolean =>
+    nodes.includes(node) && !reachable && voterOf.length + learnerOf.length === 0;
+  const endMs = systemClock.monotonicMs() + Math.min(connectMsMax, restMsOf(change) / 2);
+  while (systemClock.monotonicMs() < endMs && (await readRoster(change)).some(isAwaited))
+    await pause(pollMs);
 }
 
 async function readRoster({ target }: Change): Promise<Roster> {
@@ -238,7 +255,7 @@ async function post(
       isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
     if (!isUnknown) throw error;
     throw new FreeKommanderError(
-      `the node at ${target.http} runs an earlier version, which cannot do this: upgrade it, or ask another node with --http`,
+      `the node at ${target.http} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
       { code: error.code },
     );
   }

@@ -5,6 +5,8 @@ import { alignedLines } from './table.ts';
 
 /** The answer of `GET /v1/members`. Released nodes do not send the optional fields. */
 export interface MembersJson {
+  /** The node that answers. */
+  readonly node?: string;
   readonly version?: number;
   readonly partitionCount?: number;
   readonly members: readonly {
@@ -21,7 +23,12 @@ export interface MembersJson {
 }
 
 /** Phases and version appear from the first change of the list on. Until then, scripts get the table of released versions. */
-export function membersTable({ members, version = 0, partitionCount = 0 }: MembersJson): string {
+export function membersTable({
+  node,
+  members,
+  version = 0,
+  partitionCount = 0,
+}: MembersJson): string {
   const columns = ['node', 'replica', 'endpoint', 'state', 'voter', 'learner', 'readmitting'];
   const rows = members.map((member) => [
     member.node,
@@ -34,7 +41,13 @@ export function membersTable({ members, version = 0, partitionCount = 0 }: Membe
     ...(version === 0 ? [] : [phaseText(member, partitionCount)]),
   ]);
   if (version === 0) return [...alignedLines([columns, ...rows]), ''].join('\n');
-  return [...alignedLines([[...columns, 'phase'], ...rows]), `version ${version}`, ''].join('\n');
+  const isPartial = members.some(
+    (each) => each.node === node && each.voterOf.length + each.learnerOf.length < partitionCount,
+  );
+  const note = isPartial ? `; roles may be out of date where ${node} has no replica` : '';
+  return [...alignedLines([[...columns, 'phase'], ...rows]), `version ${version}${note}`, ''].join(
+    '\n',
+  );
 }
 
 function phaseText(member: MembersJson['members'][number], partitionCount: number): string {
@@ -44,8 +57,9 @@ function phaseText(member: MembersJson['members'][number], partitionCount: numbe
 }
 
 function memberState({ reachable, refused }: MembersJson['members'][number]): string {
-  if (!reachable) return 'unreachable';
-  return refused ? 'refused' : 'reachable';
+  // An emptied node that asks to join is refused without a connection.
+  if (refused) return 'refused';
+  return reachable ? 'reachable' : 'unreachable';
 }
 
 /** The answer of `POST /v1/members`. */
