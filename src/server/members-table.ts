@@ -1,14 +1,19 @@
 // The members of a cluster on a terminal: who has which role in which partition, and the steps to other roles.
 
-import type { MembershipChange } from '../index.ts';
+import type { ClusterMember, MembershipChange } from '../index.ts';
 import { alignedLines } from './table.ts';
 
-/** The answer of `GET /v1/members`. */
+/** The answer of `GET /v1/members`. Released nodes do not send the optional fields. */
 export interface MembersJson {
+  /** The node that answers. */
+  readonly node?: string;
+  readonly version?: number;
+  readonly partitionCount?: number;
   readonly members: readonly {
     readonly node: string;
     readonly replica: number;
     readonly endpoint: string | null;
+    readonly phase?: ClusterMember['phase'];
     readonly reachable: boolean;
     readonly refused: boolean;
     readonly voterOf: readonly number[];
@@ -17,7 +22,13 @@ export interface MembersJson {
   }[];
 }
 
-export function membersTable({ members }: MembersJson): string {
+/** Phases and version appear from the first change of the list on. Until then, scripts get the table of released versions. */
+export function membersTable({
+  node,
+  members,
+  version = 0,
+  partitionCount = 0,
+}: MembersJson): string {
   const columns = ['node', 'replica', 'endpoint', 'state', 'voter', 'learner', 'readmitting'];
   const rows = members.map((member) => [
     member.node,
@@ -27,17 +38,33 @@ export function membersTable({ members }: MembersJson): string {
     idsText(member.voterOf),
     idsText(member.learnerOf),
     idsText(member.readmittingIn),
+    ...(version === 0 ? [] : [phaseText(member, partitionCount)]),
   ]);
-  return [...alignedLines([columns, ...rows]), ''].join('\n');
+  if (version === 0) return [...alignedLines([columns, ...rows]), ''].join('\n');
+  const isPartial = members.some(
+    (each) => each.node === node && each.voterOf.length + each.learnerOf.length < partitionCount,
+  );
+  const note = isPartial ? `; roles may be out of date where ${node} has no replica` : '';
+  return [...alignedLines([[...columns, 'phase'], ...rows]), `version ${version}${note}`, ''].join(
+    '\n',
+  );
+}
+
+function phaseText(member: MembersJson['members'][number], partitionCount: number): string {
+  const { phase = 'member', voterOf, learnerOf } = member;
+  if (phase === 'member') return phase;
+  return `${phase}, in ${voterOf.length + learnerOf.length} of ${partitionCount} partitions`;
 }
 
 function memberState({ reachable, refused }: MembersJson['members'][number]): string {
-  if (!reachable) return 'unreachable';
-  return refused ? 'refused' : 'reachable';
+  // An emptied node that asks to join is refused without a connection.
+  if (refused) return 'refused';
+  return reachable ? 'reachable' : 'unreachable';
 }
 
 /** The answer of `POST /v1/members`. */
 export interface StepsJson {
+  readonly removed: readonly string[];
   readonly steps: readonly {
     readonly partition: number;
     readonly changes: readonly { readonly kind: MembershipChange['kind']; readonly node: string }[];
