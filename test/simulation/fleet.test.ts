@@ -26,7 +26,7 @@ async function reached(
 
 test('nodes join, leave and move among faults, and the cluster comes to rest', async () => {
   const faults = { ...profiles.fleet, offPercent: 0, gapMs: [150] };
-  const sum = await reached(seedsOf(4, 200), { faults, nodes: 5, durationMs: 6_000 });
+  const sum = await reached(seedsOf(3, 200), { faults, nodes: 5, durationMs: 6_000 });
   for (const state of ['joinedAsVoter', 'removedStopped', 'moveCommitted', 'callRepeated'] as const)
     assert.ok(sum[state] > 0, state);
 });

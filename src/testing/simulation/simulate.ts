@@ -2,6 +2,7 @@
 // one cluster under one virtual clock, with faults planned from the seed and clients that do what the workload draws.
 // After every step the safety rules are checked; at the end everything heals, and liveness and the history are.
 
+import { splitFounders } from './fleet/changes.ts';
 import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -173,7 +174,10 @@ async function trouble(
 ): Promise<void> {
   const { time, settings } = world;
   for (const seat of world.seats.values()) beginLife(world, seat);
-  if (world.fleet !== undefined) operate(world);
+  if (world.fleet !== undefined) {
+splitFounders(world);
+operate(world);
+}
   for (const fault of parts.faults) {
     time.setTimer(fault.atMs, () => {
       if (!world.isOver) happen(world, fault);

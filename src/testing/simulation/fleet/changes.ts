@@ -6,9 +6,9 @@ import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { storedCommitIndex } from '../durable-view.ts';
-import { someMs } from '../interventions.ts';
+import { disturbLinks, pairsBetween, someMs } from '../interventions.ts';
 import { beginLater, beginLife, emptySeat, endLife, loseSeat } from '../lives.ts';
-import { oneOf } from '../options.ts';
+import { oneOf, streamOf } from '../options.ts';
 import type { FleetFaultKind } from '../profiles.ts';
 import { endpointAt, fleetOf, type Seat, seatOf, type World } from '../world.ts';
 import { isAnchor, type Order, setWish } from './state.ts';
@@ -112,6 +112,15 @@ export const fleetChanges: Readonly<
     }
   },
 };
+
+/** Founders often begin in two groups. Planned faults would mostly come when the cluster is formed. */
+export function splitFounders(world: World): void {
+  const { seed, electionMs } = world.settings;
+  const { firstNodes, entrances } = fleetOf(world);
+  const random = streamOf(seed, 'founders');
+  const some = firstNodes.filter((nodeId) => entrances.get(nodeId) === 'founder' && random.below(2) === 0);
+  disturbLinks(world, pairsBetween(world, some), 'cut', random.below(8 * electionMs));
+}
 
 function anyOf<Value>(random: Random, values: readonly Value[]): Value | undefined {
   return values.length === 0 ? undefined : oneOf(random, values);
