@@ -156,7 +156,8 @@ test('a cluster that loses acknowledged writes is found out', async (t) => {
 });
 
 test('a demo grows from one node to five and shrinks to three others without a loss', async (t) => {
-  const demo = startDemo(t, '--grow', '--json', '--partitions', '1', '--clients', sized('1', '8'));
+  const load = sized(['--partitions', '1', '--clients', '1', '--think-ms', '100'], []);
+  const demo = startDemo(t, '--grow', '--json', ...load);
   assert.equal(await exitCode(demo), 0, demo.stderr);
   const { lost, acknowledged = 0 } = JSON.parse(demo.stdout) as Record<string, number>;
   assert.equal(lost, 0);

@@ -120,10 +120,12 @@ async function rosterFor(change: Change, named: Roles): Promise<Roster> {
     await planOf(change, removalOf(unknown));
     roster = await readRoster(change);
   }
-  for (const { node, phase } of roster) {
+  for (const { node, phase, reachable } of roster) {
     if (phase !== 'joining' || !Object.hasOwn(wish.members, node)) continue;
     const effect = change.isPlan ? 'the steps may be others afterwards' : 'waiting for it';
-    process.stderr.write(`${node} is still joining; ${effect}\n`);
+    process.stderr.write(
+      `${node} is still joining${reachable ? '' : ', and not connected'}; ${effect}\n`,
+    );
     if (!change.isPlan) await carryOut(change, { members: { [node]: 'none' }, partitions: [] });
   }
   await awaitSpares(

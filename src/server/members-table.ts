@@ -34,7 +34,7 @@ export function membersTable({
     member.node,
     String(member.replica),
     member.endpoint ?? '?',
-    memberState(member),
+    memberState(member, version),
     idsText(member.voterOf),
     idsText(member.learnerOf),
     idsText(member.readmittingIn),
@@ -56,9 +56,12 @@ function phaseText(member: MembersJson['members'][number], partitionCount: numbe
   return `${phase}, in ${voterOf.length + learnerOf.length} of ${partitionCount} partitions`;
 }
 
-function memberState({ reachable, refused }: MembersJson['members'][number]): string {
+function memberState(
+  { reachable, refused }: MembersJson['members'][number],
+  version: number,
+): string {
   // An emptied node that asks to join is refused without a connection.
-  if (refused) return 'refused';
+  if (refused && (reachable || version > 0)) return 'refused';
   return reachable ? 'reachable' : 'unreachable';
 }
 

@@ -34,6 +34,12 @@ export const demoOptionTable = {
   /** Under it every run makes its own directory. */
   data: { value: directory, help: 'where runs keep their data', byDefault: '.kommander' },
   clients: { value: integer('N', 1, 1_024), help: 'concurrent writers', byDefault: 64 },
+  thinkMs: {
+    value: integer('MS', 1, 1_000),
+    help: 'milliseconds that each writer waits between its writes',
+    note: 'the measured gaps include them',
+    otherwise: 'no wait',
+  },
   discovery: {
     value: choice('HOW', ['static', 'multicast']),
     help: 'how the nodes find each other',

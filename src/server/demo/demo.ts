@@ -150,8 +150,8 @@ async function runLoad(run: Run, directory: string): Promise<number> {
     const [url, otherUrl] = [first, second].map((node) => `http://127.0.0.1:${node.httpPort}`);
     screen.say(`\n${invitation(url ?? '', otherUrl ?? '')}\n`);
   }
-  const { clients: clientCount, partitions: partitionCount, seconds } = options;
-  const load = startLoad({ cluster, clientCount, partitionCount, random });
+  const { clients: clientCount, partitions: partitionCount, seconds, thinkMs } = options;
+  const load = startLoad({ cluster, clientCount, partitionCount, thinkMs, random });
   const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
   const watching = watch(run, load);
   const troubles = [killLeaders(run), rotateSecrets(run), changeMembers(run, load)].map((trouble) =>

@@ -70,9 +70,11 @@ export function startLoad(options: {
   readonly cluster: Cluster;
   readonly clientCount: number;
   readonly partitionCount: number;
+  /** Milliseconds that a writer waits after each write. */
+  readonly thinkMs: number | undefined;
   readonly random: Random;
 }): Load {
-  const { cluster, clientCount, partitionCount, random } = options;
+  const { cluster, clientCount, partitionCount, thinkMs, random } = options;
   const keysPerWriter = Math.max(4, Math.ceil((keysPerPartition * partitionCount) / clientCount));
   const writers = Array.from({ length: clientCount }, (_, writer) =>
     newWriter(writer, keysPerWriter),
@@ -150,6 +152,7 @@ export function startLoad(options: {
         await pause(backoffMs / 2 + random.below(backoffMs));
         continue;
       }
+      if (thinkMs !== undefined) await pause(thinkMs);
       if (random.below(readBackEvery) > 0) continue;
       const read = await readLinearizably(connection, ledger.key);
       if (read === 'failed') {
