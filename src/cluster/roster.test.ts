@@ -84,12 +84,14 @@ test('a later move has a later time, whatever the clock of its node says', () =>
 });
 
 test('a roster has these bytes, and only a changed one gives the system state its second format', () => {
-  const roster = joined(first, 'b');
-  const golden = ['01010002', '0161010103613a3100000000', '0162020203623a310001660101'].join('');
+  const roster = { ...joined(first, 'b'), lineage: ['e'] };
+  const golden = ['01010001016502', '0161010103613a3100000000', '0162020203623a310001660101'].join(
+    '',
+  );
   assert.equal(Buffer.from(encodeRoster(roster)).toString('hex'), golden);
   assert.deepEqual(decodeRoster(Buffer.from(golden, 'hex')), roster);
   assert.equal(encodeSystemState(first)[0], 1);
-  const state = `021d${golden}01018080808010`;
+  const state = `0220${golden}01018080808010`;
   assert.equal(Buffer.from(encodeSystemState({ ...first, ...roster })).toString('hex'), state);
   assert.deepEqual(decodeSystemState(Buffer.from(state, 'hex')), { ...first, ...roster });
 });

@@ -34,12 +34,19 @@ export interface Roster {
   readonly version: number;
   /** The highest replica id that a removed node had; 0 if there is none. Nodes that join get higher ones. */
   readonly removedIdMax: ReplicaId;
+  /**
+   * Nonces of directories that the cluster had at version 0, at most `lineageMax`. Clusters that were formed from the same
+   * list of members have the same id; this tells them apart.
+   */
+  readonly lineage: readonly string[];
   /** Ascending by node id. */
   readonly members: readonly RosterMember[];
 }
 
 /** The highest number of nodes in a cluster. */
 export const memberCountMax = 1_024;
+
+export const lineageMax = 8;
 
 /** A member that has neither moved nor changed its phase. */
 export function plainMember(
@@ -134,8 +141,11 @@ export function withoutMembers(roster: Roster, nodeIds: readonly NodeId[]): Rost
   return { ...nextVersion(roster, members), removedIdMax };
 }
 
-function nextVersion({ version, removedIdMax }: Roster, members: Roster['members']): Roster {
-  return { version: version + 1, removedIdMax, members };
+function nextVersion(
+  { version, removedIdMax, lineage }: Roster,
+  members: Roster['members'],
+): Roster {
+  return { version: version + 1, removedIdMax, lineage, members };
 }
 
 /** The roster after the entry with `proposed` was applied. */
@@ -152,11 +162,13 @@ export function committedRoster(present: Roster, proposed: Roster): Roster {
 
 const formatVersion = 1;
 
-export function encodeRoster({ version, removedIdMax, members }: Roster): Uint8Array {
+export function encodeRoster({ version, removedIdMax, lineage, members }: Roster): Uint8Array {
   const writer = new ByteWriter();
   writer.uint8(formatVersion);
   writer.varint(version);
   writer.varint(removedIdMax);
+  writer.varint(lineage.length);
+  for (const nonce of lineage) writer.text(nonce);
   writer.varint(members.length);
   for (const member of members) {
     writer.text(member.nodeId);
@@ -178,6 +190,7 @@ export function decodeRoster(bytes: Uint8Array): Roster {
   if (format !== formatVersion) throw new MalformedBytesError(`a roster of format ${format}`);
   const version = reader.varint();
   const removedIdMax = reader.varint();
+  const lineage = reader.list(lineageMax, () => reader.text());
   const members = reader.list(memberCountMax, () => ({
     nodeId: reader.text(),
     replicaId: reader.varint(),
@@ -193,5 +206,5 @@ export function decodeRoster(bytes: Uint8Array): Roster {
   const slots = new Set(members.map(({ replicaId }) => slotOf(replicaId)));
   if (members.length === 0 || slots.has(0) || Math.min(names.size, slots.size) < members.length)
     throw new MalformedBytesError('a roster needs members, each with ids of its own');
-  return { version, removedIdMax, members };
+  return { version, removedIdMax, lineage, members };
 }

@@ -46,6 +46,7 @@ export function genesisState(
   return {
     version: 0,
     removedIdMax: 0,
+    lineage: [],
     members: sorted.map(([nodeId, endpoint], position) =>
       plainMember({
         nodeId,
@@ -151,5 +152,5 @@ function firstRoster(reader: ByteReader): Roster {
       nonce: reader.text() || undefined,
     }),
   );
-  return { version: 0, removedIdMax: 0, members };
+  return { version: 0, removedIdMax: 0, lineage: [], members };
 }

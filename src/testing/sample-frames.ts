@@ -158,7 +158,7 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
         earlier: [{ incarnation: 6, startId: '09ff', syncedAt: 891_250_517_000_000 }],
       },
     ],
-    roster: Uint8Array.of(1, 3, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
+    roster: Uint8Array.of(1, 3, 0, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
     wantsAnswer: true,
   },
 };

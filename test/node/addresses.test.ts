@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { staticDiscovery } from '../../src/discovery/static.ts';
 import type { GenesisItem } from '../../src/ports/transport.ts';
 import { fakeMember } from '../support/fake-member.ts';
 import { electionMs, nodeCluster, text } from '../support/node-cluster.ts';
@@ -114,4 +115,21 @@ test('a move is passed on at once to a member that the moved one cannot reach', 
         .roster.some(({ endpoint }) => endpoint === moved),
     'c hears from a where b is',
   );
+});
+
+test('members whose discovery has their new addresses do not announce their first ones', async () => {
+  await using cluster = nodeCluster();
+  await cluster.openAll();
+  await cluster.leader();
+  for (const nodeId of cluster.nodeIds) await cluster.close(nodeId);
+  const moved = { a: '127.0.0.1:11', b: '127.0.0.1:12', c: '127.0.0.1:13' };
+  for (const [nodeId, listen] of Object.entries(moved))
+    await cluster.open(nodeId, { listen, discovery: staticDiscovery(moved) });
+  await cluster.run(10 * electionMs);
+  const { roster, rosterVersion } = cluster.node('a').status();
+  assert.deepEqual(
+    roster.map(({ endpoint }) => endpoint),
+    Object.values(moved),
+  );
+  assert.equal(rosterVersion, 3);
 });

@@ -214,7 +214,8 @@ test('the only first member, started on an emptied disk, stops and does not dist
   await cluster.seat('a').disk.wipe();
   const node = await cluster.open('a');
   await cluster.until(() => node.status().state === 'failed', 'it stops');
-  assert.match(node.status().failure ?? '', /with another data directory/);
+  assert.match(node.status().failure ?? '', /with another data directory.*--join/);
+  assert.ok(cluster.seat('a').observed.some(({ name }) => name === 'join-advised'));
   await cluster.leader();
   await cluster.drive(cluster.node('b').replicate(1, 'put', text('on')));
 });
@@ -282,4 +283,18 @@ test('nodes that have all moved find each other by a discovery that knows only a
       .roster.map((each) => each.endpoint),
     endpoints,
   );
+});
+
+test('members remember across restarts that a node went back to an earlier version', async () => {
+  await using cluster = await running();
+  await cluster.restart('c', { transport: withoutRoster(cluster.network.transport()) });
+  await cluster.run(electionMs);
+  await cluster.close('c');
+  for (const nodeId of ['a', 'b']) await cluster.restart(nodeId);
+  const error = await cluster.driveFailure(
+    cluster.begin('d', { ...through(cluster, 'a'), joinTimeoutMs: 1_000 }),
+  );
+  assert.match(error.message, /c may run an earlier version/);
+  await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
+  await joinAll(cluster, 'd');
 });

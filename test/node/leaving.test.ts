@@ -152,3 +152,23 @@ test('a removal that would leave no majority is refused before anything is chang
   }
   assert.deepEqual([node.status().state, node.status().rosterVersion], ['running', 0]);
 });
+
+test('a node of an earlier cluster with the same first members removes nobody from the new one', async () => {
+  await using cluster = await running(4);
+  await joinAll(cluster, 'd');
+  await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
+  for (const nodeId of cluster.nodeIds) await cluster.crash(nodeId);
+  for (const nodeId of ['a', 'b', 'c']) await cluster.seat(nodeId).disk.wipe();
+  await cluster.openAll();
+  await cluster.leader();
+  await cluster.open('d', through(cluster, 'a'));
+  await cluster.run(5 * electionMs);
+  for (const nodeId of ['a', 'b', 'c']) {
+    assert.equal(cluster.node(nodeId).status().state, 'running');
+    assert.equal(rosterOf(cluster, nodeId), 'a b c');
+  }
+  assert.equal(
+    cluster.seat('a').observed.filter(({ name }) => name === 'roster-refused').length,
+    1,
+  );
+});

@@ -149,3 +149,21 @@ for (const isLossy of [false, true]) {
     assert.equal(codeOf(await cluster.driveFailure(b.read(1))), 'NODE_OUTDATED');
   });
 }
+
+test('a start with an empty directory does not make peers forget the admitted one', async () => {
+  await using cluster = nodeCluster();
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  const mountImage = cluster.seat('b').disk.image();
+  await cluster.restart('b');
+  await cluster.converge();
+  await cluster.crash('b');
+  await cluster.seat('b').disk.wipe();
+  await cluster.open('b');
+  await cluster.run(electionMs);
+  for (const nodeId of ['a', 'b']) await cluster.crash(nodeId);
+  await mountImage();
+  const b = await cluster.open('b');
+  await cluster.run(electionMs);
+  assert.match(b.status().failure ?? '', /is an older copy/);
+});

@@ -118,7 +118,7 @@ export function wiped(nodeId: NodeId, peer: NodeId | undefined): KommanderError 
 
 function replaced(nodeId: NodeId, peer: NodeId | undefined): KommanderError {
   return new KommanderError(
-    `the cluster knows "${nodeId}" with another data directory; use that directory, or empty this one and run \`${readmitCommand(nodeId)}\``,
+    `the cluster knows "${nodeId}" with another data directory; use that directory, or empty this one, start the node with the option join (--join) and run \`${readmitCommand(nodeId)}\``,
     { code: 'NODE_REPLACED', details: peer === undefined ? { nodeId } : { nodeId, peer } },
   );
 }

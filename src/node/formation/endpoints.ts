@@ -74,17 +74,17 @@ export function noteEndpoint(host: Host, peer: NodeId, endpoint: Endpoint): void
 
 /** Where peers reach this node; undefined if only their discovery can tell. */
 export function ownEndpoint(host: Host): Endpoint | undefined {
-  const { nodeId, advertise, members } = host.settings;
-  const { record } = host.genesis;
-  const first = memberNamed(record, nodeId);
-  const isListed =
-    record.version === 0 &&
-    first?.firstReplicaId === memberNamed(host.roster, nodeId)?.firstReplicaId;
-  const endpoint =
-    advertise ??
-    members?.get(nodeId) ??
-    (isListed && host.settings.join === undefined ? first?.endpoint : host.endpoint);
+  const { advertise, join } = host.settings;
+  const endpoint = advertise ?? (join === undefined ? listedEndpoint(host) : host.endpoint);
   return endpoint === undefined || isWildcardEndpoint(endpoint) ? undefined : endpoint;
+}
+
+/** Of the list of members and discovery, one may still have the endpoint that the cluster was formed with. */
+function listedEndpoint({ settings, genesis, discovered }: Host): Endpoint | undefined {
+  const listed = settings.members?.get(settings.nodeId);
+  const first = memberNamed(genesis.record, settings.nodeId)?.endpoint;
+  if (first === undefined || (listed ?? first) !== first) return listed;
+  return discovered.find(({ nodeId }) => nodeId === settings.nodeId)?.endpoint ?? listed;
 }
 
 /** The announcements that this node sends to a peer: its own, and those that it has heard. */

@@ -19,7 +19,7 @@ import {
 } from './admissions.ts';
 import { hearAddresses, noteEndpoint } from './endpoints.ts';
 import { sendGenesis, tellPeers } from './genesis-message.ts';
-import { noteStarts, voidDirectory } from './starts.ts';
+import { forgetStarts, noteStarts, voidDirectory } from './starts.ts';
 
 /** Handles a peer's genesis state. @throws MalformedBytesError */
 export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void {
@@ -55,11 +55,16 @@ export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void
 /** Takes the sender's roster, which may be the first to name it. @returns whether both nodes are members */
 function isMember(host: Host, sender: GenesisAcceptance, item: GenesisItem): boolean {
   const roster = item.roster === undefined ? undefined : decodeRoster(item.roster);
-  if (roster !== undefined && item.complete) hearRoster(host, sender, roster);
+  if (roster !== undefined && item.complete && !hearRoster(host, sender, roster)) {
+    // It may have the name and the replica id of a member.
+    if (host.replicaIds.has(sender.nodeId)) checkDirectory(host, sender, false);
+    return false;
+  }
   if (hasLeft(host) || !host.replicaIds.has(sender.nodeId)) return false;
   // Another node may have joined under the name of a removed one.
   if (isRemoved(host.roster, sender.replicaId)) return false;
   host.rosterWork.peerVersions.set(sender.nodeId, roster?.version ?? 'earlierRelease');
+  if (roster === undefined) forgetStarts(host, sender.nodeId);
   return true;
 }
 

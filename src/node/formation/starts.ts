@@ -109,11 +109,12 @@ function isNews(
   from: NodeId,
 ): boolean {
   if (!host.replicaIds.has(start.nodeId)) return false;
-  if (start.incarnation === voidIncarnation) {
-    const isPresent = host.genesis.admissions.get(start.nodeId)?.nonce === start.nonce;
-    return isPresent && known?.incarnation !== voidIncarnation;
-  }
+  const admitted = host.genesis.admissions.get(start.nodeId)?.nonce;
+  if (start.incarnation === voidIncarnation)
+    return start.nonce === admitted && known?.incarnation !== voidIncarnation;
   if (start.nodeId !== from) return false;
+  // After a start with an empty directory, an older copy of the admitted one may come next.
+  if (known !== undefined && known.nonce === admitted && start.nonce !== admitted) return false;
   return (
     start.nonce !== known?.nonce ||
     start.incarnation > known.incarnation ||
@@ -134,6 +135,12 @@ export function voidDirectory(host: Host, nodeId: NodeId, nonce: string): void {
     syncedAt: 0,
     earlier: [],
   });
+}
+
+/** A peer runs a release that keeps no starts. After a restart, it must not pass for one that does. */
+export function forgetStarts({ starts, writer }: Host, peer: NodeId): void {
+  if (starts.get(peer)?.incarnation === voidIncarnation || !starts.delete(peer)) return;
+  writer.meta.set(metaKeys.starts, encodeStarts(starts.values()));
 }
 
 function keepStart({ starts, writer }: Host, start: MemberStart): void {

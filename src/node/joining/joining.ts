@@ -70,10 +70,12 @@ async function runRound(newcomer: Newcomer, listed: readonly Endpoint[]): Promis
   const members = others.filter((other) => other.kind === 'member');
   if (members.length > 0) return askMembers(newcomer, members);
   const [error] = errors;
-  const isHopeless = errors.every(
-    ({ code }) => code === 'NOT_AUTHENTICATED' || code === 'PROTOCOL_VERSION',
-  );
-  if (error !== undefined && isHopeless && others.length === 0) throw error;
+  const isRefusal = ({ code }: KommanderError): boolean =>
+    code === 'NOT_AUTHENTICATED' || code === 'PROTOCOL_VERSION';
+  if (error !== undefined && errors.every(isRefusal) && others.length === 0) throw error;
+  const sign = errors.find((each) => isRefusal(each) || each.code === 'NODE_CLOSED');
+  if (sign !== undefined && newcomer.mayFound)
+    return waiting(`a cluster may exist already (${sign.message})`);
   const newcomers = others.filter((other) => other.kind === 'newcomer');
   const reason = newcomer.mayFound
     ? await tryFound(newcomer, newcomers, errors.length)

@@ -40,7 +40,7 @@ export function readmissionOf(host: Host, nodeId: NodeId): Readmission | undefin
   if (!directory.isEmpty) {
     throw refused(
       nodeId,
-      'its directory contains old data; empty the directory, start the node, then try again',
+      'its directory contains old data; empty the directory, start the node (with --join, if it formed the cluster alone), then try again',
     );
   }
   // The readmission is committed, but the node does not know it yet.

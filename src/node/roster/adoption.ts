@@ -3,19 +3,57 @@
 // passed on, so the higher version is always right.
 
 import { KommanderError } from '../../base/errors.ts';
-import { isRemoved, type Roster, type RosterMember } from '../../cluster/roster.ts';
+import {
+  isJoining,
+  isRemoved,
+  memberNamed,
+  type Roster,
+  type RosterMember,
+} from '../../cluster/roster.ts';
 import type { GenesisAcceptance, NodeId } from '../../ports/transport.ts';
-import { isOtherDirectory, noteAdmission, storeMembers } from '../formation/admissions.ts';
+import {
+  isOtherDirectory,
+  noteAdmission,
+  rejectDirectory,
+  storeMembers,
+} from '../formation/admissions.ts';
 import { noteAddresses } from '../formation/endpoints.ts';
 import { tellPeers } from '../formation/genesis-message.ts';
 import { type Host, ownReplicaId } from '../host.ts';
 import { releasePeer } from '../peers.ts';
 import { shownMember } from '../status.ts';
 
-/** Takes the roster of a node of this cluster, unless that node has a directory that the cluster does not know. */
-export function hearRoster(host: Host, sender: GenesisAcceptance, roster: Roster): void {
-  if (isRemoved(host.roster, sender.replicaId) || isOtherDirectory(host, sender)) return;
-  adoptRoster(host, roster);
+/**
+ * Takes the roster of another node, unless the cluster does not know that node's directory.
+ *
+ * @returns false when it is the roster of another cluster with the same id
+ */
+export function hearRoster(host: Host, sender: GenesisAcceptance, roster: Roster): boolean {
+  if (!isOfLineage(host, roster)) {
+    refuseRoster(host, sender.nodeId, roster);
+    return false;
+  }
+  if (!isRemoved(host.roster, sender.replicaId) && !isOtherDirectory(host, sender))
+    adoptRoster(host, roster);
+  return true;
+}
+
+function isOfLineage({ genesis, roster: own }: Host, { version, lineage }: Roster): boolean {
+  if (version === 0 || !genesis.isComplete) return true;
+  if (own.version > 0) return own.lineage.join() === lineage.join();
+  return [...genesis.admissions.values()].some(({ nonce }) => lineage.includes(nonce));
+}
+
+function refuseRoster(host: Host, peer: NodeId, roster: Roster): void {
+  // Most likely this node has founded that cluster alone, has lost its disk, and has just founded another one.
+  if (host.replicaIds.size === 1 && memberNamed(roster, host.settings.nodeId) !== undefined) {
+    rejectDirectory(host, peer);
+    return;
+  }
+  if (host.rosterWork.hasRefusedRoster) return;
+  host.rosterWork.hasRefusedRoster = true;
+  const reason = 'it belongs to another cluster that was formed with the same list of members';
+  host.observe({ level: 'error', name: 'roster-refused', fields: { peer, reason } });
 }
 
 /** Takes a committed roster, if it is newer than the known one. */
@@ -28,7 +66,20 @@ export function adoptRoster(host: Host, roster: Roster): void {
   storeMembers(host);
   const fields = { version, members: members.map(({ nodeId }) => nodeId) };
   host.observe({ level: 'info', name: 'roster-changed', fields });
+  adviseJoin(host);
   host.events.emit('rosterChanged', { version, members: members.map(shownMember) });
+}
+
+/** Warns a node that would form a cluster by itself on an empty disk, when the second node has joined it. */
+function adviseJoin(host: Host): void {
+  const { genesis, roster, settings } = host;
+  const { record } = genesis;
+  const isAlone =
+    settings.join === undefined ? record.members.length === 1 : settings.bootstrapExpect === 1;
+  if (!isAlone || roster.members.length !== 2 || !roster.members.some(isJoining)) return;
+  const advice =
+    'with its present options, this node would form a new cluster on an empty disk: from now on, start it with the option join (--join) instead';
+  host.observe({ level: 'warn', name: 'join-advised', fields: { advice } });
 }
 
 function adoptMembers(host: Host, roster: Roster): void {

@@ -2,7 +2,7 @@
 // stop at such an entry, so the first one is refused until every member is known to understand it.
 
 import type { KommanderError } from '../../base/errors.ts';
-import { encodeRoster, type Roster } from '../../cluster/roster.ts';
+import { encodeRoster, lineageMax, type Roster } from '../../cluster/roster.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import type { CommitResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
@@ -52,7 +52,9 @@ const notCommitted = 'the new list of members is not committed';
 async function tryPropose(call: Call, leader: NodeId, roster: Roster): Promise<string | undefined> {
   const { host } = call;
   const system = partitionOf(host, 0);
-  const data = encodeRoster(roster);
+  const nonces = [...host.genesis.admissions.values()].map(({ nonce }) => nonce);
+  const lineage = roster.version === 1 ? nonces.slice(0, lineageMax) : roster.lineage;
+  const data = encodeRoster({ ...roster, lineage });
   try {
     if (leader === host.settings.nodeId) {
       await waited<CommitResult>(roundTripLimits(call), (wait) => {
@@ -88,10 +90,8 @@ export function checkUpgraded(host: Host, leaving: readonly NodeId[] = []): void
   const refusal = earlierPeer(host);
   if (refusal !== undefined) throw refusal;
   // The starts outlast a restart of this node, and only releases with versions of the roster tell theirs.
-  const isKnown = (peer: NodeId): boolean =>
-    host.starts.has(peer) && host.rosterWork.peerVersions.get(peer) !== 'earlierRelease';
   const unknown = [...host.replicaIds.keys()]
-    .filter((peer) => peer !== host.settings.nodeId && !isKnown(peer))
+    .filter((peer) => peer !== host.settings.nodeId && !host.starts.has(peer))
     .filter((peer) => host.reachable.has(peer) || !leaving.includes(peer));
   if (unknown.length === 0) return;
   for (const peer of unknown) sendGenesis(host, peer, { wantsAnswer: true });

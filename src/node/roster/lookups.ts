@@ -72,7 +72,7 @@ function noteAnswer(host: Host, answer: Heard<MemberAnswer>): void {
   const { nodeId, genesis, roster } = answer;
   const admission = genesis.admissions.get(nodeId);
   if (admission === undefined) return;
-  hearRoster(host, { nodeId, ...admission }, roster);
+  if (!hearRoster(host, { nodeId, ...admission }, roster)) return;
   const isPeer =
     nodeId !== host.settings.nodeId && host.replicaIds.get(nodeId) === admission.replicaId;
   if (isPeer && !host.reachable.has(nodeId))

@@ -21,6 +21,8 @@ export interface RosterWork {
   ownChange: AbortController | undefined;
   /** Why that work failed last, as it was logged. */
   ownProblem: string | undefined;
+  /** Whether the roster of another cluster was logged. */
+  hasRefusedRoster: boolean;
   /** Endpoints that were asked for the roster since the start. */
   lookupCount: number;
 }
@@ -33,6 +35,7 @@ export function newRosterWork(): RosterWork {
     emptied: new Map(),
     ownChange: undefined,
     ownProblem: undefined,
+    hasRefusedRoster: false,
     lookupCount: 0,
   };
 }

@@ -161,7 +161,7 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
         earlier: [{ incarnation: 2, startId: '0b5a66f1', syncedAt: 891_250_517_000_000 }],
       },
     ],
-    roster: Uint8Array.of(1, 3, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
+    roster: Uint8Array.of(1, 3, 0, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
     wantsAnswer: true,
   },
 };
