@@ -74,17 +74,17 @@ export function noteEndpoint(host: Host, peer: NodeId, endpoint: Endpoint): void
 
 /** Where peers reach this node; undefined if only their discovery can tell. */
 export function ownEndpoint(host: Host): Endpoint | undefined {
-  const { nodeId, advertise, members } = host.settings;
-  const { record } = host.genesis;
-  const first = memberNamed(record, nodeId);
-  const isListed =
-    record.version === 0 &&
-    first?.firstReplicaId === memberNamed(host.roster, nodeId)?.firstReplicaId;
-  const endpoint =
-    advertise ??
-    members?.get(nodeId) ??
-    (isListed && host.settings.join === undefined ? first?.endpoint : host.endpoint);
+  const { advertise, join } = host.settings;
+  const endpoint = advertise ?? (join === undefined ? listedEndpoint(host) : host.endpoint);
   return endpoint === undefined || isWildcardEndpoint(endpoint) ? undefined : endpoint;
+}
+
+/** Of the list of members and discovery, one may still have the endpoint that the cluster was formed with. */
+function listedEndpoint({ settings, genesis, discovered }: Host): Endpoint | undefined {
+  const listed = settings.members?.get(settings.nodeId);
+  const first = memberNamed(genesis.record, settings.nodeId)?.endpoint;
+  if (first === undefined || (listed ?? first) !== first) return listed;
+  return discovered.find(({ nodeId }) => nodeId === settings.nodeId)?.endpoint ?? listed;
 }
 
 /** The announcements that this node sends to a peer: its own, and those that it has heard. */
@@ -95,6 +95,26 @@ export function announcedAddresses(host: Host): MemberAddress[] {
   const endpoint = ownEndpoint(host);
   const heard = [...addresses.values()];
   return endpoint === undefined ? heard : [...heard, { nodeId, endpoint, startedAt }];
+}
+
+/**
+ * Takes the announcements in a peer's message. What it says of itself counts whatever its time: the clock of a readmitted
+ * node may be behind that of its lost directory.
+ *
+ * @returns as `noteAddresses`
+ */
+export function hearAddresses(
+  host: Host,
+  peer: NodeId,
+  announced: readonly MemberAddress[],
+): boolean {
+  const known = host.addresses.get(peer);
+  const renewed = announced.map((address) => {
+    const isMove = address.nodeId === peer && address.endpoint !== known?.endpoint;
+    if (!isMove || known === undefined) return address;
+    return { ...address, startedAt: Math.max(address.startedAt, known.startedAt + 1) };
+  });
+  return noteAddresses(host, renewed);
 }
 
 /**

@@ -17,9 +17,9 @@ import {
   rejectDirectory,
   takePart,
 } from './admissions.ts';
-import { noteAddresses, noteEndpoint } from './endpoints.ts';
+import { hearAddresses, noteEndpoint } from './endpoints.ts';
 import { sendGenesis, tellPeers } from './genesis-message.ts';
-import { noteStarts, voidDirectory } from './starts.ts';
+import { forgetStarts, noteStarts, voidDirectory } from './starts.ts';
 
 /** Handles a peer's genesis state. @throws MalformedBytesError */
 export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void {
@@ -29,7 +29,7 @@ export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void
   if (!isMember(host, presented, item)) return;
   if (!isCurrent(host, presented, item.starts ?? [])) return;
   // Before the endpoint below, which says the same of the sender: a move would no longer look like news.
-  if (noteAddresses(host, item.addresses ?? [])) tellPeers(host);
+  if (hearAddresses(host, from, item.addresses ?? [])) tellPeers(host);
   if (item.endpoint !== undefined) noteEndpoint(host, from, item.endpoint);
   if (item.complete && !isOtherDirectory(host, presented)) {
     const known = item.acceptances.find(({ nodeId }) => nodeId === settings.nodeId);
@@ -55,11 +55,16 @@ export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void
 /** Takes the sender's roster, which may be the first to name it. @returns whether both nodes are members */
 function isMember(host: Host, sender: GenesisAcceptance, item: GenesisItem): boolean {
   const roster = item.roster === undefined ? undefined : decodeRoster(item.roster);
-  if (roster !== undefined && item.complete) hearRoster(host, sender, roster);
+  if (roster !== undefined && item.complete && !hearRoster(host, sender, roster)) {
+    // It may have the name and the replica id of a member.
+    if (host.replicaIds.has(sender.nodeId)) checkDirectory(host, sender, false);
+    return false;
+  }
   if (hasLeft(host) || !host.replicaIds.has(sender.nodeId)) return false;
   // Another node may have joined under the name of a removed one.
   if (isRemoved(host.roster, sender.replicaId)) return false;
   host.rosterWork.peerVersions.set(sender.nodeId, roster?.version ?? 'earlierRelease');
+  if (roster === undefined) forgetStarts(host, sender.nodeId);
   return true;
 }
 

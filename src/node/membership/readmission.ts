@@ -40,7 +40,7 @@ export function readmissionOf(host: Host, nodeId: NodeId): Readmission | undefin
   if (!directory.isEmpty) {
     throw refused(
       nodeId,
-      'its directory contains old data; empty the directory, start the node, then try again',
+      'its directory contains old data; empty the directory, start the node (with --join, if it formed the cluster alone), then try again',
     );
   }
   // The readmission is committed, but the node does not know it yet.
@@ -114,7 +114,9 @@ export function hasCaughtUp(
   const progress = raft.progress.get(replica);
   const nodeId = host.nodeIds.get(replica);
   if (progress === undefined || nodeId === undefined || !host.reachable.has(nodeId)) return false;
-  return progress.state === 'replicate' && progress.matchIndex >= committedBefore;
+  // A voter that does not know the present members could not be elected, nor tell whose votes it needs.
+  const neededIndex = Math.max(committedBefore, raft.confIndex);
+  return progress.state === 'replicate' && progress.matchIndex >= neededIndex;
 }
 
 /**
