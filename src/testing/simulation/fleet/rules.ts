@@ -23,7 +23,9 @@ export function checkFleetNode(world: World, seat: Seat, host: Host): void {
   if (fleet.recordHash !== host.genesis.recordHash)
     throw new ViolationError('The nodes form one cluster', `${seat.nodeId} has another one`);
   checkDisk(fleet, seat, host);
-  if (!checkedRosters.has(host.roster)) checkRoster(world, seat, host.roster);
+  for (const roster of [host.system, host.roster]) {
+if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
+}
   for (const partition of host.partitions.values()) checkConfiguration(world, partition);
 }
 
