@@ -310,7 +310,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   SERVER_STARTING: entry(
     true,
     false,
-    'The server is restoring its data. Nothing was written; try again soon or ask another node.',
+    'The server is restoring its data, or waits to join a cluster. Nothing was written; try again soon or ask another node.',
   ),
   SERVER_CLOSING: entry(
     true,

@@ -436,7 +436,8 @@ export interface NodeOptions {
   readonly joinTimeoutMs?: number;
   /**
    * Number of application partitions, 1 … 65535 (default 1); the same on every first member. Partition 0 always
-   * exists in addition. A node that joins, or has started before, need not be told.
+   * exists in addition. A node that joins, or has started before, need not be told. With `bootstrapExpect`,
+   * it counts only for a new cluster.
    */
   readonly partitions?: number;
   readonly wal: Wal;

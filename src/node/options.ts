@@ -108,8 +108,8 @@ export interface NodeSettings extends Readonly<Record<NumericOption, number>> {
   /** Where to look for a cluster, besides discovery; undefined on a node that neither joins nor forms one without a list. */
   readonly join: readonly Endpoint[] | undefined;
   readonly joinAs: MemberRole;
-  /** Otherwise the number of an existing cluster is taken. */
-  readonly arePartitionsGiven: boolean;
+  /** Whether an existing cluster must have this number of partitions. Otherwise its number is taken. */
+  readonly requiresPartitions: boolean;
   readonly stateMachine: ((partitionId: PartitionId) => StateMachine) | undefined;
   readonly clock: Clock;
   readonly seed: number;
@@ -175,7 +175,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     members,
     join,
     joinAs: checkChoice(options, 'joinAs', memberRoles),
-    arePartitionsGiven: options.partitions !== undefined,
+    requiresPartitions: options.partitions !== undefined && numbers.bootstrapExpect === 0,
     stateMachine: options.stateMachine,
     clock: guardedClock(options.clock ?? systemClock, logger),
     seed,
@@ -222,8 +222,9 @@ function checkJoin(options: NodeOptions, bootstrapExpect: number): readonly Endp
       'join',
       `is neither true nor a list of at most ${memberCountMax} endpoints, such as ['a.example:8001']`,
     );
-  for (const endpoint of join) checkEndpoint('join', endpoint, 1);
-  return [...join];
+  const endpoints = [...(join as readonly Endpoint[])];
+  for (const endpoint of endpoints) checkEndpoint('join', endpoint, 1);
+  return endpoints;
 }
 
 function checkRelations(numbers: Readonly<Record<NumericOption, number>>): void {

@@ -4,7 +4,6 @@
 import { write } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../base/assert.ts';
-import { isKommanderError } from '../base/errors.ts';
 import { type KommanderNode, openNode } from '../index.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint, Transport } from '../ports/transport.ts';
@@ -64,8 +63,7 @@ export async function openServer(
   start: Start = { waitReason: undefined },
 ): Promise<Server> {
   const shares = connectionShares(openFilesMax());
-  const newTransport = (): Transport => openTransport(options, { inboundSessionsMax: shares.node });
-  const transport = newTransport();
+  const transport = openTransport(options, { inboundSessionsMax: shares.node });
   const api = await openHttpApi({
     listen: options.http,
     observer,
@@ -75,13 +73,7 @@ export async function openServer(
   });
   try {
     const logger = notingWaits(observer, start);
-    const { node, machines, log, removed } = await openService(options, transport, logger).catch(
-      (error: unknown) => {
-        if (!isOtherPartitionCount(options, error)) throw error;
-        const joining = { ...options, bootstrapExpect: undefined, join: options.join ?? true };
-        return openService(joining, newTransport(), logger);
-      },
-    );
+    const { node, machines, log, removed } = await openService(options, transport, logger);
     api.attach({ node, machines, log: log.wal });
     return { node, http: api.endpoint, log, removed, close: once(() => closeServer(api, node)) };
   } catch (error) {
@@ -132,15 +124,6 @@ async function openService(
       : { evidenceDirectory: join(directoryOf(options), 'evidence') }),
   });
   return { node, machines, log, removed: removal.promise };
-}
-
-/** Whether a node that would have formed a cluster with the usual number of partitions has found one with another number. */
-function isOtherPartitionCount(
-  { bootstrapExpect, partitions }: ServeOptions,
-  error: unknown,
-): boolean {
-  if (bootstrapExpect === undefined || partitions !== undefined) return false;
-  return isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'partitions';
 }
 
 /**

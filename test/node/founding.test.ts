@@ -42,6 +42,14 @@ test('two nodes wait for the third, one known address is enough, and a late node
     lastReason(cluster, 'b'),
     '3 nodes are needed to form the cluster; found so far: a, b',
   );
+  const reason = lastReason(cluster, 'b');
+  await cluster.crash('a');
+  await cluster.until(() => lastReason(cluster, 'b') !== reason, 'b misses a');
+  begin(cluster, 'a', 'b');
+  await cluster.until(
+    () => lastReason(cluster, 'b') === reason,
+    'the last reason is the present one',
+  );
   begin(cluster, 'c', 'b');
   await cluster.until(() => clusterIds(cluster).length === 3, 'three nodes are open');
   begin(cluster, 'd', 'b');

@@ -151,6 +151,10 @@ test('a removal that would leave no majority is refused before anything is chang
     assert.match(error.message, says);
   }
   assert.deepEqual([node.status().state, node.status().rosterVersion], ['running', 0]);
+  await cluster.crash('b');
+  const error = await cluster.driveFailure(node.setMembers(['a'], { timeoutMs: 500 }));
+  assert.equal(error.code, 'NO_LEADER');
+  assert.match(error.message, /b, c cannot be reached/);
 });
 
 test('a node of an earlier cluster with the same first members removes nobody from the new one', async () => {

@@ -131,11 +131,11 @@ function checkFirstMembers(
 
 /** @throws INVALID_OPTION the options name another number of partitions than the cluster has */
 export function checkPartitions(
-  { partitions, arePartitionsGiven }: NodeSettings,
+  { partitions, requiresPartitions }: NodeSettings,
   genesis: Genesis,
 ): void {
   const count = genesis.record.ranges.length;
-  if (arePartitionsGiven && count !== partitions) {
+  if (requiresPartitions && count !== partitions) {
     throw invalidOption('partitions', `is ${partitions}, but the cluster was formed with ${count}`);
   }
 }

@@ -15,8 +15,8 @@ import type { Heard, MemberAnswer } from './questions.ts';
 /** What a round ends with: the cluster, or the error to give if the time is over. */
 type Outcome = FirstState | KommanderError;
 
-/** Reasons to wait that are logged, each once. */
-const reasonsMax = 64;
+/** Election timeouts before a reason to wait is logged again, after others. */
+const repeatElections = 10;
 
 /**
  * Resolves when this node is a member.
@@ -31,14 +31,14 @@ export async function findCluster(
 ): Promise<FirstState> {
   const { clock, tickMs, electionTicks, joinTimeoutMs, join = [] } = newcomer.settings;
   const deadlineMs = clock.monotonicMs() + joinTimeoutMs;
-  const logged = new Set<string>();
+  const log = waitLog(newcomer);
   try {
     for (;;) {
       const outcome = founded(newcomer) ?? (await runRound(newcomer, [...join, ...discovered()]));
       if (newcomer.failure !== undefined) throw newcomer.failure;
       if (!isKommanderError(outcome)) return outcome;
       if (clock.monotonicMs() >= deadlineMs) throw outcome;
-      logOnce(newcomer, logged, outcome);
+      log(outcome);
       await new Promise<void>((resolve) => {
         clock.setTimer((tickMs * electionTicks) / 4, resolve);
       });
@@ -50,12 +50,24 @@ export async function findCluster(
   }
 }
 
-function logOnce({ settings }: Newcomer, logged: Set<string>, error: KommanderError): void {
-  if (logged.has(error.message) || logged.size >= reasonsMax) return;
-  logged.add(error.message);
-  if (error.code !== 'JOIN_TIMEOUT')
-    settings.logger({ level: 'error', name: 'node-refused', fields: { error } });
-  else settings.logger({ level: 'info', name: 'join-waits', fields: { ...error.details } });
+/** Logs why the node waits, when that has changed. Reasons that alternate do not flood the log. */
+function waitLog({ settings }: Newcomer): (error: KommanderError) => void {
+  const { clock, logger, tickMs, electionTicks } = settings;
+  const recent = new Set<string>();
+  let clearAtMs = 0;
+  let last: string | undefined;
+  return (error) => {
+    if (clock.monotonicMs() >= clearAtMs) {
+      recent.clear();
+      clearAtMs = clock.monotonicMs() + repeatElections * tickMs * electionTicks;
+    }
+    if (error.message === last || recent.has(error.message)) return;
+    last = error.message;
+    recent.add(last);
+    if (error.code === 'JOIN_TIMEOUT')
+      logger({ level: 'info', name: 'join-waits', fields: { ...error.details } });
+    else logger({ level: 'error', name: 'node-refused', fields: { error } });
+  };
 }
 
 /** The new cluster, if this node is one of its first members. */

@@ -129,7 +129,7 @@ export async function askLeader(
 
 export function earlierVersion({ id }: Partition, nodeId: NodeId): KommanderError {
   const reason = `"${nodeId}" runs an earlier version, which cannot do this: upgrade all nodes first`;
-  return new KommanderError(`the members of partition ${id} cannot be changed now: ${reason}`, {
+  return new KommanderError(`the members cannot be changed now: ${reason}`, {
     code: 'MEMBERSHIP_REFUSED',
     details: { partitionId: id, reason },
   });
@@ -196,14 +196,25 @@ export function isOver({ host, limits }: Call): boolean {
   return nowMs(host) >= limits.deadlineMs;
 }
 
-export function timedOut({ isChanging }: Call, { id }: Partition, reason: string): KommanderError {
+export function timedOut(
+  { host, isChanging }: Call,
+  { id }: Partition,
+  reason: string,
+): KommanderError {
+  const lost = [...host.replicaIds.keys()].filter(
+    (nodeId) => nodeId !== host.settings.nodeId && !host.reachable.has(nodeId),
+  );
+  const why =
+    lost.length === 0
+      ? reason
+      : `${lost.join(', ')} cannot be reached, and a majority of the voters must run`;
   return isChanging
     ? new KommanderError(
         `the members of partition ${id} are not the wanted ones yet: ${reason}; what was done stays, call again to continue`,
         { code: 'MEMBERSHIP_TIMEOUT', details: { partitionId: id, reason } },
       )
     : new KommanderError(
-        `no leader of partition ${id} told its members in time: ${reason}; nothing was changed, try again`,
+        `no leader of partition ${id} told its members in time: ${why}; nothing was changed, try again`,
         { code: 'NO_LEADER', details: { partitionId: id } },
       );
 }

@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isFormerOf, nextReplicaId } from '../../cluster/roster.ts';
+import { genesisState } from '../../cluster/system-state.ts';
 import { changedConfState, isJoint, leaveJoint } from '../../raft/membership.ts';
 import { type ConfState, emptyConfState, type ReplicaId } from '../../raft/types.ts';
-import { formerReplicas, nextReadmissionStep } from './readmission-step.ts';
+import { formerReplicas, leftoverRemoval, nextReadmissionStep } from './readmission-step.ts';
 
 const confOf = (voters: readonly ReplicaId[], learners: readonly ReplicaId[] = []): ConfState => ({
   ...emptyConfState,
@@ -82,4 +83,14 @@ test('a replica id identifies its member, and the higher of two ids is the later
   assert.equal(isFormerOf(nextReplicaId(3), 4), false);
   assert.equal(isFormerOf(nextReplicaId(1_024), 1), false);
   assert.deepEqual(formerReplicas(confOf([1, 2, 3], [1_027]), 2_051), [3, 1_027]);
+});
+
+test('the replica of a removed node is taken out, and one that only a later roster knows is not', () => {
+  const roster = { ...genesisState(new Map([['a', undefined]]), 1), removedIdMax: 2 };
+  const removed = (learners: number[]): number[] | undefined =>
+    leftoverRemoval({ ...emptyConfState, voters: [1], learners }, roster)?.changes.map(
+      ({ replica }) => replica,
+    );
+  assert.deepEqual(removed([2, 3]), [2]);
+  assert.equal(removed([3, 1_025]), undefined);
 });
