@@ -298,3 +298,15 @@ test('members remember across restarts that a node went back to an earlier versi
   await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
   await joinAll(cluster, 'd');
 });
+
+test('members that have all moved find each other through a node that waits to join', async () => {
+  await using cluster = nodeCluster({ nodes: 3, firstMembers: 1 });
+  await cluster.openAll();
+  await joinAll(cluster, 'b');
+  const moved = { a: '127.0.0.1:11', b: '127.0.0.1:12' };
+  for (const nodeId of Object.keys(moved)) await cluster.crash(nodeId);
+  for (const [nodeId, listen] of Object.entries(moved))
+    await cluster.open(nodeId, { listen, ...through(cluster, 'c') });
+  await joinAll(cluster, 'c', { join: Object.values(moved), joinTimeoutMs: 3_000 });
+  assert.equal(rosterOf(cluster, 'c'), 'a b c');
+});

@@ -18,8 +18,17 @@ export function lookAround(host: Host): void {
   const endpoints = worthAsking(host);
   for (let count = Math.min(lookupsMax, endpoints.length); count > 0; count--) {
     const endpoint = endpoints[host.rosterWork.lookupCount++ % endpoints.length];
-    if (endpoint !== undefined) lookUp(host, endpoint);
+    if (endpoint !== undefined) lookUp(host, endpoint, (answer) => followHints(host, answer));
   }
+}
+
+/** Any node may know where missing members are now, also one that waits to join. They are asked there themselves. */
+function followHints(host: Host, { endpoints }: Heard): void {
+  const hints = [...endpoints].filter(([peer, endpoint]) => {
+    const isPeer = peer !== host.settings.nodeId && host.replicaIds.has(peer);
+    return isPeer && !host.reachable.has(peer) && host.endpoints.get(peer) !== endpoint;
+  });
+  for (const [, endpoint] of hints.slice(0, lookupsMax)) lookUp(host, endpoint);
 }
 
 function worthAsking(host: Host): Endpoint[] {
@@ -41,6 +50,7 @@ function worthAsking(host: Host): Endpoint[] {
 export function checkJoinOption(host: Host): void {
   for (const endpoint of host.settings.join?.slice(0, lookupsMax) ?? []) {
     lookUp(host, endpoint, (other) => {
+      if (!isFormed(other) || other.genesis.recordHash === host.genesis.recordHash) return;
       const error = otherCluster(host, other);
       // The address may have passed to another cluster since this node joined: that must not stop a working one.
       if (host.replicaIds.size === 1) host.loop.failNode(error);
@@ -52,20 +62,23 @@ export function checkJoinOption(host: Host): void {
 function lookUp(
   host: Host,
   endpoint: Endpoint,
-  onOtherCluster?: (answer: Heard<MemberAnswer>) => void,
+  onAnswer?: (answer: Heard) => void,
 ): void {
   askNode(host.transport, endpoint, { kind: 'lookup', endpoint: undefined })
     .then((answer) => {
       if (host.state === 'closing' || host.state === 'closed' || host.state === 'failed') return;
-      if (isKommanderError(answer) || answer.kind !== 'member') return;
-      if (!answer.genesis.isComplete) return;
-      if (answer.genesis.recordHash === host.genesis.recordHash) noteAnswer(host, answer);
-      else onOtherCluster?.(answer);
+      if (isKommanderError(answer)) return;
+      if (isFormed(answer) && answer.genesis.recordHash === host.genesis.recordHash) noteAnswer(host, answer);
+      onAnswer?.(answer);
     })
     .catch((error: unknown) => {
       const fields = { from: endpoint, kind: 'lookup', error };
       host.observe({ level: 'warn', name: 'item-refused', fields });
     });
+}
+
+function isFormed(answer: Heard): answer is Heard<MemberAnswer> {
+  return answer.kind === 'member' && answer.genesis.isComplete;
 }
 
 function noteAnswer(host: Host, answer: Heard<MemberAnswer>): void {
