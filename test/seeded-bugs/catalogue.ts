@@ -292,7 +292,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'changes-overlap',
     says: 'A change of the members is taken while another one is not applied yet.',
     profile: 'membership',
-    seed: 4,
+    seed: 9,
     places: [{ function: 'confChangeRefusal', change: { condition: 'never' } }],
   },
   {
@@ -327,7 +327,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'removed-leader-goes-on',
     says: 'A leader that was removed goes on leading.',
     profile: 'membership',
-    seed: 3,
+    seed: 1,
     places: [{ function: 'applyConfChange', change: { condition: 'never', at: 4 } }],
   },
 
@@ -336,7 +336,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'founders-need-no-quorum',
     says: 'A node forms a cluster with whichever nodes it reaches.',
     profile: 'fleet',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'foundingQuorum', change: { returns: '1' } }],
   },
   {
@@ -350,7 +350,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'replica-id-used-again',
     says: 'A node that joins gets the replica id of a removed one.',
     profile: 'fleet',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'withMember', change: { only: 'right', of: '+' } }],
   },
   {
@@ -361,11 +361,17 @@ export const seededBugs: readonly SeededBug[] = [
     places: [{ function: 'hasCaughtUp', change: { returns: 'true' } }],
   },
   {
-    id: 'dropped-before-settled',
-    says: 'The roster drops a node before the partitions know that it has lost its vote.',
+    id: 'dropped-with-its-vote',
+    says: 'The roster drops a node that still has its vote.',
     profile: 'fleet',
-    seed: 1,
-    places: [{ function: 'isFinal', change: { returns: 'true' } }],
+    seed: 2,
+    places: [
+      {
+        function: 'setMembers',
+        beside: 'dropLeaving',
+        change: { replace: "'none'", by: "'voter'" },
+      },
+    ],
   },
 
   // Reads, and what callers are told
@@ -373,7 +379,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-before-first-commit',
     says: 'A new leader answers reads before an entry of its own term is committed.',
     profile: 'quick',
-    seed: 11,
+    seed: 12,
     places: [{ function: 'hasCommittedInTerm', change: { returns: 'true' } }],
   },
   {

@@ -59,16 +59,13 @@ export function checkJoinOption(host: Host): void {
   }
 }
 
-function lookUp(
-  host: Host,
-  endpoint: Endpoint,
-  onAnswer?: (answer: Heard) => void,
-): void {
+function lookUp(host: Host, endpoint: Endpoint, onAnswer?: (answer: Heard) => void): void {
   askNode(host.transport, endpoint, { kind: 'lookup', endpoint: undefined })
     .then((answer) => {
       if (host.state === 'closing' || host.state === 'closed' || host.state === 'failed') return;
       if (isKommanderError(answer)) return;
-      if (isFormed(answer) && answer.genesis.recordHash === host.genesis.recordHash) noteAnswer(host, answer);
+      if (isFormed(answer) && answer.genesis.recordHash === host.genesis.recordHash)
+        noteAnswer(host, answer);
       onAnswer?.(answer);
     })
     .catch((error: unknown) => {

@@ -246,16 +246,16 @@ function ask(
       );
     });
     if (isReset) return;
-    const reply = (settle: () => void): void =>
+    const reply = (answer: Promise<NodeAnswer>): void =>
       carry(network, { from: target, to: port }, () => {
         deadline.cancel();
-        settle();
+        resolve(answer);
       });
     carry(network, { from: port, to: target }, () => {
-      target.context.answer?.(port.nodeId, question).then(
-        (bytes) => reply(() => resolve({ nodeId: target.nodeId, bytes })),
-        (error: Error) => reply(() => reject(error)),
-      );
+      const answer = target.context
+        .answer?.(port.nodeId, question)
+        .then((bytes) => ({ nodeId: target.nodeId, bytes }));
+      if (answer !== undefined) void Promise.allSettled([answer]).then(() => reply(answer));
     });
   });
 }

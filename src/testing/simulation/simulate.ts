@@ -2,7 +2,6 @@
 // one cluster under one virtual clock, with faults planned from the seed and clients that do what the workload draws.
 // After every step the safety rules are checked; at the end everything heals, and liveness and the history are.
 
-import { splitFounders } from './fleet/changes.ts';
 import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -24,6 +23,7 @@ import { type SimulatedDisk, simulatedDisk } from './disk.ts';
 import { eventLog } from './event-log.ts';
 import { type PlannedFault, planFaults } from './fault-plan.ts';
 import { happen, powerLossBehindSplit } from './faults.ts';
+import { splitFounders } from './fleet/changes.ts';
 import { operate } from './fleet/operator.ts';
 import { checkMaySend } from './fleet/rules.ts';
 import { newFleet } from './fleet/state.ts';
@@ -175,9 +175,9 @@ async function trouble(
   const { time, settings } = world;
   for (const seat of world.seats.values()) beginLife(world, seat);
   if (world.fleet !== undefined) {
-splitFounders(world);
-operate(world);
-}
+    splitFounders(world);
+    operate(world);
+  }
   for (const fault of parts.faults) {
     time.setTimer(fault.atMs, () => {
       if (!world.isOver) happen(world, fault);

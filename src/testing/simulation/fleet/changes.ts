@@ -118,7 +118,9 @@ export function splitFounders(world: World): void {
   const { seed, electionMs } = world.settings;
   const { firstNodes, entrances } = fleetOf(world);
   const random = streamOf(seed, 'founders');
-  const some = firstNodes.filter((nodeId) => entrances.get(nodeId) === 'founder' && random.below(2) === 0);
+  const some = firstNodes.filter(
+    (nodeId) => entrances.get(nodeId) === 'founder' && random.below(2) === 0,
+  );
   disturbLinks(world, pairsBetween(world, some), 'cut', random.below(8 * electionMs));
 }
 

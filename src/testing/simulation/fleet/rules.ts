@@ -24,8 +24,8 @@ export function checkFleetNode(world: World, seat: Seat, host: Host): void {
     throw new ViolationError('The nodes form one cluster', `${seat.nodeId} has another one`);
   checkDisk(fleet, seat, host);
   for (const roster of [host.system, host.roster]) {
-if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
-}
+    if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
+  }
   for (const partition of host.partitions.values()) checkConfiguration(world, partition);
 }
 
