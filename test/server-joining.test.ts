@@ -79,11 +79,11 @@ test('a server says why it waits, ends on SIGTERM, joins, exits when it is remov
   });
 });
 
-test('a late node with --bootstrap-expect takes the partitions of the cluster, unless it is given others', async () => {
+test('a late node with --bootstrap-expect takes the partitions of the cluster; one that only joins must not name others', async () => {
   await using servers = new ServersInProcess();
   const a = await open(servers, 'a', founding);
   const late = { join: a.listen, bootstrapExpect: '3' };
-  await assert.rejects(open(servers, 'b', { ...late, partitions: '8' }), /formed with 2/);
+  await assert.rejects(open(servers, 'b', { join: a.listen, partitions: '8' }), /formed with 2/);
   const b = await open(servers, 'b', late);
   assert.equal((await statusOf(b.url))?.partitions.length, 3);
 });

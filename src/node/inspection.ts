@@ -76,7 +76,12 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
     incarnation: decodeNumber(meta.get(metaKeys.incarnation)),
     clockFloor: decodeNumber(meta.get(metaKeys.clockFloor)),
     isFormed: genesis?.isComplete ?? false,
-    members: members.map(({ nodeId, replicaId, endpoint }) => ({ nodeId, replicaId, endpoint })),
+    members: members.map(({ nodeId, replicaId, endpoint, nonce }) => ({
+      nodeId,
+      replicaId,
+      endpoint,
+      nonce,
+    })),
     partitionCount: genesis?.record.ranges.length ?? 0,
   };
 }

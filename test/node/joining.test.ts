@@ -117,7 +117,8 @@ test('a join is finished after a crash of all nodes at any moment, and admits th
 test('a node that cannot join is told why, and is not admitted', async () => {
   await using cluster = await running(5);
   await cluster.open('e', { bootstrapExpect: 1 });
-  const { ask: _, ...withoutAsk } = cluster.network.transport();
+  const withoutAsk = cluster.network.transport();
+  Reflect.deleteProperty(withoutAsk, 'ask');
   for (const [options, code, says] of [
     [{ nodeId: 'b' }, 'NODE_ID_TAKEN', /"b" is taken by the node at 127.0.0.1:2/],
     [{ partitions: 5 }, 'INVALID_OPTION', /is 5, but the cluster was formed with 2/],
