@@ -231,7 +231,9 @@ export function lostWord(world: World, random: Random, partitionId: PartitionId)
   const other = oneOf(random, others);
   const moment = oneOf(random, ['handingOver', 'restored'] as const);
   // Shorter than what the ends of a connection notice.
-  const forMs = 1 + random.below(Math.min(electionMs, 1_000));
+  const briefMs = 1 + random.below(Math.min(electionMs, 1_000));
+  // The request to take over is repeated for an election timeout.
+  const forMs = moment === 'handingOver' ? Math.min(2 * briefMs, electionMs) : briefMs;
   atNext(world, { moment, partitionId }, (nodeId) => {
     if (nodeId === undefined) return;
     const links = pairsBetween(world, [nodeId]).filter(([from]) => from === nodeId);
