@@ -176,3 +176,36 @@ test('a node of an earlier cluster with the same first members removes nobody fr
     1,
   );
 });
+
+test('a node stays in the roster until the remaining voters have committed an entry without it', async () => {
+  await using cluster = await running();
+  const node = cluster.node('a');
+  await cluster.drive(node.setMembers({ c: 'none' }));
+  cluster.network.dropWhen(({ frame }) =>
+    frame.items.some(
+      (item) =>
+        item.kind === 'raft' && item.partitionId === 1 && item.message.type === 'appendEntries',
+    ),
+  );
+  const removal = node.setMembers({ c: 'removed' });
+  await cluster.run(10 * electionMs);
+  assert.equal(rosterOf(cluster), 'a b c:leaving');
+  cluster.network.dropWhen(undefined);
+  await cluster.drive(removal);
+  assert.equal(rosterOf(cluster), 'a b');
+});
+
+test('a removal that was overtaken leaves alone a new node with the same name', async () => {
+  await using cluster = await running(5, 4);
+  const slow = cluster.node('b');
+  slow.on('rosterChanged', ({ version }) => {
+    if (version === 1) cluster.isolate(['b'], 'cut');
+  });
+  const removal = slow.setMembers({ c: 'removed' });
+  await cluster.run(electionMs);
+  await cluster.drive(cluster.node('c').leave());
+  await joinAll(cluster, 'e', { nodeId: 'c' });
+  cluster.network.heal();
+  await cluster.drive(removal);
+  assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/']);
+});

@@ -11,9 +11,11 @@ import {
   type PartitionMembers,
   planMembers,
 } from '../../cluster/member-plan.ts';
+import { isRemoved } from '../../cluster/roster.ts';
 import type { MembershipChange, MembershipResult } from '../../ports/calls.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import type { ReplicaId } from '../../raft/types.ts';
 import type { SetMembersResult } from '../api.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { sendProposal, submitProposal } from '../proposals/proposals.ts';
@@ -42,6 +44,8 @@ export interface Goal {
   readonly partitions: readonly Partition[];
   /** Nodes that are not named keep their roles. */
   readonly roles: ReadonlyMap<NodeId, MemberRole>;
+  /** Which nodes the names mean. One that joins under the name of a removed node does not lose its replicas. */
+  readonly replicaIds: ReadonlyMap<NodeId, ReplicaId>;
   /**
    * Set when nodes are about to stop for good: the version of the roster that says so. A partition is then done only when
    * its leader knows that version, and its members are settled.
@@ -62,7 +66,7 @@ interface Run extends Call, Goal {
 
 /** The steps to the goal, and the present members. @throws MEMBERSHIP_REFUSED, NO_LEADER */
 export async function planPartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
-  const run: Run = { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
+  const run = newRun(call, goal);
   await eachOf(run, goal.partitions, (partition) => findMembers(run, partition));
   const partitions = shownMembers(run);
   return { steps: planMembers(partitions, wishesOf(run, [...run.found.values()])), partitions };
@@ -70,12 +74,16 @@ export async function planPartitions(call: Call, goal: Goal): Promise<PartitionS
 
 /** Changes the partitions, the system partition last. @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED */
 export async function changePartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
-  const run: Run = { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
+  const run = newRun(call, goal);
   const system = goal.partitions.filter(({ id }) => id === 0);
   const others = goal.partitions.filter(({ id }) => id !== 0);
   for (const group of [others, system])
     await eachOf(run, group, (partition) => changePartition(run, partition));
   return { steps: run.steps, partitions: shownMembers(run) };
+}
+
+function newRun(call: Call, goal: Goal): Run {
+  return { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
 }
 
 function shownMembers({ partitions, found }: Run): PartitionMembers[] {
@@ -89,10 +97,11 @@ function shownMembers({ partitions, found }: Run): PartitionMembers[] {
     }));
 }
 
-function wishesOf({ host, roles }: Run, found: readonly Found[]): MemberWishes {
+function wishesOf({ host, roles, replicaIds }: Run, found: readonly Found[]): MemberWishes {
+  const isMeant = (nodeId: NodeId): boolean => !isRemoved(host.roster, replicaIds.get(nodeId) ?? 0);
   const caughtUp = new Map(found.map((each) => [each.partitionId, each.caughtUp]));
   return {
-    wanted: roles,
+    wanted: new Map([...roles].filter(([nodeId, role]) => role !== 'none' || isMeant(nodeId))),
     // A node with an emptied or outdated directory is connected, but cannot vote.
     isReachable: (nodeId) =>
       nodeId === host.settings.nodeId ||

@@ -58,6 +58,7 @@ export async function setMembers(host: Host, request: SetMembersCall): Promise<S
   if (removed.length > 0) checkUpgraded(host, removed);
   const goal: Goal = {
     partitions,
+    replicaIds: new Map(host.replicaIds),
     roles: new Map(
       [...roles].map(([nodeId, role]) => [nodeId, role === 'removed' ? 'none' : role]),
     ),

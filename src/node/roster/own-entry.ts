@@ -63,7 +63,11 @@ export function afterMove(host: Host, roster: Roster): Roster | undefined {
 async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promise<void> {
   const partitions = [...call.host.partitions.values()];
   const role = phase === 'joiningAsVoter' ? 'voter' : 'learner';
-  await changePartitions(call, { partitions, roles: new Map([[nodeId, role]]) });
+  await changePartitions(call, {
+    partitions,
+    roles: new Map([[nodeId, role]]),
+    replicaIds: call.host.replicaIds,
+  });
   for (const partition of partitions) {
     while (!hasReplica(partition)) await pause(call, partition, `${nodeId} must catch up first`);
   }
