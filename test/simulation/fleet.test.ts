@@ -46,6 +46,10 @@ test('nodes that crash and are cut off while they form a cluster form only one',
   assert.ok(sum.founded > 0);
 });
 
+test('a write that a lone replica stored while it died is part of the history', async () => {
+  await reached([1_441], { durationMs: 20_000 });
+});
+
 test('a fleet cannot have faults that count on the first nodes', async () => {
   const faults = { ...profiles.fleet, weights: { join: 1, wipe: 1 } };
   await assert.rejects(reached([1], { faults }), { code: 'INVALID_ARGUMENT' });

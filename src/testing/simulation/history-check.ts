@@ -14,6 +14,7 @@ import type { World } from './world.ts';
 interface AppliedWrite {
   readonly index: LogIndex;
   readonly moment: number;
+  readonly isAnswered: boolean;
   readonly result: unknown;
 }
 
@@ -100,16 +101,19 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
   const applied = new Map<string, AppliedWrite>();
   for (const { partitionId, order } of world.safety.partitions.values()) {
     for (const [index, { content, isAnswered, moment, result }] of order.entries) {
-      if (isAnswered) applied.set(`${partitionId} ${content}`, { index, moment, result });
+      applied.set(`${partitionId} ${content}`, { index, moment, isAnswered, result });
     }
   }
   let count = 0;
-  return clients.unknown.flatMap(({ partitionId, content, input, output, calledAt }) => {
+  return clients.unknown.flatMap((write) => {
+    const { partitionId, content, input, output, calledAt } = write;
     const entry = applied.get(`${partitionId} ${content}`);
     if (entry === undefined) return [];
     count += 1;
     // A row of its own: the client went on without the answer.
     const client = `unknown ${count}`;
+    // A lone replica may store the write and die before `apply` returns; the others then get it in a snapshot.
+    if (!entry.isAnswered) return [neverTold({ ...write, client })];
     const seen = callUsers('the output of a write', () => output(entry.result));
     const { index, moment: returnedAt } = entry;
     return [{ partitionId, index, client, input, output: seen, calledAt, returnedAt }];
