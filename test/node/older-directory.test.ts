@@ -3,6 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ackOf } from '../support/core-messages.ts';
+import { fakeMember } from '../support/fake-member.ts';
 import {
   codeOf,
   electionMs,
@@ -166,4 +168,18 @@ test('a start with an empty directory does not make peers forget the admitted on
   const b = await cluster.open('b');
   await cluster.run(electionMs);
   assert.match(b.status().failure ?? '', /is an older copy/);
+});
+
+test('many late rejections at once do not make an older copy of a healthy node', async () => {
+  await using cluster = nodeCluster();
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  await write(cluster, ['one']);
+  await cluster.converge();
+  const { term = 0, lastIndex = 0 } = cluster.node('a').status().partitions[1] ?? {};
+  const b = await fakeMember(cluster, 'b');
+  const late = { ...ackOf({ from: 2, to: 1, term }, lastIndex), rejected: true };
+  for (let count = 0; count < 50; count++) b.tell('a', late);
+  await cluster.run(electionMs);
+  assert.equal(cluster.node('a').status().roster[1]?.refused, false);
 });

@@ -9,8 +9,8 @@ import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 
 /**
- * Consecutive denials, each of them the answer to another append, until the replica is taken for one that has forgotten. A
- * late answer from before the acknowledgement can look like one.
+ * Ticks with a denial, and no acknowledgement between them, until the replica is taken for one that has forgotten. Late
+ * answers from before the acknowledgement look like denials, and many of them may come at once.
  */
 const denialsMax = 8;
 
@@ -34,8 +34,10 @@ export function noteDenial(
     progress.nextIndex === message.index + 1 &&
     progress.matchIndex === message.index;
   if (!isDenial) return;
-  const count = (denials.get(from) ?? 0) + 1;
-  denials.set(from, count);
+  const last = denials.get(from);
+  if (last?.tick === host.tickCount) return;
+  const count = (last?.count ?? 0) + 1;
+  denials.set(from, { count, tick: host.tickCount });
   if (count < denialsMax) return;
   denials.delete(from);
   rejectForgetful(host, from);

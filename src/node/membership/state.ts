@@ -23,8 +23,8 @@ export interface Membership {
   settling:
     | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
     | undefined;
-  /** How often in a row each peer denied what it had acknowledged to this leader. */
-  readonly denials: Map<NodeId, number>;
+  /** How often in a row each peer denied what it had acknowledged to this leader, and when last. */
+  readonly denials: Map<NodeId, { readonly count: number; readonly tick: number }>;
 }
 
 export function newLeadership(): Leadership {
