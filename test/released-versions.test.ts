@@ -88,6 +88,8 @@ test(
   async () => {
     const child = spawn(process.execPath, [program], {
       cwd: root,
+      // Servers refuse variables that they do not know.
+      env: { ...process.env, KOMMANDER_TEST_SIZE: undefined, KOMMANDER_SEED: undefined },
       stdio: ['ignore', 'pipe', 'inherit'],
     });
     const [said, code] = await Promise.all([text(child.stdout), endOf(child)]);
