@@ -209,3 +209,13 @@ test('a removal that was overtaken leaves alone a new node with the same name', 
   await cluster.drive(removal);
   assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/']);
 });
+
+test('no vote is taken away while the remaining majority would need a voter that is behind', async () => {
+  await using cluster = await running(4, 4);
+  const node = cluster.node('a');
+  cluster.network.setLink('a', 'b', 'drop');
+  await cluster.drive(node.setMembers({ d: 'none' }));
+  const error = await cluster.driveFailure(node.setMembers({ c: 'none' }, { timeoutMs: 500 }));
+  assert.match(error.message, /b must catch up first/);
+  await cluster.drive(node.replicate(1, 'put', text('still')));
+});

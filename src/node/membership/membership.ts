@@ -115,6 +115,8 @@ function requestRefusal(
   const readmitted =
     plannedAtIndex === undefined ? undefined : mistakenForVoter(host, raft.confState, changes);
   if (readmitted !== undefined) return `"${readmitted}" is being readmitted`;
+  const behind = plannedAtIndex === undefined ? [] : neededButBehind(host, raft, changes);
+  if (behind.length > 0) return `${behind.join(', ')} must catch up first`;
   const leaving = changes.find(
     ({ kind, nodeId }) =>
       kind !== 'remove' && memberNamed(host.roster, nodeId)?.phase === 'leaving',
@@ -138,6 +140,27 @@ function mistakenForVoter(
     if (kind === undefined && hasLostVoter) return nodeId;
   }
   return undefined;
+}
+
+/**
+ * A planner knows only which nodes it reaches. @returns the voters that lack the present members, if no majority would
+ * remain without them once others have lost their votes
+ */
+function neededButBehind(
+  host: Host,
+  raft: Partition['raft'],
+  changes: readonly MembershipChange[],
+): NodeId[] {
+  const voters = new Set(raft.confState.voters);
+  for (const { kind, nodeId } of changes) {
+    if (kind === 'addVoter') voters.add(replicaOf(host, nodeId));
+    else voters.delete(replicaOf(host, nodeId));
+  }
+  if (raft.confState.voters.every((id) => voters.has(id))) return [];
+  const behind = [...voters].filter(
+    (id) => (raft.progress.get(id)?.matchIndex ?? 0) < raft.confIndex,
+  );
+  return 2 * behind.length < voters.size ? [] : nodesOf(host, behind);
 }
 
 function confChangeOf(
