@@ -30,6 +30,7 @@ export type {
   ReplicateOptions,
   SetMembersOptions,
   SetMembersResult,
+  StatusOptions,
   WaitOptions,
   WantedMembers,
   WantedRole,
@@ -47,6 +48,13 @@ export {
   type RestoreResult,
   restoreBackup,
 } from './node/backup/backup-restore.ts';
+export type {
+  BalanceReport,
+  BalanceSettings,
+  BalanceStep,
+  NodeLoad,
+  PlacementOptions,
+} from './node/balance/api.ts';
 export {
   type CrashReport as EvidenceBundle,
   type CrashReportFailure as EvidenceFailure,
@@ -66,7 +74,19 @@ export {
   type EntryFacts,
   type NodeFacts,
 } from './node/inspection.ts';
+export type {
+  Hashes,
+  KeyRouting,
+  PartitionChange,
+  PartitionChangeOptions,
+  PartitionInfo,
+  PartitionMapInfo,
+  RangeChange,
+  SplitOptions,
+} from './node/map/api.ts';
 export { openNode } from './node/node.ts';
+export type { Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
+export { hashOfKey } from './node/routing/route.ts';
 export type {
   ChangeMembershipCall,
   MemberFacts,
@@ -91,6 +111,7 @@ export type {
 } from './ports/snapshot-store.ts';
 export type {
   CommittedEntry,
+  KeyRange,
   SnapshotBytes,
   SnapshotData,
   StateMachine,

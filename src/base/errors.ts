@@ -116,6 +116,31 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     true,
     'The members were not changed completely in time: see `details.reason`. What was done stays; call again to continue.',
   ),
+  PARTITION_MOVED: entry(
+    true,
+    false,
+    'The request was routed by an old partition map, or its range is being handed over. Nothing was written; ask `partitionOf` again, or use `route`.',
+  ),
+  PARTITION_REFUSED: entry(
+    false,
+    false,
+    'The partition cannot be changed in this way: see `details.reason`.',
+  ),
+  PARTITION_BUSY: entry(
+    true,
+    false,
+    'The partition cannot be changed now: see `details.reason`. Try again.',
+  ),
+  PARTITION_TIMEOUT: entry(
+    false,
+    true,
+    'The change of the partitions has begun, but did not end in time. The cluster finishes it by itself; watch the partition map.',
+  ),
+  PEER_UNAVAILABLE: entry(
+    true,
+    true,
+    'The node to which the request was passed on did not answer. See `mayHaveCommitted` before you repeat a write.',
+  ),
   NO_REPLICA: entry(
     true,
     false,

@@ -118,7 +118,7 @@ test('ranges with a gap, an overlap, an empty one, a missing end or no partition
     [range(0, 0), range(0, hashEnd)],
     [range(0, hashEnd + 1)],
     [{ ...range(0, hashEnd), partitionId: 0 }],
-    [{ ...range(0, hashEnd), partitionId: 65_536 }],
+    [{ ...range(0, hashEnd), partitionId: 2 ** 31 }],
   ]) {
     assert.notEqual(brokenRuleOf(ranges), undefined, JSON.stringify(ranges));
   }
@@ -160,12 +160,13 @@ test('keys keep their partition for ever, as text and as bytes', () => {
   assert.deepEqual(owners, [3, 5, 7, 6, 8, 1]);
 });
 
-test('with prefix routing everything before the first slash decides', () => {
+test('with prefix routing everything before the last slash decides', () => {
   const ranges = evenRanges(1_000);
   const owner = partitionOfKey(ranges, 'a');
-  for (const key of ['a/b', 'a/c', 'a/', 'a/b/c', 'a']) {
+  for (const key of ['a/b', 'a/c', 'a/', 'a']) {
     assert.equal(partitionOfKey(ranges, key, 'prefix'), owner, key);
   }
+  assert.equal(partitionOfKey(ranges, 'a/b/c', 'prefix'), partitionOfKey(ranges, 'a/b'));
   assert.notEqual(partitionOfKey(ranges, 'a/b'), partitionOfKey(ranges, 'a/c'));
   assert.equal(partitionOfKey(ranges, '/b', 'prefix'), partitionOfKey(ranges, ''));
   assert.deepEqual(prefixOf(utf8Bytes('no-slash')), utf8Bytes('no-slash'));

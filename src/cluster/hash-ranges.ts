@@ -4,6 +4,7 @@
 
 import { assert, must } from '../base/assert.ts';
 import { utf8Bytes } from '../base/bytes.ts';
+import type { KeyRange } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 
 /** Hashes are integers, 0 … 2^32 - 1. */
@@ -11,20 +12,26 @@ export const hashEnd = 0x1_0000_0000;
 /** The highest number of partitions in a map. */
 export const partitionCountMax = 65_535;
 
-/** The hashes that one partition owns. */
-export interface HashRange {
-  readonly partitionId: PartitionId;
+export const partitionIdMax = 0x7fff_ffff;
+
+export interface Hashes {
   /** Inclusive. */
   readonly fromHash: number;
   /** Exclusive, up to 2^32. */
   readonly endHash: number;
 }
 
+/** The hashes that one partition owns. */
+export interface HashRange extends Hashes {
+  readonly partitionId: PartitionId;
+}
+
+export const keyRoutings = ['key', 'prefix'] as const;
 /**
- * Which part of a key decides its partition: the whole key, or the part before the first `/`, so that `a/b` and `a/c` are
+ * Which part of a key decides its partition: the whole key, or the part before the last `/`, so that `a/b` and `a/c` are
  * in the same partition as `a`.
  */
-export type KeyRouting = 'key' | 'prefix';
+export type KeyRouting = (typeof keyRoutings)[number];
 
 /**
  * Divides all hashes evenly among partitions 1 … `partitionCount`, in that order.
@@ -48,7 +55,7 @@ export function evenRanges(partitionCount: number): readonly HashRange[] {
 export function brokenRuleOf(ranges: readonly HashRange[]): string | undefined {
   let endHash = 0;
   for (const { partitionId, ...range } of ranges) {
-    if (partitionId < 1 || partitionId > partitionCountMax) return 'a range has a partition';
+    if (partitionId < 1 || partitionId > partitionIdMax) return 'a range has a partition';
     if (range.fromHash !== endHash) return 'a range begins where the one before it ends';
     if (range.endHash <= range.fromHash) return 'a range is not empty';
     endHash = range.endHash;
@@ -83,13 +90,27 @@ export function partitionOfKey(
   key: string | Uint8Array,
   routing: KeyRouting = 'key',
 ): PartitionId {
-  const bytes = typeof key === 'string' ? utf8Bytes(key) : key;
-  return partitionOfHash(ranges, hashOfBytes(routing === 'prefix' ? prefixOf(bytes) : bytes));
+  return partitionOfHash(ranges, hashOfKey(key, routing));
 }
 
-/** The part of a key before the first `/`, or the whole key. */
+/** The hash by which a key is routed: an integer, 0 … 2^32 - 1. */
+export function hashOfKey(key: string | Uint8Array, routing: KeyRouting = 'key'): number {
+  const bytes = typeof key === 'string' ? utf8Bytes(key) : key;
+  return hashOfBytes(routing === 'prefix' ? prefixOf(bytes) : bytes);
+}
+
+/** A range as state machines get it. */
+export function keyRange({ fromHash, endHash }: Hashes, routing: KeyRouting): KeyRange {
+  const has = (key: string | Uint8Array): boolean => {
+    const hash = hashOfKey(key, routing);
+    return fromHash <= hash && hash < endHash;
+  };
+  return { fromHash, endHash, has };
+}
+
+/** The part of a key before the last `/`, or the whole key. */
 export function prefixOf(key: Uint8Array): Uint8Array {
-  const slash = key.indexOf(0x2f);
+  const slash = key.lastIndexOf(0x2f);
   return slash === -1 ? key : key.subarray(0, slash);
 }
 

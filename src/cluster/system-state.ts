@@ -2,10 +2,18 @@
 // from then on the replicated copy is authoritative.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
+import { decode, encode } from '../base/codec.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
-import type { PartitionId } from '../ports/wal.ts';
 import type { ReplicaId } from '../raft/types.ts';
-import { brokenRuleOf, evenRanges, type HashRange, partitionCountMax } from './hash-ranges.ts';
+import {
+  brokenRuleOf,
+  evenRanges,
+  type HashRange,
+  type KeyRouting,
+  partitionCountMax,
+} from './hash-ranges.ts';
+import { checkedMap, mapCodec } from './map-format.ts';
+import { firstMap, type PartitionMap } from './partition-map.ts';
 import {
   decodeRoster,
   encodeRoster,
@@ -25,13 +33,14 @@ export interface Readmission {
 }
 
 export interface SystemState extends Roster {
-  /** Which partition (1 … n) owns which hashes; ascending by hash. */
-  readonly ranges: readonly HashRange[];
+  readonly map: PartitionMap;
 }
 
 const formatVersion = 1;
 /** The format with a versioned roster. Until its roster changes, a cluster keeps the first one, which all releases read. */
 const rosterFormatVersion = 2;
+/** The format for a map that is more than a list of ranges. */
+const mapFormatVersion = 3;
 
 /**
  * The first state of a static cluster. Nodes with the same member list get the same state.
@@ -41,6 +50,7 @@ const rosterFormatVersion = 2;
 export function genesisState(
   members: ReadonlyMap<NodeId, Endpoint | undefined>,
   partitionCount: number,
+  keyRouting: KeyRouting = 'key',
 ): SystemState {
   const sorted = [...members].sort(([a], [b]) => (a < b ? -1 : 1));
   return {
@@ -55,14 +65,8 @@ export function genesisState(
         nonce: undefined,
       }),
     ),
-    ranges: evenRanges(partitionCount),
+    map: firstMap(evenRanges(partitionCount), keyRouting),
   };
-}
-
-/** Ids of all partitions, ascending, beginning with the system partition. */
-export function partitionIdsOf(state: SystemState): PartitionId[] {
-  const ids = new Set(state.ranges.map((range) => range.partitionId));
-  return [0, ...[...ids].sort((a, b) => a - b)];
 }
 
 /** The state after a readmission. Its members are unchanged when the readmission does not follow the member's current number. */
@@ -97,6 +101,12 @@ export function decodeReadmission(bytes: Uint8Array): Readmission {
 
 export function encodeSystemState(state: SystemState): Uint8Array {
   const writer = new ByteWriter();
+  if (!isPlain(state.map)) {
+    writer.uint8(mapFormatVersion);
+    writer.block(encodeRoster(state));
+    mapCodec.write(writer, state.map);
+    return writer.finish();
+  }
   if (state.version === 0) {
     writer.uint8(formatVersion);
     writer.varint(state.members.length);
@@ -110,18 +120,30 @@ export function encodeSystemState(state: SystemState): Uint8Array {
     writer.uint8(rosterFormatVersion);
     writer.block(encodeRoster(state));
   }
-  writer.varint(state.ranges.length);
-  for (const range of state.ranges) {
+  writer.varint(state.map.ranges.length);
+  for (const range of state.map.ranges) {
     writer.varint(range.partitionId);
     writer.varint(range.endHash);
   }
   return writer.finish();
 }
 
+/** Whether its ranges say all about the map. */
+function isPlain(map: PartitionMap): boolean {
+  if (map.version > 0) return false;
+  const [own, plain] = [encode(mapCodec, map), encode(mapCodec, firstMap(map.ranges))];
+  return own.byteLength === plain.byteLength && own.every((byte, at) => byte === plain[at]);
+}
+
 /** @throws MalformedBytesError */
 export function decodeSystemState(bytes: Uint8Array): SystemState {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
+  if (version === mapFormatVersion)
+    return {
+      ...decodeRoster(reader.block()),
+      map: decode(mapCodec, reader.view(reader.remaining)),
+    };
   if (version !== formatVersion && version !== rosterFormatVersion)
     throw new MalformedBytesError(`system state version ${version}`);
   const roster = version === formatVersion ? firstRoster(reader) : decodeRoster(reader.block());
@@ -140,7 +162,7 @@ export function decodeSystemState(bytes: Uint8Array): SystemState {
   if (reader.remaining !== 0) throw new MalformedBytesError('extra bytes after a system state');
   const broken = brokenRuleOf(ranges);
   if (broken !== undefined) throw new MalformedBytesError(`invalid hash ranges: ${broken}`);
-  return { ...roster, ranges };
+  return { ...roster, map: checkedMap(firstMap(ranges)) };
 }
 
 function firstRoster(reader: ByteReader): Roster {

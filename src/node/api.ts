@@ -1,61 +1,30 @@
 // The public types of a node: its options, methods, status and events. `node.ts` implements them, and `index.ts`
 // exports them.
 
+import type { KeyRouting } from '../cluster/hash-ranges.ts';
 import type { MemberRole, MemberStep, PartitionMembers } from '../cluster/member-plan.ts';
 import type { WantedMembers, WantedRole } from '../cluster/wanted-members.ts';
 import type { MembershipChange, MembershipResult } from '../ports/calls.ts';
-import type { Clock, Timestamp } from '../ports/clock.ts';
+import type { Clock } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { CommittedEntry, StateMachine } from '../ports/state-machine.ts';
 import type { Endpoint, NodeId, Transport } from '../ports/transport.ts';
 import type { PartitionId, Wal, WalStats } from '../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../raft/types.ts';
+import type { BalanceMethods } from './balance/api.ts';
+import type {
+  CommitResult,
+  ProposalInput,
+  ReadOptions,
+  ReadResult,
+  ReplicateOptions,
+  WaitOptions,
+} from './call-types.ts';
+import type { PartitionMethods } from './map/api.ts';
+import type { Route, RoutedAnswer } from './routing/api.ts';
 
-/** One entry to write. */
-export interface ProposalInput {
-  /** 1 to 255 bytes of UTF-8 that the application chooses; must not begin with `_`. */
-  readonly type: string;
-  /**
-   * 0 … `entryBytesMax` bytes. They are copied during the call, so the caller may change them afterwards.
-   */
-  readonly data: Uint8Array;
-}
-
-export interface CommitResult {
-  /** Log index of the entry, or of the last one if several were written. */
-  readonly index: LogIndex;
-  readonly term: Term;
-  readonly timestamp: Timestamp;
-  /**
-   * What `apply` returned for the entry on this node. For a list of entries: an array with one result per entry.
-   */
-  readonly result: unknown;
-}
-
-export interface WaitOptions {
-  /** Ends the wait with ABORTED. A write that was already submitted may still commit. */
-  readonly signal?: AbortSignal;
-  /** Milliseconds, 1 … 2^31 - 1. Default: `proposalTimeoutMs` of the node. */
-  readonly timeoutMs?: number;
-}
-
-export interface ReplicateOptions extends WaitOptions {
-  /**
-   * If this node is not the leader: forward the write to it (true, the default), or fail with NOT_LEADER.
-   */
-  readonly forward?: boolean;
-}
-
-export interface ReadOptions extends WaitOptions {
-  /**
-   * `linearizable` (default): the read sees every write acknowledged before the call (ReadIndex, thesis 6.4).
-   * `local`: the read sees what this node has applied so far.
-   */
-  readonly consistency?: 'linearizable' | 'local';
-  /** As in `replicate`. */
-  readonly forward?: boolean;
-}
+export type { CommitResult, ProposalInput, ReadOptions, ReadResult, ReplicateOptions, WaitOptions };
 
 /** The result of a readmission. */
 export interface ReadmissionResult {
@@ -92,13 +61,6 @@ export interface SetMembersResult {
   readonly partitions: readonly PartitionMembers[];
   /** The nodes that have left the cluster; with `plan`, those that would. */
   readonly removed: readonly NodeId[];
-}
-
-/** The position that the local state machine has reached. */
-export interface ReadResult {
-  /** Everything up to this index, inclusive, is applied on this node. */
-  readonly index: LogIndex;
-  readonly term: Term;
 }
 
 /** The reason why a replica's log is not shorter. */
@@ -155,6 +117,8 @@ export interface LogHold extends Disposable {
 
 export interface PartitionStatus {
   readonly partitionId: PartitionId;
+  /** Without a replica, this node does not know the partition's present leader, members or position. */
+  readonly hasReplica: boolean;
   readonly role: Role;
   readonly term: Term;
   readonly leader: NodeId | undefined;
@@ -168,6 +132,14 @@ export interface PartitionStatus {
   readonly queuedProposals: number;
   /** The error that stopped the replica; undefined while it runs. */
   readonly stopped: string | undefined;
+}
+
+/** Limits a status to some partitions, in `partitions` and in the lists of `roster`. */
+export interface StatusOptions {
+  /** The lowest id (default 0). */
+  readonly fromPartition?: PartitionId;
+  /** The most partitions, 0 or more (default: all). */
+  readonly limit?: number;
 }
 
 export interface NodeStatus {
@@ -200,6 +172,12 @@ export interface NodeStatus {
     readonly readmittingIn: readonly PartitionId[];
   })[];
   readonly partitions: readonly PartitionStatus[];
+  /** Of all pages, with partition 0. */
+  readonly partitionCount: number;
+  /** `fromPartition` of the next page; undefined on the last one. */
+  readonly nextPartition: PartitionId | undefined;
+  /** Grows with every committed change of the partition map. */
+  readonly mapVersion: number;
   readonly wal: WalStats;
   /**
    * The disk of the log store is full; until there is room, this node rejects everything that it would have to store.
@@ -224,6 +202,13 @@ export interface NodeEvents {
   membershipChanged: { readonly partitionId: PartitionId; readonly confState: ConfState };
   /** A node has joined, moved, changed its phase or left. A node that was behind may skip versions. */
   rosterChanged: { readonly version: number; readonly members: readonly ClusterMember[] };
+  /** This node has a newer partition map. A node that was behind may skip versions. */
+  partitionsChanged: { readonly version: number };
+  /**
+   * This node has given up its data of a partition. `isFinal`: the partition no longer exists, and its state machine is not
+   * called again. Otherwise it has moved to other nodes, and comes back only by `restore`.
+   */
+  replicaReleased: { readonly partitionId: PartitionId; readonly isFinal: boolean };
   /** This node was removed from the cluster and has stopped. Close it. */
   removed: { readonly version: number };
 }
@@ -233,7 +218,7 @@ export type NodeListeners = {
   readonly [Name in keyof NodeEvents]?: (event: NodeEvents[Name]) => void;
 };
 
-export interface KommanderNode extends AsyncDisposable {
+export interface KommanderNode extends AsyncDisposable, PartitionMethods, BalanceMethods {
   readonly nodeId: NodeId;
 
   /**
@@ -241,7 +226,7 @@ export interface KommanderNode extends AsyncDisposable {
    * the write waits for one until the time-out.
    *
    * @param partitionId 0 … partition count; 0 is the system partition
-   * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, PROPOSAL_DROPPED, PROPOSAL_LOST nothing was written; retry
+   * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, PROPOSAL_DROPPED, PROPOSAL_LOST, PARTITION_MOVED nothing was written; retry
    * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: retry only idempotent writes
    * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, RESERVED_TYPE, UNKNOWN_PARTITION nothing was written; correct the call
    * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED, NODE_REPLACED this node does not take
@@ -386,12 +371,21 @@ export interface KommanderNode extends AsyncDisposable {
    */
   backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;
 
-  /** The partition (1 … n) whose hash range contains `key`. */
+  /** Writes and reads by key, on any node, whatever is split, merged or moved meanwhile. @throws INVALID_ARGUMENT */
+  route(key: string | Uint8Array): Route;
+  /** As `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */
+  query(
+    partitionId: PartitionId,
+    request: Uint8Array,
+    options?: Omit<ReadOptions, 'key'>,
+  ): Promise<RoutedAnswer>;
+  /** The partition whose range contains `key`, by the newest map that this node knows. */
   partitionOf(key: string | Uint8Array): PartitionId;
-  /** Ids of all partitions of this node in ascending order, beginning with 0. */
+  /** Ids of all partitions of the cluster in ascending order, beginning with 0. */
   partitionIds(): readonly PartitionId[];
 
-  status(): NodeStatus;
+  /** @throws INVALID_ARGUMENT */
+  status(page?: StatusOptions): NodeStatus;
   on<Name extends keyof NodeEvents>(name: Name, listener: (event: NodeEvents[Name]) => void): void;
   off<Name extends keyof NodeEvents>(name: Name, listener: (event: NodeEvents[Name]) => void): void;
 
@@ -435,11 +429,30 @@ export interface NodeOptions {
   /** Milliseconds that `openNode` waits to join or form a cluster (default 600_000). */
   readonly joinTimeoutMs?: number;
   /**
-   * Number of application partitions, 1 … 65535 (default 1); the same on every first member. Partition 0 always
+   * Number of application partitions that the cluster begins with, 1 … 65535 (default 1); the same on every first member. Partition 0 always
    * exists in addition. A node that joins, or has started before, need not be told. With `bootstrapExpect`,
    * it counts only for a new cluster.
    */
   readonly partitions?: number;
+  /**
+   * Which part of a key decides its partition: all of it (`key`, the default), or the text before its last `/` (`prefix`).
+   * The same on every first member; a cluster keeps it for ever.
+   */
+  readonly keyRouting?: KeyRouting;
+  /**
+   * Voters of each partition, 0 … 1_024 (default 0: all nodes). It counts until the cluster has one; `setBalance` changes
+   * that.
+   */
+  readonly replicationFactor?: number;
+  /**
+   * Whether the cluster spreads its replicas and leaders by itself (default: only with a `replicationFactor`). It counts until
+   * the cluster has a setting; `setBalance` changes that.
+   */
+  readonly balance?: boolean;
+  /** The zone of this node, written like a node id. Replicas of a partition are placed in different zones. */
+  readonly zone?: string;
+  /** Up to 16 labels of this node, written like node ids, which the placement of a partition may ask for. */
+  readonly labels?: readonly string[];
   readonly wal: Wal;
   readonly transport: Transport;
   /** May be omitted when `join` lists endpoints, or with `bootstrapExpect`. */

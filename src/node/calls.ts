@@ -5,13 +5,14 @@
 import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
 import type { KommanderNode } from './api.ts';
+import { checkedRead } from './arguments.ts';
 import { type Host, isGettingReplicas, leaderNode, partitionOf } from './host.ts';
 import type { NodeSettings } from './options.ts';
 import type { Partition } from './partition.ts';
 import { noLeader } from './proposals/proposal-errors.ts';
-import { Wait } from './wait.ts';
+import { routedVersion } from './ranges/fence.ts';
+import { jsonOf, notOffered, queryHere, refused } from './requests.ts';
 
 /** @param node the public interface of `host` */
 export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
@@ -28,11 +29,12 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
       return { index, term, timestamp, resultJson: jsonOf(result) };
     },
     async read({ partitionId, query, consistency, signal }) {
-      const { machine } = partitionOf(host, partitionId);
-      if (machine?.query === undefined) throw notOffered(partitionId, 'reads', 'query');
-      const options = signal === undefined ? { consistency } : { consistency, signal };
-      const { index, term } = await node.read(partitionId, options);
-      return { index, term, answer: await answerOf(machine, query, signal) };
+      const read = checkedRead(
+        host,
+        signal === undefined ? { consistency } : { consistency, signal },
+      );
+      const rangeVersion = routedVersion(host, partitionId);
+      return queryHere(host, partitionOf(host, partitionId), { ...read, rangeVersion }, query);
     },
     members: () => node.status().roster,
     leaderOf(partitionId) {
@@ -86,55 +88,4 @@ function checkAccepted({ id, machine }: Partition, { type, data }: ProposeCall):
   // If this promise is rejected, the unhandled rejection must not end the process.
   watch(isAccepted, () => {});
   throw refused('command', new Error('its accepts() returned a promise instead of a boolean'));
-}
-
-/** Queries the state machine, which may take any time. The caller's signal ends the wait. */
-async function answerOf(
-  machine: StateMachine,
-  query: Uint8Array,
-  signal: AbortSignal | undefined,
-): Promise<Uint8Array> {
-  const runQuery = async (): Promise<unknown> => await machine.query?.(query);
-  const answer = await new Promise<unknown>((resolve, reject) => {
-    const wait = new Wait(resolve, reject, { deadlineMs: Number.POSITIVE_INFINITY, signal });
-    runQuery().then(
-      (given) => wait.succeed(given),
-      (error: unknown) => wait.fail(refused('query', error)),
-    );
-  });
-  if (answer instanceof Uint8Array) return answer;
-  throw new KommanderError('query() of the state machine did not return a Uint8Array', {
-    code: 'INTERNAL_ERROR',
-    mayHaveCommitted: false,
-  });
-}
-
-/**
- * The result as JSON, or undefined. An error in `toJSON` is ignored: the write is committed, and the caller must
- * learn that.
- */
-function jsonOf(result: unknown): string | undefined {
-  // JSON.stringify would turn bytes into an object with one field per byte.
-  if (ArrayBuffer.isView(result)) return undefined;
-  try {
-    return JSON.stringify(result);
-  } catch {
-    return undefined;
-  }
-}
-
-function notOffered(partitionId: number, what: string, method: string): KommanderError {
-  return new KommanderError(
-    `partition ${partitionId} does not support ${what} from clients: its state machine has no ${method}()`,
-    { code: 'NOT_OFFERED', details: { partitionId, method } },
-  );
-}
-
-function refused(what: 'command' | 'query', cause: unknown): KommanderError {
-  const reason =
-    cause instanceof Error ? cause.message : `the state machine does not know this ${what}`;
-  return new KommanderError(`the state machine refused the ${what}: ${reason}`, {
-    code: 'REQUEST_REFUSED',
-    details: { reason },
-  });
 }

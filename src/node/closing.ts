@@ -9,6 +9,7 @@ import { failCallers } from './failure.ts';
 import { type Host, nowMs } from './host.ts';
 import { flushLazyHardStates, writerIdle } from './loop/storage-writer.ts';
 import type { Partition } from './partition.ts';
+import { failCalls } from './peer-calls/calling.ts';
 import { endSnapshotReceives } from './snapshots/snapshot-receiving.ts';
 import { endSnapshotSends } from './snapshots/snapshot-sending.ts';
 import { endSnapshotServes } from './snapshots/snapshot-serving.ts';
@@ -27,21 +28,24 @@ export function closeHost(host: Host): Promise<void> {
 }
 
 async function close(host: Host): Promise<void> {
-  const partitions = [...host.partitions.values()];
+  // Splits may add some meanwhile.
+  const partitions = (): Partition[] => [...host.partitions.values()];
   if (host.state !== 'failed') {
     host.state = 'closing';
     // Transfer leadership first: other nodes keep forwarding writes to a leader, so the queue would never become
     // empty.
-    await handLeadershipOver(host, partitions);
+    await handLeadershipOver(host, partitions());
     await until(
       host,
       drainMsMax,
-      () => host.failure !== undefined || partitions.every((p) => p.proposals.entries === 0),
+      () =>
+        host.failure !== undefined ||
+        (host.peerCalls.size === 0 && partitions().every((p) => p.proposals.entries === 0)),
     );
   }
   // After this, the caller may close what the state machines use, so no more entries are applied.
   host.isDrained = true;
-  await until(host, drainMsMax, () => !partitions.some((partition) => partition.applying.isBusy));
+  await until(host, drainMsMax, () => !partitions().some((partition) => partition.applying.isBusy));
   await within(host, endSnapshots(host));
   await within(host, writeTheRest(host));
   host.stopTimer();
@@ -49,7 +53,9 @@ async function close(host: Host): Promise<void> {
     code: 'NODE_CLOSED',
     details: { nodeId: host.settings.nodeId },
   });
-  for (const partition of partitions) failCallers(host, partition, closed);
+  for (const partition of partitions()) failCallers(host, partition, closed);
+  failCalls(host);
+  for (const wake of host.mapWork.sleepers) wake();
   host.state = 'closed';
   // Requests that a blocked disk has not stored were never acknowledged.
   host.writer.queue = [];

@@ -17,6 +17,8 @@ export const eventNames: ReadonlySet<string> = new Set<keyof NodeEvents>([
   'leaderChanged',
   'membershipChanged',
   'rosterChanged',
+  'partitionsChanged',
+  'replicaReleased',
   'removed',
 ]);
 

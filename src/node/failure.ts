@@ -5,6 +5,8 @@ import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.
 import { keepCrashReport } from './crash-reports/crash-report.ts';
 import type { Host } from './host.ts';
 import type { Partition } from './partition.ts';
+import { failCalls } from './peer-calls/calling.ts';
+import { noReplica, outcomeUnknown } from './proposals/proposal-errors.ts';
 import { failProposals } from './proposals/proposals.ts';
 import { failReads } from './reads/reads.ts';
 
@@ -52,6 +54,7 @@ export function failNode(host: Host, error: KommanderError): void {
     host.observe({ level: 'warn', name: 'node-removed', fields: { reason: error.message } });
   else host.observe({ level: 'error', name: 'node-failed', fields: { error } });
   host.stopTimer();
+  failCalls(host);
   for (const partition of host.partitions.values()) {
     if (!isRemoval) host.events.emit('replicationError', { partitionId: partition.id, error });
     failCallers(host, partition, error);
@@ -88,4 +91,12 @@ export function failCallers(host: Host, partition: Partition, error: KommanderEr
   failReads(partition, unwritten);
   partition.leadership.waits.fail(unwritten);
   partition.snapshots.wait?.wait.fail(unwritten);
+}
+
+/** No more entries arrive at a replica that was removed, so its callers would wait for their time-outs. */
+export function failCallersOfRemoved(host: Host, partition: Partition): void {
+  const refusal = noReplica(host, partition);
+  const unknown = outcomeUnknown(partition, "this node's replica was removed");
+  failProposals(host, partition, unknown, refusal);
+  failReads(partition, refusal);
 }

@@ -2,8 +2,10 @@
 // this folder hold functions over it; `opening.ts` builds it, and `node.ts` is its public interface.
 
 import { must } from '../base/assert.ts';
-import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
+import { unknownPartition } from '../cluster/map-commands.ts';
+import { isRetired, type PartitionMap } from '../cluster/partition-map.ts';
 import { isFormerOf, isJoining, isRemoved, memberNamed, type Roster } from '../cluster/roster.ts';
 import type { SystemState } from '../cluster/system-state.ts';
 import type { HybridClock, Timer, Timestamp } from '../ports/clock.ts';
@@ -16,13 +18,16 @@ import type {
   NodeId,
   Transport,
 } from '../ports/transport.ts';
-import type { PartitionId, Wal } from '../ports/wal.ts';
+import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import { type ReplicaId, Role } from '../raft/types.ts';
+import type { BalanceWork } from './balance/state.ts';
 import type { EventHub } from './events.ts';
 import type { Genesis } from './formation/genesis-record.ts';
+import type { MapWork } from './map/state.ts';
 import type { NodeSettings } from './options.ts';
 import type { Outbox } from './outbox.ts';
 import type { Partition } from './partition.ts';
+import type { PeerCalls } from './peer-calls/state.ts';
 import type { RosterWork } from './roster/state.ts';
 import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts';
 import type { StorageWriter } from './storage/requests.ts';
@@ -36,6 +41,8 @@ export type NodeState = 'forming' | 'refused' | 'running' | 'closing' | 'closed'
 export interface Loop {
   /** Runs a turn now. */
   readonly runTurn: () => void;
+  /** Opens a partition while the node runs. */
+  readonly addPartition: (stored: StoredPartition) => Partition;
   /** Stops a replica, because an invariant is broken or its state machine failed. */
   readonly stopPartition: (partition: Partition, cause: unknown) => void;
   /** Stops the node: all callers are answered, and other nodes take over. */
@@ -60,14 +67,19 @@ export interface Host {
   /** The current replica id of each node, the same in every partition. A readmission changes it (`admissions.ts`). */
   readonly replicaIds: Map<NodeId, ReplicaId>;
   readonly nodeIds: Map<ReplicaId, NodeId>;
-  /** By partition id, ascending. */
-  readonly partitions: ReadonlyMap<PartitionId, Partition>;
+  /** Those of `map`, with or without a replica; also those that a log here is ahead with, or still needs. */
+  readonly partitions: Map<PartitionId, Partition>;
   /** Roster and partition map: the genesis record until partition 0 has applied its replicated copy. */
   system: SystemState;
   isSystemKnown: boolean;
   /** The newest committed roster that this node knows. Invariant: its version is at least that of `system`. */
   roster: Roster;
   readonly rosterWork: RosterWork;
+  /** The newest committed partition map that this node knows. Invariant: its version is at least that in `system`. */
+  map: PartitionMap;
+  readonly mapWork: MapWork;
+  readonly balance: BalanceWork;
+  readonly peerCalls: PeerCalls;
   state: NodeState;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;
@@ -155,11 +167,8 @@ function isTakingPart(host: Host, partition: Partition): boolean {
 /** @throws UNKNOWN_PARTITION */
 export function partitionOf(host: Host, partitionId: PartitionId): Partition {
   const partition = host.partitions.get(partitionId);
-  if (partition !== undefined) return partition;
-  throw new KommanderError(
-    `there is no partition ${typeof partitionId === 'string' ? `"${partitionId}"` : partitionId}; this node has partitions 0 to ${host.partitions.size - 1}`,
-    { code: 'UNKNOWN_PARTITION', details: { partitionId } },
-  );
+  if (partition !== undefined && !isRetired(host.map, partitionId)) return partition;
+  throw unknownPartition(host.map, partitionId);
 }
 
 export function nowMs(host: Host): number {

@@ -7,7 +7,7 @@ import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
-import { clusterIdOf, decodeGenesis, storedRoster } from './formation/genesis-record.ts';
+import { clusterIdOf, decodeGenesis, storedMap, storedRoster } from './formation/genesis-record.ts';
 import { checkRestored, decodeMetadata, decodeNumber, metaKeys } from './meta.ts';
 import { decodePayload } from './proposals/payload.ts';
 import type { NamedSnapshot } from './snapshots/snapshot-descriptor.ts';
@@ -82,7 +82,7 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
       endpoint,
       nonce,
     })),
-    partitionCount: genesis?.record.ranges.length ?? 0,
+    partitionCount: genesis === undefined ? 0 : storedMap(genesis, meta).entries.size,
   };
 }
 

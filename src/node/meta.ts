@@ -8,6 +8,8 @@ export const metaKeys = {
   genesis: 'genesis',
   /** The newest committed roster that this node knows; absent at version 0 (`cluster/roster.ts`). */
   roster: 'roster',
+  /** The newest committed partition map that this node knows; absent at version 0 (`cluster/map-format.ts`). */
+  map: 'partition-map',
   /** Present until a node that joins or forms a cluster has its genesis record (`cluster/pledge.ts`). */
   pledge: 'pledge',
   /** Present while a backup is being restored into the store; no node may open it then. */

@@ -1,53 +1,55 @@
 // The public interface of a node. `opening.ts` opens it, and `closing.ts` closes it.
 
-import { KommanderError, withoutEffect } from '../base/errors.ts';
-import { listOf } from '../base/plain-object.ts';
+import { withoutEffect } from '../base/errors.ts';
 import { partitionOfKey } from '../cluster/hash-ranges.ts';
-import { partitionIdsOf } from '../cluster/system-state.ts';
+import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
-import { Role } from '../raft/types.ts';
 import type {
   CommitResult,
   KommanderNode,
   NodeOptions,
-  ProposalInput,
   ReadmissionResult,
-  ReadOptions,
   ReadResult,
   ReplicateOptions,
   SetMembersOptions,
   SetMembersResult,
   WaitOptions,
 } from './api.ts';
-import { reservedPrefix } from './apply/system-types.ts';
+import {
+  checkedKey,
+  checkedOptions,
+  checkedRead,
+  checkedWrite,
+  checkOpen,
+  limitsOf,
+  type WriteArguments,
+} from './arguments.ts';
 import { backUp } from './backup/backup.ts';
 import { badArgument } from './bad-argument.ts';
+import { balanceMethods } from './balance/balancer.ts';
 import { closeHost } from './closing.ts';
-import { type Host, isGettingReplicas, isLeading, leaderNode, nowMs, partitionOf } from './host.ts';
+import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
+import { partitionMethods } from './map/changing.ts';
 import { submitLeaderWait, submitTransfer } from './membership/leadership.ts';
 import { membershipProposal } from './membership/membership.ts';
 import { readmissionOf, readmissionPayload, readmissionResult } from './membership/readmission.ts';
 import { setMembers } from './membership/set-members.ts';
 import { openHost } from './opening.ts';
-import { hasReplica, type Partition } from './partition.ts';
-import {
-  copiedPayload,
-  type OutgoingPayload,
-  typeBytes,
-  typeBytesMax,
-} from './proposals/payload.ts';
+import type { Partition } from './partition.ts';
 import { checkpointProposal, LocalOrigin, Proposal } from './proposals/proposal.ts';
-import { noReplica, notEncoded, notLeader } from './proposals/proposal-errors.ts';
 import { submitProposal } from './proposals/proposals.ts';
-import { submitLocalRead, submitRead } from './reads/reads.ts';
+import { partitionMoved, routedVersion } from './ranges/fence.ts';
+import { submitRead } from './reads/reads.ts';
+import { checkServing, readHere, writeHere } from './requests.ts';
 import { hasLeft } from './roster/adoption.ts';
+import { query, routeOf } from './routing/route.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
 import { guard, markDirty } from './turns.ts';
-import { Wait, type WaitLimits } from './wait.ts';
+import { type Wait, waited } from './wait.ts';
 
 /** Milliseconds for `setMembers` by default: new replicas may need many gigabytes. */
 const setMembersMsMax = 600_000;
@@ -70,12 +72,19 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 export function nodeOf(host: Host): KommanderNode {
   return {
     nodeId: host.settings.nodeId,
+    ...partitionMethods(host),
+    ...balanceMethods(host),
     replicate: (
       partitionId: PartitionId,
-      first: string | readonly ProposalInput[],
-      second?: Uint8Array | ReplicateOptions,
-      third?: ReplicateOptions,
-    ) => replicate(host, partitionId, first, second, third),
+      first: WriteArguments[0],
+      second?: WriteArguments[1],
+      third?: WriteArguments[2],
+    ) =>
+      rejecting(() => {
+        const write = checkedWrite(host, first, second, third);
+        const partition = namedPartition(host, partitionId, write.key);
+        return writeHere(host, partition, write, routedVersion(host, partitionId));
+      }),
     checkpoint: (partitionId, options) =>
       waiting<CommitResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
         submitProposal(host, partition, checkpointProposal(wait, forward)),
@@ -91,13 +100,13 @@ export function nodeOf(host: Host): KommanderNode {
         submitLeaderWait(host, partition, wait),
       ),
     read: (partitionId, options) =>
-      waiting(host, partitionId, options, (partition, wait, wanted) => {
-        const { consistency = 'linearizable', forward = true } = wanted;
-        if (consistency === 'local') return submitLocalRead(host, partition, wait);
-        if (consistency !== 'linearizable') throw badArgument('consistency', consistency);
-        if (!forward && partition.raft.role !== Role.leader) throw notLeader(host, partition);
-        return submitRead(host, partition, wait);
+      rejecting(() => {
+        const read = checkedRead(host, options);
+        const partition = namedPartition(host, partitionId, options?.key);
+        return readHere(host, partition, read, routedVersion(host, partitionId));
       }),
+    route: (key) => routeOf(host, key),
+    query: (partitionId, request, options) => query(host, () => partitionId, request, options),
     transferLeadership: async (partitionId, to, options) => {
       const { tickMs, electionTicks } = host.settings;
       const { timeoutMs = 3 * tickMs * electionTicks } = checkedOptions(options);
@@ -150,67 +159,14 @@ export function nodeOf(host: Host): KommanderNode {
             (partition, wait) => submitRead(host, partition, wait),
           ),
       }),
-    partitionOf: (key) => {
-      const isKey = typeof key === 'string' || key instanceof Uint8Array;
-      if (!isKey) throw badArgument('key', key);
-      return partitionOfKey(host.system.ranges, key);
-    },
-    partitionIds: () => partitionIdsOf(host.system),
-    status: () => statusOf(host),
+    partitionOf: (key) => partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting),
+    partitionIds: () => partitionIdsOf(host.map),
+    status: (page) => statusOf(host, page),
     on: host.events.on,
     off: host.events.off,
     close: () => closeHost(host),
     [Symbol.asyncDispose]: () => closeHost(host),
   };
-}
-
-function replicate(
-  host: Host,
-  partitionId: PartitionId,
-  first: string | readonly ProposalInput[],
-  second: Uint8Array | ReplicateOptions | undefined,
-  third: ReplicateOptions | undefined,
-): Promise<CommitResult> {
-  if (typeof first !== 'string') {
-    const options = second as ReplicateOptions | undefined;
-    return write(host, partitionId, options, true, () => checkedBatch(host, first));
-  }
-  return write(host, partitionId, third, false, () =>
-    listOf(checkedPayload(host, first, second as Uint8Array)),
-  );
-}
-
-function checkedBatch(host: Host, entries: readonly ProposalInput[]): readonly OutgoingPayload[] {
-  if (!Array.isArray(entries)) throw badArgument('type', entries);
-  if (entries.length === 0) throw badArgument('entries', 'an empty list');
-  return entries.map((entry: ProposalInput | null | undefined) => {
-    if (typeof entry !== 'object' || entry === null) throw badArgument('entries', `has ${entry}`);
-    return checkedPayload(host, entry.type, entry.data);
-  });
-}
-
-function checkedPayload(host: Host, type: string, data: Uint8Array): OutgoingPayload {
-  if (typeof type !== 'string' || type === '') throw badArgument('type', type);
-  if (type.startsWith(reservedPrefix)) {
-    throw new KommanderError(
-      `the entry type "${type}" starts with "_", which is reserved for the library; choose another type`,
-      { code: 'RESERVED_TYPE', details: { type } },
-    );
-  }
-  const bytes = typeBytes(type);
-  if (bytes.byteLength > typeBytesMax) throw badArgument('type', `${bytes.byteLength} bytes long`);
-  if (!(data instanceof Uint8Array)) throw badArgument('data', typeof data);
-  const { entryBytesMax } = host.settings;
-  const { byteLength } = data;
-  if (byteLength > entryBytesMax) throw tooLarge(byteLength, entryBytesMax);
-  if (byteLength === 0 && data.buffer instanceof ArrayBuffer && data.buffer.detached) {
-    throw badArgument('data', 'its buffer was transferred');
-  }
-  try {
-    return copiedPayload(bytes, data);
-  } catch (error) {
-    throw notEncoded(error);
-  }
 }
 
 async function changeMembers(
@@ -221,13 +177,13 @@ async function changeMembers(
   checkOpen(host);
   const { partitions, plan = false, ...given } = checkedOptions(options);
   if (typeof plan !== 'boolean') throw badArgument('plan', plan);
-  const ids: unknown = partitions ?? partitionIdsOf(host.system);
+  const ids: unknown = partitions ?? partitionIdsOf(host.map);
   if (!Array.isArray(ids)) throw badArgument('partitions', ids);
   return setMembers(host, {
     wanted,
     partitionIds: [...new Set<PartitionId>(ids)],
     isPlan: plan,
-    ...limitsOf(host, { timeoutMs: setMembersMsMax, ...given }),
+    ...limitsOf(host, given, setMembersMsMax),
   });
 }
 
@@ -240,102 +196,54 @@ async function readmit(
   const readmission = readmissionOf(host, nodeId);
   if (readmission !== undefined) {
     const payloads = [readmissionPayload(readmission)];
-    await write(host, 0, options, false, () => payloads);
+    await waiting<CommitResult>(host, 0, options, (system, wait) => {
+      const origin = new LocalOrigin(wait);
+      submitProposal(
+        host,
+        system,
+        new Proposal(payloads, { isBatch: false, mayForward: true, origin }),
+      );
+    });
   }
   return readmissionResult(host, nodeId, readmission);
 }
 
-function write(
-  host: Host,
-  partitionId: PartitionId,
-  options: ReplicateOptions | undefined,
-  isBatch: boolean,
-  payloadsOf: () => readonly OutgoingPayload[],
-): Promise<CommitResult> {
-  return waiting<CommitResult>(host, partitionId, options, (partition, wait, { forward }) => {
-    const payloads = payloadsOf();
-    const proposal = new Proposal(payloads, {
-      isBatch,
-      mayForward: forward ?? true,
-      origin: new LocalOrigin(wait),
-    });
-    if (payloads.length > 1) checkBatchBytes(host, proposal.bytes);
-    submitProposal(host, partition, proposal);
-  });
-}
-
-function checkBatchBytes(host: Host, bytes: number): void {
-  const { entryBytesMax, appendBytesMax } = host.settings;
-  const batchBytesMax = Math.max(appendBytesMax, entryBytesMax);
-  if (bytes > batchBytesMax) throw tooLarge(bytes, batchBytesMax);
-}
-
-/**
- * Returns a promise that settles with the wait passed to `begin`. If `begin` throws, the promise is rejected.
- */
+/** Checks a call for one of this node's replicas, and settles with the wait passed to `begin`. */
 function waiting<Result>(
   host: Host,
   partitionId: PartitionId,
-  given: CallOptions | undefined,
-  begin: (partition: Partition, wait: Wait<Result>, options: CallOptions) => void,
+  given: ReplicateOptions | undefined,
+  begin: (partition: Partition, wait: Wait<Result>, options: ReplicateOptions) => void,
 ): Promise<Result> {
-  return new Promise((resolve, reject) => {
+  return rejecting(() => {
     const options = checkedOptions(given);
     checkOpen(host);
     const partition = partitionOf(host, partitionId);
-    if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
     const limits = limitsOf(host, options);
-    if (!hasReplica(partition) && !isGettingReplicas(host)) throw noReplica(host, partition);
-    const wait = new Wait(resolve, reject, limits);
-    if (wait.isSettled) return;
-    try {
-      begin(partition, wait, options);
-    } catch (error) {
-      // Fail through the wait, which also removes its listener from the caller's signal.
-      wait.fail(error instanceof Error ? error : new Error(String(error)));
-    }
+    checkServing(host, partition);
+    return waited(limits, (wait) => begin(partition, wait, options));
   });
 }
 
-/** @throws INVALID_ARGUMENT */
-function limitsOf(host: Host, options: WaitOptions): WaitLimits {
-  const { timeoutMs = host.settings.proposalTimeoutMs, signal } = options;
-  const isTime = typeof timeoutMs === 'number' && timeoutMs >= 1 && timeoutMs <= 2_147_483_647;
-  if (!isTime) throw badArgument('timeoutMs', timeoutMs);
-  return { deadlineMs: nowMs(host) + timeoutMs, signal: signal ?? undefined };
+/** Turns an exception into a rejection, without the second promise that an `async` function would cost every write. */
+function rejecting<Result>(call: () => Promise<Result>): Promise<Result> {
+  try {
+    return call();
+  } catch (error) {
+    return Promise.reject(error);
+  }
 }
 
-/** The options of all methods that wait. */
-type CallOptions = ReplicateOptions & ReadOptions & SetMembersOptions;
-
-const noOptions: CallOptions = {};
-
-/**
- * Checks options from JavaScript callers. As in `fetch`, null means none. @throws INVALID_ARGUMENT
- */
-function checkedOptions(given: CallOptions | null | undefined): CallOptions {
-  if (given === undefined || given === null) return noOptions;
-  if (typeof given !== 'object') throw badArgument('options', given);
-  const { forward, signal } = given;
-  if (forward !== undefined && typeof forward !== 'boolean') throw badArgument('forward', forward);
-  const isSignal = typeof signal?.aborted === 'boolean' && 'addEventListener' in signal;
-  if (!isSignal && (signal ?? undefined) !== undefined) throw badArgument('signal', signal);
-  return given;
-}
-
-function checkOpen(host: Host): void {
-  if (host.failure !== undefined) throw withoutEffect(host.failure);
-  if (host.state === 'forming' || host.state === 'running') return;
-  throw new KommanderError('this node is closing or closed; nothing was written', {
-    code: 'NODE_CLOSED',
-    details: { nodeId: host.settings.nodeId },
-    mayHaveCommitted: false,
-  });
-}
-
-function tooLarge(bytes: number, bytesMax: number): KommanderError {
-  return new KommanderError(
-    `the data has ${bytes} bytes, more than ${bytesMax}; split it, or raise the limit`,
-    { code: 'ENTRY_TOO_LARGE', details: { bytes, bytesMax, entryBytesMax: bytesMax } },
-  );
+/** The partition that a caller has named, for `key` if there is one. @throws UNKNOWN_PARTITION, PARTITION_MOVED */
+function namedPartition(
+  host: Host,
+  partitionId: PartitionId,
+  key?: string | Uint8Array,
+): Partition {
+  const { entries, mergedIds, ranges, keyRouting } = host.map;
+  if (partitionId !== 0 && !entries.has(partitionId) && mergedIds.includes(partitionId))
+    throw partitionMoved(partitionId);
+  if (key !== undefined && partitionOfKey(ranges, checkedKey(key), keyRouting) !== partitionId)
+    throw partitionMoved(partitionId);
+  return partitionOf(host, partitionId);
 }

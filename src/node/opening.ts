@@ -3,49 +3,56 @@
 
 import { must } from '../base/assert.ts';
 import { utf8Bytes } from '../base/bytes.ts';
-import { invalidOption, isKommanderError } from '../base/errors.ts';
+import { invalidOption } from '../base/errors.ts';
 import { type Random, seededRandom } from '../base/random.ts';
 import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
-import type { PartitionId, StoredPartition, Wal, WalContents, WalEvents } from '../ports/wal.ts';
-import { storageReady } from '../raft/raft.ts';
-import type { TraceEvent } from '../raft/trace.ts';
+import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
 import { hybridClock } from '../time/hybrid-clock.ts';
 import { guardedTransport, guardedWal } from './adapters.ts';
 import type { KommanderNode, NodeListeners, NodeOptions } from './api.ts';
-import { systemMachine } from './apply/system-entries.ts';
+import { newBalanceWork } from './balance/state.ts';
 import { nodeCalls } from './calls.ts';
 import { type EventHub, eventHub } from './events.ts';
 import { failNode, refuseNode, stopPartition } from './failure.ts';
 import { type FirstState, firstStateOf, storedPartitions } from './formation/first-state.ts';
-import { clusterIdOf, membersMetadata, replicaIdsOf } from './formation/genesis-record.ts';
+import {
+  clusterIdOf,
+  membersMetadata,
+  replicaIdsOf,
+  storedMap,
+} from './formation/genesis-record.ts';
 import { encodeStarts, nextStart, storedStarts } from './formation/starts.ts';
 import { type Host, ownReplicaId } from './host.ts';
 import { runTurn } from './loop/ready-loop.ts';
 import { startTimer } from './loop/ticker.ts';
+import { noteRetired } from './map/adoption.ts';
+import { newMapWork } from './map/state.ts';
 import { decodeNumber, encodeNumber, metaKeys } from './meta.ts';
+import {
+  type CoreTrace,
+  openAdded,
+  openStored,
+  restoreAll,
+  stopReplica,
+} from './opening-partitions.ts';
 import { checkFixedNodes, checkOptions, type NodeSettings } from './options.ts';
 import { Outbox } from './outbox.ts';
-import { openPartition, type Partition } from './partition.ts';
+import { failUnsentCalls } from './peer-calls/calling.ts';
 import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { failUnsent } from './proposals/forwarded.ts';
 import { checkJoinOption } from './roster/lookups.ts';
 import { newRosterWork } from './roster/state.ts';
-import { restoreBase } from './snapshots/restoring.ts';
-import { wantSnapshot } from './snapshots/snapshots.ts';
-import { baseDescriptor, openSnapshots } from './snapshots/stored-snapshots.ts';
+import { baseDescriptor } from './snapshots/stored-snapshots.ts';
 import { newCheckpointSchedule, newNodeSnapshots } from './snapshots/transfers.ts';
 import { newStorageWriter } from './storage/requests.ts';
 import { partitionWrite } from './storage/storage-queue.ts';
-import { guard, markDirty } from './turns.ts';
 
 /** Largest lead of a peer's clock whose timestamps are still accepted. */
 const driftMsMax = 60_000;
 
-/** Receives the trace events of the cores. */
-export type CoreTrace = (partitionId: PartitionId, event: TraceEvent) => void;
+export type { CoreTrace };
 
 /** @param faceOf makes the public interface, which handles calls from client programs */
 export async function openHost(
@@ -83,7 +90,7 @@ export async function openHost(
     const host = await buildHost(presence, wal, { first, contents, trace, processHold });
     built = host;
     for (const damage of damages) stopReplica(host, ...damage);
-    await restoreAll(host, contents);
+    await restoreAll(host);
     opened.add(options.transport);
     const calls = nodeCalls(host, faceOf(host));
     await attachHost(presence, host, { calls, endpoints: first.endpoints });
@@ -146,13 +153,13 @@ async function buildHost(
     readonly processHold: Timer | undefined;
   },
 ): Promise<Host> {
-  const { transport, discovery } = presence;
+  const { settings, transport, discovery } = presence;
   const { first, contents, trace, processHold } = known;
   const { genesis, roster } = first;
-  const settings = { ...presence.settings, partitions: genesis.record.ranges.length };
+  const map = storedMap(genesis, contents.meta);
   const replicaIds = replicaIdsOf(genesis, roster);
   const incarnation = decodeNumber(contents.meta.get(metaKeys.incarnation)) + 1;
-  const stored = storedPartitions(genesis, contents);
+  const stored = storedPartitions(genesis, map, contents);
   const clock = hybridClock({
     clock: settings.clock,
     driftMsMax,
@@ -190,7 +197,6 @@ async function buildHost(
   const random = randomOf(settings);
   const events = eventHub(settings.logger);
   attach(events, settings.listeners);
-  const partitions = new Map<PartitionId, Partition>();
   const host: Host = {
     settings,
     hybridClock: clock,
@@ -206,11 +212,15 @@ async function buildHost(
     ownStart,
     replicaIds,
     nodeIds: new Map([...replicaIds].map(([nodeId, replicaId]) => [replicaId, nodeId])),
-    partitions,
+    partitions: new Map(),
     system: genesis.record,
     isSystemKnown: false,
     roster,
     rosterWork: newRosterWork(),
+    map,
+    mapWork: newMapWork(),
+    balance: newBalanceWork(),
+    peerCalls: new Map(),
     state: 'forming',
     isDrained: false,
     failure: undefined,
@@ -225,6 +235,7 @@ async function buildHost(
     isTurnScheduled: false,
     loop: {
       runTurn: () => runTurn(host),
+      addPartition: (partition) => openAdded(host, partition, trace),
       stopPartition: (partition, cause) => stopPartition(host, partition, cause),
       failNode: (error) => failNode(host, error),
       refuseNode: (error) => refuseNode(host, error),
@@ -232,7 +243,10 @@ async function buildHost(
     outbox: new Outbox({
       transport,
       clock,
-      notSent: (peer, items) => failUnsent(host, peer, items),
+      notSent: (peer, items) => {
+        failUnsent(host, peer, items);
+        failUnsentCalls(host, items);
+      },
     }),
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(settings.clock.monotonicMs()),
@@ -248,9 +262,8 @@ async function buildHost(
     processHold,
     closing: undefined,
   };
-  for (const { partition } of stored) {
-    partitions.set(partition.partitionId, openOne(host, partition, trace));
-  }
+  for (const { partition } of stored) openStored(host, partition, trace);
+  noteRetired(host);
   return host;
 }
 
@@ -274,125 +287,8 @@ function randomOf({ seed, nodeId }: NodeSettings): Random {
   return seededRandom(drawn * 0x1_0000_0000 + hashOfBytes(utf8Bytes(nodeId)));
 }
 
-function openOne(host: Host, stored: StoredPartition, trace: CoreTrace | undefined): Partition {
-  const { partitionId, base } = stored;
-  const machine = machineFor(host, partitionId);
-  if (machine !== undefined && base.index > 0 && baseDescriptor(partitionId, base) === undefined) {
-    throw invalidOption(
-      'stateMachine',
-      `returned a state machine for partition ${partitionId}, but its log was written without one and starts after entry ${base.index}: the earlier entries are lost`,
-    );
-  }
-  return openPartition({
-    stored,
-    descriptor: baseDescriptor(partitionId, stored.base),
-    replicaId: ownReplicaId(host),
-    settings: host.settings,
-    wal: host.wal,
-    machine,
-    firstReadContext: host.nextRequestId,
-    seed: host.random.below(0x7fff_ffff),
-    trace: trace === undefined ? undefined : (event) => trace(partitionId, event),
-    pageLoaded: () => withPartition(host, partitionId, (partition) => storageReady(partition.raft)),
-    snapshotMissed: () => {
-      const partition = host.partitions.get(partitionId);
-      if (partition !== undefined) wantSnapshot(host, partition, 'peer');
-    },
-    pageFailed: (error) => stopReplica(host, partitionId, error),
-  });
-}
-
-/** Stops a replica whose stored log cannot be read. */
-function stopReplica(host: Host, partitionId: PartitionId, error: unknown): void {
-  withPartition(host, partitionId, (partition) => host.loop.stopPartition(partition, error));
-}
-
-function withPartition(
-  host: Host,
-  partitionId: PartitionId,
-  call: (partition: Partition) => void,
-): void {
-  const partition = host.partitions.get(partitionId);
-  if (partition === undefined) return;
-  guard(host, partition, () => call(partition));
-  markDirty(host, partition);
-}
-
-function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefined {
-  if (partitionId === 0) return systemMachine(host);
-  const machine = host.settings.stateMachine?.(partitionId);
-  if (machine !== undefined && typeof machine?.apply !== 'function') {
-    throw invalidOption(
-      'stateMachine',
-      `did not return a state machine for partition ${partitionId}: it must return an object with apply(), not a promise`,
-    );
-  }
-  if (machine?.snapshot !== undefined && machine.restore === undefined) {
-    throw invalidOption(
-      'stateMachine',
-      `returned a state machine for partition ${partitionId} with snapshot() but without restore(): its state would be lost at a restart`,
-    );
-  }
-  const isHalf = machine?.snapshot === undefined || machine.restore === undefined;
-  if (machine?.appliedIndex !== undefined && isHalf) {
-    throw invalidOption(
-      'stateMachine',
-      `returned a state machine for partition ${partitionId} with appliedIndex() but without snapshot() and restore(): new replicas, and those far behind, could not get its state`,
-    );
-  }
-  return machine;
-}
-
 function attach(events: EventHub, listeners: NodeListeners): void {
   for (const [name, listener] of Object.entries(listeners)) {
     events.on(name as keyof NodeListeners, listener as never);
   }
-}
-
-/** Restores every state machine from its snapshot and the committed entries after it. */
-async function restoreAll(host: Host, contents: WalContents): Promise<void> {
-  await openSnapshots(host);
-  const bases = new Map(contents.partitions.map(({ partitionId, base }) => [partitionId, base]));
-  for (const partition of host.partitions.values()) {
-    host.events.emit('restoreStarted', { partitionId: partition.id });
-    const base = bases.get(partition.id);
-    const descriptor = base === undefined ? undefined : baseDescriptor(partition.id, base);
-    await restoreBase(host, partition, descriptor);
-    if (partition.applying.isRestored) {
-      const { lastApplied } = partition.applying;
-      host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
-    } else {
-      await restored(host, partition);
-    }
-  }
-}
-
-/**
- * Restores one partition at a time: this reads the store sequentially and limits the memory in use.
- */
-function restored(host: Host, partition: Partition): Promise<void> {
-  // It stopped while other partitions were being restored.
-  if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
-  return new Promise((resolve, reject) => {
-    const finished = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
-      if (partitionId === partition.id) settle(resolve);
-    };
-    const failed = (event: { readonly partitionId: PartitionId; readonly error: Error }): void => {
-      if (event.partitionId === partition.id) settle(() => reject(reasonOf(event.error)));
-    };
-    const settle = (end: () => void): void => {
-      host.events.off('restoreFinished', finished);
-      host.events.off('replicationError', failed);
-      end();
-    };
-    host.events.on('restoreFinished', finished);
-    host.events.on('replicationError', failed);
-    markDirty(host, partition);
-  });
-}
-
-/** The original error, which tells the caller of `openNode` more than REPLICA_STOPPED. */
-function reasonOf(error: Error): Error {
-  const isWrapped = isKommanderError(error, 'REPLICA_STOPPED');
-  return isWrapped && isKommanderError(error.cause) ? error.cause : error;
 }

@@ -3,6 +3,7 @@
 
 import { isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
+import { type KeyRouting, keyRoutings } from '../cluster/hash-ranges.ts';
 import { type MemberRole, memberRoles } from '../cluster/member-plan.ts';
 import { memberCountMax } from '../cluster/roster.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -82,6 +83,7 @@ const knownOptions: ReadonlySet<string> = new Set<keyof NodeOptions>([
   'members',
   'join',
   'joinAs',
+  'keyRouting',
   'wal',
   'transport',
   'discovery',
@@ -108,6 +110,8 @@ export interface NodeSettings extends Readonly<Record<NumericOption, number>> {
   /** Where to look for a cluster, besides discovery; undefined on a node that neither joins nor forms one without a list. */
   readonly join: readonly Endpoint[] | undefined;
   readonly joinAs: MemberRole;
+  /** Undefined: that of an existing cluster, or the default. */
+  readonly keyRouting: KeyRouting | undefined;
   /** Whether an existing cluster must have this number of partitions. Otherwise its number is taken. */
   readonly requiresPartitions: boolean;
   readonly stateMachine: ((partitionId: PartitionId) => StateMachine) | undefined;
@@ -175,6 +179,10 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     members,
     join,
     joinAs: checkChoice(options, 'joinAs', memberRoles),
+    keyRouting:
+      options.keyRouting === undefined
+        ? undefined
+        : checkChoice(options, 'keyRouting', keyRoutings),
     requiresPartitions: options.partitions !== undefined && numbers.bootstrapExpect === 0,
     stateMachine: options.stateMachine,
     clock: guardedClock(options.clock ?? systemClock, logger),
@@ -344,7 +352,7 @@ function checkFunction(option: string, value: unknown): void {
 }
 
 /** Checks an option with a few valid strings; the first one is the default. */
-function checkChoice<Name extends 'joinAs' | 'logOnlyCompaction' | 'snapshotsFrom'>(
+function checkChoice<Name extends 'joinAs' | 'keyRouting' | 'logOnlyCompaction' | 'snapshotsFrom'>(
   options: NodeOptions,
   name: Name,
   choices: readonly [NodeSettings[Name], ...NodeSettings[Name][]],

@@ -91,6 +91,9 @@ function itemBytes(item: FrameItem): number {
       for (const payload of item.payloads) bytes += payload.byteLength + 8;
       return bytes;
     }
+    case 'call':
+    case 'callResponse':
+      return itemOverheadBytes + item.bytes.byteLength;
     default:
       return itemOverheadBytes;
   }

@@ -2,17 +2,19 @@
 
 import type { KommanderError } from '../base/errors.ts';
 import { seededRandom } from '../base/random.ts';
+import type { FirstReplicas } from '../cluster/partition-map.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { LogBase, PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import { openRaft, type Raft } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
-import type { ReplicaId, Snapshot } from '../raft/types.ts';
+import { emptyConfState, emptyHardState, type ReplicaId, type Snapshot } from '../raft/types.ts';
 import { type LogPages, logPages } from './apply/log-pages.ts';
 import { type Applying, newApplying } from './apply/state.ts';
 import type { Leadership, Membership } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
 import type { NodeSettings } from './options.ts';
 import { newProposals, type Proposals } from './proposals/proposal.ts';
+import { firstRangeState, newRanging, type Ranging } from './ranges/state.ts';
 import { newReads, type Reads } from './reads/state.ts';
 import type { SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
 import {
@@ -44,6 +46,7 @@ export interface Partition {
   readonly snapshots: Snapshots;
   readonly checkpoints: CheckpointCounts;
   readonly retention: Retention;
+  readonly ranging: Ranging;
   /** Why this replica stopped; undefined while it runs. */
   stopped: KommanderError | undefined;
 }
@@ -73,6 +76,8 @@ export function openPartition(options: {
   readonly snapshotMissed: () => void;
   readonly firstReadContext: number;
   readonly seed: number;
+  /** Of the node, which they share its memory with. */
+  readonly partitionCount: number;
   readonly trace: ((event: TraceEvent) => void) | undefined;
 }): Partition {
   const { stored, descriptor, replicaId, settings } = options;
@@ -124,8 +129,9 @@ export function openPartition(options: {
       stepDownOnRemoval: true,
       priority: settings.electionPriority,
       trace: options.trace,
-      recordingBytesMax: recordingBytesFor(settings.partitions + 1),
+      recordingBytesMax: recordingBytesFor(options.partitionCount),
     });
+  const range = descriptor?.range ?? firstRangeState;
   const partition: Partition = {
     id: stored.partitionId,
     raft: openCore(replicaId),
@@ -134,7 +140,7 @@ export function openPartition(options: {
     machine: options.machine,
     proposals: newProposals(),
     reads: newReads(options.firstReadContext),
-    applying: newApplying(base.index, commitIndex),
+    applying: newApplying(base.index, range.isReleased ? base.index : commitIndex),
     leadership: newLeadership(),
     membership: newMembership(),
     storage: {
@@ -144,13 +150,36 @@ export function openPartition(options: {
       requestBytes: 0,
       baseIndex: base.index,
       baseNames: [descriptor?.stored?.name],
+      durableBase: descriptor,
     },
     snapshots: newSnapshots(baseSnapshot(base, descriptor, options.machine)),
     checkpoints: newCheckpointCounts(base.index),
     retention: newRetention(stored.compactedIndex),
+    ranging: newRanging(range, base.index),
     stopped: undefined,
   };
   return partition;
+}
+
+/** A partition whose log is empty. */
+export function newStoredPartition(
+  partitionId: PartitionId,
+  { voters, learners }: FirstReplicas,
+): StoredPartition {
+  return {
+    partitionId,
+    hardState: emptyHardState,
+    base: {
+      index: 0,
+      term: 0,
+      confState: { ...emptyConfState, voters, learners },
+      data: undefined,
+    },
+    compactedIndex: 0,
+    compactedTerm: 0,
+    lastIndex: 0,
+    termRuns: [],
+  };
 }
 
 /** Whether this node has a replica of the partition, as far as it knows. */

@@ -4,6 +4,7 @@
 import type { NodeId } from '../ports/transport.ts';
 import { reportUnreachable } from '../raft/raft.ts';
 import type { Host } from './host.ts';
+import { failCalls } from './peer-calls/calling.ts';
 import { failForwardsTo } from './proposals/forwarded.ts';
 import { endSnapshotReceives } from './snapshots/snapshot-receiving.ts';
 import { endSnapshotSends } from './snapshots/snapshot-sending.ts';
@@ -14,6 +15,7 @@ import { guard, markDirty } from './turns.ts';
 export function releasePeer(host: Host, peer: NodeId): void {
   host.reachable.delete(peer);
   endTransfers(host, peer);
+  failCalls(host, peer);
   const replicaId = host.replicaIds.get(peer);
   if (replicaId === undefined) return;
   for (const partition of host.partitions.values()) {

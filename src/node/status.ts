@@ -1,16 +1,25 @@
 // The status of a node as plain values, for operators and programs.
 
+import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { RosterMember } from '../cluster/roster.ts';
-import type { ClusterMember, NodeStatus, PartitionStatus } from './api.ts';
+import type { ClusterMember, NodeStatus, PartitionStatus, StatusOptions } from './api.ts';
+import { badArgument } from './bad-argument.ts';
 import { clusterIdOf } from './formation/genesis-record.ts';
 import type { Host } from './host.ts';
-import { leaderNode } from './host.ts';
+import { leaderNode, partitionOf } from './host.ts';
 import { partsOf } from './membership/readmission.ts';
-import type { Partition } from './partition.ts';
+import { hasReplica, type Partition } from './partition.ts';
 import { holdsOf, logKeeper } from './snapshots/retention.ts';
 import { isDiskFull } from './storage/storage-queue.ts';
 
-export function statusOf(host: Host): NodeStatus {
+/** @throws INVALID_ARGUMENT */
+export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
+  const partitionCount = host.map.entries.size + 1;
+  const { fromPartition = 0, limit = partitionCount } = page ?? {};
+  for (const [name, value] of Object.entries({ fromPartition, limit }))
+    if (!Number.isSafeInteger(value) || value < 0) throw badArgument(name, value);
+  const ids = partitionIdsOf(host.map).filter((id) => id >= fromPartition);
+  const partitions = ids.slice(0, limit).map((id) => partitionOf(host, id));
   const { nodeId } = host.settings;
   return {
     nodeId,
@@ -34,9 +43,12 @@ export function statusOf(host: Host): NodeStatus {
           ? host.state === 'refused'
           : host.genesis.unknownDirectories.has(member.nodeId) ||
             host.rosterWork.emptied.has(member.nodeId),
-      ...partsOf(host, member.nodeId),
+      ...partsOf(host, member.nodeId, partitions),
     })),
-    partitions: [...host.partitions.values()].map((partition) => partitionStatus(host, partition)),
+    partitions: partitions.map((partition) => partitionStatus(host, partition)),
+    partitionCount,
+    nextPartition: ids[limit],
+    mapVersion: host.map.version,
     wal: host.wal.stats(),
     diskFull: isDiskFull(host),
     timerLatenessMsMax: host.timerLatenessMsMax,
@@ -52,6 +64,7 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
   const { raft } = partition;
   return {
     partitionId: partition.id,
+    hasReplica: hasReplica(partition),
     role: raft.role,
     term: raft.currentTerm,
     leader: leaderNode(host, partition),

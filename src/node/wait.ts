@@ -110,3 +110,19 @@ export class Waits<Result, Wanted = undefined> {
     for (const { wait } of callers) wait.fail(error);
   }
 }
+
+/** A promise that settles with the wait passed to `begin`, or with what `begin` throws. */
+export function waited<Result>(
+  limits: WaitLimits,
+  begin: (wait: Wait<Result>) => void,
+): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    const wait = new Wait<Result>(resolve, reject, limits);
+    if (wait.isSettled) return;
+    try {
+      begin(wait);
+    } catch (error) {
+      wait.fail(error as Error);
+    }
+  });
+}

@@ -35,6 +35,14 @@ export interface SnapshotData extends AsyncIterable<Uint8Array> {
   bytes(): Promise<Uint8Array>;
 }
 
+/** The keys whose hashes are `fromHash … endHash - 1`. */
+export interface KeyRange {
+  readonly fromHash: number;
+  readonly endHash: number;
+  /** Whether `partitionOf` routes the key into this range. */
+  has(key: string | Uint8Array): boolean;
+}
+
 export interface StateMachine {
   /**
    * Applies entries in order.
@@ -59,6 +67,17 @@ export interface StateMachine {
   readonly concurrentSnapshots?: boolean;
   /** Replaces the whole state. Required with `snapshot`. */
   restore?(data: SnapshotData): void | Promise<void>;
+  /**
+   * For splits: as `snapshot`, with only the keys in `range`. The new partition's `restore` gets these bytes. No entries are
+   * applied until the last piece is read. Requires `snapshot`, `restore` and `restoreRange`.
+   */
+  snapshotRange?(range: KeyRange): SnapshotBytes | Promise<SnapshotBytes>;
+  /**
+   * For splits and merges: deletes the keys in `range`, then adds those of `data`, a snapshot of another partition. Other keys
+   * stay. After a restart it may be called again with the same arguments. In a store of the machine's own, its effects
+   * must become durable in order with those of entries, and it does not change `appliedIndex`.
+   */
+  restoreRange?(range: KeyRange, data: SnapshotData | undefined): void | Promise<void>;
   /**
    * For state machines that store their state themselves: the index of the last entry whose effects survive a power loss,
    * or 0. After a restart, later entries are applied again and no snapshot is restored; snapshots are taken only for

@@ -77,6 +77,8 @@ export interface ProposeItem {
   /** Unique for the sender, even across restarts, so that a late response is not mistaken for that of a new request. */
   readonly requestId: number;
   readonly payloads: readonly Uint8Array[];
+  /** The version of the partition's range by which they were routed; absent for 0. */
+  readonly rangeVersion?: number | undefined;
 }
 
 /** The leader appended the proposals at `firstIndex …` in `term` (not yet committed), or refused them. */
@@ -145,6 +147,27 @@ export interface GenesisItem {
   readonly roster?: Uint8Array | undefined;
   /** The sender does not know whether the receiver has that roster. */
   readonly wantsAnswer?: boolean | undefined;
+  /** The version of the sender's partition map. Versions that do not send it take no calls either. */
+  readonly mapVersion?: number | undefined;
+}
+
+/** A request that concerns the receiver as a node (node/peer-calls). */
+export interface CallItem {
+  readonly kind: 'call';
+  /** As in `ProposeItem`. */
+  readonly requestId: number;
+  readonly topic: string;
+  readonly bytes: Uint8Array;
+}
+
+/** The result of a call, or its error. */
+export interface CallResponseItem {
+  readonly kind: 'callResponse';
+  readonly requestId: number;
+  readonly bytes: Uint8Array;
+  readonly refused: ProposeResponseItem['refused'];
+  /** Of the error. */
+  readonly mayHaveCommitted: boolean;
 }
 
 export type FrameItem =
@@ -154,7 +177,9 @@ export type FrameItem =
   | SnapshotProgressItem
   | ProposeItem
   | ProposeResponseItem
-  | GenesisItem;
+  | GenesisItem
+  | CallItem
+  | CallResponseItem;
 
 /** The messages of all partitions for one peer and lane in one turn. */
 export interface Frame {

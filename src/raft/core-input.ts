@@ -19,7 +19,11 @@ export type CoreInput =
   | { readonly kind: 'applyConfChange'; readonly confChange: string; readonly index: LogIndex }
   | { readonly kind: 'transferLeadership'; readonly transferee: ReplicaId }
   | { readonly kind: 'readIndex'; readonly context: number }
-  | { readonly kind: 'reportUnreachable' | 'noteSnapshotProgress'; readonly peer: ReplicaId }
+  | {
+      readonly kind: 'reportUnreachable' | 'noteSnapshotProgress' | 'offerSnapshot';
+      readonly peer: ReplicaId;
+    }
+  | { readonly kind: 'seedLog'; readonly snapshot: HollowSnapshot }
   | { readonly kind: 'reportSnapshot'; readonly peer: ReplicaId; readonly succeeded: boolean }
   | { readonly kind: 'refuseSnapshot'; readonly message: HollowInstallSnapshot }
   | { readonly kind: 'compactLog' | 'trimLog'; readonly index: LogIndex };
@@ -32,6 +36,7 @@ export type PlainVerb =
   | 'campaign'
   | 'forgetLeader'
   | 'stepDown'
+  | 'leaveGroup'
   | 'restartElectionTimer'
   | 'expireLease'
   | 'storageReady';

@@ -43,6 +43,10 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
     case 'reportUnreachable':
     case 'noteSnapshotProgress':
       return `${input.kind} of ${nameOf(input.peer)}`;
+    case 'offerSnapshot':
+      return `offerSnapshot to ${nameOf(input.peer)}`;
+    case 'seedLog':
+      return `seedLog at ${input.snapshot.index}`;
     case 'reportSnapshot':
       return `reportSnapshot to ${nameOf(input.peer)}: ${input.succeeded ? 'sent' : 'not sent'}`;
     case 'refuseSnapshot':
@@ -56,6 +60,7 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
     case 'campaign':
     case 'forgetLeader':
     case 'stepDown':
+    case 'leaveGroup':
     case 'restartElectionTimer':
     case 'expireLease':
     case 'storageReady':

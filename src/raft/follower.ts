@@ -100,7 +100,7 @@ function reject(state: RaftState, message: AppendEntries): void {
  *
  * @returns whether the log begins after the snapshot now
  */
-function tryRestore(state: RaftState, snapshot: Snapshot): boolean {
+export function tryRestore(state: RaftState, snapshot: Snapshot): boolean {
   const { index, term, confState } = snapshot;
   if (index <= state.log.commitIndex) return ignore(state, index, 'older than the commit index');
   if (matches(state.log, { index, term })) {

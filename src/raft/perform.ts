@@ -2,7 +2,13 @@
 
 import { decodeConfChange } from './conf-change.ts';
 import type { CoreInput, PlainVerb } from './core-input.ts';
-import { bytesOf, filledInstallSnapshot, filledMessage, proposedEntriesOf } from './hollow.ts';
+import {
+  bytesOf,
+  filledInstallSnapshot,
+  filledMessage,
+  filledSnapshot,
+  proposedEntriesOf,
+} from './hollow.ts';
 import {
   advance,
   applyConfChange,
@@ -10,7 +16,9 @@ import {
   compactLog,
   expireLease,
   forgetLeader,
+  leaveGroup,
   noteSnapshotProgress,
+  offerSnapshot,
   propose,
   proposeConfChange,
   type Raft,
@@ -19,6 +27,7 @@ import {
   reportSnapshot,
   reportUnreachable,
   restartElectionTimer,
+  seedLog,
   step,
   stepDown,
   storageReady,
@@ -35,6 +44,7 @@ const plainVerbs: Readonly<Record<PlainVerb, (raft: Raft) => unknown>> = {
   campaign,
   forgetLeader,
   stepDown,
+  leaveGroup,
   restartElectionTimer,
   expireLease,
   storageReady,
@@ -68,6 +78,10 @@ export function perform(raft: Raft, input: CoreInput): void {
       return reportSnapshot(raft, input.peer, input.succeeded);
     case 'refuseSnapshot':
       return refuseSnapshot(raft, filledInstallSnapshot(input.message));
+    case 'offerSnapshot':
+      return offerSnapshot(raft, input.peer);
+    case 'seedLog':
+      return seedLog(raft, filledSnapshot(input.snapshot));
     case 'compactLog':
       return compactLog(raft, input.index);
     case 'trimLog':

@@ -23,8 +23,9 @@ import {
   handleHeartbeat,
   handleInstallSnapshot,
   noteLeader,
+  tryRestore,
 } from './follower.ts';
-import { hexOf, hollowInstallSnapshot } from './hollow.ts';
+import { hexOf, hollowInstallSnapshot, hollowSnapshot } from './hollow.ts';
 import { abortTransfer, startTransfer } from './leader-transfer.ts';
 import {
   compactTo,
@@ -76,12 +77,13 @@ import {
   tryAdvanceCommitIndex,
   tryAutoLeave,
 } from './replication.ts';
-import { send, sendAppends, sendMissingEntries } from './send.ts';
+import { send, sendAppends, sendMissingEntries, trySendSnapshot } from './send.ts';
 import { adoptMembers, newRaftState, type RaftConfig, type RaftState } from './state.ts';
 import { newReady } from './take-ready.ts';
 import {
   type ConfState,
   EntryKind,
+  emptyConfState,
   type InstallSnapshot,
   type LogIndex,
   type Message,
@@ -90,6 +92,7 @@ import {
   proposedEntry,
   type ReplicaId,
   Role,
+  type Snapshot,
   type StorageAppended,
   type StorageApplied,
   type Term,
@@ -462,6 +465,32 @@ export function refuseSnapshot(raft: Raft, message: InstallSnapshot): void {
     hintIndex: raft.log.commitIndex,
     hintTerm: 0,
   });
+}
+
+/** Sends `peer` a snapshot although the log has the entries that it lacks: its node cannot apply them. */
+export function offerSnapshot(raft: Raft, peer: ReplicaId): void {
+  recordInput(raft, { kind: 'offerSnapshot', peer });
+  const progress = raft.progress.get(peer);
+  if (raft.role !== Role.leader || progress === undefined || peer === raft.id) return;
+  const index = raft.log.storage.snapshot()?.index ?? 0;
+  // A late request: the peer has got there since.
+  if (progress.state === 'snapshot' || progress.matchIndex >= index) return;
+  trySendSnapshot(raft, peer, progress);
+}
+
+/** Begins an empty log with the state that all first members of its group begin with. A vote of a later term is kept. */
+export function seedLog(raft: Raft, snapshot: Snapshot): void {
+  recordInput(raft, { kind: 'seedLog', snapshot: hollowSnapshot(snapshot) });
+  if (raft.log.lastIndex > 0) return;
+  if (raft.currentTerm < snapshot.term) becomeFollower(raft, snapshot.term, undefined);
+  tryRestore(raft, snapshot);
+}
+
+/** The node knows that this replica was removed. It forgets its members, so it campaigns no more; it still votes by its log. */
+export function leaveGroup(raft: Raft): void {
+  recordInput(raft, { kind: 'leaveGroup' });
+  becomeFollower(raft, raft.currentTerm, undefined);
+  adoptMembers(raft, emptyConfState);
 }
 
 /** Entries that `LogStorage.entries` did not have in memory are available now. */

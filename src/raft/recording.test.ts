@@ -181,6 +181,9 @@ const examples: Readonly<Record<CoreInput['kind'], readonly CoreInput[]>> = {
   refuseSnapshot: [
     { kind: 'refuseSnapshot', message: { type: 'installSnapshot', ...peer, snapshot } },
   ],
+  offerSnapshot: [{ kind: 'offerSnapshot', peer: 2 }],
+  seedLog: [{ kind: 'seedLog', snapshot }],
+  leaveGroup: [{ kind: 'leaveGroup' }],
   storageReady: [{ kind: 'storageReady' }],
   compactLog: [{ kind: 'compactLog', index: 1 }],
   trimLog: [{ kind: 'trimLog', index: 1 }],

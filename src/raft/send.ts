@@ -93,7 +93,7 @@ function entriesToSend(
     : entriesBetween(log, fromIndex, log.lastIndex + 1, bytesMax);
 }
 
-function trySendSnapshot(state: RaftState, to: ReplicaId, progress: Progress): boolean {
+export function trySendSnapshot(state: RaftState, to: ReplicaId, progress: Progress): boolean {
   if (!progress.isRecentlyActive) return false;
   const snapshot = state.log.storage.snapshot();
   if (snapshot === undefined) return false;

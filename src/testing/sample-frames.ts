@@ -126,6 +126,7 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     partitionId: 4,
     requestId: 9,
     payloads: [new Uint8Array([0]), new Uint8Array(0), new Uint8Array(5_000).fill(1)],
+    rangeVersion: 7,
   },
   proposeResponse: {
     kind: 'proposeResponse',
@@ -160,6 +161,15 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     ],
     roster: Uint8Array.of(1, 3, 0, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
     wantsAnswer: true,
+    mapVersion: 0,
+  },
+  call: { kind: 'call', requestId: 10, topic: 'snapshot', bytes: Uint8Array.of(4) },
+  callResponse: {
+    kind: 'callResponse',
+    requestId: 10,
+    bytes: new Uint8Array(0),
+    refused: { code: 'NOT_LEADER', message: 'ask "b"', details: { partitionId: 4, leader: 'b' } },
+    mayHaveCommitted: false,
   },
 };
 

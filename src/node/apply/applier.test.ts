@@ -16,7 +16,7 @@ function keptOf(partitions: number, { count, bytes }: { count: number; bytes: nu
   });
   const log = { tail, tailFirstIndex: 1, tailBytes: count * bytes };
   const raft = { log: { ...log, appliedIndex: count, stableIndex: count }, recording: undefined };
-  const host = { settings: { partitions } } as unknown as Host;
+  const host = { partitions: { size: partitions + 1 } } as unknown as Host;
   trimCache(host, { raft } as unknown as Partition);
   return raft.log as unknown as RaftLog;
 }

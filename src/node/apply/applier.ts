@@ -19,16 +19,19 @@ import {
   type Snapshot,
   type Term,
 } from '../../raft/types.ts';
+import { failCallersOfRemoved } from '../failure.ts';
 import type { Host } from '../host.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { decodePayload } from '../proposals/payload.ts';
-import { noReplica, outcomeUnknown } from '../proposals/proposal-errors.ts';
-import { failProposals, settleApplied, settleSkipped } from '../proposals/proposals.ts';
-import { failReads, releaseReads } from '../reads/reads.ts';
+import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
+import { emptyMachine } from '../ranges/range-machine.ts';
+import { firstRangeState } from '../ranges/state.ts';
+import { tryApplyStep } from '../ranges/steps.ts';
+import { releaseReads } from '../reads/reads.ts';
 import { beginCheckpoint, countApplied, noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { restoreMachine } from '../snapshots/restoring.ts';
-import { storedName } from '../snapshots/snapshot-descriptor.ts';
+import { descriptorOf, storedName } from '../snapshots/snapshot-descriptor.ts';
 import { takeCheckpoint, takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { releaseSnapshot } from '../snapshots/stored-snapshots.ts';
 import { markDirty, stepPartition } from '../turns.ts';
@@ -103,6 +106,7 @@ export function runApplier(host: Host, partition: Partition): void {
 }
 
 function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<void> | undefined {
+  if (partition.ranging.applied.isReleased && needsState(unit)) return undefined;
   switch (unit.kind) {
     case 'entries':
       return applyEntries(host, partition, unit.entries);
@@ -119,12 +123,18 @@ function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<voi
       return restore(host, partition, unit.snapshot);
     case 'snapshot':
       return takeDueSnapshot(host, partition, unit.why);
+    case 'release':
+      return emptyMachine(host, partition);
     case 'done':
       stepPartition(host, partition, unit.response);
       trimCache(host, partition);
       markDirty(host, partition);
       return undefined;
   }
+}
+
+function needsState({ kind }: ApplyUnit): boolean {
+  return kind !== 'restore' && kind !== 'release' && kind !== 'done';
 }
 
 function applyEntries(
@@ -226,17 +236,7 @@ function applyMembership(host: Host, partition: Partition, entry: Entry): void {
   const hadReplica = hasReplica(partition);
   const confState = applyConfChange(partition.raft, change, entry.index);
   finish(host, partition, [entry], undefined);
-  if (hadReplica && !hasReplica(partition)) {
-    // No more entries arrive here, so callers would wait for their time-outs.
-    const refusal = noReplica(host, partition);
-    failProposals(
-      host,
-      partition,
-      outcomeUnknown(partition, "this node's replica was removed"),
-      refusal,
-    );
-    failReads(partition, refusal);
-  }
+  if (hadReplica && !hasReplica(partition)) failCallersOfRemoved(host, partition);
   host.events.emit('membershipChanged', { partitionId: partition.id, confState });
 }
 
@@ -246,9 +246,14 @@ function applySystem(
   unit: { readonly entry: Entry; readonly type: string },
 ): Promise<void> | undefined {
   const { entry, type } = unit;
+  if (type === systemTypes.range) {
+    return tryApplyStep(host, partition, entry).then((isApplied) => {
+      if (isApplied) finish(host, partition, [entry], undefined);
+      else partition.applying.units.length = 0;
+    });
+  }
   if (type !== systemTypes.checkpoint) {
-    applySystemEntry(host, partition, entry, type);
-    finish(host, partition, [entry], undefined);
+    finish(host, partition, [entry], [applySystemEntry(host, partition, entry, type)]);
     return undefined;
   }
   beginCheckpoint(host, partition);
@@ -272,6 +277,8 @@ async function restore(host: Host, partition: Partition, snapshot: Snapshot): Pr
   await partition.snapshots.taking;
   // Stays set on failure: a half-restored state must not be read.
   partition.applying.isRestoring = true;
+  partition.ranging.applied = descriptorOf(snapshot.data)?.range ?? firstRangeState;
+  partition.ranging.sinceIndex = snapshot.index;
   await restoreMachine(host, partition, snapshot);
   partition.applying.isRestoring = false;
   releaseSnapshot(host, partition, storedName(snapshot.data));
@@ -324,7 +331,7 @@ export function trimCache(host: Host, partition: Partition): void {
     trimLog(partition.raft, log.stableIndex);
     return;
   }
-  const partitionCount = host.settings.partitions + 1;
+  const partitionCount = host.partitions.size;
   const entries = shareOf(nodeCachedEntriesMax, partitionCount, cachedEntries);
   const bytes = shareOf(nodeCachedBytesMax, partitionCount, cachedBytes);
   // Each drop moves the rest of the array, so drop many entries at a time.

@@ -15,6 +15,10 @@ export const systemTypes = {
   readmission: '_readmission',
   /** The next version of the roster, encoded (`cluster/roster.ts`). Only in partition 0. */
   roster: '_roster',
+  /** A command of the partition map, encoded (`cluster/map-format.ts`). Only in partition 0. */
+  map: '_map',
+  /** This partition's step in a split or merge: an encoded `RangeStep`. */
+  range: '_range',
   /**
    * A request to the leader for a membership change (`cluster/membership-changes.ts`). Never written to a log.
    */

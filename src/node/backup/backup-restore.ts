@@ -6,11 +6,11 @@
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { invalidOption } from '../../base/errors.ts';
+import { partitionIdsOf } from '../../cluster/partition-map.ts';
 import {
   decodeSystemState,
   encodeSystemState,
   genesisState,
-  partitionIdsOf,
   type SystemState,
 } from '../../cluster/system-state.ts';
 import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
@@ -124,7 +124,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   } finally {
     await wal.close();
   }
-  return { clusterId: clusterIdOf(genesis), partitions: system.ranges.length };
+  return { clusterId: clusterIdOf(genesis), partitions: system.map.entries.size };
 }
 
 /**
@@ -145,11 +145,11 @@ async function checkBackup(backup: BackupDirectory, members: FirstMembers): Prom
     else await readThrough(piecesOfCopy(backup, copy));
   }
   if (system === undefined) throw corruptBackup('the system partition is missing');
-  const ids = partitionIdsOf(system);
+  const ids = partitionIdsOf(system.map);
   if (ids.join() !== partitions.map(({ partition }) => partition).join()) {
     throw corruptBackup('the partitions in its manifest and in its partition map differ');
   }
-  return { ...genesisState(members, 1), ranges: system.ranges };
+  return { ...genesisState(members, 1), map: system.map };
 }
 
 async function readThrough(source: AsyncGenerator): Promise<void> {

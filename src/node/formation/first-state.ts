@@ -4,15 +4,17 @@
 import { must } from '../../base/assert.ts';
 import { utf8Text } from '../../base/bytes.ts';
 import { invalidOption, KommanderError } from '../../base/errors.ts';
+import { isRetired, type PartitionMap, partitionIdsOf } from '../../cluster/partition-map.ts';
 import { decodePledge, type Pledge } from '../../cluster/pledge.ts';
 import { isRemoved, type Roster } from '../../cluster/roster.ts';
-import { genesisState, partitionIdsOf } from '../../cluster/system-state.ts';
+import { genesisState } from '../../cluster/system-state.ts';
 import type { StoredPartition, WalContents } from '../../ports/wal.ts';
-import { emptyConfState, emptyHardState } from '../../raft/types.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { checkRestored, decodeMetadata, metaKeys } from '../meta.ts';
 import type { FirstMembers, NodeSettings } from '../options.ts';
+import { newStoredPartition } from '../partition.ts';
 import { nodeRemoved } from '../roster/adoption.ts';
+import { baseDescriptor } from '../snapshots/stored-snapshots.ts';
 import {
   acceptedAgain,
   decodeGenesis,
@@ -90,7 +92,7 @@ function pledgeOf({ meta }: WalContents, nonce: string = drawNonce()): Pledge {
 }
 
 function listedGenesis(
-  { nodeId, partitions }: NodeSettings,
+  { nodeId, partitions, keyRouting }: NodeSettings,
   members: FirstMembers,
   former: Genesis | undefined,
 ): Genesis {
@@ -101,7 +103,7 @@ function listedGenesis(
     );
   }
   if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
-  const record = genesisState(members, partitions);
+  const record = genesisState(members, partitions, keyRouting);
   return former === undefined
     ? newGenesis(record, nodeId, drawNonce())
     : acceptedAgain(former, record, nodeId);
@@ -129,12 +131,18 @@ function checkFirstMembers(
   }
 }
 
-/** @throws INVALID_OPTION the options name another number of partitions than the cluster has */
+/** @throws INVALID_OPTION the options name other partitions than the cluster was formed with */
 export function checkPartitions(
-  { partitions, requiresPartitions }: NodeSettings,
+  { partitions, requiresPartitions, keyRouting }: NodeSettings,
   genesis: Genesis,
 ): void {
-  const count = genesis.record.ranges.length;
+  const { map } = genesis.record;
+  const count = map.entries.size;
+  if ((keyRouting ?? map.keyRouting) !== map.keyRouting)
+    throw invalidOption(
+      'keyRouting',
+      `is '${keyRouting}', but the cluster was formed with '${map.keyRouting}'`,
+    );
   if (requiresPartitions && count !== partitions) {
     throw invalidOption('partitions', `is ${partitions}, but the cluster was formed with ${count}`);
   }
@@ -160,37 +168,42 @@ function isReplaceable({ isComplete, origin }: Genesis, { partitions }: WalConte
  */
 export function storedPartitions(
   genesis: Genesis,
+  map: PartitionMap,
   contents: WalContents,
 ): { readonly partition: StoredPartition; readonly isNew: boolean }[] {
   const voters = genesis.record.members.map((member) => member.replicaId);
   const record = contents.meta.get(metaKeys.genesis);
   const isNewRecord =
     record === undefined || decodeGenesis(record).recordHash !== genesis.recordHash;
-  return partitionIdsOf(genesis.record).map((partitionId) => {
-    const known = isNewRecord
-      ? undefined
-      : contents.partitions.find((partition) => partition.partitionId === partitionId);
-    if (known !== undefined) return { partition: known, isNew: false };
-    // The first start writes all partitions and the genesis record in one batch, so a missing one was lost.
-    // Recreating it could lead to a second vote in the same term.
-    if (!isNewRecord) {
-      throw new KommanderError(
-        `partition ${partitionId} is missing in the store, although it was written together with the genesis record; restore the data directory from a copy, or replace the node`,
-        { code: 'WAL_CORRUPT', details: { partitionId } },
-      );
-    }
-    const confState = { ...emptyConfState, voters };
-    return {
-      partition: {
-        partitionId,
-        hardState: emptyHardState,
-        base: { index: 0, term: 0, confState, data: undefined },
-        compactedIndex: 0,
-        compactedTerm: 0,
-        lastIndex: 0,
-        termRuns: [],
-      },
+  if (isNewRecord) {
+    const members = { voters, learners: [] };
+    return partitionIdsOf(map).map((id) => ({
+      partition: newStoredPartition(id, members),
       isNew: true,
-    };
-  });
+    }));
+  }
+  const storedIds = new Set(contents.partitions.map(({ partitionId }) => partitionId));
+  const partitionId = partitionIdsOf(map).find((id) => !storedIds.has(id));
+  // A partition is written in one batch with the map that names it, so a missing one was lost. Recreating it could lead
+  // to a second vote in the same term.
+  if (partitionId !== undefined) {
+    throw new KommanderError(
+      `partition ${partitionId} is missing in the store, although it was written together with the partition map; restore the data directory from a copy, or replace the node`,
+      { code: 'WAL_CORRUPT', details: { partitionId } },
+    );
+  }
+  return contents.partitions
+    .filter((partition) => isInUse(map, partition))
+    .sort((a, b) => a.partitionId - b.partitionId)
+    .map((partition) => ({ partition, isNew: false }));
+}
+
+function isInUse(
+  map: PartitionMap,
+  { partitionId, base, lastIndex, hardState }: StoredPartition,
+): boolean {
+  if (isRetired(map, partitionId))
+    return baseDescriptor(partitionId, base)?.range?.isReleased !== true;
+  // A split may be ahead of the map. Without a vote or a log, it is left of a genesis record that was replaced.
+  return partitionId < map.nextPartitionId || lastIndex > 0 || hardState.term > 0;
 }

@@ -27,6 +27,7 @@ export function sendGenesis(
     addresses: announcedAddresses(host),
     starts: knownStarts(host),
     roster: encodeRoster(host.roster),
+    mapVersion: host.map.version,
     wantsAnswer: options?.wantsAnswer,
   });
   scheduleTurn(host);

@@ -4,7 +4,10 @@
 import { createHash } from 'node:crypto';
 import { must } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
+import { decode } from '../../base/codec.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { mapCodec } from '../../cluster/map-format.ts';
+import type { PartitionMap } from '../../cluster/partition-map.ts';
 import { decodeRoster, encodeRoster, type Roster } from '../../cluster/roster.ts';
 import {
   decodeSystemState,
@@ -122,12 +125,13 @@ export function clusterIdOf(genesis: Genesis): string {
 /**
  * Describes the options that lead to this cluster id, for an error message. Long member lists are shortened.
  */
-export function formedBy({ record: { members, ranges } }: Genesis): string {
+export function formedBy({ record: { members, map } }: Genesis): string {
   const list = members
     .map(({ nodeId, endpoint }) => (endpoint === undefined ? nodeId : `${nodeId}=${endpoint}`))
     .join();
   const shown = list.length > formedByMax ? `${list.slice(0, formedByMax)}…` : list;
-  return `${shown} with ${ranges.length} partitions`;
+  const routing = map.keyRouting === 'key' ? '' : ', routed by prefix';
+  return `${shown} with ${map.entries.size} partitions${routing}`;
 }
 
 /** The current replica id of every member, as far as this node knows. */
@@ -159,6 +163,14 @@ export function storedRoster(genesis: Genesis, meta: ReadonlyMap<string, Uint8Ar
   return bytes === undefined
     ? genesis.record
     : decodeMetadata('the roster', () => decodeRoster(bytes));
+}
+
+/** The newest partition map that a store has. @throws WAL_CORRUPT */
+export function storedMap(genesis: Genesis, meta: ReadonlyMap<string, Uint8Array>): PartitionMap {
+  const bytes = meta.get(metaKeys.map);
+  return bytes === undefined
+    ? genesis.record.map
+    : decodeMetadata('the partition map', () => decode(mapCodec, bytes));
 }
 
 export function encodeGenesis(genesis: Genesis): Uint8Array {

@@ -84,7 +84,7 @@ test('the cluster id depends on the members and the number of partitions', () =>
 test('partition 0 restores members and partition map from its snapshot, not from the options', async () => {
   const replicated = genesisState(members, 3);
   const system = genesisState(new Map([['a', 'h:1']]), 1);
-  const holder = { system, roster: system, isSystemKnown: false };
+  const holder = { system, roster: system, map: system.map, isSystemKnown: false };
   const machine = systemMachine({ system: replicated, isSystemKnown: true } as Host);
   const source = await (machine.snapshot?.() ?? assert.fail('it gives its state'));
   await systemMachine(holder as unknown as Host).restore?.(

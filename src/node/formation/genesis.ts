@@ -64,6 +64,9 @@ function isMember(host: Host, sender: GenesisAcceptance, item: GenesisItem): boo
   // Another node may have joined under the name of a removed one.
   if (isRemoved(host.roster, sender.replicaId)) return false;
   host.rosterWork.peerVersions.set(sender.nodeId, roster?.version ?? 'earlierRelease');
+  if (roster === undefined || item.mapVersion === undefined)
+    host.mapWork.peerVersions.delete(sender.nodeId);
+  else host.mapWork.peerVersions.set(sender.nodeId, item.mapVersion);
   if (roster === undefined) forgetStarts(host, sender.nodeId);
   return true;
 }

@@ -91,6 +91,7 @@ test('a lost connection is reported to the cores of all partitions at once, and 
   const parts: Partial<Record<keyof Host, unknown>> = {
     ...{ state: 'running', partitions, dirty, isTurnScheduled: true },
     reachable: new Set(['b']),
+    peerCalls: new Map(),
     replicaIds: new Map([['b', 1]]),
     snapshots: newNodeSnapshots(0),
     observe: ({ name }: { readonly name: string }) => events.push(name),

@@ -11,8 +11,11 @@ import type { Host } from '../host.ts';
 import { observeTimestamp } from '../host.ts';
 import { noteDenial } from '../membership/denials.ts';
 import type { Partition } from '../partition.ts';
+import { handleCall } from '../peer-calls/answering.ts';
+import { handleCallResponse } from '../peer-calls/calling.ts';
 import { releasePeer } from '../peers.ts';
-import { handlePropose, handleProposeResponse } from '../proposals/forwarded.ts';
+import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
+import { screenAppend } from '../ranges/screening.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
@@ -41,7 +44,7 @@ export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
  * a bug of this node and stops the replica.
  */
 function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unknown): void {
-  const partition = item.kind === 'genesis' ? undefined : host.partitions.get(item.partitionId);
+  const partition = 'partitionId' in item ? host.partitions.get(item.partitionId) : undefined;
   if (!(error instanceof MalformedBytesError) && partition !== undefined) {
     host.loop.stopPartition(partition, error);
     return;
@@ -58,8 +61,21 @@ function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
   // Knowing the cluster id is not enough: only members are accepted.
   if (!host.replicaIds.has(from)) return;
   if (!host.genesis.isComplete || host.genesis.unknownDirectories.has(from)) return;
+  if (item.kind === 'call') void handleCall(host, from, item);
+  else if (item.kind === 'callResponse') handleCallResponse(host, from, item);
+  else receiveForPartition(host, from, item);
+}
+
+function receiveForPartition(
+  host: Host,
+  from: NodeId,
+  item: Extract<FrameItem, { partitionId: number }>,
+): void {
   const partition = host.partitions.get(item.partitionId);
-  if (partition === undefined) return;
+  if (partition === undefined) {
+    if (item.kind === 'propose') refuseStray(host, from, item);
+    return;
+  }
   // A stopped replica ignores its messages, but callers still get their responses.
   const isForReplica = item.kind !== 'propose' && item.kind !== 'proposeResponse';
   if (isForReplica && partition.stopped !== undefined) {
@@ -108,7 +124,9 @@ function receiveMessage(
     return;
   }
   noteDenial(host, partition, from, message);
-  stepPartition(host, partition, message);
+  const taken =
+    message.type === 'appendEntries' ? screenAppend(host, partition, from, message) : message;
+  if (taken !== undefined) stepPartition(host, partition, taken);
   markDirty(host, partition);
 }
 

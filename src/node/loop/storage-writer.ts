@@ -245,9 +245,10 @@ function completeOne(host: Host, request: StorageRequest): void {
   partition.storage.requests -= 1;
   partition.storage.requestBytes -= request.bytes;
   if (write.base !== undefined) {
-    noteBaseStored(host, partition);
+    noteBaseStored(host, partition, write.base);
     dropPassedDraft(host, partition);
   }
+  request.onDurable?.();
   if (partition.stopped !== undefined) return;
   if (snapshot !== undefined) enqueueRestore(host, partition, snapshot);
   for (const response of responses) deliver(host, partition, response);

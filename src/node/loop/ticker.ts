@@ -5,11 +5,14 @@
 import type { Timer } from '../../ports/clock.ts';
 import { hasReady, stepDown, successors, tick, transferLeadership } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
+import { tickBalance } from '../balance/balancer.ts';
 import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
+import { tickMap } from '../map/upkeep.ts';
 import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
 import type { Partition } from '../partition.ts';
+import { expireCalls } from '../peer-calls/calling.ts';
 import { timedOut } from '../proposals/proposal-errors.ts';
 import { expireProposals } from '../proposals/proposals.ts';
 import { sweepReads } from '../reads/reads.ts';
@@ -74,6 +77,9 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   host.tickCount += 1;
   repeatGenesis(host);
   tickRoster(host);
+  tickMap(host);
+  tickBalance(host, latenessMs);
+  expireCalls(host);
   retryWrite(host);
   if (host.state === 'running' || host.state === 'closing') {
     for (const partition of host.partitions.values()) tickPartition(host, partition);

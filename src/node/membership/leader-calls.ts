@@ -2,14 +2,16 @@
 // without a replica. Everything ends at the call's deadline, and attempts are separated by pauses.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { unknownPartition } from '../../cluster/map-commands.ts';
 import type { PartitionMembers } from '../../cluster/member-plan.ts';
+import { isRetired } from '../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import { systemTypes } from '../apply/system-types.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { systemProposal } from '../proposals/proposal.ts';
 import { sendProposal } from '../proposals/proposals.ts';
-import { Wait, type WaitLimits } from '../wait.ts';
+import { type WaitLimits, waited } from '../wait.ts';
 import {
   answerAsLeader,
   answerIn,
@@ -25,6 +27,8 @@ export interface Call {
   /** Before that, the partitions are only asked for their members. */
   readonly isChanging: boolean;
 }
+
+type Limited = Pick<Call, 'host' | 'limits'>;
 
 /** The present members, and the node that leads them. */
 export interface Found extends PartitionMembers, LeaderAnswer {
@@ -42,17 +46,17 @@ export function backgroundCall(host: Host, signal?: AbortSignal): Call {
 }
 
 /** The limits of one write within the call. */
-export function writeLimits(call: Call): WaitLimits {
+export function writeLimits(call: Limited): WaitLimits {
   return within(call, call.host.settings.proposalTimeoutMs);
 }
 
 /** The limits of one question within the call. */
-export function roundTripLimits(call: Call): WaitLimits {
+export function roundTripLimits(call: Limited): WaitLimits {
   const { tickMs, electionTicks } = call.host.settings;
   return within(call, 2 * tickMs * electionTicks);
 }
 
-function within({ host, limits: { deadlineMs, signal } }: Call, timeoutMs: number): WaitLimits {
+function within({ host, limits: { deadlineMs, signal } }: Limited, timeoutMs: number): WaitLimits {
   return { deadlineMs: Math.min(deadlineMs, nowMs(host) + timeoutMs), signal };
 }
 
@@ -77,6 +81,7 @@ export async function findMembers(
     const known = attempt % 2 === 0 ? leaderNode(host, partition) : undefined;
     const asked = hint ?? known ?? peers[Math.floor(attempt / 2) % peers.length];
     checkRunning(host);
+    if (isRetired(host.map, partition.id)) throw unknownPartition(host.map, partition.id);
     const heard =
       asked === undefined
         ? { reason: 'no other node is connected' }
@@ -143,21 +148,6 @@ function foundAt(leader: NodeId, { id: partitionId }: Partition, answer: LeaderA
 export function passing(error: unknown): KommanderError {
   if (isKommanderError(error) && (error.retryable || error.code === 'UNKNOWN_NODE')) return error;
   throw error;
-}
-
-export function waited<Result>(
-  limits: WaitLimits,
-  begin: (wait: Wait<Result>) => void,
-): Promise<Result> {
-  return new Promise((resolve, reject) => {
-    const wait = new Wait<Result>(resolve, reject, limits);
-    if (wait.isSettled) return;
-    try {
-      begin(wait);
-    } catch (error) {
-      wait.fail(error as Error);
-    }
-  });
 }
 
 /**

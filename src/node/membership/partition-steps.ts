@@ -11,14 +11,18 @@ import {
   type PartitionMembers,
   planMembers,
 } from '../../cluster/member-plan.ts';
+import { isRetired, partitionIdsOf } from '../../cluster/partition-map.ts';
 import { isRemoved } from '../../cluster/roster.ts';
 import type { MembershipChange, MembershipResult } from '../../ports/calls.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import type { SetMembersResult } from '../api.ts';
+import { partitionOf } from '../host.ts';
+import { refreshMap } from '../map/committing.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { sendProposal, submitProposal } from '../proposals/proposals.ts';
+import { waited } from '../wait.ts';
 import {
   askLeader,
   type Call,
@@ -29,7 +33,6 @@ import {
   passing,
   pause,
   timedOut,
-  waited,
   writeLimits,
 } from './leader-calls.ts';
 import { membershipProposal } from './membership.ts';
@@ -80,6 +83,34 @@ export async function changePartitions(call: Call, goal: Goal): Promise<Partitio
   for (const group of [others, system])
     await eachOf(run, group, (partition) => changePartition(run, partition));
   return { steps: run.steps, partitions: shownMembers(run) };
+}
+
+/**
+ * As `changePartitions`, and then for the partitions that were made in the meantime, with the former members.
+ *
+ * @param isMeant which of those to change
+ */
+export async function changeWithNewPartitions(
+  call: Call,
+  goal: Goal,
+  isMeant: (partitionId: PartitionId) => boolean = () => true,
+): Promise<PartitionSteps> {
+  const { host } = call;
+  const done = new Set<PartitionId>();
+  const rounds: PartitionSteps[] = [];
+  for (let { partitions } = goal; partitions.length > 0; ) {
+    rounds.push(await changePartitions(call, { ...goal, partitions }));
+    for (const { id } of partitions) done.add(id);
+    await refreshMap(host, call.limits).catch((error: unknown) => {
+      throw timedOut(call, partitionOf(host, 0), passing(error).message);
+    });
+    const rest = partitionIdsOf(host.map).filter((id) => !done.has(id) && isMeant(id));
+    partitions = rest.map((id) => partitionOf(host, id));
+  }
+  return {
+    steps: rounds.flatMap((each) => each.steps),
+    partitions: rounds.flatMap((each) => each.partitions),
+  };
 }
 
 function newRun(call: Call, goal: Goal): Run {
@@ -254,6 +285,7 @@ async function eachOf(
       try {
         run.found.set(partition.id, await work(partition));
       } catch (error) {
+        if (isRetired(run.host.map, partition.id)) continue;
         run.isFailed = true;
         errors.push(error);
       }

@@ -128,16 +128,14 @@ export interface MemberParts {
   readonly readmittingIn: readonly PartitionId[];
 }
 
-export function partsOf(host: Host, nodeId: NodeId): MemberParts {
+export function partsOf(host: Host, nodeId: NodeId, partitions: readonly Partition[]): MemberParts {
   const replicaId = host.replicaIds.get(nodeId) ?? 0;
   const isIn = (list: (partition: Partition) => readonly ReplicaId[]): PartitionId[] =>
-    [...host.partitions.values()]
-      .filter((each) => list(each).includes(replicaId))
-      .map(({ id }) => id);
+    partitions.filter((each) => list(each).includes(replicaId)).map(({ id }) => id);
   return {
     voterOf: isIn(({ raft }) => raft.confState.voters),
     learnerOf: isIn(({ raft }) => raft.confState.learners),
-    readmittingIn: [...host.partitions.values()]
+    readmittingIn: partitions
       .filter(({ raft }) => formerReplicas(raft.confState, replicaId).length > 0)
       .map(({ id }) => id),
   };

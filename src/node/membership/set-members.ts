@@ -20,7 +20,12 @@ import { type Host, partitionOf } from '../host.ts';
 import { checkUpgraded, commitRoster, refreshRoster } from '../roster/committing.ts';
 import type { WaitLimits } from '../wait.ts';
 import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
-import { changePartitions, type Goal, planPartitions } from './partition-steps.ts';
+import {
+  changePartitions,
+  changeWithNewPartitions,
+  type Goal,
+  planPartitions,
+} from './partition-steps.ts';
 
 export interface SetMembersCall extends WaitLimits {
   readonly wanted: unknown;
@@ -39,7 +44,8 @@ export async function setMembers(host: Host, request: SetMembersCall): Promise<S
   const wanted = checkedWanted(request.wanted);
   const partitions = request.partitionIds.map((id) => partitionOf(host, id));
   const removes = wanted.removesOthers || [...wanted.named.values()].includes('removed');
-  if (removes && partitions.length < host.partitions.size)
+  const isForAll = partitions.length > host.map.entries.size;
+  if (removes && !isForAll)
     throw badArgument(
       'partitions',
       "a node is removed from all of them; the role 'none' takes it out of some",
@@ -69,7 +75,8 @@ export async function setMembers(host: Host, request: SetMembersCall): Promise<S
     await awaitJoins(call, roles);
     const marked = await markLeaving(call, roles, leaving);
     const leavingVersion = marked.length === 0 ? undefined : host.roster.version;
-    const made = await changePartitions(call, { ...goal, leavingVersion });
+    const change = isForAll ? changeWithNewPartitions : changePartitions;
+    const made = await change(call, { ...goal, leavingVersion });
     await dropLeaving(call, marked);
     return { ...made, removed };
   } catch (error) {

@@ -10,6 +10,8 @@ export interface Leadership {
   readonly waits: Waits<NodeId, NodeId | undefined>;
   /** The leader in the last `leaderChanged` event. */
   reported: NodeId | undefined;
+  /** The peer that last answered as the leader. A node without a replica knows no more. */
+  found: NodeId | undefined;
 }
 
 export interface Membership {
@@ -28,7 +30,7 @@ export interface Membership {
 }
 
 export function newLeadership(): Leadership {
-  return { waits: new Waits(), reported: undefined };
+  return { waits: new Waits(), reported: undefined, found: undefined };
 }
 
 export function newMembership(): Membership {

@@ -12,7 +12,9 @@ import { isReserved, systemTypes } from '../apply/system-types.ts';
 import type { Host } from '../host.ts';
 import { answerMembers, decodeLeaderQuestion } from '../membership/members-answer.ts';
 import type { Partition } from '../partition.ts';
+import { partitionMoved } from '../ranges/fence.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
+import { scheduleTurn } from '../turns.ts';
 import { answerRefusal } from './forwarding.ts';
 import { outgoingPayloadFrom } from './payload.ts';
 import { Proposal } from './proposal.ts';
@@ -29,7 +31,8 @@ export function handlePropose(
   const origin = { kind: 'peer', peer, requestId: item.requestId } as const;
   const payloads = item.payloads.map(outgoingPayloadFrom);
   const isBatch = payloads.length > 1;
-  const proposal = new Proposal(payloads, { isBatch, mayForward: false, origin });
+  const { rangeVersion } = item;
+  const proposal = new Proposal(payloads, { isBatch, mayForward: false, origin, rangeVersion });
   try {
     if (partition.stopped !== undefined) throw partition.stopped;
     if (partition.raft.transferee !== undefined) {
@@ -47,7 +50,18 @@ export function handlePropose(
   } catch (error) {
     if (!(error instanceof KommanderError)) throw error;
     answerRefusal(host, partition, origin, error);
+    scheduleTurn(host);
   }
+}
+
+/** Refuses a proposal for a partition that this node does not have yet, or no longer has. */
+export function refuseStray(
+  host: Host,
+  peer: NodeId,
+  { partitionId: id, requestId }: ProposeItem,
+): void {
+  answerRefusal(host, { id }, { kind: 'peer', peer, requestId }, partitionMoved(id));
+  scheduleTurn(host);
 }
 
 /**

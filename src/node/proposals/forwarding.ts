@@ -27,6 +27,7 @@ export function forward(
     partitionId: partition.id,
     requestId,
     payloads: proposal.payloads.map(encodePayload),
+    rangeVersion: proposal.rangeVersion || undefined,
   });
 }
 
@@ -39,6 +40,7 @@ const forwardedErrors: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'UNKNOWN_NODE',
   'MEMBERSHIP_REFUSED',
+  'PARTITION_MOVED',
 ]);
 
 /**
@@ -61,7 +63,7 @@ export function answerAppended(
 
 export function answerRefusal(
   host: Host,
-  partition: Partition,
+  partition: Pick<Partition, 'id'>,
   origin: PeerOrigin,
   error: KommanderError,
 ): void {

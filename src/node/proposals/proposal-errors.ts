@@ -26,12 +26,12 @@ export function noLeader(partition: Partition): KommanderError {
 export function noReplica(host: Host, partition: Partition): KommanderError {
   const members = nodesOf(host, membersOf(partition.raft.confState));
   return new KommanderError(
-    `this node has no replica of partition ${partition.id}; ask ${members.join(', ')}`,
+    `this node has no replica of partition ${partition.id}; ${members.length === 0 ? 'use route, or ask another node' : `ask ${members.join(', ')}`}`,
     { code: 'NO_REPLICA', details: { partitionId: partition.id, members } },
   );
 }
 
-export function dropped(partition: Partition): KommanderError {
+export function dropped(partition: Pick<Partition, 'id'>): KommanderError {
   return new KommanderError(
     `the leader of partition ${partition.id} is giving up its leadership; nothing was written, try again`,
     { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },

@@ -42,6 +42,8 @@ interface Handling {
   /** Whether another node may append it. */
   readonly mayForward: boolean;
   readonly origin: ProposalOrigin;
+  /** The version of the partition's range by which it was routed (default 0). */
+  readonly rangeVersion?: number | undefined;
 }
 
 export class Proposal implements Handling {
@@ -54,6 +56,7 @@ export class Proposal implements Handling {
   readonly isBatch: boolean;
   readonly mayForward: boolean;
   readonly origin: ProposalOrigin;
+  readonly rangeVersion: number;
   /** The leader that it was forwarded to last. */
   forwardedTo: NodeId | undefined = undefined;
   /** Index of its first entry; 0 until it is appended. */
@@ -62,7 +65,10 @@ export class Proposal implements Handling {
   /** The results so far, when a batch is applied in parts. */
   results: unknown[] | undefined = undefined;
 
-  constructor(payloads: readonly OutgoingPayload[], { isBatch, mayForward, origin }: Handling) {
+  constructor(
+    payloads: readonly OutgoingPayload[],
+    { isBatch, mayForward, origin, rangeVersion = 0 }: Handling,
+  ) {
     let bytes = 0;
     for (const payload of payloads) bytes += payload.byteLength;
     const [first] = payloads;
@@ -73,6 +79,7 @@ export class Proposal implements Handling {
     this.isBatch = isBatch;
     this.mayForward = mayForward;
     this.origin = origin;
+    this.rangeVersion = rangeVersion;
   }
 }
 
@@ -109,8 +116,13 @@ export function checkpointProposal(wait: Wait<CommitResult>, mayForward = false)
   return new Proposal([payload], { isBatch: false, mayForward, origin: new LocalOrigin(wait) });
 }
 
-/** A proposal of one of the library's own types, which any leader may take. */
-export function systemProposal(type: string, data: Uint8Array, origin: ProposalOrigin): Proposal {
+/** A proposal of one of the library's own types. */
+export function systemProposal(
+  type: string,
+  data: Uint8Array,
+  origin: ProposalOrigin,
+  mayForward = true,
+): Proposal {
   const payload = new OutgoingPayload(typeBytes(type), data);
-  return new Proposal([payload], { isBatch: false, mayForward: true, origin });
+  return new Proposal([payload], { isBatch: false, mayForward, origin });
 }

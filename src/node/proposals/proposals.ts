@@ -16,6 +16,7 @@ import { systemTypes } from '../apply/system-types.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
 import { proposeMembershipChange } from '../membership/membership.ts';
 import type { Partition } from '../partition.ts';
+import { isAtVersion, isFenced, partitionMoved, proposeStep } from '../ranges/fence.ts';
 import { stampedCheckpoint } from '../snapshots/retention.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
 import { markDirty } from '../turns.ts';
@@ -79,6 +80,8 @@ export function sendProposal(
   proposal: Proposal,
   peer: NodeId,
 ): void {
+  // No timer would end the wait.
+  if (!host.partitions.has(partition.id)) throw partitionMoved(partition.id);
   if (partition.proposals.systemCount >= systemProposalsMax) throw queueFull(host, partition);
   count(partition, proposal);
   forward(host, partition, proposal, peer);
@@ -106,7 +109,7 @@ export function drainProposals(host: Host, partition: Partition): void {
     refuseQueue(host, partition);
     return;
   }
-  while (proposals.queue.length > 0) {
+  while (proposals.queue.length > 0 && !isFenced(partition)) {
     const { end, bytes } = firstBatch(host, partition);
     if (!hasRoomFor(raft, bytes)) return;
     appendBatch(host, partition, proposals.queue.slice(0, end));
@@ -119,21 +122,29 @@ function refuseQueue(host: Host, partition: Partition): void {
   for (const proposal of refused) refuse(host, partition, proposal, diskFull(host, partition));
 }
 
-/** How many of the first proposals are encoded as one run. A membership change is an entry of another kind, and goes alone. */
+/** How many of the first proposals are encoded as one run. They are appended or refused together. */
 function firstBatch(
   host: Host,
-  { proposals: { queue } }: Partition,
+  partition: Partition,
 ): { readonly end: number; readonly bytes: number } {
   let bytes = 0;
   let end = 0;
+  const { queue } = partition.proposals;
+  const areMoved = isMoved(partition, queue[0] as Proposal);
   for (const proposal of queue) {
-    const isAlone = proposal.systemType === systemTypes.membership;
+    if (isMoved(partition, proposal) !== areMoved) break;
+    const { systemType } = proposal;
+    const isAlone = systemType === systemTypes.membership || systemType === systemTypes.range;
     if (end > 0 && (isAlone || bytes + proposal.bytes > host.settings.appendBytesMax)) break;
     bytes += proposal.bytes;
     end += 1;
     if (isAlone) break;
   }
   return { end, bytes };
+}
+
+function isMoved(partition: Partition, { systemType, rangeVersion }: Proposal): boolean {
+  return systemType === undefined && !isAtVersion(partition, rangeVersion);
 }
 
 /**
@@ -165,11 +176,14 @@ function appendBatch(host: Host, partition: Partition, batch: readonly Proposal[
   }
 }
 
-/** @throws MEMBERSHIP_REFUSED, INVALID_ARGUMENT, UNKNOWN_NODE */
+/** @throws MEMBERSHIP_REFUSED, INVALID_ARGUMENT, UNKNOWN_NODE, PARTITION_MOVED, PARTITION_BUSY */
 function append(host: Host, partition: Partition, batch: readonly Proposal[]): ProposeOutcome {
   const payloads: OutgoingPayload[] = [];
   for (const proposal of batch) {
     if (isAbandoned(proposal)) continue;
+    if (isMoved(partition, proposal)) throw partitionMoved(partition.id);
+    if (proposal.systemType === systemTypes.range)
+      return proposeStep(host, partition, proposal.payloads);
     if (proposal.systemType === systemTypes.membership) {
       return proposeMembershipChange(host, partition, proposal.payloads);
     }

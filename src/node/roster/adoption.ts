@@ -115,7 +115,7 @@ function forgetMember(host: Host, nodeId: NodeId): void {
   for (const table of [
     ...[host.replicaIds, host.addresses, host.starts],
     ...[genesis.admissions, genesis.unknownDirectories],
-    ...[rosterWork.peerVersions, rosterWork.emptied],
+    ...[rosterWork.peerVersions, rosterWork.emptied, host.mapWork.peerVersions],
   ]) {
     table.delete(nodeId);
   }

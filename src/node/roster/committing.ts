@@ -15,11 +15,11 @@ import {
   passing,
   pause,
   roundTripLimits,
-  waited,
 } from '../membership/leader-calls.ts';
 import { membershipRefused } from '../membership/membership.ts';
 import { LocalOrigin, systemProposal } from '../proposals/proposal.ts';
 import { sendProposal, submitProposal } from '../proposals/proposals.ts';
+import { waited } from '../wait.ts';
 
 /**
  * Resolves when this node knows a roster that needs no change.

@@ -2,6 +2,7 @@
 // it was admitted. The roster says what is left to do, so the work continues after a restart.
 
 import { isKommanderError } from '../../base/errors.ts';
+import { isEverywhere, isRetired, partitionIdsOf } from '../../cluster/partition-map.ts';
 import {
   isJoining,
   memberNamed,
@@ -11,9 +12,10 @@ import {
   withPhases,
 } from '../../cluster/roster.ts';
 import { ownEndpoint } from '../formation/endpoints.ts';
-import type { Host } from '../host.ts';
+import { type Host, partitionOf } from '../host.ts';
+import { refreshMap } from '../map/committing.ts';
 import { backgroundCall, type Call, pause } from '../membership/leader-calls.ts';
-import { changePartitions } from '../membership/partition-steps.ts';
+import { changeWithNewPartitions, type Goal } from '../membership/partition-steps.ts';
 import { hasReplica } from '../partition.ts';
 import { commitRoster } from './committing.ts';
 
@@ -61,15 +63,22 @@ export function afterMove(host: Host, roster: Roster): Roster | undefined {
 }
 
 async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promise<void> {
-  const partitions = [...call.host.partitions.values()];
+  const { host } = call;
+  await refreshMap(host, call.limits);
+  const isMeant = (id: number): boolean => isEverywhere(host.map, id);
+  const partitions = partitionIdsOf(host.map)
+    .filter(isMeant)
+    .map((id) => partitionOf(host, id));
   const role = phase === 'joiningAsVoter' ? 'voter' : 'learner';
-  await changePartitions(call, {
+  const goal: Goal = {
     partitions,
     roles: new Map([[nodeId, role]]),
-    replicaIds: call.host.replicaIds,
-  });
+    replicaIds: host.replicaIds,
+  };
+  await changeWithNewPartitions(call, goal, isMeant);
   for (const partition of partitions) {
-    while (!hasReplica(partition)) await pause(call, partition, `${nodeId} must catch up first`);
+    while (!hasReplica(partition) && !isRetired(host.map, partition.id))
+      await pause(call, partition, `${nodeId} must catch up first`);
   }
   await commitRoster(call, (roster) =>
     withPhases(roster, (each) =>

@@ -4,7 +4,13 @@ import { KommanderError } from '../../base/errors.ts';
 import type { Snapshot } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
-import { descriptorOf, type SnapshotDescriptor, storedName } from './snapshot-descriptor.ts';
+import { emptyMachine } from '../ranges/range-machine.ts';
+import {
+  descriptorOf,
+  receivedPlace,
+  type SnapshotDescriptor,
+  storedName,
+} from './snapshot-descriptor.ts';
 import { storedData } from './snapshot-stream.ts';
 import { durableIndexOf, settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot } from './stored-snapshots.ts';
@@ -80,9 +86,18 @@ export async function restoreBase(
     machine,
     snapshots: { latest: snapshot },
   } = partition;
+  if (partition.ranging.applied.isReleased) {
+    // A crash may have come before its own store was emptied.
+    if (machine?.appliedIndex !== undefined) await emptyMachine(host, partition);
+    return;
+  }
   const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
   const neededIndex = descriptor?.machineIndex ?? 0;
-  if (durableIndex !== undefined && durableIndex >= neededIndex) {
+  // A store that was emptied when its replica moved away has kept its index, and may not have restored this snapshot yet.
+  const isReceived = receivedPlace(descriptor?.stored?.name ?? '') !== undefined;
+  const mayBeEmpty =
+    isReceived && machine?.restoreRange !== undefined && durableIndex === neededIndex;
+  if (durableIndex !== undefined && durableIndex >= neededIndex && !mayBeEmpty) {
     partition.applying.machineIndex = durableIndex;
     return;
   }

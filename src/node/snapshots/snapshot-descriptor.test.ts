@@ -63,7 +63,7 @@ test('a descriptor that is truncated, too long or inconsistent is refused', () =
 });
 
 test('a newer version or an unknown part is not reported as corruption', () => {
-  const newer = encodeDescriptor(stored).with(0, 2);
+  const newer = encodeDescriptor(stored).with(0, 3);
   assert.throws(() => decodeDescriptor(newer), { code: 'WAL_VERSION' });
   const parts = [...stored.parts, { name: 'sessions', byteLength: 0 }];
   const bytes = encodeDescriptor({ ...stored, parts });

@@ -2,12 +2,14 @@
 // message (docs/internals/log-format.md, "Snapshots").
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
+import { flag, optional, record, whole } from '../../base/codec.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { SnapshotFacts } from '../../ports/snapshot-store.ts';
 import type { SnapshotIdentity } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
+import type { RangeState } from '../ranges/state.ts';
 
 /** A snapshot in a `SnapshotStore`. */
 export interface NamedSnapshot extends SnapshotFacts {
@@ -33,18 +35,29 @@ export interface SnapshotDescriptor {
   readonly machineIndex: LogIndex;
   /** The sections of the bytes, in order and without gaps. Later versions may add some. */
   readonly parts: readonly SnapshotPart[];
+  /** Absent for a state that no split, merge or release has touched. */
+  readonly range?: RangeState;
 }
 
 /** The part that the state machine's `snapshot()` produced. */
 export const machinePart = 'machine';
 
 const formatVersion = 1;
+/** The format with `range`. Other snapshots keep the first one, which all releases read. */
+const rangeFormatVersion = 2;
+const rangeCodec = record<RangeState>({
+  version: whole,
+  sealedFor: optional(whole),
+  isReleased: flag,
+});
 const partsMax = 64;
 
 export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
-  const { stored, clock, machineIndex, parts } = descriptor;
+  const { stored, clock, machineIndex, parts, range } = descriptor;
   const writer = new ByteWriter(128);
-  writer.uint8(formatVersion);
+  const hasRange = range !== undefined && (range.version > 0 || range.isReleased);
+  writer.uint8(hasRange ? rangeFormatVersion : formatVersion);
+  if (hasRange) rangeCodec.write(writer, range);
   writer.text(stored?.name ?? '');
   writer.uint53(stored?.byteLength ?? 0);
   writer.uint32(stored?.checksum ?? 0);
@@ -66,7 +79,11 @@ export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
 export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
-  if (version !== formatVersion) throw newerVersion(`format ${version}`);
+  if (version !== formatVersion && version !== rangeFormatVersion)
+    throw newerVersion(`format ${version}`);
+  const range = version === formatVersion ? undefined : rangeCodec.read(reader);
+  if (range?.version === 0 && !range.isReleased)
+    throw new MalformedBytesError('a first range in the format of later ones');
   const name = reader.text();
   const metadata = { byteLength: reader.uint53(), checksum: reader.uint32() };
   const clock = reader.uint53();
@@ -89,7 +106,8 @@ export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   const unknown = parts.find((part) => part.name !== machinePart);
   if (unknown !== undefined) throw newerVersion(`part "${unknown.name}"`);
   if (parts.length > 1) throw new MalformedBytesError('a snapshot has the same part twice');
-  return { stored: name === '' ? undefined : { name, ...metadata }, clock, machineIndex, parts };
+  const stored = name === '' ? undefined : { name, ...metadata };
+  return { stored, clock, machineIndex, parts, ...(range && { range }) };
 }
 
 /**

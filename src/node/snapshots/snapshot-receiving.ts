@@ -5,6 +5,7 @@
 import { crc32 } from 'node:zlib';
 import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import { changeAt } from '../../cluster/partition-map.ts';
 import type { SnapshotFacts, SnapshotReader, SnapshotWriter } from '../../ports/snapshot-store.ts';
 import { Lane, type NodeId, type SnapshotPieceItem } from '../../ports/transport.ts';
 import { refuseSnapshot } from '../../raft/raft.ts';
@@ -18,6 +19,7 @@ import {
   encodeDescriptor,
   receivedName,
   receivedPlace,
+  type SnapshotDescriptor,
 } from './snapshot-descriptor.ts';
 import { isSame, transmit } from './snapshot-pieces.ts';
 import { isHostStopped } from './snapshots.ts';
@@ -60,7 +62,7 @@ export function beginSnapshotReceive(
     return;
   }
   const announced = readAnnouncement(host, partition, message);
-  if (announced === undefined) return;
+  if (announced === undefined || isTooEarly(host, partition, announced.descriptor)) return;
   if (present !== undefined && !present.isOver && isSame(present.identity, announced.identity)) {
     present.from = from;
     present.message = message;
@@ -91,6 +93,20 @@ export function beginSnapshotReceive(
   partition.snapshots.receiving = partition.snapshots.receiving.then(() =>
     receiveAll(host, partition, receive),
   );
+}
+
+/**
+ * Whether the replica must wait for a later announcement. Until a quorum has stored the new partition of a split, the logs of
+ * its source are the copies of that range, and no snapshot may replace them.
+ */
+function isTooEarly(
+  { map }: Host,
+  { id, raft }: Partition,
+  { range }: SnapshotDescriptor,
+): boolean {
+  if (range === undefined || raft.log.lastIndex === 0) return false;
+  const change = changeAt(map, range.version);
+  return map.version < range.version || (change?.kind === 'split' && change.sourceId === id);
 }
 
 /** @returns undefined when the announcement was refused */

@@ -18,6 +18,7 @@ import { allowCompaction, membersIndex } from './retention.ts';
 import {
   encodeDescriptor,
   machinePart,
+  type NamedSnapshot,
   ownName,
   type SnapshotDescriptor,
   storedName,
@@ -40,7 +41,7 @@ interface Place {
   readonly index: LogIndex;
   readonly term: Term;
   readonly confState: ConfState;
-  readonly descriptor: Pick<SnapshotDescriptor, 'clock' | 'machineIndex'>;
+  readonly descriptor: Pick<SnapshotDescriptor, 'clock' | 'machineIndex' | 'range'>;
 }
 
 /**
@@ -63,7 +64,9 @@ export function takeCheckpoint(
     storeBase(host, partition, base, membersIndex(host, entry));
     return undefined;
   }
-  if (machine.appliedIndex !== undefined) return markDurable(host, partition, position, machine);
+  // The base of a sealed partition must remain a snapshot: the target of its merge reads it.
+  if (machine.appliedIndex !== undefined && partition.ranging.applied.sealedFor === undefined)
+    return markDurable(host, partition, position, machine);
   // Without `snapshot()`, a restart needs the whole log.
   if (machine.snapshot === undefined) return undefined;
   return takeSnapshot(host, partition, position);
@@ -82,6 +85,8 @@ export function takeDueSnapshot(
   const { raft } = partition;
   const { lastApplied: index } = partition.applying;
   if (why === 'peer' && partition.snapshots.latest !== undefined) return undefined;
+  // It would get the name of the stored one.
+  if (partition.snapshots.latest?.index === index) return undefined;
   const term = termAt(raft.log, index);
   // A snapshot from the leader has replaced the log in the meantime. It also serves those that wait for this one.
   if (term === undefined) return undefined;
@@ -105,10 +110,11 @@ async function markDurable(
   // If the store has every entry given to the machine, the rest up to `position` does not concern the machine.
   const index = durableIndex >= givenIndex ? position.index : durableIndex;
   const term = termAt(log, index);
-  // The members at `index` are unknown if they changed later. Leave it to the next checkpoint.
-  if (index < confIndex || term === undefined) return;
+  const { applied: range, sinceIndex } = partition.ranging;
+  // The members and the range at `index` are unknown if they changed later. Leave it to the next checkpoint.
+  if (index < Math.max(confIndex, sinceIndex) || term === undefined) return;
   const machineIndex = Math.min(givenIndex, durableIndex);
-  const data = encodeDescriptor({ stored: undefined, clock, machineIndex, parts: [] });
+  const data = encodeDescriptor({ stored: undefined, clock, machineIndex, parts: [], range });
   storeBase(host, partition, { index, term, confState, data });
 }
 
@@ -154,7 +160,7 @@ function takeSnapshot(
   const place = {
     ...position,
     confState: raft.confState,
-    descriptor: { clock, machineIndex },
+    descriptor: { clock, machineIndex, range: partition.ranging.applied },
   };
   const { promise, resolve } = Promise.withResolvers<void>();
   partition.snapshots.taking = promise;
@@ -261,21 +267,32 @@ async function write(
   place: Place,
   stream: StateStream,
 ): Promise<Uint8Array | undefined> {
-  const { snapshots } = host.wal;
   const name = ownName(partition.id, place);
   const { log } = partition.raft;
   // A snapshot from the leader may replace the log before this one is complete.
   const isOver = (): boolean =>
     isHostStopped(host) || partition.stopped !== undefined || place.index < log.compactedIndex;
-  const writer = await snapshots.create(name);
+  const stored = await writeState(host, stream, { name, isOver });
+  if (stored === undefined) return undefined;
+  partition.snapshots.names.add(name);
+  const parts = [{ name: machinePart, byteLength: stored.byteLength }];
+  return encodeDescriptor({ stored, ...place.descriptor, parts });
+}
+
+/**
+ * Writes a state to the store of snapshots. @returns undefined if `isOver` ended it
+ *
+ * @throws StateStreamError, DISK_FULL, WAL_FAILED
+ */
+export async function writeState(
+  host: Host,
+  stream: StateStream,
+  { name, isOver }: { readonly name: string; readonly isOver: () => boolean },
+): Promise<NamedSnapshot | undefined> {
+  const writer = await host.wal.snapshots.create(name);
   try {
     const byteLength = await appendAll(writer, stream, isOver);
-    if (byteLength !== undefined) {
-      const metadata = await writer.finish();
-      partition.snapshots.names.add(name);
-      const parts = [{ name: machinePart, byteLength }];
-      return encodeDescriptor({ stored: { name, ...metadata }, ...place.descriptor, parts });
-    }
+    if (byteLength !== undefined) return { name, ...(await writer.finish()) };
   } catch (error) {
     await discarded(host, writer.discard());
     throw error;
@@ -345,6 +362,13 @@ export function wantSnapshot(host: Host, partition: Partition, why: 'peer' | 'ch
   partition.applying.units.push({ kind: 'snapshot', why });
   host.toApply.add(partition);
   markDirty(host, partition);
+}
+
+/** Queues a snapshot unless one at `index` or later is stored, or the disk has just refused one. */
+export function wantSnapshotFrom(host: Host, partition: Partition, index: LogIndex): void {
+  const { latest, forPeerNotBeforeMs } = partition.snapshots;
+  if ((latest?.index ?? 0) < index && nowMs(host) >= forPeerNotBeforeMs)
+    wantSnapshot(host, partition, 'checkpoint');
 }
 
 /**

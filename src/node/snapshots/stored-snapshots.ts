@@ -26,9 +26,14 @@ export function releaseSnapshot(host: Host, partition: Partition, name: string |
 }
 
 /** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
-export function noteBaseStored(host: Host, partition: Partition): void {
-  partition.storage.baseNames.shift();
+export function noteBaseStored(host: Host, partition: Partition, base: LogBase): void {
+  const { storage } = partition;
+  storage.baseNames.shift();
+  storage.durableBase = descriptorOf(base.data);
   sweepSnapshots(host, partition);
+  if (storage.durableBase?.range?.isReleased !== true) return;
+  partition.applying.units.push({ kind: 'release' });
+  host.toApply.add(partition);
 }
 
 /** Removes the snapshots that are no longer needed. */

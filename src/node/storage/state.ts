@@ -1,6 +1,7 @@
 // The state that a partition keeps for its storage requests.
 
 import type { HardState, LogIndex } from '../../raft/types.ts';
+import type { SnapshotDescriptor } from '../snapshots/snapshot-descriptor.ts';
 
 export interface PartitionStorage {
   /** The hard state with the last term and vote that were passed to the store. */
@@ -17,4 +18,6 @@ export interface PartitionStorage {
    * Names of the snapshots that bases refer to: first that of the durable base, then those of the queued ones.
    */
   readonly baseNames: (string | undefined)[];
+  /** What the durable base says about the state. */
+  durableBase: SnapshotDescriptor | undefined;
 }

@@ -50,7 +50,7 @@ export function noteBase(partition: Partition, base: LogBase): void {
 export function enqueueBase(
   host: Host,
   partition: Partition,
-  parts: Partial<Pick<PartitionWrite, 'base' | 'compactThroughIndex'>>,
+  parts: Partial<Omit<PartitionWrite, 'partitionId' | 'entries'>>,
 ): void {
   if (parts.base !== undefined) noteBase(partition, parts.base);
   enqueue(host, {
@@ -61,6 +61,26 @@ export function enqueueBase(
     snapshot: undefined,
   });
   markDirty(host, partition);
+}
+
+/**
+ * Stores the commit index, which usually waits for an idle disk. Resolves when that and all requests before it are durable;
+ * never, if the node fails first.
+ */
+export function enqueueCommit(host: Host, partition: Partition): Promise<void> {
+  const { prevHardState: hardState } = partition.raft;
+  const write = partitionWrite(partition.id, { hardState });
+  return new Promise((onDurable) => {
+    enqueue(host, {
+      partition,
+      write,
+      mustSync: true,
+      responses: [],
+      snapshot: undefined,
+      onDurable,
+    });
+    markDirty(host, partition);
+  });
 }
 
 /** A partition's part of a batch. Fields missing in `parts` leave the stored values unchanged. */

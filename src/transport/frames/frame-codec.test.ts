@@ -158,6 +158,15 @@ const codes = Object.keys(errorCatalogue) as ErrorCode[];
 const checksum = fc.nat(0xffff_ffff);
 const snapshotIdentity = fc.record({ index: number, byteLength: number, checksum });
 
+const refused = fc.option(
+  fc.record({
+    code: fc.constantFrom(...codes),
+    message: text,
+    details: fc.dictionary(fc.string({ minLength: 1, maxLength: 9 }), fact, { maxKeys: 4 }),
+  }),
+  { nil: undefined },
+);
+
 const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameItem> } = {
   raft: fc.record({
     kind: fc.constant('raft'),
@@ -191,26 +200,29 @@ const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameItem> } =
     partitionId,
     requestId: number,
     payloads: fc.array(bytes, { maxLength: 4 }),
+    rangeVersion: number.map((version) => version || undefined),
   }),
   proposeResponse: fc.record({
     kind: fc.constant('proposeResponse'),
     partitionId,
     requestId: number,
     appended: fc.option(fc.record({ firstIndex: number, term: number }), { nil: undefined }),
-    refused: fc.option(
-      fc.record({
-        code: fc.constantFrom(...codes),
-        message: text,
-        details: fc.dictionary(fc.string({ minLength: 1, maxLength: 9 }), fact, { maxKeys: 4 }),
-      }),
-      { nil: undefined },
-    ),
+    refused,
+  }),
+  call: fc.record({ kind: fc.constant('call'), requestId: number, topic: text, bytes }),
+  callResponse: fc.record({
+    kind: fc.constant('callResponse'),
+    requestId: number,
+    bytes,
+    refused,
+    mayHaveCommitted: fc.boolean(),
   }),
   genesis: fc.record({
     kind: fc.constant('genesis'),
     recordHash: text,
     complete: fc.boolean(),
     roster: fc.option(fc.uint8Array({ minLength: 1 }), { nil: undefined }),
+    mapVersion: fc.option(number, { nil: undefined }),
     wantsAnswer: fc.constantFrom(true, undefined),
     acceptances: fc.array(fc.record({ nodeId: text, nonce: text, replicaId: replica }), {
       maxLength: 3,

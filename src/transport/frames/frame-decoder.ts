@@ -159,7 +159,8 @@ function readFrequentItem(
 ): FrameItem | undefined {
   if (field === itemField.propose) {
     const [requestId, payloads] = [fields.number(1), fields.repeatedBytes(2)];
-    return { kind: 'propose', partitionId, requestId, payloads };
+    const rangeVersion = fields.number(3) || undefined;
+    return { kind: 'propose', partitionId, requestId, payloads, rangeVersion };
   }
   if (field === itemField.proposeResponse) return readProposeResponse(partitionId, fields);
   const message = readMessage(field, fields);

@@ -272,8 +272,9 @@ function appendParts(
 }
 
 function proposeParts(item: ProposeItem, scratch: Uint8Array): LongItem {
-  const { partitionId, requestId, payloads: parts } = item;
-  const head = scratch.subarray(0, putNumber(scratch, 0, 1, requestId));
+  const { partitionId, requestId, payloads: parts, rangeVersion = 0 } = item;
+  const end = putNumber(scratch, putNumber(scratch, 0, 1, requestId), 3, rangeVersion);
+  const head = scratch.subarray(0, end);
   return { partitionId, field: itemField.propose, head, partField: 2, parts };
 }
 

@@ -23,7 +23,7 @@ export function encodeItem(item: FrameItem): Uint8Array {
   const name: NonNullable<GeneratedItem['item']['case']> =
     item.kind === 'raft' ? item.message.type : item.kind;
   const init = {
-    partitionId: item.kind === 'genesis' ? 0 : item.partitionId,
+    partitionId: 'partitionId' in item ? item.partitionId : 0,
     item: { case: name, value: fieldsOf(item) },
   };
   // 64-bit fields are declared as bigint; numbers are written as well.
@@ -32,7 +32,7 @@ export function encodeItem(item: FrameItem): Uint8Array {
 
 function fieldsOf(item: FrameItem): object {
   if (item.kind === 'raft') return item.message;
-  if (item.kind !== 'proposeResponse' || item.refused === undefined) return item;
+  if (!('refused' in item) || item.refused === undefined) return item;
   const { details, ...refused } = item.refused;
   return { ...item, refused: { ...refused, detailsJson: JSON.stringify(details) } };
 }
@@ -88,7 +88,14 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         starts: item.value.starts.length === 0 ? undefined : plain(item.value).starts,
         roster: item.value.roster.byteLength === 0 ? undefined : ownedBytes(item.value.roster),
         wantsAnswer: item.value.wantsAnswer || undefined,
+        mapVersion: plain(item.value.mapVersion),
       };
+    case 'call':
+      return { kind: item.case, ...plain(item.value), bytes: ownedBytes(item.value.bytes) };
+    case 'callResponse': {
+      const [bytes, refused] = [ownedBytes(item.value.bytes), refusalFrom(item.value.refused)];
+      return { kind: item.case, ...plain(item.value), bytes, refused };
+    }
     default:
       return undefined;
   }

@@ -136,6 +136,7 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
     partitionId: 1,
     requestId: 71,
     payloads: [encodePayload(payload('put', 'hello'))],
+    rangeVersion: 2,
   },
   proposeResponse: {
     kind: 'proposeResponse',
@@ -163,6 +164,15 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
     ],
     roster: Uint8Array.of(1, 3, 0, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
     wantsAnswer: true,
+    mapVersion: 4,
+  },
+  call: { kind: 'call', requestId: 72, topic: 'snapshot', bytes: Uint8Array.of(1) },
+  callResponse: {
+    kind: 'callResponse',
+    requestId: 72,
+    bytes: new Uint8Array(0),
+    refused: undefined,
+    mayHaveCommitted: false,
   },
 };
 

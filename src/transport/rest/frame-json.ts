@@ -59,6 +59,8 @@ export const itemRoutes: Readonly<Record<ItemKind, string>> = {
   propose: '/v1/raft/propose',
   proposeResponse: '/v1/raft/propose-response',
   genesis: '/v1/raft/genesis',
+  call: '/v1/raft/call',
+  callResponse: '/v1/raft/call-response',
 };
 
 const int32Max = 2_147_483_647;
@@ -104,6 +106,10 @@ const errorDetails: JsonCodec<ErrorDetails> = {
     return json;
   },
 };
+
+const refused = optional(
+  record({ code: errorCode, message: text(sentenceCharsMax), details: errorDetails }),
+);
 
 const envelope = { from: replicaId, to: replicaId, term: number };
 
@@ -168,14 +174,17 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
     receivedBytes: number,
     isBroken: flag,
   },
-  propose: { partitionId, requestId: number, payloads: list(payloadCodec) },
+  propose: {
+    partitionId,
+    requestId: number,
+    payloads: list(payloadCodec),
+    rangeVersion: optional(number),
+  },
   proposeResponse: {
     partitionId,
     requestId: number,
     appended: optional(record({ firstIndex: number, term: number })),
-    refused: optional(
-      record({ code: errorCode, message: text(sentenceCharsMax), details: errorDetails }),
-    ),
+    refused,
   },
   genesis: {
     recordHash: shortText,
@@ -199,7 +208,10 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
     ),
     roster: optional(base64),
     wantsAnswer: optional(flag),
+    mapVersion: optional(number),
   },
+  call: { requestId: number, topic: shortText, bytes: base64 },
+  callResponse: { requestId: number, bytes: base64, refused, mayHaveCommitted: flag },
 };
 
 const codecOfRoute: ReadonlyMap<string, JsonCodec<FrameItem>> = new Map([
@@ -222,7 +234,7 @@ export function itemBytes(item: FrameItem): number {
 }
 
 function dataBytes(item: FrameItem): number {
-  if (item.kind === 'snapshotPiece') return item.bytes.byteLength;
+  if ('bytes' in item) return item.bytes.byteLength;
   if (item.kind === 'propose')
     return sumOf(item.payloads, ({ byteLength }) => byteLength + entryOverheadBytes);
   if (item.kind !== 'raft') return 0;

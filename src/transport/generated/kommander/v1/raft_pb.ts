@@ -13,7 +13,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kommander/v1/raft.proto.
  */
 export const file_kommander_v1_raft: GenFile = /*@__PURE__*/
-  fileDesc("Chdrb21tYW5kZXIvdjEvcmFmdC5wcm90bxIMa29tbWFuZGVyLnYxImQKBUZyYW1lEhEKCXRpbWVzdGFtcBgBIAEoBBImCgVpdGVtcxgCIAMoCzIXLmtvbW1hbmRlci52MS5GcmFtZUl0ZW0SDQoFcHJvb2YYAyABKAwSEQoJc2lnbmF0dXJlGA8gASgMIt4ICglGcmFtZUl0ZW0SFAoMcGFydGl0aW9uX2lkGAEgASgNEjUKDmFwcGVuZF9lbnRyaWVzGAIgASgLMhsua29tbWFuZGVyLnYxLkFwcGVuZEVudHJpZXNIABJGChdhcHBlbmRfZW50cmllc19yZXNwb25zZRgDIAEoCzIjLmtvbW1hbmRlci52MS5BcHBlbmRFbnRyaWVzUmVzcG9uc2VIABIxCgxyZXF1ZXN0X3ZvdGUYBCABKAsyGS5rb21tYW5kZXIudjEuUmVxdWVzdFZvdGVIABJCChVyZXF1ZXN0X3ZvdGVfcmVzcG9uc2UYBSABKAsyIS5rb21tYW5kZXIudjEuUmVxdWVzdFZvdGVSZXNwb25zZUgAEiwKCWhlYXJ0YmVhdBgGIAEoCzIXLmtvbW1hbmRlci52MS5IZWFydGJlYXRIABI9ChJoZWFydGJlYXRfcmVzcG9uc2UYByABKAsyHy5rb21tYW5kZXIudjEuSGVhcnRiZWF0UmVzcG9uc2VIABI5ChBpbnN0YWxsX3NuYXBzaG90GAggASgLMh0ua29tbWFuZGVyLnYxLkluc3RhbGxTbmFwc2hvdEgAEi8KC3RpbWVvdXRfbm93GAkgASgLMhgua29tbWFuZGVyLnYxLlRpbWVvdXROb3dIABI/ChN0cmFuc2Zlcl9sZWFkZXJzaGlwGAogASgLMiAua29tbWFuZGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcEgAEi0KCnJlYWRfaW5kZXgYCyABKAsyFy5rb21tYW5kZXIudjEuUmVhZEluZGV4SAASPgoTcmVhZF9pbmRleF9yZXNwb25zZRgMIAEoCzIfLmtvbW1hbmRlci52MS5SZWFkSW5kZXhSZXNwb25zZUgAEjUKDnNuYXBzaG90X3BpZWNlGA0gASgLMhsua29tbWFuZGVyLnYxLlNuYXBzaG90UGllY2VIABIoCgdwcm9wb3NlGA4gASgLMhUua29tbWFuZGVyLnYxLlByb3Bvc2VIABI5ChBwcm9wb3NlX3Jlc3BvbnNlGA8gASgLMh0ua29tbWFuZGVyLnYxLlByb3Bvc2VSZXNwb25zZUgAEigKB2dlbmVzaXMYECABKAsyFS5rb21tYW5kZXIudjEuR2VuZXNpc0gAEjsKEXNuYXBzaG90X3Byb2dyZXNzGBEgASgLMh4ua29tbWFuZGVyLnYxLlNuYXBzaG90UHJvZ3Jlc3NIABJEChZzbmFwc2hvdF9waWVjZV9yZXF1ZXN0GBIgASgLMiIua29tbWFuZGVyLnYxLlNuYXBzaG90UGllY2VSZXF1ZXN0SAASMAoKaGVhcnRiZWF0cxgTIAEoCzIaLmtvbW1hbmRlci52MS5IZWFydGJlYXRSdW5IABI5ChNoZWFydGJlYXRfcmVzcG9uc2VzGBQgASgLMhoua29tbWFuZGVyLnYxLkhlYXJ0YmVhdFJ1bkgAQgYKBGl0ZW0iiwEKDUFwcGVuZEVudHJpZXMSDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEhYKDnByZXZfbG9nX2luZGV4GAQgASgEEhUKDXByZXZfbG9nX3Rlcm0YBSABKAQSFQoNbGVhZGVyX2NvbW1pdBgGIAEoBBIMCgRydW5zGAcgAygMIocBChVBcHBlbmRFbnRyaWVzUmVzcG9uc2USDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEg0KBWluZGV4GAQgASgEEhAKCHJlamVjdGVkGAUgASgIEhIKCmhpbnRfaW5kZXgYBiABKAQSEQoJaGludF90ZXJtGAcgASgEIpMBCgtSZXF1ZXN0Vm90ZRIMCgRmcm9tGAEgASgNEgoKAnRvGAIgASgNEgwKBHRlcm0YAyABKAQSEAoIcHJlX3ZvdGUYBCABKAgSFgoObGFzdF9sb2dfaW5kZXgYBSABKAQSFQoNbGFzdF9sb2dfdGVybRgGIAEoBBIbChNsZWFkZXJzaGlwX3RyYW5zZmVyGAcgASgIIrsBChNSZXF1ZXN0Vm90ZVJlc3BvbnNlEgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SDAoEdGVybRgDIAEoBBIQCghwcmVfdm90ZRgEIAEoCBIQCghyZWplY3RlZBgFIAEoCBIWCg5sYXN0X2xvZ19pbmRleBgGIAEoBBIVCg1sYXN0X2xvZ190ZXJtGAcgASgEEhQKDGNvbW1pdF9pbmRleBgIIAEoBBITCgtjb21taXRfdGVybRgJIAEoBCJyCglIZWFydGJlYXQSDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEhUKDWxlYWRlcl9jb21taXQYBCABKAQSFwoKcmVhZF9yb3VuZBgFIAEoBEgAiAEBQg0KC19yZWFkX3JvdW5kImMKEUhlYXJ0YmVhdFJlc3BvbnNlEgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SDAoEdGVybRgDIAEoBBIXCgpyZWFkX3JvdW5kGAQgASgESACIAQFCDQoLX3JlYWRfcm91bmQifQoMSGVhcnRiZWF0UnVuEgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SFwoPcGFydGl0aW9uX3N0ZXBzGAMgAygNEg0KBXRlcm1zGAQgAygEEhYKDmxlYWRlcl9jb21taXRzGAUgAygEEhMKC3JlYWRfcm91bmRzGAYgAygEImMKD0luc3RhbGxTbmFwc2hvdBIMCgRmcm9tGAEgASgNEgoKAnRvGAIgASgNEgwKBHRlcm0YAyABKAQSKAoIc25hcHNob3QYBCABKAsyFi5rb21tYW5kZXIudjEuU25hcHNob3QiYgoIU25hcHNob3QSDQoFaW5kZXgYASABKAQSDAoEdGVybRgCIAEoBBIrCgpjb25mX3N0YXRlGAMgASgLMhcua29tbWFuZGVyLnYxLkNvbmZTdGF0ZRIMCgRkYXRhGAQgASgMInEKCUNvbmZTdGF0ZRIOCgZ2b3RlcnMYASADKA0SFwoPdm90ZXJzX291dGdvaW5nGAIgAygNEhAKCGxlYXJuZXJzGAMgAygNEhUKDWxlYXJuZXJzX25leHQYBCADKA0SEgoKYXV0b19sZWF2ZRgFIAEoCCI0CgpUaW1lb3V0Tm93EgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SDAoEdGVybRgDIAEoBCJQChJUcmFuc2ZlckxlYWRlcnNoaXASDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEhIKCnRyYW5zZmVyZWUYBCABKA0iRAoJUmVhZEluZGV4EgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SDAoEdGVybRgDIAEoBBIPCgdjb250ZXh0GAQgASgEIlsKEVJlYWRJbmRleFJlc3BvbnNlEgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SDAoEdGVybRgDIAEoBBIPCgdjb250ZXh0GAQgASgEEg0KBWluZGV4GAUgASgEIkgKEFNuYXBzaG90SWRlbnRpdHkSDQoFaW5kZXgYASABKAQSEwoLYnl0ZV9sZW5ndGgYAiABKAQSEAoIY2hlY2tzdW0YAyABKA0icgoNU25hcHNob3RQaWVjZRIwCghzbmFwc2hvdBgBIAEoCzIeLmtvbW1hbmRlci52MS5TbmFwc2hvdElkZW50aXR5Eg4KBm9mZnNldBgCIAEoBBIQCghjaGVja3N1bRgDIAEoDRINCgVieXRlcxgEIAEoDCJkChRTbmFwc2hvdFBpZWNlUmVxdWVzdBIwCghzbmFwc2hvdBgBIAEoCzIeLmtvbW1hbmRlci52MS5TbmFwc2hvdElkZW50aXR5EgoKAnRvGAIgASgJEg4KBm9mZnNldBgDIAEoBCJvChBTbmFwc2hvdFByb2dyZXNzEjAKCHNuYXBzaG90GAEgASgLMh4ua29tbWFuZGVyLnYxLlNuYXBzaG90SWRlbnRpdHkSFgoOcmVjZWl2ZWRfYnl0ZXMYAiABKAQSEQoJaXNfYnJva2VuGAMgASgIIi8KB1Byb3Bvc2USEgoKcmVxdWVzdF9pZBgBIAEoBBIQCghwYXlsb2FkcxgCIAMoDCJ3Cg9Qcm9wb3NlUmVzcG9uc2USEgoKcmVxdWVzdF9pZBgBIAEoBBIoCghhcHBlbmRlZBgCIAEoCzIWLmtvbW1hbmRlci52MS5BcHBlbmRlZBImCgdyZWZ1c2VkGAMgASgLMhUua29tbWFuZGVyLnYxLlJlZnVzYWwiLQoIQXBwZW5kZWQSEwoLZmlyc3RfaW5kZXgYASABKAQSDAoEdGVybRgCIAEoBCJNCgdSZWZ1c2FsEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIUCgxkZXRhaWxzX2pzb24YAyABKAkSDQoFcHJvb2YYBCABKAwi+QEKB0dlbmVzaXMSEwoLcmVjb3JkX2hhc2gYASABKAkSEAoIY29tcGxldGUYAiABKAgSNAoLYWNjZXB0YW5jZXMYAyADKAsyHy5rb21tYW5kZXIudjEuR2VuZXNpc0FjY2VwdGFuY2USEAoIZW5kcG9pbnQYBCABKAkSLgoJYWRkcmVzc2VzGAUgAygLMhsua29tbWFuZGVyLnYxLk1lbWJlckFkZHJlc3MSKQoGc3RhcnRzGAYgAygLMhkua29tbWFuZGVyLnYxLk1lbWJlclN0YXJ0Eg4KBnJvc3RlchgHIAEoDBIUCgx3YW50c19hbnN3ZXIYCCABKAgikQEKC01lbWJlclN0YXJ0Eg8KB25vZGVfaWQYASABKAkSDQoFbm9uY2UYAiABKAkSEwoLaW5jYXJuYXRpb24YAyABKAQSEAoIc3RhcnRfaWQYBCABKAkSKAoHZWFybGllchgFIAMoCzIXLmtvbW1hbmRlci52MS5Ob2RlU3RhcnQSEQoJc3luY2VkX2F0GAYgASgEIkUKCU5vZGVTdGFydBITCgtpbmNhcm5hdGlvbhgBIAEoBBIQCghzdGFydF9pZBgCIAEoCRIRCglzeW5jZWRfYXQYAyABKAQiRgoNTWVtYmVyQWRkcmVzcxIPCgdub2RlX2lkGAEgASgJEhAKCGVuZHBvaW50GAIgASgJEhIKCnN0YXJ0ZWRfYXQYAyABKAQiRwoRR2VuZXNpc0FjY2VwdGFuY2USDwoHbm9kZV9pZBgBIAEoCRINCgVub25jZRgCIAEoCRISCgpyZXBsaWNhX2lkGAMgASgNIpsBCgtTdHJlYW1FdmVudBIqCghhY2NlcHRlZBgBIAEoCzIWLmtvbW1hbmRlci52MS5BY2NlcHRlZEgAEigKB3JlZnVzZWQYAiABKAsyFS5rb21tYW5kZXIudjEuUmVmdXNhbEgAEi0KCmNoYWxsZW5nZWQYAyABKAsyFy5rb21tYW5kZXIudjEuQ2hhbGxlbmdlSABCBwoFZXZlbnQiGgoJQ2hhbGxlbmdlEg0KBW5vbmNlGAEgASgMIm0KCEFjY2VwdGVkEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRITCgtpbmNhcm5hdGlvbhgDIAEoBBIYChBwcm90b2NvbF92ZXJzaW9uGAQgASgNEg0KBXByb29mGAUgASgMIg8KDVN0YXR1c1JlcXVlc3QiJQoOU3RhdHVzUmVzcG9uc2USEwoLc3RhdHVzX2pzb24YASABKAkyiQEKBFJhZnQSPAoGU3RyZWFtEhMua29tbWFuZGVyLnYxLkZyYW1lGhkua29tbWFuZGVyLnYxLlN0cmVhbUV2ZW50KAEwARJDCgZTdGF0dXMSGy5rb21tYW5kZXIudjEuU3RhdHVzUmVxdWVzdBocLmtvbW1hbmRlci52MS5TdGF0dXNSZXNwb25zZWIGcHJvdG8z");
+  fileDesc("Chdrb21tYW5kZXIvdjEvcmFmdC5wcm90bxIMa29tbWFuZGVyLnYxImQKBUZyYW1lEhEKCXRpbWVzdGFtcBgBIAEoBBImCgVpdGVtcxgCIAMoCzIXLmtvbW1hbmRlci52MS5GcmFtZUl0ZW0SDQoFcHJvb2YYAyABKAwSEQoJc2lnbmF0dXJlGA8gASgMIrcJCglGcmFtZUl0ZW0SFAoMcGFydGl0aW9uX2lkGAEgASgNEjUKDmFwcGVuZF9lbnRyaWVzGAIgASgLMhsua29tbWFuZGVyLnYxLkFwcGVuZEVudHJpZXNIABJGChdhcHBlbmRfZW50cmllc19yZXNwb25zZRgDIAEoCzIjLmtvbW1hbmRlci52MS5BcHBlbmRFbnRyaWVzUmVzcG9uc2VIABIxCgxyZXF1ZXN0X3ZvdGUYBCABKAsyGS5rb21tYW5kZXIudjEuUmVxdWVzdFZvdGVIABJCChVyZXF1ZXN0X3ZvdGVfcmVzcG9uc2UYBSABKAsyIS5rb21tYW5kZXIudjEuUmVxdWVzdFZvdGVSZXNwb25zZUgAEiwKCWhlYXJ0YmVhdBgGIAEoCzIXLmtvbW1hbmRlci52MS5IZWFydGJlYXRIABI9ChJoZWFydGJlYXRfcmVzcG9uc2UYByABKAsyHy5rb21tYW5kZXIudjEuSGVhcnRiZWF0UmVzcG9uc2VIABI5ChBpbnN0YWxsX3NuYXBzaG90GAggASgLMh0ua29tbWFuZGVyLnYxLkluc3RhbGxTbmFwc2hvdEgAEi8KC3RpbWVvdXRfbm93GAkgASgLMhgua29tbWFuZGVyLnYxLlRpbWVvdXROb3dIABI/ChN0cmFuc2Zlcl9sZWFkZXJzaGlwGAogASgLMiAua29tbWFuZGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcEgAEi0KCnJlYWRfaW5kZXgYCyABKAsyFy5rb21tYW5kZXIudjEuUmVhZEluZGV4SAASPgoTcmVhZF9pbmRleF9yZXNwb25zZRgMIAEoCzIfLmtvbW1hbmRlci52MS5SZWFkSW5kZXhSZXNwb25zZUgAEjUKDnNuYXBzaG90X3BpZWNlGA0gASgLMhsua29tbWFuZGVyLnYxLlNuYXBzaG90UGllY2VIABIoCgdwcm9wb3NlGA4gASgLMhUua29tbWFuZGVyLnYxLlByb3Bvc2VIABI5ChBwcm9wb3NlX3Jlc3BvbnNlGA8gASgLMh0ua29tbWFuZGVyLnYxLlByb3Bvc2VSZXNwb25zZUgAEigKB2dlbmVzaXMYECABKAsyFS5rb21tYW5kZXIudjEuR2VuZXNpc0gAEjsKEXNuYXBzaG90X3Byb2dyZXNzGBEgASgLMh4ua29tbWFuZGVyLnYxLlNuYXBzaG90UHJvZ3Jlc3NIABJEChZzbmFwc2hvdF9waWVjZV9yZXF1ZXN0GBIgASgLMiIua29tbWFuZGVyLnYxLlNuYXBzaG90UGllY2VSZXF1ZXN0SAASMAoKaGVhcnRiZWF0cxgTIAEoCzIaLmtvbW1hbmRlci52MS5IZWFydGJlYXRSdW5IABI5ChNoZWFydGJlYXRfcmVzcG9uc2VzGBQgASgLMhoua29tbWFuZGVyLnYxLkhlYXJ0YmVhdFJ1bkgAEiIKBGNhbGwYFSABKAsyEi5rb21tYW5kZXIudjEuQ2FsbEgAEjMKDWNhbGxfcmVzcG9uc2UYFiABKAsyGi5rb21tYW5kZXIudjEuQ2FsbFJlc3BvbnNlSABCBgoEaXRlbSKLAQoNQXBwZW5kRW50cmllcxIMCgRmcm9tGAEgASgNEgoKAnRvGAIgASgNEgwKBHRlcm0YAyABKAQSFgoOcHJldl9sb2dfaW5kZXgYBCABKAQSFQoNcHJldl9sb2dfdGVybRgFIAEoBBIVCg1sZWFkZXJfY29tbWl0GAYgASgEEgwKBHJ1bnMYByADKAwihwEKFUFwcGVuZEVudHJpZXNSZXNwb25zZRIMCgRmcm9tGAEgASgNEgoKAnRvGAIgASgNEgwKBHRlcm0YAyABKAQSDQoFaW5kZXgYBCABKAQSEAoIcmVqZWN0ZWQYBSABKAgSEgoKaGludF9pbmRleBgGIAEoBBIRCgloaW50X3Rlcm0YByABKAQikwEKC1JlcXVlc3RWb3RlEgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SDAoEdGVybRgDIAEoBBIQCghwcmVfdm90ZRgEIAEoCBIWCg5sYXN0X2xvZ19pbmRleBgFIAEoBBIVCg1sYXN0X2xvZ190ZXJtGAYgASgEEhsKE2xlYWRlcnNoaXBfdHJhbnNmZXIYByABKAgiuwEKE1JlcXVlc3RWb3RlUmVzcG9uc2USDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEhAKCHByZV92b3RlGAQgASgIEhAKCHJlamVjdGVkGAUgASgIEhYKDmxhc3RfbG9nX2luZGV4GAYgASgEEhUKDWxhc3RfbG9nX3Rlcm0YByABKAQSFAoMY29tbWl0X2luZGV4GAggASgEEhMKC2NvbW1pdF90ZXJtGAkgASgEInIKCUhlYXJ0YmVhdBIMCgRmcm9tGAEgASgNEgoKAnRvGAIgASgNEgwKBHRlcm0YAyABKAQSFQoNbGVhZGVyX2NvbW1pdBgEIAEoBBIXCgpyZWFkX3JvdW5kGAUgASgESACIAQFCDQoLX3JlYWRfcm91bmQiYwoRSGVhcnRiZWF0UmVzcG9uc2USDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEhcKCnJlYWRfcm91bmQYBCABKARIAIgBAUINCgtfcmVhZF9yb3VuZCJ9CgxIZWFydGJlYXRSdW4SDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIXCg9wYXJ0aXRpb25fc3RlcHMYAyADKA0SDQoFdGVybXMYBCADKAQSFgoObGVhZGVyX2NvbW1pdHMYBSADKAQSEwoLcmVhZF9yb3VuZHMYBiADKAQiYwoPSW5zdGFsbFNuYXBzaG90EgwKBGZyb20YASABKA0SCgoCdG8YAiABKA0SDAoEdGVybRgDIAEoBBIoCghzbmFwc2hvdBgEIAEoCzIWLmtvbW1hbmRlci52MS5TbmFwc2hvdCJiCghTbmFwc2hvdBINCgVpbmRleBgBIAEoBBIMCgR0ZXJtGAIgASgEEisKCmNvbmZfc3RhdGUYAyABKAsyFy5rb21tYW5kZXIudjEuQ29uZlN0YXRlEgwKBGRhdGEYBCABKAwicQoJQ29uZlN0YXRlEg4KBnZvdGVycxgBIAMoDRIXCg92b3RlcnNfb3V0Z29pbmcYAiADKA0SEAoIbGVhcm5lcnMYAyADKA0SFQoNbGVhcm5lcnNfbmV4dBgEIAMoDRISCgphdXRvX2xlYXZlGAUgASgIIjQKClRpbWVvdXROb3cSDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEIlAKElRyYW5zZmVyTGVhZGVyc2hpcBIMCgRmcm9tGAEgASgNEgoKAnRvGAIgASgNEgwKBHRlcm0YAyABKAQSEgoKdHJhbnNmZXJlZRgEIAEoDSJECglSZWFkSW5kZXgSDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEg8KB2NvbnRleHQYBCABKAQiWwoRUmVhZEluZGV4UmVzcG9uc2USDAoEZnJvbRgBIAEoDRIKCgJ0bxgCIAEoDRIMCgR0ZXJtGAMgASgEEg8KB2NvbnRleHQYBCABKAQSDQoFaW5kZXgYBSABKAQiSAoQU25hcHNob3RJZGVudGl0eRINCgVpbmRleBgBIAEoBBITCgtieXRlX2xlbmd0aBgCIAEoBBIQCghjaGVja3N1bRgDIAEoDSJyCg1TbmFwc2hvdFBpZWNlEjAKCHNuYXBzaG90GAEgASgLMh4ua29tbWFuZGVyLnYxLlNuYXBzaG90SWRlbnRpdHkSDgoGb2Zmc2V0GAIgASgEEhAKCGNoZWNrc3VtGAMgASgNEg0KBWJ5dGVzGAQgASgMImQKFFNuYXBzaG90UGllY2VSZXF1ZXN0EjAKCHNuYXBzaG90GAEgASgLMh4ua29tbWFuZGVyLnYxLlNuYXBzaG90SWRlbnRpdHkSCgoCdG8YAiABKAkSDgoGb2Zmc2V0GAMgASgEIm8KEFNuYXBzaG90UHJvZ3Jlc3MSMAoIc25hcHNob3QYASABKAsyHi5rb21tYW5kZXIudjEuU25hcHNob3RJZGVudGl0eRIWCg5yZWNlaXZlZF9ieXRlcxgCIAEoBBIRCglpc19icm9rZW4YAyABKAgiRgoHUHJvcG9zZRISCgpyZXF1ZXN0X2lkGAEgASgEEhAKCHBheWxvYWRzGAIgAygMEhUKDXJhbmdlX3ZlcnNpb24YAyABKAQidwoPUHJvcG9zZVJlc3BvbnNlEhIKCnJlcXVlc3RfaWQYASABKAQSKAoIYXBwZW5kZWQYAiABKAsyFi5rb21tYW5kZXIudjEuQXBwZW5kZWQSJgoHcmVmdXNlZBgDIAEoCzIVLmtvbW1hbmRlci52MS5SZWZ1c2FsIi0KCEFwcGVuZGVkEhMKC2ZpcnN0X2luZGV4GAEgASgEEgwKBHRlcm0YAiABKAQiTQoHUmVmdXNhbBIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSFAoMZGV0YWlsc19qc29uGAMgASgJEg0KBXByb29mGAQgASgMIqMCCgdHZW5lc2lzEhMKC3JlY29yZF9oYXNoGAEgASgJEhAKCGNvbXBsZXRlGAIgASgIEjQKC2FjY2VwdGFuY2VzGAMgAygLMh8ua29tbWFuZGVyLnYxLkdlbmVzaXNBY2NlcHRhbmNlEhAKCGVuZHBvaW50GAQgASgJEi4KCWFkZHJlc3NlcxgFIAMoCzIbLmtvbW1hbmRlci52MS5NZW1iZXJBZGRyZXNzEikKBnN0YXJ0cxgGIAMoCzIZLmtvbW1hbmRlci52MS5NZW1iZXJTdGFydBIOCgZyb3N0ZXIYByABKAwSFAoMd2FudHNfYW5zd2VyGAggASgIEhgKC21hcF92ZXJzaW9uGAkgASgESACIAQFCDgoMX21hcF92ZXJzaW9uIjgKBENhbGwSEgoKcmVxdWVzdF9pZBgBIAEoBBINCgV0b3BpYxgCIAEoCRINCgVieXRlcxgDIAEoDCJ1CgxDYWxsUmVzcG9uc2USEgoKcmVxdWVzdF9pZBgBIAEoBBINCgVieXRlcxgCIAEoDBImCgdyZWZ1c2VkGAMgASgLMhUua29tbWFuZGVyLnYxLlJlZnVzYWwSGgoSbWF5X2hhdmVfY29tbWl0dGVkGAQgASgIIpEBCgtNZW1iZXJTdGFydBIPCgdub2RlX2lkGAEgASgJEg0KBW5vbmNlGAIgASgJEhMKC2luY2FybmF0aW9uGAMgASgEEhAKCHN0YXJ0X2lkGAQgASgJEigKB2VhcmxpZXIYBSADKAsyFy5rb21tYW5kZXIudjEuTm9kZVN0YXJ0EhEKCXN5bmNlZF9hdBgGIAEoBCJFCglOb2RlU3RhcnQSEwoLaW5jYXJuYXRpb24YASABKAQSEAoIc3RhcnRfaWQYAiABKAkSEQoJc3luY2VkX2F0GAMgASgEIkYKDU1lbWJlckFkZHJlc3MSDwoHbm9kZV9pZBgBIAEoCRIQCghlbmRwb2ludBgCIAEoCRISCgpzdGFydGVkX2F0GAMgASgEIkcKEUdlbmVzaXNBY2NlcHRhbmNlEg8KB25vZGVfaWQYASABKAkSDQoFbm9uY2UYAiABKAkSEgoKcmVwbGljYV9pZBgDIAEoDSKbAQoLU3RyZWFtRXZlbnQSKgoIYWNjZXB0ZWQYASABKAsyFi5rb21tYW5kZXIudjEuQWNjZXB0ZWRIABIoCgdyZWZ1c2VkGAIgASgLMhUua29tbWFuZGVyLnYxLlJlZnVzYWxIABItCgpjaGFsbGVuZ2VkGAMgASgLMhcua29tbWFuZGVyLnYxLkNoYWxsZW5nZUgAQgcKBWV2ZW50IhoKCUNoYWxsZW5nZRINCgVub25jZRgBIAEoDCJtCghBY2NlcHRlZBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSEwoLaW5jYXJuYXRpb24YAyABKAQSGAoQcHJvdG9jb2xfdmVyc2lvbhgEIAEoDRINCgVwcm9vZhgFIAEoDCIPCg1TdGF0dXNSZXF1ZXN0IiUKDlN0YXR1c1Jlc3BvbnNlEhMKC3N0YXR1c19qc29uGAEgASgJMokBCgRSYWZ0EjwKBlN0cmVhbRITLmtvbW1hbmRlci52MS5GcmFtZRoZLmtvbW1hbmRlci52MS5TdHJlYW1FdmVudCgBMAESQwoGU3RhdHVzEhsua29tbWFuZGVyLnYxLlN0YXR1c1JlcXVlc3QaHC5rb21tYW5kZXIudjEuU3RhdHVzUmVzcG9uc2ViBnByb3RvMw");
 
 /**
  * The messages from all partitions to one peer in one lane.
@@ -184,6 +184,20 @@ export type FrameItem = Message<"kommander.v1.FrameItem"> & {
      */
     value: HeartbeatRun;
     case: "heartbeatResponses";
+  } | {
+    /**
+     * Only to nodes whose Genesis has a map_version. The item has no partition_id.
+     *
+     * @generated from field: kommander.v1.Call call = 21;
+     */
+    value: Call;
+    case: "call";
+  } | {
+    /**
+     * @generated from field: kommander.v1.CallResponse call_response = 22;
+     */
+    value: CallResponse;
+    case: "callResponse";
   } | { case: undefined; value?: undefined };
 };
 
@@ -896,6 +910,13 @@ export type Propose = Message<"kommander.v1.Propose"> & {
    * @generated from field: repeated bytes payloads = 2;
    */
   payloads: Uint8Array[];
+
+  /**
+   * The version of the partition's range by which they were routed.
+   *
+   * @generated from field: uint64 range_version = 3;
+   */
+  rangeVersion: bigint;
 };
 
 /**
@@ -1043,6 +1064,13 @@ export type Genesis = Message<"kommander.v1.Genesis"> & {
    * @generated from field: bool wants_answer = 8;
    */
   wantsAnswer: boolean;
+
+  /**
+   * The version of the sender's partition map. Older versions do not send it.
+   *
+   * @generated from field: optional uint64 map_version = 9;
+   */
+  mapVersion?: bigint | undefined;
 };
 
 /**
@@ -1051,6 +1079,69 @@ export type Genesis = Message<"kommander.v1.Genesis"> & {
  */
 export const GenesisSchema: GenMessage<Genesis> = /*@__PURE__*/
   messageDesc(file_kommander_v1_raft, 24);
+
+/**
+ * A request that concerns the receiver as a node (docs/internals/wire-format.md, "Calls").
+ *
+ * @generated from message kommander.v1.Call
+ */
+export type Call = Message<"kommander.v1.Call"> & {
+  /**
+   * @generated from field: uint64 request_id = 1;
+   */
+  requestId: bigint;
+
+  /**
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: bytes bytes = 3;
+   */
+  bytes: Uint8Array;
+};
+
+/**
+ * Describes the message kommander.v1.Call.
+ * Use `create(CallSchema)` to create a new message.
+ */
+export const CallSchema: GenMessage<Call> = /*@__PURE__*/
+  messageDesc(file_kommander_v1_raft, 25);
+
+/**
+ * @generated from message kommander.v1.CallResponse
+ */
+export type CallResponse = Message<"kommander.v1.CallResponse"> & {
+  /**
+   * @generated from field: uint64 request_id = 1;
+   */
+  requestId: bigint;
+
+  /**
+   * @generated from field: bytes bytes = 2;
+   */
+  bytes: Uint8Array;
+
+  /**
+   * @generated from field: kommander.v1.Refusal refused = 3;
+   */
+  refused?: Refusal | undefined;
+
+  /**
+   * Of the refusal.
+   *
+   * @generated from field: bool may_have_committed = 4;
+   */
+  mayHaveCommitted: boolean;
+};
+
+/**
+ * Describes the message kommander.v1.CallResponse.
+ * Use `create(CallResponseSchema)` to create a new message.
+ */
+export const CallResponseSchema: GenMessage<CallResponse> = /*@__PURE__*/
+  messageDesc(file_kommander_v1_raft, 26);
 
 /**
  * The last known start of a member. A directory that lacks it is an older copy.
@@ -1102,7 +1193,7 @@ export type MemberStart = Message<"kommander.v1.MemberStart"> & {
  * Use `create(MemberStartSchema)` to create a new message.
  */
 export const MemberStartSchema: GenMessage<MemberStart> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 25);
+  messageDesc(file_kommander_v1_raft, 27);
 
 /**
  * @generated from message kommander.v1.NodeStart
@@ -1129,7 +1220,7 @@ export type NodeStart = Message<"kommander.v1.NodeStart"> & {
  * Use `create(NodeStartSchema)` to create a new message.
  */
 export const NodeStartSchema: GenMessage<NodeStart> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 26);
+  messageDesc(file_kommander_v1_raft, 28);
 
 /**
  * The endpoint that a member announced for itself. Other members pass it on.
@@ -1160,7 +1251,7 @@ export type MemberAddress = Message<"kommander.v1.MemberAddress"> & {
  * Use `create(MemberAddressSchema)` to create a new message.
  */
 export const MemberAddressSchema: GenMessage<MemberAddress> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 27);
+  messageDesc(file_kommander_v1_raft, 29);
 
 /**
  * The data directory of a member. Of two with the same node id, the one with the higher replica id is newer.
@@ -1189,7 +1280,7 @@ export type GenesisAcceptance = Message<"kommander.v1.GenesisAcceptance"> & {
  * Use `create(GenesisAcceptanceSchema)` to create a new message.
  */
 export const GenesisAcceptanceSchema: GenMessage<GenesisAcceptance> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 28);
+  messageDesc(file_kommander_v1_raft, 30);
 
 /**
  * @generated from message kommander.v1.StreamEvent
@@ -1224,7 +1315,7 @@ export type StreamEvent = Message<"kommander.v1.StreamEvent"> & {
  * Use `create(StreamEventSchema)` to create a new message.
  */
 export const StreamEventSchema: GenMessage<StreamEvent> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 29);
+  messageDesc(file_kommander_v1_raft, 31);
 
 /**
  * Asks the caller to prove that it has the shared secret.
@@ -1245,7 +1336,7 @@ export type Challenge = Message<"kommander.v1.Challenge"> & {
  * Use `create(ChallengeSchema)` to create a new message.
  */
 export const ChallengeSchema: GenMessage<Challenge> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 30);
+  messageDesc(file_kommander_v1_raft, 32);
 
 /**
  * The node that accepted the handshake.
@@ -1286,7 +1377,7 @@ export type Accepted = Message<"kommander.v1.Accepted"> & {
  * Use `create(AcceptedSchema)` to create a new message.
  */
 export const AcceptedSchema: GenMessage<Accepted> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 31);
+  messageDesc(file_kommander_v1_raft, 33);
 
 /**
  * @generated from message kommander.v1.StatusRequest
@@ -1299,7 +1390,7 @@ export type StatusRequest = Message<"kommander.v1.StatusRequest"> & {
  * Use `create(StatusRequestSchema)` to create a new message.
  */
 export const StatusRequestSchema: GenMessage<StatusRequest> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 32);
+  messageDesc(file_kommander_v1_raft, 34);
 
 /**
  * @generated from message kommander.v1.StatusResponse
@@ -1318,7 +1409,7 @@ export type StatusResponse = Message<"kommander.v1.StatusResponse"> & {
  * Use `create(StatusResponseSchema)` to create a new message.
  */
 export const StatusResponseSchema: GenMessage<StatusResponse> = /*@__PURE__*/
-  messageDesc(file_kommander_v1_raft, 33);
+  messageDesc(file_kommander_v1_raft, 35);
 
 /**
  * @generated from service kommander.v1.Raft

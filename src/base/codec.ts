@@ -1,0 +1,125 @@
+// Describes a binary format once for both directions, for values that are rare enough to be built from parts. Fields are
+// written in the order of their description, without names: a format that is stored or sent must never be reordered.
+
+import { ByteReader, ByteWriter, MalformedBytesError } from './bytes.ts';
+
+export interface Codec<Value> {
+  write(writer: ByteWriter, value: Value): void;
+  /** @throws MalformedBytesError */
+  read(reader: ByteReader): Value;
+}
+
+type Fields<Value> = { readonly [Name in keyof Value]-?: Codec<Value[Name]> };
+
+export function encode<Value>(codec: Codec<Value>, value: Value): Uint8Array {
+  const writer = new ByteWriter();
+  codec.write(writer, value);
+  return writer.finish();
+}
+
+/** The result may hold views of `encoded`. @throws MalformedBytesError */
+export function decode<Value>(codec: Codec<Value>, encoded: Uint8Array): Value {
+  const reader = new ByteReader(encoded);
+  const value = codec.read(reader);
+  if (reader.remaining > 0) throw new MalformedBytesError('extra bytes after a value');
+  return value;
+}
+
+/** 0 … 2^53 - 1, as a varint. */
+export const whole: Codec<number> = {
+  write: (writer, value) => writer.varint(value),
+  read: (reader) => reader.varint(),
+};
+
+/** UTF-8, after its length. */
+export const text: Codec<string> = {
+  write: (writer, value) => writer.text(value),
+  read: (reader) => reader.text(),
+};
+
+/** Bytes, after their length. */
+export const block: Codec<Uint8Array> = {
+  write: (writer, value) => writer.block(value),
+  read: (reader) => reader.block(),
+};
+
+export const nothing: Codec<void> = { write: () => {}, read: () => {} };
+
+/** One byte: the value's position among `values`. */
+export function choice<const Value>(values: readonly Value[]): Codec<Value> {
+  return {
+    write: (writer, value) => writer.uint8(values.indexOf(value)),
+    read: (reader) => reader.choice(values),
+  };
+}
+
+export const flag: Codec<boolean> = choice([false, true]);
+
+/** A flag, and the value if there is one. */
+export function optional<Value>(codec: Codec<Value>): Codec<Value | undefined> {
+  return {
+    write(writer, value) {
+      flag.write(writer, value !== undefined);
+      if (value !== undefined) codec.write(writer, value);
+    },
+    read: (reader) => (flag.read(reader) ? codec.read(reader) : undefined),
+  };
+}
+
+/** A count, and the values. */
+export function list<Value>(codec: Codec<Value>, countMax: number): Codec<readonly Value[]> {
+  return {
+    write(writer, values) {
+      writer.varint(values.length);
+      for (const value of values) codec.write(writer, value);
+    },
+    read: (reader) => reader.list(Math.min(countMax, reader.remaining), () => codec.read(reader)),
+  };
+}
+
+export function record<Value extends object>(fields: Fields<Value>): Codec<Value> {
+  const names = Object.keys(fields) as (keyof Value)[];
+  return {
+    write(writer, value) {
+      for (const name of names) fields[name].write(writer, value[name]);
+    },
+    read(reader) {
+      const value = {} as Value;
+      for (const name of names) value[name] = fields[name].read(reader);
+      return value;
+    },
+  };
+}
+
+/** The position of its `kind` in one byte, and the fields of that kind. */
+export function variant<Value extends { readonly kind: string }>(
+  kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> },
+): Codec<Value> {
+  const tag = choice(Object.keys(kinds));
+  const fieldsOf = (kind: string): Codec<object> => record(kinds[kind as never] as object);
+  return {
+    write(writer, value) {
+      tag.write(writer, value.kind);
+      fieldsOf(value.kind).write(writer, value);
+    },
+    read(reader) {
+      const kind = tag.read(reader);
+      return { kind, ...fieldsOf(kind).read(reader) } as Value;
+    },
+  };
+}
+
+/** The version of the format in one byte, and the value. */
+export function versioned<Value>(version: number, codec: Codec<Value>): Codec<Value> {
+  return {
+    write(writer, value) {
+      writer.uint8(version);
+      codec.write(writer, value);
+    },
+    read(reader) {
+      const found = reader.uint8();
+      if (found === version) return codec.read(reader);
+      throw new MalformedBytesError(`a value of format ${found}; this version reads ${version}`);
+    },
+  };
+}

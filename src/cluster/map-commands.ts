@@ -1,0 +1,269 @@
+// The entries by which partition 0 changes the partition map, and what each of them does; pure functions. The same function
+// plans a change, refuses it, and applies it on every replica (docs/internals/partitions.md).
+
+import { assert, must } from '../base/assert.ts';
+import { KommanderError } from '../base/errors.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import { brokenRuleOf, type Hashes, partitionCountMax, partitionIdMax } from './hash-ranges.ts';
+import {
+  changeAt,
+  changeOf,
+  type FirstReplicas,
+  indexed,
+  isRetired,
+  type MapEntry,
+  mapLimits,
+  type PartitionMap,
+  type Placement,
+  type Policy,
+  type RangeChange,
+  type Site,
+} from './partition-map.ts';
+import type { Roster } from './roster.ts';
+
+export type MapCommand =
+  | ({ readonly kind: 'create'; readonly placement: Placement } & FirstReplicas)
+  | { readonly kind: 'remove'; readonly partitionId: PartitionId }
+  /** `atHash` is the first hash of the new partition; undefined for the middle. */
+  | {
+      readonly kind: 'split';
+      readonly partitionId: PartitionId;
+      readonly atHash: number | undefined;
+    }
+  | { readonly kind: 'merge'; readonly targetId: PartitionId; readonly sourceId: PartitionId }
+  /** Ends this phase of a change. It has no effect in another phase, so it may be repeated. */
+  | ({ readonly kind: 'advance' } & Pick<RangeChange, 'version' | 'phase'>)
+  | { readonly kind: 'cancel'; readonly version: number }
+  | { readonly kind: 'place'; readonly partitionId: PartitionId; readonly placement: Placement }
+  /** Sets what is defined; as a default, only what nobody has chosen yet. */
+  | ({ readonly kind: 'policy'; readonly isDefault: boolean } & Policy)
+  | { readonly kind: 'sites'; readonly sites: readonly Site[] };
+
+type Command<Kind> = Extract<MapCommand, { readonly kind: Kind }>;
+type Changed = Partial<PartitionMap>;
+
+/**
+ * The next version of the map, or the same map if the command has no effect.
+ *
+ * @throws UNKNOWN_PARTITION, PARTITION_REFUSED, PARTITION_BUSY
+ */
+export function nextMap(map: PartitionMap, command: MapCommand, roster: Roster): PartitionMap {
+  const changed = effectOf(map, command, roster);
+  if (changed === undefined) return map;
+  const next = { ...map, ...changed, version: map.version + 1 };
+  assert(brokenRuleOf(next.ranges) === undefined, 'Invariant: every hash has one owner');
+  return next;
+}
+
+function effectOf(map: PartitionMap, command: MapCommand, roster: Roster): Changed | undefined {
+  switch (command.kind) {
+    case 'create':
+      return create(map, command, roster);
+    case 'remove':
+      return remove(map, command.partitionId);
+    case 'split':
+      return beginSplit(map, command);
+    case 'merge':
+      return beginMerge(map, command);
+    case 'advance': {
+      const change = changeAt(map, command.version);
+      return change?.phase === command.phase ? advance(map, change) : undefined;
+    }
+    case 'cancel': {
+      const change = changeAt(map, command.version);
+      return change?.phase === 'aligning' ? withoutChange(map, change) : undefined;
+    }
+    case 'place':
+      return withEntries(map, [
+        { ...entryOf(map, command.partitionId), placement: command.placement },
+      ]);
+    case 'policy': {
+      const [first, second] = command.isDefault ? [map.policy, command] : [command, map.policy];
+      const replicationFactor = first.replicationFactor ?? second.replicationFactor;
+      return {
+        policy: { replicationFactor, isBalancing: first.isBalancing ?? second.isBalancing },
+      };
+    }
+    case 'sites':
+      return { sites: command.sites };
+  }
+}
+
+function create(map: PartitionMap, command: Command<'create'>, { members }: Roster): Changed {
+  const { voters, learners, placement } = command;
+  const partitionId = freeId(map);
+  const replicas = [...voters, ...learners];
+  // A removal that has begun would not notice this partition.
+  const staying = members.filter(
+    (each) => each.phase !== 'leaving' && replicas.includes(each.replicaId),
+  );
+  if (voters.length === 0 || staying.length < replicas.length)
+    throw partitionBusy(partitionId, 'the members of the cluster are changing');
+  const origin = { kind: 'created', voters, learners } as const;
+  return withNew(map, { partitionId, range: undefined, rangeVersion: 0, origin, placement });
+}
+
+function remove(map: PartitionMap, partitionId: PartitionId): Changed {
+  const { range } = idleEntry(map, partitionId);
+  if (range === undefined) return withoutEntry(map, partitionId);
+  const neighbours = neighboursOf(map, range);
+  const advice = neighbours === '' ? '' : `; merge it into ${neighbours} instead`;
+  throw partitionRefused(partitionId, `it owns keys, which need an owner${advice}`);
+}
+
+function beginSplit(
+  map: PartitionMap,
+  { partitionId: sourceId, atHash }: Command<'split'>,
+): Changed {
+  const { fromHash, endHash } = idleRange(map, sourceId);
+  if (endHash - fromHash === 1) throw partitionRefused(sourceId, 'it owns a single hash');
+  const at = atHash ?? Math.floor((fromHash + endHash) / 2);
+  if (at <= fromHash || at >= endHash)
+    throw partitionRefused(
+      sourceId,
+      `it can be split at ${fromHash + 1} to ${endHash - 1}, not at ${at}`,
+    );
+  const targetId = freeId(map);
+  const version = map.version + 1;
+  const origin = { kind: 'split', parentId: sourceId, version } as const;
+  const { placement } = entryOf(map, sourceId);
+  const range = { fromHash: at, endHash };
+  return {
+    ...withNew(map, {
+      partitionId: targetId,
+      range: undefined,
+      rangeVersion: 0,
+      origin,
+      placement,
+    }),
+    ...withChange(map, { kind: 'split', version, sourceId, targetId, range, phase: 'applying' }),
+  };
+}
+
+function beginMerge(map: PartitionMap, { targetId, sourceId }: Command<'merge'>): Changed {
+  const kept = idleRange(map, targetId);
+  const range = idleRange(map, sourceId);
+  if (!isBeside(kept, range)) {
+    const advice = `it can be merged with ${neighboursOf(map, kept) || 'none'}`;
+    throw partitionRefused(targetId, `partition ${sourceId} is not its neighbour; ${advice}`);
+  }
+  const version = map.version + 1;
+  return withChange(map, { kind: 'merge', version, sourceId, targetId, range, phase: 'aligning' });
+}
+
+function advance(map: PartitionMap, change: RangeChange): Changed {
+  const inPhase = (phase: RangeChange['phase']): Changed => ({
+    changes: map.changes.map((each) => (each === change ? { ...change, phase } : each)),
+  });
+  if (change.phase === 'aligning') return inPhase('applying');
+  if (change.phase === 'applying')
+    return { ...inPhase('settling'), ...withEntries(map, handedOver(map, change)) };
+  if (change.kind === 'split') return withoutChange(map, change);
+  const mergedIds = [...map.mergedIds, change.sourceId].slice(-mapLimits.mergedIdsMax);
+  return { ...withoutChange(map, change), ...withoutEntry(map, change.sourceId), mergedIds };
+}
+
+/** The entries of source and target once the range of `change` has its new owner. */
+export function handedOver(map: PartitionMap, change: RangeChange): MapEntry[] {
+  const { version: rangeVersion, range } = change;
+  const source = entryOf(map, change.sourceId);
+  const target = entryOf(map, change.targetId);
+  const { fromHash } = must(source.range, 'the source still owns the range');
+  const rest = change.kind === 'split' ? { fromHash, endHash: range.fromHash } : undefined;
+  const kept = target.range ?? range;
+  const united = {
+    fromHash: Math.min(kept.fromHash, range.fromHash),
+    endHash: Math.max(kept.endHash, range.endHash),
+  };
+  return [
+    { ...source, rangeVersion, range: rest },
+    { ...target, rangeVersion, range: united },
+  ];
+}
+
+function withEntries(map: PartitionMap, changed: readonly MapEntry[]): Changed {
+  return indexed([...map.entries.values(), ...changed]);
+}
+
+function withNew(map: PartitionMap, entry: MapEntry): Changed {
+  return { ...withEntries(map, [entry]), nextPartitionId: entry.partitionId + 1 };
+}
+
+function withoutEntry(map: PartitionMap, partitionId: PartitionId): Changed {
+  return indexed([...map.entries.values()].filter((entry) => entry.partitionId !== partitionId));
+}
+
+function withChange({ changes }: PartitionMap, change: RangeChange): Changed {
+  if (changes.length < mapLimits.changesMax) return { changes: [...changes, change] };
+  throw partitionBusy(change.sourceId, `${changes.length} other splits and merges are under way`);
+}
+
+function withoutChange({ changes }: PartitionMap, change: RangeChange): Changed {
+  return { changes: changes.filter((each) => each !== change) };
+}
+
+function freeId({ entries, nextPartitionId: partitionId }: PartitionMap): PartitionId {
+  if (partitionId > partitionIdMax) throw partitionRefused(partitionId, 'all ids are used up');
+  if (entries.size < partitionCountMax) return partitionId;
+  const reason = `the cluster has ${entries.size} partitions, the maximum; merge or remove some`;
+  throw partitionRefused(partitionId, reason);
+}
+
+function entryOf(map: PartitionMap, partitionId: PartitionId): MapEntry {
+  const entry = map.entries.get(partitionId);
+  if (entry !== undefined) return entry;
+  if (partitionId === 0) throw partitionRefused(0, 'it is the system partition');
+  throw unknownPartition(map, partitionId);
+}
+
+function idleEntry(map: PartitionMap, partitionId: PartitionId): MapEntry {
+  const change = changeOf(map, partitionId);
+  if (change === undefined) return entryOf(map, partitionId);
+  throw partitionBusy(partitionId, `its last ${change.kind} is not finished`);
+}
+
+function idleRange(map: PartitionMap, partitionId: PartitionId): Hashes {
+  const { range } = idleEntry(map, partitionId);
+  if (range !== undefined) return range;
+  throw partitionRefused(partitionId, 'it was created without keys, and can only be removed');
+}
+
+function isBeside(one: Hashes, other: Hashes): boolean {
+  return one.endHash === other.fromHash || other.endHash === one.fromHash;
+}
+
+function neighboursOf({ ranges }: PartitionMap, range: Hashes): string {
+  const neighbours = ranges.filter((each) => isBeside(each, range));
+  return neighbours.map(({ partitionId }) => `partition ${partitionId}`).join(' or ');
+}
+
+export function unknownPartition(map: PartitionMap, partitionId: PartitionId): KommanderError {
+  const shown = typeof partitionId === 'string' ? `"${partitionId}"` : partitionId;
+  const lastId = map.nextPartitionId - 1;
+  const gaps = map.entries.size < lastId ? ', except those that were removed or merged' : '';
+  const why =
+    Number.isInteger(partitionId) && isRetired(map, partitionId)
+      ? 'it was removed, or merged into another'
+      : `this node has partitions 0 to ${lastId}${gaps}`;
+  return new KommanderError(`there is no partition ${shown}; ${why}`, {
+    code: 'UNKNOWN_PARTITION',
+    details: { partitionId },
+  });
+}
+
+export function partitionRefused(partitionId: PartitionId, reason: string): KommanderError {
+  return new KommanderError(`partition ${partitionId} was not changed: ${reason}`, {
+    code: 'PARTITION_REFUSED',
+    details: { partitionId, reason },
+  });
+}
+
+export function partitionBusy(partitionId: PartitionId, reason: string): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} cannot be changed now: ${reason}; try again`,
+    {
+      code: 'PARTITION_BUSY',
+      details: { partitionId, reason },
+    },
+  );
+}

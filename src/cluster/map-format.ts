@@ -1,0 +1,130 @@
+// The bytes of the partition map, of its commands, and of the entries by which partitions hand a range over
+// (docs/internals/partitions.md, "Formats").
+
+import { MalformedBytesError } from '../base/bytes.ts';
+import {
+  type Codec,
+  choice,
+  flag,
+  list,
+  optional,
+  record,
+  text,
+  variant,
+  versioned,
+  whole,
+} from '../base/codec.ts';
+import {
+  brokenRuleOf,
+  type Hashes,
+  keyRoutings,
+  partitionCountMax,
+  partitionIdMax,
+} from './hash-ranges.ts';
+import type { MapCommand } from './map-commands.ts';
+import {
+  type FirstReplicas,
+  indexed,
+  type MapEntry,
+  mapLimits,
+  type Origin,
+  type PartitionMap,
+  type Placement,
+  type Policy,
+  type RangeChange,
+  type Site,
+} from './partition-map.ts';
+import { memberCountMax } from './roster.ts';
+
+/** The part of one partition's log in a split or merge. */
+export type RangeStep =
+  /** In the source: the target begins here, with these members. */
+  | ({ readonly kind: 'split' } & Handover & FirstReplicas)
+  /** In the source of a merge: its state is final. */
+  | ({ readonly kind: 'seal' } & Handover)
+  /** In the target of a merge: it takes that state. */
+  | ({ readonly kind: 'merge' } & Handover);
+
+type Handover = Omit<RangeChange, 'kind' | 'phase'>;
+
+const formatVersion = 1;
+const range = record<Hashes>({ fromHash: whole, endHash: whole });
+const labels = list(text, mapLimits.labelsMax);
+const placement = record<Placement>({ replicationFactor: optional(whole), labels });
+const sites = list(record<Site>({ nodeId: text, zone: optional(text), labels }), memberCountMax);
+const phase = choice(['aligning', 'applying', 'settling']);
+/** During a readmission, a node has two replicas. */
+const replicaIds = list(whole, 2 * memberCountMax);
+const replicas = { voters: replicaIds, learners: replicaIds };
+const policy = { replicationFactor: optional(whole), isBalancing: optional(flag) };
+const handover = { version: whole, sourceId: whole, targetId: whole, range };
+
+export const rangeStepCodec: Codec<RangeStep> = versioned(
+  formatVersion,
+  variant<RangeStep>({ split: { ...handover, ...replicas }, seal: handover, merge: handover }),
+);
+
+export const mapCommandCodec: Codec<MapCommand> = versioned(
+  formatVersion,
+  variant<MapCommand>({
+    create: { placement, ...replicas },
+    remove: { partitionId: whole },
+    split: { partitionId: whole, atHash: optional(whole) },
+    merge: { targetId: whole, sourceId: whole },
+    advance: { version: whole, phase },
+    cancel: { version: whole },
+    place: { partitionId: whole, placement },
+    policy: { isDefault: flag, ...policy },
+    sites: { sites },
+  }),
+);
+
+const entry = record<MapEntry>({
+  partitionId: whole,
+  range: optional(range),
+  rangeVersion: whole,
+  origin: variant<Origin>({
+    genesis: {},
+    created: replicas,
+    split: { parentId: whole, version: whole },
+  }),
+  placement,
+});
+
+const listedMap = versioned(
+  formatVersion,
+  record<Omit<PartitionMap, 'entries' | 'ranges'> & { readonly entries: readonly MapEntry[] }>({
+    version: whole,
+    keyRouting: choice(keyRoutings),
+    nextPartitionId: whole,
+    entries: list(entry, partitionCountMax),
+    changes: list(
+      record<RangeChange>({ kind: choice(['split', 'merge']), ...handover, phase }),
+      mapLimits.changesMax,
+    ),
+    mergedIds: list(whole, mapLimits.mergedIdsMax),
+    policy: record<Policy>(policy),
+    sites,
+  }),
+);
+
+export const mapCodec: Codec<PartitionMap> = {
+  write: (writer, map) => listedMap.write(writer, { ...map, entries: [...map.entries.values()] }),
+  read(reader) {
+    const listed = listedMap.read(reader);
+    return checkedMap({ ...listed, ...indexed(listed.entries) });
+  },
+};
+
+/** @throws MalformedBytesError */
+export function checkedMap(map: PartitionMap): PartitionMap {
+  const broken = brokenRuleOf(map.ranges);
+  if (broken !== undefined) throw new MalformedBytesError(`invalid hash ranges: ${broken}`);
+  const idEnd = Math.min(map.nextPartitionId, partitionIdMax + 1);
+  const changing = map.changes.flatMap(({ sourceId, targetId }) => [sourceId, targetId]);
+  const odd = [...map.entries.keys(), ...changing].find(
+    (id) => id === 0 || id >= idEnd || !map.entries.has(id),
+  );
+  if (odd !== undefined) throw new MalformedBytesError(`a map cannot name partition ${odd}`);
+  return map;
+}

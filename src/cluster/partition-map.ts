@@ -1,0 +1,159 @@
+// The partition map: which partitions exist, which keys each of them owns, where its replicas should be, and which splits
+// and merges are under way. Partition 0 commits its versions (`map-commands.ts`). Which nodes do hold a partition is decided
+// in that partition's own log.
+
+import type { NodeId } from '../ports/node-id.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { ReplicaId } from '../raft/types.ts';
+import type { Hashes, HashRange, KeyRouting } from './hash-ranges.ts';
+
+/** Where the replicas of one partition should be. */
+export interface Placement {
+  /** Its number of voters; 0 for all nodes, undefined for that of the cluster. */
+  readonly replicationFactor: number | undefined;
+  /** Only nodes with all of these labels should hold it. */
+  readonly labels: readonly string[];
+}
+
+/** Where a node is, as it has said last. */
+export interface Site {
+  readonly nodeId: NodeId;
+  readonly zone: string | undefined;
+  readonly labels: readonly string[];
+}
+
+/** The settings of the whole cluster. Undefined: nobody has chosen yet. */
+export interface Policy {
+  /** Voters of each partition; 0 for all nodes. */
+  readonly replicationFactor: number | undefined;
+  readonly isBalancing: boolean | undefined;
+}
+
+export interface FirstReplicas {
+  readonly voters: readonly ReplicaId[];
+  readonly learners: readonly ReplicaId[];
+}
+
+/** How the log of a partition begins. */
+export type Origin =
+  /** Empty, with the first members of the cluster. */
+  | { readonly kind: 'genesis' }
+  /** Empty, with these members. */
+  | ({ readonly kind: 'created' } & FirstReplicas)
+  /** With a part of the parent's state, by the change with this version. */
+  | { readonly kind: 'split'; readonly parentId: PartitionId; readonly version: number };
+
+export interface MapEntry {
+  readonly partitionId: PartitionId;
+  /** Undefined if it owns no keys: it was created, or a split or merge is not finished. */
+  readonly range: Hashes | undefined;
+  /** The version of the last change of its range; 0 if there was none. */
+  readonly rangeVersion: number;
+  readonly origin: Origin;
+  readonly placement: Placement;
+}
+
+/** A split or merge that has begun. */
+export interface RangeChange {
+  readonly kind: 'split' | 'merge';
+  /** The version of the map in which it began. */
+  readonly version: number;
+  readonly sourceId: PartitionId;
+  readonly targetId: PartitionId;
+  /** What goes from the source to the target. */
+  readonly range: Hashes;
+  /**
+   * `aligning`: the source of a merge moves to the nodes of its target; only this phase can be cancelled. `applying`: the
+   * partitions' logs hand the range over. `settling`: the map has the new owner, and a quorum has yet to store its state.
+   */
+  readonly phase: 'aligning' | 'applying' | 'settling';
+}
+
+export interface PartitionMap {
+  /** 0 as long as it is the map of the genesis record. */
+  readonly version: number;
+  readonly keyRouting: KeyRouting;
+  /** Ids are never used twice. Invariant: above all ids that any version had. */
+  readonly nextPartitionId: PartitionId;
+  /** Ascending, without partition 0. */
+  readonly entries: ReadonlyMap<PartitionId, MapEntry>;
+  /** Those of the entries, ascending. Invariant: every hash is in exactly one. */
+  readonly ranges: readonly HashRange[];
+  /** Invariant: no partition is in two of them. */
+  readonly changes: readonly RangeChange[];
+  /** The last partitions that were merged into others. */
+  readonly mergedIds: readonly PartitionId[];
+  readonly policy: Policy;
+  readonly sites: readonly Site[];
+}
+
+export const mapLimits = {
+  changesMax: 16,
+  mergedIdsMax: 1_024,
+  labelsMax: 16,
+} as const;
+
+export const anywhere: Placement = { replicationFactor: undefined, labels: [] };
+const fromGenesis: Origin = { kind: 'genesis' };
+
+/** The map of a new cluster. */
+export function firstMap(
+  ranges: readonly HashRange[],
+  keyRouting: KeyRouting = 'key',
+): PartitionMap {
+  const entries = ranges.map(({ partitionId, fromHash, endHash }) => ({
+    partitionId,
+    range: { fromHash, endHash },
+    rangeVersion: 0,
+    origin: fromGenesis,
+    placement: anywhere,
+  }));
+  return {
+    version: 0,
+    keyRouting,
+    nextPartitionId: 1 + ranges.reduce((last, { partitionId }) => Math.max(last, partitionId), 0),
+    ...indexed(entries),
+    changes: [],
+    mergedIds: [],
+    policy: { replicationFactor: undefined, isBalancing: undefined },
+    sites: [],
+  };
+}
+
+/** Entries by id and by hash. Of two with the same id, the later one counts. */
+export function indexed(all: readonly MapEntry[]): Pick<PartitionMap, 'entries' | 'ranges'> {
+  const sorted = all.toSorted((a, b) => a.partitionId - b.partitionId);
+  const entries = new Map(sorted.map((entry) => [entry.partitionId, entry]));
+  const ranges = [...entries.values()]
+    .flatMap(({ partitionId, range }) => (range === undefined ? [] : { partitionId, ...range }))
+    .sort((a, b) => a.fromHash - b.fromHash);
+  return { entries, ranges };
+}
+
+/** Ids of all partitions, ascending, beginning with the system partition. */
+export function partitionIdsOf({ entries }: PartitionMap): PartitionId[] {
+  return [0, ...entries.keys()];
+}
+
+/** Whether the partition was removed or merged into another. False for one that only a later version has. */
+export function isRetired(map: PartitionMap, partitionId: PartitionId): boolean {
+  return partitionId > 0 && partitionId < map.nextPartitionId && !map.entries.has(partitionId);
+}
+
+/** The split or merge that the partition takes part in. */
+export function changeOf(map: PartitionMap, partitionId: PartitionId): RangeChange | undefined {
+  return map.changes.find((each) => each.sourceId === partitionId || each.targetId === partitionId);
+}
+
+/** The unfinished change that began in `version`. */
+export function changeAt(map: PartitionMap, version: number): RangeChange | undefined {
+  return map.changes.find((change) => change.version === version);
+}
+
+/** Whether every node that joins gets a replica of the partition. The others are placed by the balancer. */
+export function isEverywhere({ entries, policy }: PartitionMap, partitionId: PartitionId): boolean {
+  const placement = entries.get(partitionId)?.placement;
+  if (placement === undefined) return true;
+  const factor = placement.replicationFactor ?? policy.replicationFactor ?? 0;
+  return factor === 0 && placement.labels.length === 0;
+}

@@ -1,0 +1,63 @@
+// The public types of writes and reads: their arguments, options and results.
+
+import type { Timestamp } from '../ports/clock.ts';
+import type { LogIndex, Term } from '../raft/types.ts';
+
+/** One entry to write. */
+export interface ProposalInput {
+  /** 1 to 255 bytes of UTF-8 that the application chooses; must not begin with `_`. */
+  readonly type: string;
+  /**
+   * 0 … `entryBytesMax` bytes. They are copied during the call, so the caller may change them afterwards.
+   */
+  readonly data: Uint8Array;
+}
+
+export interface CommitResult {
+  /** Log index of the entry, or of the last one if several were written. */
+  readonly index: LogIndex;
+  readonly term: Term;
+  readonly timestamp: Timestamp;
+  /**
+   * What `apply` returned for the entry on this node. For a list of entries: an array with one result per entry.
+   */
+  readonly result: unknown;
+}
+
+export interface WaitOptions {
+  /** Ends the wait with ABORTED. A write that was already submitted may still commit. */
+  readonly signal?: AbortSignal;
+  /** Milliseconds, 1 … 2^31 - 1. Default: `proposalTimeoutMs` of the node. */
+  readonly timeoutMs?: number;
+}
+
+export interface ReplicateOptions extends WaitOptions {
+  /**
+   * If this node is not the leader: forward the write to it (true, the default), or fail with NOT_LEADER.
+   */
+  readonly forward?: boolean;
+  /**
+   * Fails with PARTITION_MOVED unless the partition owns this key. Without it, the call counts as routed by this node's
+   * present map, which is right only if `partitionOf` was asked just before, with no `await` between.
+   */
+  readonly key?: string | Uint8Array;
+}
+
+export interface ReadOptions extends WaitOptions {
+  /**
+   * `linearizable` (default): the read sees every write acknowledged before the call (ReadIndex, thesis 6.4).
+   * `local`: the read sees what this node has applied so far.
+   */
+  readonly consistency?: 'linearizable' | 'local';
+  /** As in `replicate`. */
+  readonly forward?: boolean;
+  /** As in `replicate`. */
+  readonly key?: string | Uint8Array;
+}
+
+/** The position that the local state machine has reached. */
+export interface ReadResult {
+  /** Everything up to this index, inclusive, is applied on this node. */
+  readonly index: LogIndex;
+  readonly term: Term;
+}

@@ -1,0 +1,84 @@
+// Makes a newer partition map the one that this node works with. Like the roster, it comes from partition 0 or from a peer.
+// A node opens every partition of the map, with or without a replica, and stores it in one batch with the map.
+
+import { encode } from '../../base/codec.ts';
+import { mapCodec } from '../../cluster/map-format.ts';
+import { type FirstReplicas, isRetired, type PartitionMap } from '../../cluster/partition-map.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { tellPeers } from '../formation/genesis-message.ts';
+import { type Host, isLeading, nowMs, partitionOf } from '../host.ts';
+import { metaKeys } from '../meta.ts';
+import { newStoredPartition, type Partition } from '../partition.ts';
+import { campaignEagerly } from '../ranges/first-leader.ts';
+import { enqueueBase } from '../storage/storage-queue.ts';
+import { scheduleTurn } from '../turns.ts';
+import { type WaitLimits, waited } from '../wait.ts';
+
+/** Takes a committed map, if it is newer than the known one. */
+export function adoptMap(host: Host, map: PartitionMap): void {
+  const { version } = map;
+  if (version <= host.map.version) return;
+  host.map = map;
+  host.writer.meta.set(metaKeys.map, encode(mapCodec, map));
+  scheduleTurn(host);
+  for (const { partitionId, origin } of map.entries.values()) {
+    if (host.partitions.has(partitionId)) continue;
+    const partition = addPartition(host, partitionId, origin.kind === 'created' ? origin : nobody);
+    const {
+      id,
+      confState: { voters },
+    } = partition.raft;
+    if (voters[partitionId % voters.length] === id) campaignEagerly(host, partition);
+  }
+  noteRetired(host);
+  // Nodes without a replica of partition 0 should not route by the old map for long.
+  if (isLeading(host, partitionOf(host, 0))) tellPeers(host);
+  for (const wake of host.mapWork.sleepers) wake();
+  host.observe({ level: 'debug', name: 'map-changed', fields: { version } });
+  host.events.emit('partitionsChanged', { version });
+}
+
+const nobody: FirstReplicas = { voters: [], learners: [] };
+
+/** Opens a partition that this node has not had before. */
+export function addPartition(
+  host: Host,
+  partitionId: PartitionId,
+  members: FirstReplicas = nobody,
+): Partition {
+  const stored = newStoredPartition(partitionId, members);
+  const partition = host.loop.addPartition(stored);
+  enqueueBase(host, partition, { hardState: stored.hardState, base: stored.base });
+  return partition;
+}
+
+/** Finds the partitions that have left the map; `ranges/releasing.ts` drops them. */
+export function noteRetired(host: Host): void {
+  for (const partition of host.partitions.values()) {
+    if (isRetired(host.map, partition.id)) host.mapWork.retired.add(partition);
+  }
+}
+
+/** The first pause between two attempts. It doubles, up to a quarter of an election timeout. */
+const firstPauseMs = 2;
+
+/**
+ * Pauses after an attempt that has failed. A new version of the map ends the pause, and so does the deadline.
+ *
+ * @param attempt counts from 0
+ * @throws ABORTED
+ */
+export async function backOff(host: Host, limits: WaitLimits, attempt: number): Promise<void> {
+  const { clock, tickMs, electionTicks } = host.settings;
+  const restMs = Math.max(0, limits.deadlineMs - nowMs(host));
+  const pauseMs = Math.min(firstPauseMs * 2 ** attempt, (tickMs * electionTicks) / 4, restMs);
+  await waited<void>(limits, (wait) => {
+    const wake = (): void => {
+      host.mapWork.sleepers.delete(wake);
+      timer.cancel();
+      wait.succeed();
+    };
+    const timer = clock.setTimer(pauseMs, wake);
+    host.mapWork.sleepers.add(wake);
+  });
+}

@@ -1,0 +1,172 @@
+// Takes splits and merges through their phases, on the leader of partition 0. The map says what is left to do, and every step
+// may be repeated, so the next leader continues after any crash (docs/internals/partitions.md).
+
+import { isKommanderError } from '../../base/errors.ts';
+import { partitionBusy } from '../../cluster/map-commands.ts';
+import type { RangeStep } from '../../cluster/map-format.ts';
+import type { MemberRole } from '../../cluster/member-plan.ts';
+import { changeAt, type RangeChange } from '../../cluster/partition-map.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { type Host, isLeading, nowMs, partitionOf } from '../host.ts';
+import {
+  backgroundCall,
+  type Call,
+  findMembers,
+  roundTripLimits,
+} from '../membership/leader-calls.ts';
+import { changePartitions, type Goal } from '../membership/partition-steps.ts';
+import { callLeader, takesCalls } from '../peer-calls/calling.ts';
+import { askReplica, stepPartitionId, stepTopic } from '../ranges/range-calls.ts';
+import { backOff } from './adoption.ts';
+import { commitMap } from './committing.ts';
+
+/** Begins to drive the changes that this node does not drive yet. */
+export function driveChanges(host: Host): void {
+  for (const { version } of host.map.changes) {
+    if (isDriver(host) && !host.mapWork.driven.has(version)) void drive(host, version);
+  }
+}
+
+function isDriver(host: Host): boolean {
+  return host.state === 'running' && isLeading(host, partitionOf(host, 0));
+}
+
+/** Failed attempts after which the reason is logged. */
+const silentAttemptsMax = 8;
+
+/** Never rejects. It ends with the change, or with this node's leadership. */
+async function drive(host: Host, version: number): Promise<void> {
+  host.mapWork.driven.add(version);
+  let failures = 0;
+  for (
+    let change = changeAt(host.map, version);
+    change !== undefined && isDriver(host);
+    change = changeAt(host.map, version)
+  ) {
+    const { kind, sourceId, targetId, phase } = change;
+    const fields = { kind, sourceId, targetId };
+    try {
+      const call = backgroundCall(host);
+      const outcome = await (kind === 'split' ? runSplit(call, change) : runMerge(call, change));
+      await commitMap(host, { kind: outcome, version, phase }, call.limits);
+      failures = 0;
+      if (phase === 'settling') host.observe({ level: 'info', name: 'range-moved', fields });
+      if (outcome === 'cancel') host.observe({ level: 'warn', name: 'merge-cancelled', fields });
+    } catch (error) {
+      if (failures === silentAttemptsMax) {
+        const level = isKommanderError(error) ? 'warn' : 'error';
+        host.observe({ level, name: 'range-change-waits', fields: { ...fields, phase, error } });
+      }
+      await backOff(host, backgroundCall(host).limits, failures++);
+    }
+  }
+  host.mapWork.driven.delete(version);
+}
+
+async function runSplit(call: Call, change: RangeChange): Promise<'advance'> {
+  if (change.phase === 'applying')
+    await makeStep(call, { ...change, kind: 'split', voters: [], learners: [] });
+  else await awaitStored(call, change, change.targetId);
+  return 'advance';
+}
+
+async function runMerge(call: Call, change: RangeChange): Promise<'advance' | 'cancel'> {
+  if (change.phase === 'settling') {
+    await awaitStored(call, change, change.targetId);
+    return 'advance';
+  }
+  if (change.phase === 'aligning') return (await tryAlign(call, change)) ? 'advance' : 'cancel';
+  try {
+    await makeStep(call, { ...change, kind: 'seal' });
+    await awaitStored(call, change, change.sourceId);
+    await makeStep(call, { ...change, kind: 'merge' });
+  } catch (error) {
+    // Replicas lack the source's state: the members may have been changed since they were aligned.
+    if (isKommanderError(error, 'PARTITION_BUSY'))
+      await changePartitions(call, await alignment(call, change));
+    throw error;
+  }
+  return 'advance';
+}
+
+/** @returns false if a node that needs a replica of the source is down */
+async function tryAlign(call: Call, change: RangeChange): Promise<boolean> {
+  const goal = await alignment(call, change);
+  if ((await missingNodes(call, goal, change.sourceId)).length > 0) return false;
+  await changePartitions(call, goal);
+  return true;
+}
+
+/** The goal of giving the source the members of the target. */
+export async function alignment(
+  call: Call,
+  { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
+): Promise<Goal> {
+  const { host } = call;
+  const { voters, learners } = await findMembers(call, partitionOf(host, targetId));
+  const roles = new Map<NodeId, MemberRole>();
+  for (const nodeId of host.replicaIds.keys()) roles.set(nodeId, 'none');
+  for (const nodeId of learners) roles.set(nodeId, 'learner');
+  for (const nodeId of voters) roles.set(nodeId, 'voter');
+  return { partitions: [partitionOf(host, sourceId)], roles, replicaIds: new Map(host.replicaIds) };
+}
+
+/** The nodes that would have to become voters of the source, and are not connected. */
+export async function missingNodes(
+  call: Call,
+  { roles }: Goal,
+  sourceId: PartitionId,
+): Promise<NodeId[]> {
+  const { host } = call;
+  const { voters } = await findMembers(call, partitionOf(host, sourceId));
+  return [...roles.keys()]
+    .filter((nodeId) => roles.get(nodeId) === 'voter' && !voters.includes(nodeId))
+    .filter((nodeId) => nodeId !== host.settings.nodeId && !takesCalls(host, nodeId));
+}
+
+function makeStep(call: Call, request: RangeStep): Promise<void> {
+  const partition = partitionOf(call.host, stepPartitionId(request));
+  return callLeader(call.host, partition, {
+    topic: stepTopic,
+    request,
+    limits: roundTripLimits(call),
+  });
+}
+
+/**
+ * Waits until a majority of the target's voters have stored the state that a partition has after `change`.
+ *
+ * @throws PARTITION_BUSY they have not for a while
+ */
+async function awaitStored(
+  call: Call,
+  change: RangeChange,
+  partitionId: PartitionId,
+): Promise<void> {
+  const { host } = call;
+  const { voters, isJoint } = await findMembers(call, partitionOf(host, change.targetId));
+  if (isJoint) throw partitionBusy(change.targetId, 'its members are being changed');
+  const limits = roundTripLimits(call);
+  const missing = new Set(voters);
+  const isEnough = (): boolean => 2 * missing.size < voters.length;
+  const watch = async (nodeId: NodeId): Promise<void> => {
+    for (
+      let attempt = 0;
+      !isEnough() && nowMs(host) < limits.deadlineMs && isDriver(host);
+      attempt++
+    ) {
+      if (missing.has(nodeId)) {
+        const replica = await askReplica(host, nodeId, { request: partitionId, limits });
+        if (replica !== undefined && replica.storedVersion >= change.version)
+          missing.delete(nodeId);
+      }
+      // Writes may be waiting, so the pauses grow slowly.
+      if (!isEnough()) await backOff(host, limits, attempt / 4);
+    }
+  };
+  // A silent node must not hold the others up.
+  await Promise.race(voters.map(watch));
+  if (!isEnough())
+    throw partitionBusy(partitionId, `${[...missing].join(', ')} must store its state`);
+}

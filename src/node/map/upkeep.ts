@@ -1,0 +1,35 @@
+// What the partition map needs as time passes: it spreads to all nodes, its changes are driven, and data that this node
+// no longer needs goes.
+
+import { sendGenesis } from '../formation/genesis-message.ts';
+import { type Host, partitionOf } from '../host.ts';
+import { hasReplica } from '../partition.ts';
+import { repeatCampaigns } from '../ranges/first-leader.ts';
+import { repeatMergeSnapshots } from '../ranges/merging.ts';
+import { dropRetired, releaseStrays } from '../ranges/releasing.ts';
+import { fetchMap } from './committing.ts';
+import { driveChanges } from './driving.ts';
+
+/** Called at every tick. */
+export function tickMap(host: Host): void {
+  if (host.state !== 'running') return;
+  const isRound = host.tickCount % host.settings.electionTicks === 0;
+  // A replica of partition 0 usually gets the same from its log, in far fewer bytes.
+  if (isRound || !hasReplica(partitionOf(host, 0))) void fetchMap(host);
+  repeatCampaigns(host);
+  driveChanges(host);
+  dropRetired(host);
+  if (!isRound) return;
+  repeatVersion(host);
+  repeatMergeSnapshots(host);
+  // Earlier releases could not bring a released replica back.
+  if (host.map.version > 0) releaseStrays(host);
+}
+
+function repeatVersion(host: Host): void {
+  for (const peer of host.reachable) {
+    const version = host.mapWork.peerVersions.get(peer) ?? 0;
+    const isUnheard = !host.rosterWork.peerVersions.has(peer);
+    if (isUnheard || version < host.map.version) sendGenesis(host, peer, { wantsAnswer: true });
+  }
+}

@@ -1,0 +1,171 @@
+// Opens the partitions of a node with their state machines: those of its store at the start, and new ones while it runs.
+
+import { invalidOption, isKommanderError } from '../base/errors.ts';
+import type { StateMachine } from '../ports/state-machine.ts';
+import type { PartitionId, StoredPartition } from '../ports/wal.ts';
+import { storageReady } from '../raft/raft.ts';
+import type { TraceEvent } from '../raft/trace.ts';
+import { systemMachine } from './apply/system-entries.ts';
+import { type Host, ownReplicaId } from './host.ts';
+import { openPartition, type Partition } from './partition.ts';
+import { machineFailed } from './ranges/range-machine.ts';
+import { restoreBase } from './snapshots/restoring.ts';
+import { wantSnapshot } from './snapshots/snapshots.ts';
+import { baseDescriptor, openSnapshots } from './snapshots/stored-snapshots.ts';
+import { guard, markDirty } from './turns.ts';
+
+/** Receives the trace events of the cores. */
+export type CoreTrace = (partitionId: PartitionId, event: TraceEvent) => void;
+
+/** Opens a partition of the store. @throws INVALID_OPTION, and what the option `stateMachine` throws */
+export function openStored(
+  host: Host,
+  stored: StoredPartition,
+  trace: CoreTrace | undefined,
+): Partition {
+  const partition = openOne(host, stored, { machine: machineFor(host, stored.partitionId), trace });
+  host.partitions.set(partition.id, partition);
+  return partition;
+}
+
+/** Opens a new partition. If the application gives it no state machine, only this replica stops. */
+export function openAdded(
+  host: Host,
+  stored: StoredPartition,
+  trace: CoreTrace | undefined,
+): Partition {
+  try {
+    return openStored(host, stored, trace);
+  } catch (cause) {
+    const partition = openOne(host, stored, { machine: undefined, trace });
+    host.partitions.set(partition.id, partition);
+    host.loop.stopPartition(partition, machineFailed(partition, 'could not be created', cause));
+    return partition;
+  }
+}
+
+function openOne(
+  host: Host,
+  stored: StoredPartition,
+  {
+    machine,
+    trace,
+  }: { readonly machine: StateMachine | undefined; readonly trace: CoreTrace | undefined },
+): Partition {
+  const { partitionId, base } = stored;
+  if (machine !== undefined && base.index > 0 && baseDescriptor(partitionId, base) === undefined) {
+    throw invalidOption(
+      'stateMachine',
+      `returned a state machine for partition ${partitionId}, but its log was written without one and starts after entry ${base.index}: the earlier entries are lost`,
+    );
+  }
+  return openPartition({
+    stored,
+    descriptor: baseDescriptor(partitionId, stored.base),
+    replicaId: ownReplicaId(host),
+    settings: host.settings,
+    wal: host.wal,
+    machine,
+    partitionCount: host.map.entries.size + 1,
+    firstReadContext: host.nextRequestId,
+    seed: host.random.below(0x7fff_ffff),
+    trace: trace === undefined ? undefined : (event) => trace(partitionId, event),
+    pageLoaded: () => withPartition(host, partitionId, (partition) => storageReady(partition.raft)),
+    snapshotMissed: () => {
+      const partition = host.partitions.get(partitionId);
+      if (partition !== undefined) wantSnapshot(host, partition, 'peer');
+    },
+    pageFailed: (error) => stopReplica(host, partitionId, error),
+  });
+}
+
+/** Stops a replica whose stored log cannot be read. */
+export function stopReplica(host: Host, partitionId: PartitionId, error: unknown): void {
+  withPartition(host, partitionId, (partition) => host.loop.stopPartition(partition, error));
+}
+
+function withPartition(
+  host: Host,
+  partitionId: PartitionId,
+  call: (partition: Partition) => void,
+): void {
+  const partition = host.partitions.get(partitionId);
+  if (partition === undefined) return;
+  guard(host, partition, () => call(partition));
+  markDirty(host, partition);
+}
+
+function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefined {
+  if (partitionId === 0) return systemMachine(host);
+  const machine = host.settings.stateMachine?.(partitionId);
+  if (machine !== undefined && typeof machine?.apply !== 'function') {
+    throw invalidOption(
+      'stateMachine',
+      `did not return a state machine for partition ${partitionId}: it must return an object with apply(), not a promise`,
+    );
+  }
+  if (machine?.snapshot !== undefined && machine.restore === undefined) {
+    throw invalidOption(
+      'stateMachine',
+      `returned a state machine for partition ${partitionId} with snapshot() but without restore(): its state would be lost at a restart`,
+    );
+  }
+  const isHalf = machine?.snapshot === undefined || machine.restore === undefined;
+  if (machine?.appliedIndex !== undefined && isHalf) {
+    throw invalidOption(
+      'stateMachine',
+      `returned a state machine for partition ${partitionId} with appliedIndex() but without snapshot() and restore(): new replicas, and those far behind, could not get its state`,
+    );
+  }
+  return machine;
+}
+
+/** Restores every state machine from its snapshot and the committed entries after it. */
+export async function restoreAll(host: Host): Promise<void> {
+  await openSnapshots(host);
+  const bases = [...host.partitions.values()].map(
+    (each) => [each, each.storage.durableBase] as const,
+  );
+  for (const [partition, descriptor] of bases) {
+    host.events.emit('restoreStarted', { partitionId: partition.id });
+    // A split that was applied again has just given it a state, which it restores by itself.
+    const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
+    if (!isSeeded) await restoreBase(host, partition, descriptor);
+    if (partition.applying.isRestored) {
+      const { lastApplied } = partition.applying;
+      host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
+    } else {
+      await restored(host, partition);
+    }
+  }
+}
+
+/**
+ * Restores one partition at a time: this reads the store sequentially and limits the memory in use.
+ */
+function restored(host: Host, partition: Partition): Promise<void> {
+  // It stopped while other partitions were being restored.
+  if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
+  return new Promise((resolve, reject) => {
+    const finished = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
+      if (partitionId === partition.id) settle(resolve);
+    };
+    const failed = (event: { readonly partitionId: PartitionId; readonly error: Error }): void => {
+      if (event.partitionId === partition.id) settle(() => reject(reasonOf(event.error)));
+    };
+    const settle = (end: () => void): void => {
+      host.events.off('restoreFinished', finished);
+      host.events.off('replicationError', failed);
+      end();
+    };
+    host.events.on('restoreFinished', finished);
+    host.events.on('replicationError', failed);
+    markDirty(host, partition);
+  });
+}
+
+/** The original error, which tells the caller of `openNode` more than REPLICA_STOPPED. */
+function reasonOf(error: Error): Error {
+  const isWrapped = isKommanderError(error, 'REPLICA_STOPPED');
+  return isWrapped && isKommanderError(error.cause) ? error.cause : error;
+}

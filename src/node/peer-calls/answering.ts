@@ -1,0 +1,68 @@
+// Answers the calls of peers (`calling.ts`).
+
+import { decode, encode } from '../../base/codec.ts';
+import { type ErrorCode, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
+import { backupTopics } from '../backup/remote-copies.ts';
+import { balanceTopics } from '../balance/balancer.ts';
+import type { Host } from '../host.ts';
+import { commitTopic, mapTopic, mapVersionTopic } from '../map/committing.ts';
+import { replicaTopic, stepTopic } from '../ranges/range-calls.ts';
+import { snapshotTopic } from '../ranges/screening.ts';
+import { queryTopic, writeTopic } from '../routing/remote.ts';
+import { scheduleTurn } from '../turns.ts';
+import { type Topic, unavailable } from './calling.ts';
+
+export const topics: readonly Topic<unknown, unknown>[] = [
+  ...[writeTopic, queryTopic],
+  ...[commitTopic, mapTopic, mapVersionTopic],
+  ...[stepTopic, replicaTopic, snapshotTopic],
+  ...balanceTopics,
+  ...backupTopics,
+];
+
+/** Errors that the caller would take for its own node's. */
+const ownErrors: ReadonlySet<ErrorCode> = new Set([
+  'NODE_CLOSED',
+  'NODE_REMOVED',
+  'NODE_REPLACED',
+  'NODE_OUTDATED',
+  'NODE_COPIED',
+  'REPLICA_STOPPED',
+  'APPLY_FAILED',
+  'WAL_FAILED',
+]);
+
+const noBytes = new Uint8Array(0);
+
+/** Never rejects. */
+export async function handleCall(host: Host, from: NodeId, item: CallItem): Promise<void> {
+  const { nodeId } = host.settings;
+  let bytes: Uint8Array = noBytes;
+  let failure: KommanderError | undefined;
+  try {
+    const topic = topics.find(({ name }) => name === item.topic);
+    if (topic === undefined) throw unavailable(nodeId, 'its version lacks this call', false);
+    const response = await topic.answer(host, decode(topic.request, item.bytes), from);
+    bytes = encode(topic.response, response);
+  } catch (error) {
+    failure = forCaller(nodeId, error);
+    if (!isKommanderError(error))
+      host.observe({ level: 'warn', name: 'item-refused', fields: { from, kind: 'call', error } });
+  }
+  if (!host.replicaIds.has(from)) return;
+  host.outbox.queue(from, Lane.bulk, {
+    kind: 'callResponse',
+    requestId: item.requestId,
+    bytes,
+    refused: failure && { code: failure.code, message: failure.message, details: failure.details },
+    mayHaveCommitted: failure?.mayHaveCommitted ?? false,
+  });
+  scheduleTurn(host);
+}
+
+function forCaller(nodeId: NodeId, error: unknown): KommanderError {
+  if (!isKommanderError(error)) return unavailable(nodeId, 'it met an error, see its log', true);
+  if (!ownErrors.has(error.code)) return error;
+  return unavailable(nodeId, `it has stopped (${error.code})`, error.mayHaveCommitted);
+}

@@ -1,0 +1,78 @@
+// What the driver of a split or merge asks of the nodes that hold its partitions.
+
+import { encode, nothing, optional, record, text, whole } from '../../base/codec.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import { partitionBusy } from '../../cluster/map-commands.ts';
+import { type RangeStep, rangeStepCodec } from '../../cluster/map-format.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { CommitResult } from '../api.ts';
+import { systemTypes } from '../apply/system-types.ts';
+import { limitsOf } from '../arguments.ts';
+import type { Host } from '../host.ts';
+import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
+import { LocalOrigin, systemProposal } from '../proposals/proposal.ts';
+import { submitProposal } from '../proposals/proposals.ts';
+import { type WaitLimits, waited } from '../wait.ts';
+import { storedVersion } from './fence.ts';
+import { missingMethods } from './range-machine.ts';
+
+/** The partition in whose log the step stands. */
+export function stepPartitionId(step: RangeStep): PartitionId {
+  return step.kind === 'merge' ? step.targetId : step.sourceId;
+}
+
+/** The leader answers when it has applied the step, now or earlier. */
+export const stepTopic: Topic<RangeStep, void> = {
+  name: 'range-step',
+  request: rangeStepCodec,
+  response: nothing,
+  async answer(host, step) {
+    const partition = ledPartition(host, stepPartitionId(step));
+    if (partition.ranging.applied.version >= step.version) return;
+    const missing = missingMethods(partition.machine);
+    if (missing !== '')
+      throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
+    await waited<CommitResult>(limitsOf(host, {}), (wait) => {
+      const data = encode(rangeStepCodec, step);
+      submitProposal(
+        host,
+        partition,
+        systemProposal(systemTypes.range, data, new LocalOrigin(wait), false),
+      );
+    });
+  },
+};
+
+interface ReplicaFacts {
+  readonly storedVersion: number;
+  readonly missingMethods: string;
+}
+
+export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined> = {
+  name: 'replica',
+  request: whole,
+  response: optional(record<ReplicaFacts>({ storedVersion: whole, missingMethods: text })),
+  answer(host, partitionId) {
+    const partition = host.partitions.get(partitionId);
+    if (partition === undefined) return undefined;
+    return {
+      storedVersion: storedVersion(partition),
+      missingMethods: missingMethods(partition.machine),
+    };
+  },
+};
+
+/** @returns undefined if the node does not answer, or does not know the partition */
+export async function askReplica(
+  host: Host,
+  nodeId: NodeId,
+  question: { readonly request: PartitionId; readonly limits: WaitLimits },
+): Promise<ReplicaFacts | undefined> {
+  try {
+    return await callPeer(host, nodeId, { ...question, topic: replicaTopic });
+  } catch (error) {
+    if (isKommanderError(error)) return undefined;
+    throw error;
+  }
+}

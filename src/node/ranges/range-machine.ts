@@ -1,0 +1,48 @@
+// Calls the methods by which a state machine gives and takes the state of a range.
+
+import { KommanderError } from '../../base/errors.ts';
+import { type Hashes, hashEnd, keyRange } from '../../cluster/hash-ranges.ts';
+import type { SnapshotData, StateMachine } from '../../ports/state-machine.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+
+const neededMethods = ['snapshot', 'restore', 'snapshotRange', 'restoreRange'] as const;
+
+/** What the machine lacks for splits and merges, for a message; empty if nothing. */
+export function missingMethods(machine: StateMachine | undefined): string {
+  const missing = neededMethods.filter((name) => machine?.[name] === undefined);
+  return missing.map((name) => `${name}()`).join(' and ');
+}
+
+/** Replaces the machine's state within `hashes`. @throws APPLY_FAILED */
+export async function replaceRange(
+  host: Host,
+  partition: Partition,
+  hashes: Hashes,
+  data?: SnapshotData,
+): Promise<void> {
+  try {
+    await partition.machine?.restoreRange?.(keyRange(hashes, host.map.keyRouting), data);
+  } catch (cause) {
+    throw machineFailed(partition, 'failed in restoreRange()', cause);
+  }
+}
+
+export function machineFailed(
+  { id: partitionId }: Partition,
+  what: string,
+  cause?: unknown,
+): KommanderError {
+  return new KommanderError(
+    `the state machine of partition ${partitionId} ${what}, and the replica stopped; fix the state machine, then restart the node`,
+    { code: 'APPLY_FAILED', details: { partitionId }, cause },
+  );
+}
+
+/** Empties the machine of a replica that this node has given up, and tells the application. @throws APPLY_FAILED */
+export async function emptyMachine(host: Host, partition: Partition): Promise<void> {
+  await replaceRange(host, partition, { fromHash: 0, endHash: hashEnd });
+  const fields = { partitionId: partition.id, isFinal: !host.partitions.has(partition.id) };
+  host.observe({ level: 'info', name: 'replica-released', fields });
+  host.events.emit('replicaReleased', fields);
+}

@@ -1,0 +1,185 @@
+// Frees the disk and memory of replicas that this node no longer needs: the partition has moved to other nodes, or has left
+// the map. A replica that was moved away keeps its term, its vote and the end of its log. It may be added again under the
+// same id, and a member that is behind may ask for its vote, so it must not look like one that never had anything.
+
+import { must } from '../../base/assert.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import { unknownPartition } from '../../cluster/map-commands.ts';
+import { changeOf } from '../../cluster/partition-map.ts';
+import { lastTerm, termAt } from '../../raft/log.ts';
+import { compactLog, leaveGroup } from '../../raft/raft.ts';
+import { emptyConfState } from '../../raft/types.ts';
+import { failCallers, failCallersOfRemoved } from '../failure.ts';
+import type { Host } from '../host.ts';
+import { refreshMap } from '../map/committing.ts';
+import {
+  backgroundCall,
+  type Call,
+  findMembers,
+  pause,
+  roundTripLimits,
+} from '../membership/leader-calls.ts';
+import { hasReplica, type Partition } from '../partition.ts';
+import { outcomeUnknown } from '../proposals/proposal-errors.ts';
+import { failProposals } from '../proposals/proposals.ts';
+import { noteCheckpoint } from '../snapshots/checkpoints.ts';
+import { encodeDescriptor } from '../snapshots/snapshot-descriptor.ts';
+import { endSnapshotReceive } from '../snapshots/snapshot-receiving.ts';
+import { sweepSnapshots } from '../snapshots/stored-snapshots.ts';
+import { enqueueBase } from '../storage/storage-queue.ts';
+import { guard } from '../turns.ts';
+import { partitionMoved } from './fence.ts';
+import { dependentTarget } from './merging.ts';
+import { emptyMachine } from './range-machine.ts';
+import { firstRangeState, type RangeState } from './state.ts';
+
+/** Replicas whose leaders are asked at a time. */
+const doubtedMax = 16;
+/** Election timeouts before that. A replica without a leader usually gets one by itself. */
+const strayRoundsMin = 2;
+
+const released: RangeState = { ...firstRangeState, isReleased: true };
+const releasedData = encodeDescriptor({
+  stored: undefined,
+  clock: 0,
+  machineIndex: 0,
+  parts: [],
+  range: released,
+});
+
+/** Finds the replicas that were removed, whether or not they have heard of it. Called once per election timeout. */
+export function releaseStrays(host: Host): void {
+  const { doubted } = host.mapWork;
+  const due: Partition[] = [];
+  for (const partition of host.partitions.values()) {
+    const { ranging } = partition;
+    ranging.strayRounds = isStray(host, partition) ? ranging.strayRounds + 1 : 0;
+    if (ranging.strayRounds >= strayRoundsMin && !doubted.has(partition)) due.push(partition);
+  }
+  due.sort((a, b) => b.ranging.strayRounds - a.ranging.strayRounds);
+  for (const partition of due.slice(0, doubtedMax - doubted.size)) void examine(host, partition);
+}
+
+function isStray(host: Host, partition: Partition): boolean {
+  const { id, raft, machine, ranging } = partition;
+  const isLed = raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks;
+  if (isLed && hasReplica(partition)) return false;
+  // Without snapshots, nothing could bring it back.
+  if (machine?.snapshot === undefined || !host.map.entries.has(id)) return false;
+  if (ranging.applied.isReleased || partition.stopped !== undefined) return false;
+  return hasReplica(partition) || raft.log.lastIndex > 0;
+}
+
+/** Never rejects: without an answer, the replica stays and is examined again. */
+async function examine(host: Host, partition: Partition): Promise<void> {
+  const { log } = partition.raft;
+  const endOfLog = (): string => `${log.lastIndex} ${lastTerm(log)}`;
+  const before = endOfLog();
+  host.mapWork.doubted.add(partition);
+  try {
+    const call = { host, limits: roundTripLimits(backgroundCall(host)), isChanging: false };
+    if (!(await isRemoved(call, partition))) return;
+    // An unfinished split or merge may count on this replica's state.
+    await refreshMap(host, call.limits);
+    if (!host.map.entries.has(partition.id) || changeOf(host.map, partition.id) !== undefined)
+      return;
+    // If its log has grown, it was added again.
+    if (host.state === 'running' && endOfLog() === before && isAtRest(partition))
+      guard(host, partition, () => release(host, partition));
+  } catch (error) {
+    if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
+  } finally {
+    partition.ranging.strayRounds = 0;
+    host.mapWork.doubted.delete(partition);
+  }
+}
+
+/** Whether this node is no member, and a quorum of the members has stored that. */
+async function isRemoved(call: Call, partition: Partition): Promise<boolean> {
+  // Settling takes an entry, so the first question does without.
+  for (let settles = false; ; settles = true) {
+    const { voters, learners, isJoint, isSettled } = await findMembers(call, partition, {
+      settles,
+    });
+    if (isJoint || [...voters, ...learners].includes(call.host.settings.nodeId)) return false;
+    if (isSettled) return true;
+    if (settles) await pause(call, partition, 'the members are not settled');
+  }
+}
+
+function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
+  if (applying.isBusy || applying.units.length > 0 || storage.requests > 0) return false;
+  if (snapshots.taking !== undefined || snapshots.receive !== undefined) return false;
+  return retention.holds.size === 0 && applying.lastApplied === raft.log.commitIndex;
+}
+
+function release(host: Host, partition: Partition): void {
+  const { raft } = partition;
+  const { lastApplied: index } = partition.applying;
+  const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
+  leaveGroup(raft);
+  partition.ranging.applied = released;
+  partition.snapshots.latest = undefined;
+  // The state machine is emptied when this base is durable.
+  const base = { index, term, confState: emptyConfState, data: releasedData };
+  enqueueBase(host, partition, { base, compactThroughIndex: index });
+  compactLog(raft, index);
+  partition.pages.clear();
+  noteCheckpoint(host, partition, index);
+  failCallersOfRemoved(host, partition);
+}
+
+/** Deletes the partitions that have left the map, in two steps. Called at every tick. */
+export function dropRetired(host: Host): void {
+  for (const partition of host.mapWork.retired) {
+    const { storage, applying, snapshots } = partition;
+    const isBusy = storage.requests > 0 || applying.isBusy || snapshots.taking !== undefined;
+    if (host.partitions.has(partition.id)) {
+      // The source of a merge that is just storing its final state spares its target a transfer.
+      if (isBusy && host.map.mergedIds.includes(partition.id)) continue;
+      if (dependentTarget(host, partition) === undefined) dropLog(host, partition);
+    } else if (!isBusy) {
+      host.mapWork.retired.delete(partition);
+      void dropState(host, partition);
+    }
+  }
+}
+
+function dropLog(host: Host, partition: Partition): void {
+  const { id, raft } = partition;
+  const gone = host.map.mergedIds.includes(id)
+    ? partitionMoved(id)
+    : unknownPartition(host.map, id);
+  host.partitions.delete(id);
+  partition.stopped = gone;
+  const unknown = outcomeUnknown(partition, 'the partition no longer exists');
+  failProposals(host, partition, unknown, gone);
+  partition.membership.waits.fail(unknown);
+  failCallers(host, partition, gone);
+  endSnapshotReceive(partition);
+  partition.snapshots.latest = undefined;
+  // A store cannot forget a partition, so this base remains of it.
+  const base = {
+    index: raft.log.lastIndex + 1,
+    term: raft.currentTerm,
+    confState: emptyConfState,
+    data: releasedData,
+  };
+  enqueueBase(host, partition, { base, resetLog: true });
+}
+
+/** Never rejects. What is left of its snapshots goes at the next start. */
+async function dropState(host: Host, partition: Partition): Promise<void> {
+  const { snapshots } = partition;
+  await snapshots.receiving;
+  if (host.state !== 'running') return;
+  if (snapshots.draft !== undefined) snapshots.names.add(snapshots.draft);
+  sweepSnapshots(host, partition);
+  await emptyMachine(host, partition).catch((error: unknown) => {
+    host.observe({
+      level: 'error',
+      name: 'replica-not-released',
+      fields: { partitionId: partition.id, error },
+    });
+  });
+}

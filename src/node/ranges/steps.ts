@@ -1,0 +1,51 @@
+// Applies the entries by which a partition takes part in a split or merge. A restart applies them again, so each of them
+// can be repeated.
+
+import { must } from '../../base/assert.ts';
+import type { Entry } from '../../raft/types.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import { isHostStopped } from '../snapshots/snapshots.ts';
+import { enqueueCommit } from '../storage/storage-queue.ts';
+import { stepIn } from './fence.ts';
+import { takeSource } from './merging.ts';
+import { machineFailed, missingMethods, replaceRange } from './range-machine.ts';
+import { seedTarget } from './splitting.ts';
+
+/**
+ * @returns false if the node has stopped meanwhile
+ * @throws APPLY_FAILED, WAL_CORRUPT, WAL_FAILED
+ */
+export async function tryApplyStep(
+  host: Host,
+  partition: Partition,
+  entry: Entry,
+): Promise<boolean> {
+  const { ranging, applying, machine } = partition;
+  const step = must(stepIn(entry), 'the entry is a step');
+  const missing = missingMethods(machine);
+  if (missing !== '') throw machineFailed(partition, `lacks ${missing} for a split or merge`);
+  ranging.isChanging = true;
+  // Readers that were just answered go first, and so does a snapshot that still reads the state.
+  await new Promise<void>((resolve) => host.settings.clock.defer(resolve));
+  await partition.snapshots.taking;
+  // A machine with its own store may have this step already.
+  if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
+    // Its index does not show the step, so a restart must get here again before anybody sees its state.
+    if (machine?.appliedIndex !== undefined) await enqueueCommit(host, partition);
+    if (step.kind === 'split') await seedTarget(host, partition, { entry, step });
+    if (isHostStopped(host) || partition.stopped !== undefined) return false;
+    if (step.kind === 'split') await replaceRange(host, partition, step.range);
+    else await takeSource(host, partition, step);
+    applying.machineIndex = entry.index;
+  }
+  const sealedFor = step.kind === 'seal' ? step.targetId : undefined;
+  ranging.applied = { version: step.version, sealedFor, isReleased: false };
+  ranging.sinceIndex = entry.index;
+  ranging.isChanging = false;
+  // A merge waits for the stored state of its source, and the source is kept until the target has stored its own. During a
+  // restart, a machine with its own store may already lack the keys of a later split: `repeatMergeSnapshots` does it then.
+  if (step.kind !== 'split' && applying.isRestored)
+    applying.units.unshift({ kind: 'snapshot', why: 'checkpoint' });
+  return !isHostStopped(host);
+}

@@ -1,0 +1,149 @@
+// Submits checked writes, reads and queries to a replica of this node, for the version of its range by which they were routed.
+
+import { KommanderError, withoutEffect } from '../base/errors.ts';
+import { isEverywhere } from '../cluster/partition-map.ts';
+import type { ReadAnswer } from '../ports/calls.ts';
+import type { StateMachine } from '../ports/state-machine.ts';
+import { Role } from '../raft/types.ts';
+import type { CommitResult, ReadResult } from './api.ts';
+import type { Read, Write } from './arguments.ts';
+import { type Host, isGettingReplicas } from './host.ts';
+import { hasReplica, type Partition } from './partition.ts';
+import { LocalOrigin, Proposal } from './proposals/proposal.ts';
+import { noReplica, notLeader } from './proposals/proposal-errors.ts';
+import { submitProposal } from './proposals/proposals.ts';
+import { isAtVersion, partitionMoved } from './ranges/fence.ts';
+import { awaitedParent } from './ranges/splitting.ts';
+import { submitLocalRead, submitRead } from './reads/reads.ts';
+import { Wait, waited } from './wait.ts';
+
+export interface RoutedRead extends Read {
+  readonly rangeVersion: number;
+}
+
+/** @throws NO_REPLICA unless this node has a replica or is about to get one; what has stopped the replica */
+export function checkServing(host: Host, partition: Partition): void {
+  if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
+  if (hasReplica(partition) || awaitedParent(host, partition) !== undefined) return;
+  if (!isGettingReplicas(host) || !isEverywhere(host.map, partition.id))
+    throw noReplica(host, partition);
+}
+
+/** @throws as `checkServing` */
+export function writeHere(
+  host: Host,
+  partition: Partition,
+  write: Write,
+  rangeVersion: number,
+): Promise<CommitResult> {
+  checkServing(host, partition);
+  return waited(write, (wait) => {
+    const { payloads, isBatch, mayForward } = write;
+    const handling = { isBatch, mayForward, origin: new LocalOrigin(wait), rangeVersion };
+    submitProposal(host, partition, new Proposal(payloads, handling));
+  });
+}
+
+export async function readHere(
+  host: Host,
+  partition: Partition,
+  read: Read,
+  rangeVersion: number,
+): Promise<ReadResult> {
+  checkServing(host, partition);
+  const result = await waited<ReadResult>(read, (wait) => {
+    if (read.isLocal) return submitLocalRead(host, partition, wait);
+    if (!read.mayForward && partition.raft.role !== Role.leader) throw notLeader(host, partition);
+    return submitRead(host, partition, wait);
+  });
+  if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
+  return result;
+}
+
+/** Reads, then calls `use`. @throws PARTITION_MOVED also if the range has changed while `use` ran */
+export async function readAndUse<Result>(
+  host: Host,
+  partition: Partition,
+  read: RoutedRead,
+  use: (position: ReadResult) => Result | Promise<Result>,
+): Promise<Result> {
+  const position = await readHere(host, partition, read, read.rangeVersion);
+  const { applied } = partition.ranging;
+  const check = (): void => {
+    const isSame = partition.ranging.applied === applied && host.partitions.has(partition.id);
+    if (!isSame || !isAtVersion(partition, read.rangeVersion)) throw partitionMoved(partition.id);
+  };
+  try {
+    return await use(position);
+  } finally {
+    // An error of `use` may be due to the change as well.
+    check();
+  }
+}
+
+/** @throws NOT_OFFERED, REQUEST_REFUSED, and as a read */
+export async function queryHere(
+  host: Host,
+  partition: Partition,
+  read: RoutedRead,
+  query: Uint8Array,
+): Promise<ReadAnswer> {
+  const { id, machine } = partition;
+  if (machine?.query === undefined) throw notOffered(id, 'reads', 'query');
+  return readAndUse(host, partition, read, async ({ index, term }) => ({
+    index,
+    term,
+    answer: await answerOf(machine, query, read.signal),
+  }));
+}
+
+/** Queries the state machine, which may take any time. The caller's signal ends the wait. */
+async function answerOf(
+  machine: StateMachine,
+  query: Uint8Array,
+  signal: AbortSignal | undefined,
+): Promise<Uint8Array> {
+  const runQuery = async (): Promise<unknown> => await machine.query?.(query);
+  const answer = await new Promise<unknown>((resolve, reject) => {
+    const wait = new Wait(resolve, reject, { deadlineMs: Number.POSITIVE_INFINITY, signal });
+    runQuery().then(
+      (given) => wait.succeed(given),
+      (error: unknown) => wait.fail(refused('query', error)),
+    );
+  });
+  if (answer instanceof Uint8Array) return answer;
+  throw new KommanderError('query() of the state machine did not return a Uint8Array', {
+    code: 'INTERNAL_ERROR',
+    mayHaveCommitted: false,
+  });
+}
+
+/**
+ * The result as JSON, or undefined. An error in `toJSON` is ignored: the write is committed, and the caller must
+ * learn that.
+ */
+export function jsonOf(result: unknown): string | undefined {
+  // JSON.stringify would turn bytes into an object with one field per byte.
+  if (ArrayBuffer.isView(result)) return undefined;
+  try {
+    return JSON.stringify(result);
+  } catch {
+    return undefined;
+  }
+}
+
+export function notOffered(partitionId: number, what: string, method: string): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} does not support ${what} from clients: its state machine has no ${method}()`,
+    { code: 'NOT_OFFERED', details: { partitionId, method } },
+  );
+}
+
+export function refused(what: 'command' | 'query', cause: unknown): KommanderError {
+  const reason =
+    cause instanceof Error ? cause.message : `the state machine does not know this ${what}`;
+  return new KommanderError(`the state machine refused the ${what}: ${reason}`, {
+    code: 'REQUEST_REFUSED',
+    details: { reason },
+  });
+}

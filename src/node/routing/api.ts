@@ -1,0 +1,57 @@
+// The public types for writes and reads by key.
+
+import type { PartitionId } from '../../ports/wal.ts';
+import type {
+  CommitResult,
+  ProposalInput,
+  ReadOptions,
+  ReadResult,
+  ReplicateOptions,
+} from '../call-types.ts';
+
+export interface RoutedCommit extends CommitResult {
+  readonly partitionId: PartitionId;
+}
+
+export interface RoutedAnswer extends ReadResult {
+  readonly partitionId: PartitionId;
+  /** What `query` of the state machine returned. */
+  readonly answer: Uint8Array;
+}
+
+/**
+ * The way to the partition that owns a key. Until its time-out, each call is repeated after errors that prove that it had no
+ * effect: the range or the leader has moved. So calls that run at the same time may take effect in any order.
+ */
+export interface Route {
+  /** The owner, by the newest map that this node knows. */
+  readonly partitionId: PartitionId;
+  /**
+   * As `replicate` of the node. A node without a replica has the leader do it: a result that is not a `Uint8Array` then
+   * travels as JSON.
+   */
+  replicate(
+    type: string,
+    data: Uint8Array,
+    options?: Omit<ReplicateOptions, 'key'>,
+  ): Promise<RoutedCommit>;
+  replicate(
+    entries: readonly ProposalInput[],
+    options?: Omit<ReplicateOptions, 'key'>,
+  ): Promise<RoutedCommit>;
+  /**
+   * Calls `reader` when the owner's state machine on this node may be read, and again if its range has changed meanwhile.
+   *
+   * @throws NO_REPLICA this node has no replica of the owner: use `query`
+   */
+  read<Result>(
+    reader: (partitionId: PartitionId) => Result | Promise<Result>,
+    options?: Omit<ReadOptions, 'key'>,
+  ): Promise<Result>;
+  /**
+   * Has `query` of the owner's state machine answer: on this node if it has a replica, and on the leader otherwise.
+   *
+   * @throws NOT_OFFERED, REQUEST_REFUSED
+   */
+  query(request: Uint8Array, options?: Omit<ReadOptions, 'key'>): Promise<RoutedAnswer>;
+}

@@ -1,0 +1,117 @@
+// Writes and queries of a node without a replica. It cannot apply an entry itself, so the leader does all of the work and
+// sends the result.
+
+import { MalformedBytesError, utf8Text } from '../../base/bytes.ts';
+import { block, type Codec, flag, list, optional, record, text, whole } from '../../base/codec.ts';
+import { isKommanderError, withoutEffect } from '../../base/errors.ts';
+import type { ReadAnswer } from '../../ports/calls.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { checkedRead, checkedWrite, type Write } from '../arguments.ts';
+import type { CommitResult, ProposalInput } from '../call-types.ts';
+import { type Host, nowMs } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
+import { jsonOf, queryHere, type RoutedRead, writeHere } from '../requests.ts';
+import type { WaitLimits } from '../wait.ts';
+
+interface Addressed {
+  readonly partitionId: PartitionId;
+  readonly rangeVersion: number;
+  readonly timeoutMs: number;
+}
+type RemoteWrite = Addressed & { readonly entries: readonly ProposalInput[] };
+type RemoteCommit = CommitResult & { readonly result: readonly unknown[] };
+type RemoteQuery = Addressed & { readonly isLocal: boolean; readonly query: Uint8Array };
+
+const addressed = { partitionId: whole, rangeVersion: whole, timeoutMs: whole };
+/** Above the entries of the largest batch. */
+const entriesMax = 2_097_152;
+
+const optionalBytes = optional(block);
+/** Bytes, or else JSON, which is empty for a value that has none. */
+const result: Codec<unknown> = {
+  write(writer, value) {
+    optionalBytes.write(writer, value instanceof Uint8Array ? value : undefined);
+    if (!(value instanceof Uint8Array)) writer.text(jsonOf(value) ?? '');
+  },
+  read: (reader) => optionalBytes.read(reader) ?? valueIn(reader.text()),
+};
+
+function valueIn(json: string): unknown {
+  try {
+    return json === '' ? undefined : JSON.parse(json);
+  } catch (error) {
+    throw new MalformedBytesError(`a result is not JSON: ${String(error)}`);
+  }
+}
+
+export async function writeThere(
+  host: Host,
+  partition: Partition,
+  write: Write,
+  rangeVersion: number,
+): Promise<CommitResult> {
+  const entries = write.payloads.map(({ type, data }) => ({ type: utf8Text(type), data }));
+  const request = {
+    partitionId: partition.id,
+    rangeVersion,
+    timeoutMs: restMs(host, write),
+    entries,
+  };
+  const commit = await callLeader(host, partition, { topic: writeTopic, request, limits: write });
+  return write.isBatch ? commit : { ...commit, result: commit.result[0] };
+}
+
+export const writeTopic: Topic<RemoteWrite, RemoteCommit> = {
+  name: 'write',
+  request: record<RemoteWrite>({
+    ...addressed,
+    entries: list(record<ProposalInput>({ type: text, data: block }), entriesMax),
+  }),
+  response: record<RemoteCommit>({
+    index: whole,
+    term: whole,
+    timestamp: whole,
+    result: list(result, entriesMax),
+  }),
+  answer(host, { partitionId, rangeVersion, timeoutMs, entries }) {
+    const partition = ledPartition(host, partitionId);
+    const write = checkedWrite(host, entries, { timeoutMs, forward: false });
+    return writeHere(host, partition, write, rangeVersion) as Promise<RemoteCommit>;
+  },
+};
+
+export async function queryThere(
+  host: Host,
+  partition: Partition,
+  read: RoutedRead,
+  query: Uint8Array,
+): Promise<ReadAnswer> {
+  const { rangeVersion, isLocal } = read;
+  const request = {
+    partitionId: partition.id,
+    rangeVersion,
+    timeoutMs: restMs(host, read),
+    isLocal,
+    query,
+  };
+  try {
+    return await callLeader(host, partition, { topic: queryTopic, request, limits: read });
+  } catch (error) {
+    throw isKommanderError(error) ? withoutEffect(error) : error;
+  }
+}
+
+export const queryTopic: Topic<RemoteQuery, ReadAnswer> = {
+  name: 'query',
+  request: record<RemoteQuery>({ ...addressed, isLocal: flag, query: block }),
+  response: record<ReadAnswer>({ index: whole, term: whole, answer: block }),
+  answer(host, { partitionId, rangeVersion, timeoutMs, isLocal, query }) {
+    const read = { ...checkedRead(host, { timeoutMs }), isLocal, rangeVersion };
+    return queryHere(host, ledPartition(host, partitionId), read, query);
+  },
+};
+
+function restMs(host: Host, { deadlineMs }: WaitLimits): number {
+  return Math.max(1, Math.floor(deadlineMs - nowMs(host)));
+}

@@ -1,0 +1,93 @@
+// Writes and reads by key. Every attempt looks up the owner anew, and goes to this node's replica or, without one, to the
+// leader.
+
+import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { checkedKey, checkedRead, checkedWrite, type WriteArguments } from '../arguments.ts';
+import { badArgument } from '../bad-argument.ts';
+import type { ReadOptions } from '../call-types.ts';
+import { type Host, partitionOf } from '../host.ts';
+import { earlierMember, persistently } from '../map/committing.ts';
+import type { Partition } from '../partition.ts';
+import { routedVersion } from '../ranges/fence.ts';
+import { awaitedParent } from '../ranges/splitting.ts';
+import { queryHere, readAndUse, writeHere } from '../requests.ts';
+import type { Route, RoutedAnswer } from './api.ts';
+import { queryThere, writeThere } from './remote.ts';
+
+export { hashOfKey };
+
+const movedRange: ReadonlySet<string> = new Set(['PARTITION_MOVED']);
+
+/** @throws INVALID_ARGUMENT */
+export function routeOf(host: Host, key: unknown): Route {
+  const hash = hashOfKey(checkedKey(key), host.map.keyRouting);
+  const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
+  return {
+    get partitionId() {
+      return owner();
+    },
+    async replicate(...given: WriteArguments) {
+      const write = checkedWrite(host, ...given);
+      const attempt = async (): ReturnType<Route['replicate']> => {
+        const partition = partitionOf(host, owner());
+        const submit = !write.mayForward || isServedHere(host, partition) ? writeHere : writeThere;
+        const { index, term, timestamp, result } = await submit(
+          host,
+          partition,
+          write,
+          routedVersion(host, partition.id),
+        );
+        return { partitionId: partition.id, index, term, timestamp, result };
+      };
+      return persistently(host, write, attempt, write.mayForward ? undefined : movedRange);
+    },
+    async read(reader, options) {
+      if (typeof reader !== 'function') throw badArgument('reader', reader);
+      const read = checkedRead(host, options);
+      return persistently(
+        host,
+        read,
+        () => {
+          const partition = partitionOf(host, owner());
+          const rangeVersion = routedVersion(host, partition.id);
+          return readAndUse(host, partition, { ...read, rangeVersion }, () => reader(partition.id));
+        },
+        movedRange,
+      );
+    },
+    query: (request, options) => query(host, owner, request, options),
+  };
+}
+
+/** Queries the partition that `owner` names at each attempt, from any node. */
+export async function query(
+  host: Host,
+  owner: () => PartitionId,
+  given: Uint8Array,
+  options: ReadOptions | undefined,
+): Promise<RoutedAnswer> {
+  if (!(given instanceof Uint8Array)) throw badArgument('request', typeof given);
+  const read = checkedRead(host, options);
+  const request = new Uint8Array(given);
+  const attempt = async (): Promise<RoutedAnswer> => {
+    const partition = partitionOf(host, owner());
+    const submit = !read.mayForward || isServedHere(host, partition) ? queryHere : queryThere;
+    const rangeVersion = routedVersion(host, partition.id);
+    return {
+      partitionId: partition.id,
+      ...(await submit(host, partition, { ...read, rangeVersion }, request)),
+    };
+  };
+  return persistently(host, read, attempt, read.mayForward ? undefined : movedRange);
+}
+
+/** A replica that is on its way out takes no more: it might never learn the outcome. */
+function isServedHere(host: Host, partition: Partition): boolean {
+  const {
+    id,
+    confState: { voters, learners, learnersNext },
+  } = partition.raft;
+  if (voters.includes(id) || learners.includes(id) || learnersNext.includes(id)) return true;
+  return awaitedParent(host, partition) !== undefined || earlierMember(host) !== undefined;
+}
