@@ -49,6 +49,7 @@ const numbers: readonly {
   { name: 'bootstrapExpect', min: 0, max: 1_024, byDefault: 0, atMax: { members: undefined } },
   { name: 'joinTimeoutMs', min: 1, max: 2_147_483_647, byDefault: 600_000 },
   { name: 'partitions', min: 1, max: 65_535, byDefault: 1 },
+  { name: 'replicationFactor', min: 0, max: 1_024, byDefault: 0 },
   { name: 'tickMs', min: 5, max: 10_000, byDefault: 50 },
   { name: 'heartbeatTicks', min: 1, max: 1_000, byDefault: 1, atMax: { electionTicks: 3_000 } },
   { name: 'electionTicks', min: 3, max: 10_000, byDefault: 20 },
@@ -247,4 +248,15 @@ test('an adapter is there, and neither a promise of one nor another object', () 
   }
   const nothing = undefined as unknown as NodeOptions;
   assert.throws(() => checkOptions(nothing), { code: 'INVALID_OPTION' });
+});
+
+test('a zone and up to 16 labels are written like node ids, and balance is a boolean', () => {
+  const most = [...'abcdefghijklmnop'];
+  const given = options({ zone: 'eu-1', labels: most.toReversed(), balance: false });
+  const { zone, labels, balance } = checkOptions(given);
+  assert.deepEqual([zone, labels, balance], ['eu-1', most, false]);
+  for (const zone of ['', 'eu 1', 1, null]) expectRefusal({ zone }, 'zone');
+  for (const labels of ['ssd', [''], ['a', 'a'], [1], [...most, 'q'], null])
+    expectRefusal({ labels }, 'labels');
+  expectRefusal({ balance: 'yes' }, 'balance');
 });

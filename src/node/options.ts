@@ -5,6 +5,7 @@ import { isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
 import { type KeyRouting, keyRoutings } from '../cluster/hash-ranges.ts';
 import { type MemberRole, memberRoles } from '../cluster/member-plan.ts';
+import { mapLimits } from '../cluster/partition-map.ts';
 import { memberCountMax } from '../cluster/roster.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
@@ -30,6 +31,7 @@ const mib = 1_048_576;
 
 type NumericOption =
   | 'partitions'
+  | 'replicationFactor'
   | 'bootstrapExpect'
   | 'joinTimeoutMs'
   | 'tickMs'
@@ -54,6 +56,7 @@ type NumericOption =
 /** Whole numbers with inclusive limits and a default. */
 const numericOptions: Readonly<Record<NumericOption, Bounds>> = {
   partitions: { min: 1, max: 65_535, byDefault: 1 },
+  replicationFactor: { min: 0, max: memberCountMax, byDefault: 0 },
   bootstrapExpect: { min: 0, max: memberCountMax, byDefault: 0 },
   joinTimeoutMs: { min: 1, max: 2_147_483_647, byDefault: 600_000 },
   tickMs: { min: 5, max: 10_000, byDefault: 50 },
@@ -84,6 +87,9 @@ const knownOptions: ReadonlySet<string> = new Set<keyof NodeOptions>([
   'join',
   'joinAs',
   'keyRouting',
+  'balance',
+  'zone',
+  'labels',
   'wal',
   'transport',
   'discovery',
@@ -112,6 +118,11 @@ export interface NodeSettings extends Readonly<Record<NumericOption, number>> {
   readonly joinAs: MemberRole;
   /** Undefined: that of an existing cluster, or the default. */
   readonly keyRouting: KeyRouting | undefined;
+  /** Undefined: on as soon as the cluster has a replication factor or a placement. */
+  readonly balance: boolean | undefined;
+  readonly zone: string | undefined;
+  /** Ascending, each once. */
+  readonly labels: readonly string[];
   /** Whether an existing cluster must have this number of partitions. Otherwise its number is taken. */
   readonly requiresPartitions: boolean;
   readonly stateMachine: ((partitionId: PartitionId) => StateMachine) | undefined;
@@ -183,6 +194,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
       options.keyRouting === undefined
         ? undefined
         : checkChoice(options, 'keyRouting', keyRoutings),
+    ...checkPlacing(options),
     requiresPartitions: options.partitions !== undefined && numbers.bootstrapExpect === 0,
     stateMachine: options.stateMachine,
     clock: guardedClock(options.clock ?? systemClock, logger),
@@ -233,6 +245,30 @@ function checkJoin(options: NodeOptions, bootstrapExpect: number): readonly Endp
   const endpoints = [...(join as readonly Endpoint[])];
   for (const endpoint of endpoints) checkEndpoint('join', endpoint, 1);
   return endpoints;
+}
+
+function checkPlacing({
+  balance,
+  zone,
+  labels = [],
+}: NodeOptions): Pick<NodeSettings, 'balance' | 'zone' | 'labels'> {
+  if (balance !== undefined && typeof balance !== 'boolean')
+    throw invalidOption('balance', 'is neither true nor false');
+  if (zone !== undefined && !isName(zone))
+    throw invalidOption('zone', `is "${String(zone)}"; expected ${nodeIdRule}`);
+  if (!areLabels(labels)) throw invalidOption('labels', `is not ${labelsRule}`);
+  return { balance, zone, labels: labels.toSorted() };
+}
+
+export const labelsRule: string = `a list of up to ${mapLimits.labelsMax} different names, each of ${nodeIdRule}`;
+
+export function areLabels(labels: unknown): boolean {
+  if (!Array.isArray(labels) || labels.length > mapLimits.labelsMax) return false;
+  return new Set(labels.filter(isName)).size === labels.length;
+}
+
+function isName(value: unknown): boolean {
+  return typeof value === 'string' && isNodeId(value);
 }
 
 function checkRelations(numbers: Readonly<Record<NumericOption, number>>): void {
@@ -375,6 +411,6 @@ function checkEndpoint(option: string, endpoint: Endpoint, portMin: 0 | 1): void
 }
 
 function checkNodeId(option: string, nodeId: NodeId): void {
-  if (typeof nodeId === 'string' && isNodeId(nodeId)) return;
+  if (isName(nodeId)) return;
   throw invalidOption(option, `has the node id "${nodeId}"; expected ${nodeIdRule}`);
 }
