@@ -110,11 +110,14 @@ function takeRequests(writer: StorageWriter): readonly StorageRequest[] {
 
 function store(host: Host, requests: readonly StorageRequest[]): void {
   const { writer } = host;
-  writer.busySinceMs = nowMs(host);
+  const startMs = nowMs(host);
+  writer.busySinceMs = startMs;
   const writes = requests.map((request) => request.write);
   write(host, writes, true).then(
     () => {
       writer.busySinceMs = undefined;
+      writer.syncCount += 1;
+      writer.syncMs += nowMs(host) - startMs;
       noteRoom(host);
       if (host.state !== 'failed') complete(host, requests);
       resumeAfterWrite(host);

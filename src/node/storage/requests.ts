@@ -43,6 +43,9 @@ export interface StorageWriter {
   syncedAt: Timestamp;
   /** Whether peers were told that time (`formation/starts.ts`). */
   isSyncTold: boolean;
+  /** Synced writes that have succeeded since the start, and how long they took together. */
+  syncCount: number;
+  syncMs: number;
 }
 
 export function newStorageWriter(): StorageWriter {
@@ -56,5 +59,7 @@ export function newStorageWriter(): StorageWriter {
     lazyMeta: new Map(),
     syncedAt: 0,
     isSyncTold: true,
+    syncCount: 0,
+    syncMs: 0,
   };
 }
