@@ -2,6 +2,7 @@
 // test can make the next calls fail, or hold them until it lets them go.
 
 import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../src/base/errors.ts';
+import { evenRanges } from '../src/cluster/hash-ranges.ts';
 import type {
   CommitResult,
   KommanderNode,
@@ -101,6 +102,7 @@ export function fakeService(partitionCount = 2): FakeService {
     const index = lastIndexes.get(partitionId) ?? 0;
     return {
       partitionId,
+      hasReplica: true,
       role: 'leader',
       term: 3,
       leader: service.leader,
@@ -181,6 +183,34 @@ export function fakeService(partitionCount = 2): FakeService {
       yield* service.backupPieces;
     },
     partitionOf: (key) => 1 + (key.length % partitionCount),
+    route: (key) => ({
+      partitionId: node.partitionOf(key),
+      async replicate(type: string | readonly ProposalInput[], data?: unknown, options?: object) {
+        const partitionId = node.partitionOf(key);
+        return { partitionId, ...(await replicate(partitionId, type, data, options)) };
+      },
+      async read(reader, options) {
+        await node.read(node.partitionOf(key), options);
+        return reader(node.partitionOf(key));
+      },
+      query: needsRealNode,
+    }),
+    query: needsRealNode,
+    partitionMap: () => ({
+      version: 0,
+      keyRouting: 'key',
+      partitions: evenRanges(partitionCount).map(({ partitionId, ...range }) => ({
+        ...{ partitionId, range, rangeVersion: 0, replicationFactor: undefined, labels: [] },
+      })),
+      changes: [],
+    }),
+    createPartition: needsRealNode,
+    removePartition: needsRealNode,
+    splitPartition: needsRealNode,
+    mergePartitions: needsRealNode,
+    setPlacement: needsRealNode,
+    setBalance: needsRealNode,
+    explainBalance: needsRealNode,
     partitionIds: () => [0, ...machines.keys()],
     status: () => ({
       nodeId: 'a',
@@ -203,6 +233,9 @@ export function fakeService(partitionCount = 2): FakeService {
         },
       ],
       partitions: [...machines.keys()].map(partitionStatus),
+      partitionCount,
+      nextPartition: undefined,
+      mapVersion: 0,
       wal: { writeCount: 0, syncCount: 0, entryCount: 0, bytesWritten: 0 },
       failure: service.failure,
       diskFull: service.diskFull,
@@ -247,6 +280,10 @@ export function fakeService(partitionCount = 2): FakeService {
     },
   };
   return service;
+}
+
+function needsRealNode(): never {
+  throw new Error('this call is tested with real nodes');
 }
 
 function rejectionOnAbort(signal: AbortSignal | undefined): Promise<never> {
