@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { seededRandom } from '../base/random.ts';
 import type {
   CommittedEntry,
+  KeyRange,
   SnapshotBytes,
   SnapshotData,
   StateMachine,
@@ -131,6 +132,31 @@ test('a machine without snapshots is compared by what its subject calls its stat
   assert.deepEqual(await brokenRules(wrong, { snapshots: false }), [
     'a machine without snapshots has neither snapshot nor restore',
   ]);
+});
+
+test('the contract refuses a machine that gives, forgets or takes other keys than those of a range', async () => {
+  for (const fault of ['none', 'givesAll', 'forgetsNone', 'forgetsAll']) {
+    class Ranged extends Registers {
+      snapshotRange(range: KeyRange): Uint8Array {
+        const part = new Registers();
+        part.values = new Map(
+          [...this.values].filter(([key]) => fault === 'givesAll' || range.has(key)),
+        );
+        return part.state();
+      }
+      async restoreRange(range: KeyRange, data: SnapshotData | undefined): Promise<void> {
+        const part = new Registers();
+        if (data !== undefined) await part.restore(data);
+        const kept = [...this.values].filter(([key]) => fault === 'forgetsNone' || !range.has(key));
+        this.values = new Map([...(fault === 'forgetsAll' && data ? [] : kept), ...part.values]);
+      }
+    }
+    const broken = await brokenRules(
+      subjectOf(() => new Ranged()),
+      { ranges: true },
+    );
+    assert.equal(broken.length, fault === 'none' ? 0 : 1, fault);
+  }
 });
 
 test('every seed has commands of its own, and its name says which', () => {

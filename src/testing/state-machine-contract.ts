@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { must } from '../base/assert.ts';
 import { type Random, seededRandom } from '../base/random.ts';
+import { hashEnd, keyRange } from '../cluster/hash-ranges.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -46,6 +47,11 @@ export interface StateMachineContractOptions {
   readonly commandsPerSeed?: number;
   /** Whether the machine has `snapshot` and `restore` (default true). Without them the subject needs `state`. */
   readonly snapshots?: boolean;
+  /**
+   * Whether the machine has `snapshotRange` and `restoreRange` (default false). Its commands must leave keys all over the
+   * hashes, and the compared state must consist of the keys alone.
+   */
+  readonly ranges?: boolean;
 }
 
 /**
@@ -58,7 +64,7 @@ export function stateMachineContract<Machine extends StateMachine>(
   open: () => Promise<StateMachineSubject<Machine>>,
   options: StateMachineContractOptions = {},
 ): void {
-  const { seeds = [1, 2, 3], commandsPerSeed = 200, snapshots = true } = options;
+  const { seeds = [1, 2, 3], commandsPerSeed = 200, snapshots = true, ranges = false } = options;
   for (const seed of seeds) {
     const rule = (name: string, body: (bench: Bench) => Promise<void>): void => {
       runner.test(`${name} (seed ${seed})`, async () => {
@@ -74,6 +80,7 @@ export function stateMachineContract<Machine extends StateMachine>(
     defineClients(rule);
     if (snapshots) defineSnapshots(rule);
     else defineNoSnapshots(rule);
+    if (ranges) defineRanges(rule);
   }
 }
 
@@ -274,6 +281,36 @@ function defineSnapshots(rule: Rule): void {
     }
     await expectEqual(trial, await applied(bench, [bench.entries()]));
   });
+}
+
+function defineRanges(rule: Rule): void {
+  const lower = keyRange({ fromHash: 0, endHash: hashEnd / 2 }, 'key');
+  const upper = keyRange({ fromHash: hashEnd / 2, endHash: hashEnd }, 'key');
+
+  rule(
+    'a split gives every key to one side, and a merge unites them, even if repeated',
+    async (bench) => {
+      const source = await applied(bench, [bench.entries()]);
+      const { machine } = source;
+      assert.ok(machine.snapshotRange && machine.restoreRange, 'it has both methods');
+      const whole = await source.state();
+      const target = bench.trial();
+      await restoreOf(target.machine, await bytesOfSnapshot(await machine.snapshotRange(upper)));
+      assert.deepStrictEqual(await source.state(), whole, 'giving a range changes nothing');
+      const given = await target.state();
+      await target.machine.restoreRange?.(lower, undefined);
+      assert.deepStrictEqual(await target.state(), given, 'only the keys of the range are given');
+      await machine.restoreRange(upper, undefined);
+      assert.notDeepStrictEqual(await source.state(), whole, 'the range is forgotten');
+      for (const pieceBytes of [undefined, 7]) {
+        await machine.restoreRange(
+          upper,
+          snapshotDataOf(await snapshotOf(target.machine), pieceBytes),
+        );
+        assert.deepStrictEqual(await source.state(), whole, 'a merge undoes the split');
+      }
+    },
+  );
 }
 
 function defineNoSnapshots(rule: Rule): void {

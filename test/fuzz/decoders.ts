@@ -2,6 +2,7 @@
 
 import type { Decoder } from './decoder.ts';
 import { hostDecoders } from './host-decoders.ts';
+import { mapDecoders } from './map-decoders.ts';
 import { serverDecoders } from './server-decoders.ts';
 import { storeDecoders } from './store-decoders.ts';
 import { wireDecoders } from './wire-decoders.ts';
@@ -10,6 +11,7 @@ export const decoders: readonly Decoder[] = [
   ...wireDecoders,
   ...storeDecoders,
   ...hostDecoders,
+  ...mapDecoders,
   ...serverDecoders,
 ];
 
@@ -23,6 +25,8 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/membership/readmission.ts#readmissionOf': 'not from bytes: what is under way',
   'node/membership/readmission.ts#readmissionPayload': 'not from bytes: makes a payload',
   'node/membership/readmission.ts#readmissionResult': 'not from bytes: what callers are told',
+  'node/requests.ts#readHere': 'not from bytes: a read of a replica',
+  'node/requests.ts#readAndUse': 'not from bytes: a read of a replica',
   'raft/raft.ts#readIndex': 'not from bytes: a read of the paper',
   'server/demo/load.ts#readLinearizably': 'asks the nodes that the demo has started',
   'server/http-tokens.ts#readTokenFile': 'reads a file and gives its text on as it is',

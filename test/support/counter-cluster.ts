@@ -56,7 +56,7 @@ export interface CounterCluster extends NodeCluster {
   /** Writes all keys over and over, through these nodes. The result ends that, and gives the codes of failed writes. */
   beginCounting(nodeIds: readonly string[]): () => Promise<string[]>;
   /** Lets all changes end, then checks that each replica has exactly the acknowledged counts of its own keys. */
-  check(): Promise<void>;
+  check(settlingMs?: number): Promise<void>;
 }
 
 /** Opens the first members. @param adapt changes the state machines */
@@ -98,7 +98,7 @@ export async function counterCluster(
           await count(nodeIds[at % nodeIds.length] ?? '', key).catch((error) =>
             failures.push(codeOf(error)),
           );
-          await new Promise<void>((resolve) => cluster.time.setTimer(1 + (at % 5), resolve));
+          await new Promise<void>((resolve) => cluster.time.setTimer(3 + (at % 5), resolve));
         }
       });
       return async () => {
@@ -107,13 +107,13 @@ export async function counterCluster(
         return failures;
       };
     },
-    async check() {
+    async check(settlingMs = 1_000) {
       const nodes = [...cluster.seats.values()].flatMap(({ node }) => node ?? []);
       await cluster.until(
         () => nodes.every((node) => node.partitionMap().changes.length === 0),
         'all changes end',
       );
-      await cluster.run(1_500);
+      await cluster.run(settlingMs);
       for (const node of nodes) {
         assert.deepEqual(node.partitionMap(), nodes[0]?.partitionMap());
         for (const { partitionId, hasReplica, stopped } of node.status({ fromPartition: 1 })

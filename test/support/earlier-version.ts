@@ -41,3 +41,16 @@ export function withoutRoster(transport: Transport): Transport {
     },
   };
 }
+
+/** Sends what releases send whose partition map cannot change. */
+export function withoutMap(transport: Transport): Transport {
+  return {
+    ...transport,
+    send(peer, lane, { timestamp, items }, sent) {
+      const earlier = items.map((item) =>
+        item.kind === 'genesis' ? { ...item, mapVersion: undefined } : item,
+      );
+      return transport.send(peer, lane, { timestamp, items: earlier }, sent);
+    },
+  };
+}

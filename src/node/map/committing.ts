@@ -61,8 +61,9 @@ export const commitTopic: Topic<MapCommand, Committed> = {
   },
 };
 
-/** A connected member whose release cannot change the map. */
-export function earlierMember({ reachable, rosterWork, mapWork }: Host): NodeId | undefined {
+/** A connected member whose release keeps the map from changing. */
+export function earlierMember({ map, reachable, rosterWork, mapWork }: Host): NodeId | undefined {
+  if (map.version > 0) return undefined;
   return [...reachable].find(
     (peer) => rosterWork.peerVersions.has(peer) && !mapWork.peerVersions.has(peer),
   );
@@ -89,7 +90,7 @@ function checkMapUpgraded(host: Host): void {
 /** Waits until this node knows every change of the map that was committed before. @throws NO_LEADER, ABORTED, NODE_CLOSED */
 export async function refreshMap(host: Host, limits: WaitLimits): Promise<void> {
   await persistently(host, limits, async () => {
-    if (host.map.version === 0 && earlierMember(host) !== undefined) return;
+    if (earlierMember(host) !== undefined) return;
     const system = partitionOf(host, 0);
     const call = { request: undefined, limits: roundTripLimits({ host, limits }) };
     try {

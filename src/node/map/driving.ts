@@ -10,6 +10,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { type Host, isLeading, nowMs, partitionOf } from '../host.ts';
 import {
+  askLeader,
   backgroundCall,
   type Call,
   findMembers,
@@ -32,7 +33,7 @@ function isDriver(host: Host): boolean {
   return host.state === 'running' && isLeading(host, partitionOf(host, 0));
 }
 
-/** Failed attempts after which the reason is logged. */
+/** Failed attempts after which a change counts as stuck, and the reason is logged. */
 const silentAttemptsMax = 8;
 
 /** Never rejects. It ends with the change, or with this node's leadership. */
@@ -48,7 +49,9 @@ async function drive(host: Host, version: number): Promise<void> {
     const fields = { kind, sourceId, targetId };
     try {
       const call = backgroundCall(host);
-      const outcome = await (kind === 'split' ? runSplit(call, change) : runMerge(call, change));
+      const outcome = await (kind === 'split'
+        ? runSplit(call, change)
+        : runMerge(call, change, failures >= silentAttemptsMax));
       await commitMap(host, { kind: outcome, version, phase }, call.limits);
       failures = 0;
       if (phase === 'settling') host.observe({ level: 'info', name: 'range-moved', fields });
@@ -71,7 +74,11 @@ async function runSplit(call: Call, change: RangeChange): Promise<'advance'> {
   return 'advance';
 }
 
-async function runMerge(call: Call, change: RangeChange): Promise<'advance' | 'cancel'> {
+async function runMerge(
+  call: Call,
+  change: RangeChange,
+  isStuck: boolean,
+): Promise<'advance' | 'cancel'> {
   if (change.phase === 'settling') {
     await awaitStored(call, change, change.targetId);
     return 'advance';
@@ -79,15 +86,31 @@ async function runMerge(call: Call, change: RangeChange): Promise<'advance' | 'c
   if (change.phase === 'aligning') return (await tryAlign(call, change)) ? 'advance' : 'cancel';
   try {
     await makeStep(call, { ...change, kind: 'seal' });
-    await awaitStored(call, change, change.sourceId);
+    const holders = await awaitStored(call, change, change.sourceId);
+    if (isStuck) await handOverTo(call, change.targetId, holders);
     await makeStep(call, { ...change, kind: 'merge' });
   } catch (error) {
     // Replicas lack the source's state: the members may have been changed since they were aligned.
     if (isKommanderError(error, 'PARTITION_BUSY'))
-      await changePartitions(call, await alignment(call, change));
+      await changePartitions(
+        { ...call, limits: roundTripLimits(call) },
+        await alignment(call, change),
+      );
     throw error;
   }
   return 'advance';
+}
+
+/** A leader that lacks the source's state cannot append the merge. */
+async function handOverTo(
+  call: Call,
+  targetId: PartitionId,
+  holders: readonly NodeId[],
+): Promise<void> {
+  const target = partitionOf(call.host, targetId);
+  const { leader } = await findMembers(call, target);
+  if (!holders.includes(leader))
+    await askLeader(call, target, leader, { settles: false, successor: holders[0] });
 }
 
 /** @returns false if a node that needs a replica of the source is down */
@@ -137,13 +160,14 @@ function makeStep(call: Call, request: RangeStep): Promise<void> {
 /**
  * Waits until a majority of the target's voters have stored the state that a partition has after `change`.
  *
+ * @returns those voters
  * @throws PARTITION_BUSY they have not for a while
  */
 async function awaitStored(
   call: Call,
   change: RangeChange,
   partitionId: PartitionId,
-): Promise<void> {
+): Promise<NodeId[]> {
   const { host } = call;
   const { voters, isJoint } = await findMembers(call, partitionOf(host, change.targetId));
   if (isJoint) throw partitionBusy(change.targetId, 'its members are being changed');
@@ -169,4 +193,5 @@ async function awaitStored(
   await Promise.race(voters.map(watch));
   if (!isEnough())
     throw partitionBusy(partitionId, `${[...missing].join(', ')} must store its state`);
+  return voters.filter((nodeId) => !missing.has(nodeId));
 }

@@ -22,8 +22,8 @@ export function tickMap(host: Host): void {
   if (!isRound) return;
   repeatVersion(host);
   repeatMergeSnapshots(host);
-  // Earlier releases could not bring a released replica back.
-  if (host.map.version > 0) releaseStrays(host);
+  // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
+  if (host.map.version > 0 || host.map.policy.isBalancing === true) releaseStrays(host);
 }
 
 function repeatVersion(host: Host): void {

@@ -8,7 +8,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { CommitResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
-import { limitsOf } from '../arguments.ts';
+import { checkOpen, limitsOf } from '../arguments.ts';
 import type { Host } from '../host.ts';
 import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { LocalOrigin, systemProposal } from '../proposals/proposal.ts';
@@ -33,6 +33,11 @@ export const stepTopic: Topic<RangeStep, void> = {
     const missing = missingMethods(partition.machine);
     if (missing !== '')
       throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
+    // A step waits for a snapshot that is being written. Here, writes do not wait with it.
+    await host.partitions.get(step.targetId)?.snapshots.taking;
+    await partition.snapshots.taking;
+    checkOpen(host);
+    if (partition.stopped !== undefined) throw partition.stopped;
     await waited<CommitResult>(limitsOf(host, {}), (wait) => {
       const data = encode(rangeStepCodec, step);
       submitProposal(

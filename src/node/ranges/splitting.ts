@@ -8,7 +8,7 @@ import { isMember } from '../../raft/membership.ts';
 import { seedLog } from '../../raft/raft.ts';
 import { type Entry, emptyConfState } from '../../raft/types.ts';
 import { type Host, isLeading, nowMs, retryAtMs } from '../host.ts';
-import { addPartition } from '../map/adoption.ts';
+import { addPartition, backOff } from '../map/adoption.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import {
   encodeDescriptor,
@@ -117,9 +117,9 @@ async function storeRange(
     } finally {
       if (stream !== undefined) await closeStateStream(stream);
     }
-    await new Promise<void>((resolve) => {
-      host.settings.clock.setTimer(retryAtMs(host) - nowMs(host), resolve);
-    });
+    const limits = { deadlineMs: retryAtMs(host), signal: undefined };
+    while (!isOver() && nowMs(host) < limits.deadlineMs)
+      await backOff(host, limits, Number.POSITIVE_INFINITY);
   }
   return undefined;
 }

@@ -1,0 +1,53 @@
+// The decoders that are described by codecs: the partition map, its entries in logs, and the calls between nodes.
+
+import { type Codec, decode, encode } from '../../src/base/codec.ts';
+import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
+import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
+import { genesisState } from '../../src/cluster/system-state.ts';
+import { writeTopic } from '../../src/node/routing/remote.ts';
+import { type Decoder, decoderOf } from './decoder.ts';
+
+function described<Value>(
+  name: string,
+  codec: Codec<Value>,
+  samples: readonly NoInfer<Value>[],
+): Decoder {
+  return decoderOf({
+    name,
+    covers: ['base/codec.ts#decode'],
+    form: 'bytes',
+    samples: samples.map((sample) => encode(codec, sample)),
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 512,
+    weight: 0.5,
+    decode: (bytes) => decode(codec, bytes),
+    encode: (value) => encode(codec, value),
+  });
+}
+
+const system = genesisState(new Map([['a', undefined]]), 3);
+const replicas = { voters: [1], learners: [] };
+const commands: readonly MapCommand[] = [
+  { kind: 'create', placement: { replicationFactor: 1, labels: ['ssd'] }, ...replicas },
+  { kind: 'split', partitionId: 1, atHash: 70_000 },
+  { kind: 'merge', targetId: 2, sourceId: 3 },
+  { kind: 'sites', sites: [{ nodeId: 'a', zone: 'eu-1', labels: ['ssd'] }] },
+];
+const map = commands.reduce((present, command) => nextMap(present, command, system), system.map);
+const data = Uint8Array.of(1, 2, 3);
+
+export const mapDecoders: readonly Decoder[] = [
+  described('partition-map', mapCodec, [system.map, map]),
+  described('map-command', mapCommandCodec, commands),
+  described(
+    'range-step',
+    rangeStepCodec,
+    map.changes.map((change) => ({ ...change, ...replicas })),
+  ),
+  described('remote-write', writeTopic.request, [
+    { partitionId: 1, rangeVersion: 2, timeoutMs: 5_000, entries: [{ type: 'put', data }] },
+  ]),
+  described('remote-result', writeTopic.response, [
+    { index: 9, term: 2, timestamp: 7, result: [data, { sold: [1] }, undefined] },
+  ]),
+];

@@ -1,0 +1,140 @@
+// Writes and reads by key: the fence against old maps, and nodes without a replica.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { utf8Text } from '../../src/base/bytes.ts';
+import { type CounterCluster, counterCluster, keys } from '../support/counter-cluster.ts';
+import { codeOf, text } from '../support/node-cluster.ts';
+
+const key = 'key-3';
+const moved = { code: 'PARTITION_MOVED', retryable: true, mayHaveCommitted: false };
+
+test('a write or read for a partition that has lost its key is refused', async () => {
+  await using cluster = await counterCluster();
+  const node = cluster.node('a');
+  await cluster.drive(node.splitPartition(1, { at: key }));
+  await assert.rejects(node.replicate(1, 'count', text(key), { key }), moved);
+  await assert.rejects(node.read(1, { key }), moved);
+  await cluster.drive(node.read(2, { key }));
+  await cluster.drive(node.mergePartitions(1, 2));
+  await assert.rejects(node.replicate(2, 'count', text(key)), moved);
+  await cluster.check();
+});
+
+test('writes and reads that are under way during a split are refused, on the leader and on a follower', async () => {
+  const { promise: mayGive, resolve } = Promise.withResolvers<void>();
+  let isGiving = false;
+  await using cluster = await counterCluster({}, (machine) => ({
+    ...machine,
+    async snapshotRange(range) {
+      isGiving = true;
+      await mayGive;
+      return machine.snapshotRange?.(range) ?? assert.fail();
+    },
+  }));
+  const split = cluster.node('a').splitPartition(1, { at: key });
+  await cluster.until(() => isGiving, 'the split is applied');
+  const calls = cluster.nodeIds
+    .map(cluster.node)
+    .flatMap((node) => [
+      assert.rejects(node.replicate(node.partitionOf(key), 'count', text(key)), moved),
+      assert.rejects(node.read(1), moved),
+      assert.rejects(node.read(1, { consistency: 'local' }), moved),
+    ]);
+  await cluster.run(20);
+  resolve();
+  await cluster.drive(Promise.all([split, ...calls]));
+  await cluster.check();
+});
+
+test('a reader is called again when its range has moved while it read', async () => {
+  await using cluster = await counterCluster();
+  await cluster.countAll('a');
+  const node = cluster.node('a');
+  const seen: unknown[] = [];
+  const reading = node.route(key).read(async (id) => {
+    if (id === 1) await node.splitPartition(1, { at: key });
+    seen.push(id);
+    return cluster.machine('a', id).counts.get(key);
+  });
+  assert.deepEqual([await cluster.drive(reading), seen], [1, [1, 2]]);
+});
+
+test('with prefix routing, a split leaves the keys of a prefix together', async () => {
+  await using cluster = await counterCluster({ settings: { keyRouting: 'prefix' } });
+  const node = cluster.node('a');
+  const orders = keys.map((each) => `shop/7/${each}`);
+  await cluster.drive(
+    Promise.all(orders.map((each) => node.route(each).replicate('count', text(each)))),
+  );
+  await cluster.drive(node.splitPartition(1, { at: 'shop/7/any' }));
+  await cluster.drive(node.read(2));
+  assert.deepEqual([...cluster.machine('a', 2).counts.keys()], orders);
+  await assert.rejects(cluster.restart('c', { keyRouting: 'key' }), {
+    code: 'INVALID_OPTION',
+    message: /formed with 'prefix'/,
+  });
+});
+
+/** "a" leads, and "c" has no replica. */
+async function withOutsider(...given: Parameters<typeof counterCluster>): Promise<CounterCluster> {
+  const cluster = await counterCluster(...given);
+  await cluster.makeLeader('a');
+  await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
+  await cluster.drive(cluster.node('c').route(key).query(text(key)));
+  return cluster;
+}
+
+test('a node without a replica gets the results and answers of the leader', async () => {
+  const results = [Uint8Array.of(7), { sold: ['a'] }, undefined];
+  await using cluster = await withOutsider({}, (machine) => ({
+    ...machine,
+    apply: (entries) => entries.map(({ data }) => results[data[0] ?? 0]),
+  }));
+  const route = cluster.node('c').route(key);
+  const entries = results.map((_, at) => ({ type: 'pick', data: Uint8Array.of(at) }));
+  assert.deepEqual((await cluster.drive(route.replicate(entries))).result, results);
+  assert.equal(utf8Text((await cluster.drive(route.query(text(key)))).answer), '0');
+  await assert.rejects(cluster.drive(route.query(Uint8Array.of(0xff))), {
+    code: 'REQUEST_REFUSED',
+  });
+  await assert.rejects(
+    route.read(() => 1),
+    { code: 'NO_REPLICA' },
+  );
+  await assert.rejects(route.replicate(entries, { forward: false }), { code: 'NO_REPLICA' });
+});
+
+test('a write whose answer was lost is not repeated, and only so many wait for other nodes', async () => {
+  await using cluster = await withOutsider({ settings: { queuedEntriesMax: 2 } });
+  cluster.network.setLink('a', 'c', 'drop');
+  const write = (): Promise<unknown> =>
+    cluster.node('c').route(key).replicate('count', text(key), { timeoutMs: 80 });
+  const unknown = { code: 'PEER_UNAVAILABLE', mayHaveCommitted: true };
+  const waiting = [assert.rejects(write(), unknown), assert.rejects(write(), unknown)];
+  await assert.rejects(write(), { code: 'QUEUE_FULL' });
+  await cluster.drive(Promise.all(waiting));
+  assert.equal(cluster.machine('a', 1).counts.get(key), 2);
+});
+
+test('a route gives up at its deadline, on its signal, when too many pause, and when the node closes', async () => {
+  await using cluster = await withOutsider({ settings: { queuedEntriesMax: 3 } });
+  cluster.isolate(['c'], 'cut');
+  await cluster.run(20);
+  const aborter = new AbortController();
+  const [late, aborted, closed, surplus] = [
+    { timeoutMs: 50 },
+    { signal: aborter.signal },
+    {},
+    {},
+  ].map((options) =>
+    cluster.node('c').route(key).replicate('count', text(key), options).catch(codeOf),
+  );
+  assert.equal(await surplus, 'NO_LEADER');
+  await cluster.run(51);
+  assert.equal(await late, 'NO_LEADER');
+  aborter.abort();
+  assert.equal(await aborted, 'ABORTED');
+  await cluster.close('c');
+  assert.equal(await closed, 'NODE_CLOSED');
+});
