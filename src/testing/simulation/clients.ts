@@ -8,17 +8,20 @@ import type { CommitResult, KommanderNode, ProposalInput } from '../../node/api.
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { LogIndex } from '../../raft/types.ts';
+import { type LogIndex, Role } from '../../raft/types.ts';
 import type { HistoryOperation } from '../linearizability/history.ts';
 import { contentOf } from './applied-order.ts';
 import { oneOf, type SimulatedOperation, type SimulatedWorkload, streamOf } from './options.ts';
 import { partitionRecord } from './safety.ts';
 import { asViolation, callUsers, ViolationError } from './violation.ts';
+import { drawWay, ownerOf, readBy, type Way, writeBy } from './ways.ts';
 import { type Life, notTyped, openLives, type Rush, type World } from './world.ts';
 
 /** What a client saw of one operation. */
 export interface SeenOperation extends HistoryOperation<unknown, unknown> {
   readonly partitionId: PartitionId;
+  /** As in `Way`. */
+  readonly object: string;
   /** Of the entry that a write became. */
   readonly index: LogIndex | undefined;
 }
@@ -45,6 +48,7 @@ export interface Clients {
 
 /** A write with an unknown outcome. */
 export interface UnknownWrite {
+  readonly object: string;
   readonly partitionId: PartitionId;
   readonly content: string;
   readonly client: string | number;
@@ -55,6 +59,11 @@ export interface UnknownWrite {
 
 export function newClients(): Clients {
   return { history: [], acknowledged: [], failed: [], unknown: [], busyCount: 0, readCount: 0 };
+}
+
+/** What tells a write from all others. One that goes by its key may end in any partition. */
+export function writeName(world: World, partitionId: PartitionId, content: string): string {
+  return world.ranges === undefined ? `${partitionId} ${content}` : content;
 }
 
 type AnyOperation = SimulatedOperation<unknown, unknown, StateMachine>;
@@ -82,6 +91,8 @@ export async function runClient(
   const home = oneOf(random, world.settings.nodeIds);
   for (let count = 0; count < world.settings.operationsMax && !world.isOver; count++) {
     await pause(world, 1 + random.below(thinkMs));
+    const lullMs = world.lullUntilMs - world.time.monotonicMs();
+    if (lullMs > 0) await pause(world, lullMs);
     if (world.isOver) break;
     const operation = callUsers('workload.next', () => workload.next(random, client));
     checkOperation(world, operation);
@@ -106,7 +117,7 @@ export function rush(
     const client = random.below(world.settings.clients);
     const operation = callUsers('workload.next', () => workload.next(random, client));
     const isRead = operation.kind === 'read';
-    if (isRead !== isReading || operation.partitionId !== partitionId) continue;
+    if (isRead !== isReading || ownerOf(world, operation) !== partitionId) continue;
     count += 1;
     clients.busyCount += 1;
     const turn = { random, client: `rush ${world.nextMoment}`, home, isHomeOnly: true };
@@ -126,7 +137,11 @@ export function rush(
 
 /** @throws ViolationError the operation is none that a node takes */
 function checkOperation(world: World, operation: AnyOperation): void {
-  const { partitions } = world.settings;
+  const { partitions, hasRanges } = world.settings;
+  if (hasRanges) {
+    if (typeof operation?.key === 'string') return;
+    throw notTaken('one has no key, which it needs where the partitions change');
+  }
   const partitionId: unknown = operation?.partitionId;
   const isPartition = Number.isInteger(partitionId) && Number(partitionId) >= 1;
   if (isPartition && Number(partitionId) <= partitions) return;
@@ -155,15 +170,15 @@ async function write(
   turn: Turn<Exclude<AnyOperation, { kind: 'read' }>>,
 ): Promise<void> {
   const { client, operation } = turn;
-  const { partitionId } = operation;
+  const way = drawWay(world, turn.random, operation);
+  const { object } = way;
   const writes = operation.kind === 'batch' ? operation.writes : [operation];
   const inputs: ProposalInput[] = writes.map(({ type, data }) => ({ type, data }));
   const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, turn, (node, options) =>
-    operation.kind === 'batch'
-      ? node.replicate(partitionId, inputs, options)
-      : node.replicate(partitionId, operation.type, operation.data, options),
+  const outcome = await attempt(world, { ...turn, way }, (node, options, life) =>
+    writeBy(world, { way, node, life, options }, operation.kind === 'batch' ? inputs : operation),
   );
+  const { partitionId } = outcome.kind === 'done' ? outcome.value : way;
   const contents = inputs.map(({ type, data }) => contentOf(type, data));
   if (outcome.kind === 'noEffect') {
     for (const content of contents)
@@ -172,6 +187,7 @@ async function write(
   }
   const rows = writes.map(({ input, output }, place) => ({
     partitionId,
+    object,
     content: contents[place] ?? '',
     // A batch's writes are called together: each gets a row of its own.
     client: writes.length === 1 ? client : `${client}.${place}`,
@@ -191,6 +207,7 @@ async function write(
   for (const [place, { client: row, input, output }] of isAnswered ? rows.entries() : []) {
     clients.history.push({
       partitionId,
+      object,
       index: first + place,
       client: row,
       input,
@@ -231,25 +248,26 @@ async function read(
   turn: Turn<Extract<AnyOperation, { kind: 'read' }>>,
 ): Promise<void> {
   const { client, operation } = turn;
-  const { partitionId, consistency = 'linearizable' } = operation;
+  const { consistency = 'linearizable' } = operation;
+  const way = drawWay(world, turn.random, operation);
   const calledAt = world.nextMoment++;
-  const outcome = await attempt(world, turn, async (node, options, life) => {
-    await node.read(partitionId, { ...options, consistency });
-    const watched = life.machines.get(partitionId);
-    const isFollower = node.isLeader(partitionId) === false;
-    // Without a machine it is the node's word alone.
-    if (watched === undefined) return { output: undefined, isFollower };
-    const output = callUsers('the output of a read', () => operation.output(watched.inner));
-    return { output, isFollower };
+  const outcome = await attempt(world, { ...turn, way }, async (node, options, life) => {
+    const visit = { way, node, life, options: { ...options, consistency } };
+    const reading = await readBy(world, visit, (machine) =>
+      callUsers('the output of a read', () => operation.output(machine)),
+    );
+    const role = life.host?.partitions.get(reading.partitionId)?.raft.role;
+    return { ...reading, isFollower: role !== Role.leader };
   });
   if (outcome.kind !== 'done') return;
   clients.readCount += 1;
   if (consistency !== 'linearizable') return;
   if (outcome.value.isFollower) world.coverage.readByFollower += 1;
   if (world.settings.machines === 'none') return;
-  const { output } = outcome.value;
+  const { partitionId, output } = outcome.value;
   clients.history.push({
     partitionId,
+    object: way.object,
     index: undefined,
     client,
     input: operation.input,
@@ -267,7 +285,7 @@ interface CallOptions {
 /** Calls some node, its home more often than not, and perhaps another one when nothing happened. */
 async function attempt<Value>(
   world: World,
-  { random, home, isHomeOnly }: Pick<Turn<unknown>, 'random' | 'home' | 'isHomeOnly'>,
+  { random, home, isHomeOnly, way }: Turn<unknown> & { readonly way: Way },
   call: (node: KommanderNode, options: CallOptions, life: Life) => Promise<Value>,
 ): Promise<Outcome<Value>> {
   let outcome: Outcome<Value> = { kind: 'noEffect', code: 'no node', retryable: true };
@@ -278,12 +296,22 @@ async function attempt<Value>(
       const homeLife = isAtHome ? world.seats.get(home)?.life : undefined;
       const life = homeLife?.host === undefined ? oneOf(random, lives) : homeLife;
       outcome = await callOnce(world, random, life, call);
-      if (outcome.kind !== 'noEffect' || !outcome.retryable) return outcome;
+      if (outcome.kind !== 'noEffect') return outcome;
+      noteRefusal(world, way, outcome.code);
+      if (!outcome.retryable) return outcome;
     }
     await pause(world, 1 + random.below(world.settings.electionMs));
     if (world.isOver) break;
   }
   return outcome;
+}
+
+function noteRefusal(world: World, way: Way, code: string): void {
+  if (code === 'PARTITION_MOVED') world.coverage.partitionMoved += 1;
+  // An id may be too new for the node, or too old.
+  const mayBeUnknown = world.ranges !== undefined && (way.kind === 'id' || way.kind === 'guess');
+  if (code !== 'UNKNOWN_PARTITION' || mayBeUnknown) return;
+  throw new ViolationError('A node knows the owner of every key', `not that of ${way.object}`);
 }
 
 function callOnce<Value>(
@@ -334,7 +362,6 @@ const workloadErrors: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'ENTRY_TOO_LARGE',
   'RESERVED_TYPE',
-  'UNKNOWN_PARTITION',
 ]);
 
 /** Ticks beyond its time after which an answer is looked for, again and again: a process may have stood still. */

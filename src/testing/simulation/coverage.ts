@@ -1,8 +1,29 @@
 // How often a run reached the states in which Raft systems go wrong. A simulation that never gets there proves nothing:
 // a profile promises some of these states, and a long run of it that misses one fails.
 
-/** Interesting states, and what each one is. */
-export const coverageStates = {
+/** States of partitions that change. */
+export const rangeStates = {
+  partitionCreated: 'a partition without keys was created',
+  partitionRemoved: 'a partition without keys was removed',
+  splitDone: 'a split was finished',
+  mergeDone: 'a merge was finished',
+  mergeCancelled: 'a merge was cancelled',
+  changesOverlapped: 'several splits and merges were under way at once',
+  splitSeeded: 'a replica made the new partition of a split out of its own state',
+  splitAtRestart: 'a node did so while it started',
+  splitBySnapshot: 'a replica passed a split by a snapshot',
+  mergeBySnapshot: 'a replica passed a merge by a snapshot',
+  crashInStep: 'a node crashed while it applied a split, a seal or a merge',
+  ambushed: 'a fault struck at a chosen moment of a split, merge or release',
+  replicaReleased: 'a node gave up the data of a removed replica',
+  releasedCameBack: 'a released replica got a state again',
+  partitionMoved: 'a client was told PARTITION_MOVED',
+  writeRerouted: 'a route took a write to the new owner of its key',
+  writeWithoutReplica: 'a node without a replica had a write done',
+  queryWithoutReplica: 'a node without a replica had a query answered',
+} as const;
+
+const clusterStates = {
   leaderElected: 'a leader was elected',
   electedAgainstDivergence: 'a leader was elected while another replica had entries that it lacks',
   oldTermOnQuorum: 'a quorum had an entry of an older term that was not committed yet (Figure 8)',
@@ -87,7 +108,13 @@ export const coverageStates = {
   questionLost: 'a question or its answer was lost',
 } as const;
 
-export type CoverageState = keyof typeof coverageStates;
+export type CoverageState = keyof typeof clusterStates | keyof typeof rangeStates;
+
+/** Interesting states, and what each one is. */
+export const coverageStates: Readonly<Record<CoverageState, string>> = {
+  ...clusterStates,
+  ...rangeStates,
+};
 
 export type Coverage = Record<CoverageState, number>;
 

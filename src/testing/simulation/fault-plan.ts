@@ -4,7 +4,7 @@
 
 import type { Random } from '../../base/random.ts';
 import { oneOf, type SimulationSettings, streamOf } from './options.ts';
-import { type FaultKind, faultKinds, fleetFaultKinds } from './profiles.ts';
+import { type FaultKind, faultKinds, fleetFaultKinds, rangeFaultKinds } from './profiles.ts';
 
 export interface PlannedFault {
   /** Its place in the plan. */
@@ -46,7 +46,7 @@ function drawWeights(
   weights: Readonly<Partial<Record<FaultKind, number>>>,
   offPercent: number,
 ): Weights {
-  return (Object.keys({ ...faultKinds, ...fleetFaultKinds }) as FaultKind[])
+  return (Object.keys({ ...faultKinds, ...fleetFaultKinds, ...rangeFaultKinds }) as FaultKind[])
     .filter((kind) => (weights[kind] ?? 0) > 0)
     .map((kind) => [kind, random.below(100) < offPercent ? 0 : (weights[kind] ?? 0)] as const);
 }

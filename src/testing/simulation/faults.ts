@@ -12,6 +12,7 @@ import { restoreWhenKnown, takeImage } from './images.ts';
 import {
   askForCheckpoint,
   disturbLinks,
+  fillDisk,
   leaderOf,
   linkFault,
   separate,
@@ -34,8 +35,10 @@ import {
 import { healthyLink, type LinkQuality } from './network.ts';
 import { oneOf } from './options.ts';
 import type { FaultKind } from './profiles.ts';
+import { ambush } from './ranges/ambush.ts';
+import { createOrRemove, mergeRanges, moveReplicas, splitRange } from './ranges/changes.ts';
 import { isExpendable, rotInTransfer, tryRot } from './rot.ts';
-import { checkTyped, type Life, type Seat, seatOf, type World } from './world.ts';
+import { checkTyped, type Life, partitionIds, type Seat, seatOf, type World } from './world.ts';
 
 /** Nodes lose power and restart while separated from the others, without the data that they lost. */
 export function powerLossBehindSplit(
@@ -60,6 +63,16 @@ export function happen(world: World, fault: PlannedFault): void {
 
 const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void>> = {
   ...fleetChanges,
+  splitRange,
+  mergeRanges,
+  createOrRemove,
+  moveReplicas: (world, random) => moveReplicas(world, random, somePartition(world, random)),
+  ambush,
+
+  lull(world, random) {
+    const nowMs = world.time.monotonicMs();
+    if (nowMs > world.lullUntilMs) world.lullUntilMs = nowMs + 3 * someMs(world, random);
+  },
 
   crash(world, random) {
     const life = someLife(world, random);
@@ -189,14 +202,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     });
   },
 
-  fullDisk(world, random) {
-    const { disk } = someSeat(world, random);
-    if (disk.state === 'failing') return;
-    disk.state = 'full';
-    world.time.setTimer(someMs(world, random), () => {
-      if (disk.state === 'full') disk.state = 'good';
-    });
-  },
+  fullDisk: (world, random) => fillDisk(world, random, someSeat(world, random)),
 
   failedSync(world, random) {
     someSeat(world, random).disk.state = 'failing';
@@ -245,7 +251,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     if (life === undefined) return;
     const partitionId = somePartition(world, random);
     life.clock.input(() => {
-      if (life.host?.state !== 'running') return;
+      if (life.host?.state !== 'running' || !life.host.partitions.has(partitionId)) return;
       if (life.node?.leaderOf(partitionId) === undefined) return;
       life.node.forgetLeader(partitionId);
       world.coverage.leaderForgotten += 1;
@@ -334,19 +340,19 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   },
 
   duel(world, random) {
-    duel(world, random, 1 + random.below(world.settings.partitions));
+    duel(world, random, oneOf(random, partitionIds(world)));
   },
 
   comeback(world, random) {
-    comeback(world, random, 1 + random.below(world.settings.partitions));
+    comeback(world, random, oneOf(random, partitionIds(world)));
   },
 
   divide(world, random) {
-    divide(world, random, 1 + random.below(world.settings.partitions));
+    divide(world, random, oneOf(random, partitionIds(world)));
   },
 
   lostWord(world, random) {
-    lostWord(world, random, 1 + random.below(world.settings.partitions));
+    lostWord(world, random, oneOf(random, partitionIds(world)));
   },
 };
 

@@ -1,17 +1,18 @@
 // What the clients saw of a run, against the model of what they called. The order of the log is tried first: if the
 // library is right it explains everything, and nothing is left to search. Only when it does not are all orders tried.
 
+import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { checkLinearizability, type LinearizabilityResult } from '../linearizability/check.ts';
 import type { SequentialModel } from '../linearizability/history.ts';
 import { historyText } from '../linearizability/history-text.ts';
-import type { AppliedOrder } from './applied-order.ts';
-import type { Clients, SeenOperation, UnknownWrite } from './clients.ts';
-import { partitionRecord } from './safety.ts';
+import { type Clients, type SeenOperation, type UnknownWrite, writeName } from './clients.ts';
+import { partitionRecord, type Safety } from './safety.ts';
 import { callUsers, ViolationError } from './violation.ts';
 import type { World } from './world.ts';
 
 interface AppliedWrite {
+  readonly partitionId: PartitionId;
   readonly index: LogIndex;
   readonly moment: number;
   readonly isAnswered: boolean;
@@ -30,19 +31,18 @@ export function checkHistory(
   parts: { readonly model: Model; readonly isUnique: boolean },
 ): boolean {
   const unknown = parts.isUnique ? knownBetter(world, clients) : clients.unknown.map(neverTold);
-  const histories = Map.groupBy([...clients.history, ...unknown], (row) => row.partitionId);
+  const histories = Map.groupBy([...clients.history, ...unknown], (row) => row.object);
   let isChecked = true;
-  // Partitions are objects of their own: each must be linearizable, and then all together are.
-  for (const [partitionId, history] of histories) {
-    const { order } = partitionRecord(world.safety, partitionId);
-    const result = callUsers('the model', () => check(parts.model, history, order));
+  // If each object is linearizable, all together are.
+  for (const history of histories.values()) {
+    const result = callUsers('the model', () => check(parts.model, history, world.safety));
     if (result.verdict === 'unknown') isChecked = false;
     if (result.verdict !== 'illegal') continue;
     const where = result.key === undefined ? '' : ` on ${result.key}`;
     throw new ViolationError(
       'Linearizability: the operations look as if they had happened one by one, each while it was under way',
       `no order of the operations${where} explains what the clients saw\n${historyText(parts.model, history, { result })}`,
-      partitionId,
+      history[0]?.partitionId,
     );
   }
   return isChecked;
@@ -51,10 +51,10 @@ export function checkHistory(
 function check(
   model: Model,
   history: readonly SeenOperation[],
-  order: AppliedOrder,
+  safety: Safety,
 ): LinearizabilityResult<unknown, unknown> {
   const options = { timeLimitMs: checkMsMax };
-  const ordered = inLogOrder(history, order);
+  const ordered = inLogOrder(history, safety);
   if (ordered !== undefined) {
     const result = checkLinearizability(model, ordered, options);
     if (result.verdict === 'linearizable') return result;
@@ -69,10 +69,11 @@ function check(
  */
 function inLogOrder(
   history: readonly SeenOperation[],
-  { entries }: AppliedOrder,
+  safety: Safety,
 ): readonly SeenOperation[] | undefined {
   const ordered: SeenOperation[] = [];
   for (const operation of history) {
+    const { entries } = partitionRecord(safety, operation.partitionId).order;
     const entry = operation.index === undefined ? undefined : entries.get(operation.index);
     if (entry === undefined || operation.returnedAt === undefined) {
       ordered.push(operation);
@@ -88,9 +89,9 @@ function inLogOrder(
   return ordered;
 }
 
-function neverTold({ partitionId, client, input, calledAt }: UnknownWrite): SeenOperation {
+function neverTold({ partitionId, object, client, input, calledAt }: UnknownWrite): SeenOperation {
   const nothing = { index: undefined, output: undefined, returnedAt: undefined };
-  return { partitionId, client, input, calledAt, ...nothing };
+  return { partitionId, object, client, input, calledAt, ...nothing };
 }
 
 /**
@@ -101,13 +102,19 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
   const applied = new Map<string, AppliedWrite>();
   for (const { partitionId, order } of world.safety.partitions.values()) {
     for (const [index, { content, isAnswered, moment, result }] of order.entries) {
-      applied.set(`${partitionId} ${content}`, { index, moment, isAnswered, result });
+      applied.set(writeName(world, partitionId, content), {
+        partitionId,
+        index,
+        moment,
+        isAnswered,
+        result,
+      });
     }
   }
   let count = 0;
   return clients.unknown.flatMap((write) => {
-    const { partitionId, content, input, output, calledAt } = write;
-    const entry = applied.get(`${partitionId} ${content}`);
+    const { partitionId, object, content, input, output, calledAt } = write;
+    const entry = applied.get(writeName(world, partitionId, content));
     if (entry === undefined) return [];
     count += 1;
     // A row of its own: the client went on without the answer.
@@ -116,6 +123,17 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
     if (!entry.isAnswered) return [neverTold({ ...write, client })];
     const seen = callUsers('the output of a write', () => output(entry.result));
     const { index, moment: returnedAt } = entry;
-    return [{ partitionId, index, client, input, output: seen, calledAt, returnedAt }];
+    return [
+      {
+        partitionId: entry.partitionId,
+        object,
+        index,
+        client,
+        input,
+        output: seen,
+        calledAt,
+        returnedAt,
+      },
+    ];
   });
 }

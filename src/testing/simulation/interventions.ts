@@ -6,7 +6,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { Role } from '../../raft/types.ts';
 import type { LinkState } from './network.ts';
 import { oneOf } from './options.ts';
-import { checkTyped, type Life, openLives, type World } from './world.ts';
+import { checkTyped, type Life, openLives, partitionIds, type Seat, type World } from './world.ts';
 
 /** Nothing passes between these nodes and the others for a while. */
 export function separate(world: World, random: Random, left: readonly NodeId[]): void {
@@ -31,7 +31,7 @@ export function askForCheckpoint(world: World, life: Life, partitionId: Partitio
 }
 
 export function somePartition(world: World, random: Random): PartitionId {
-  return random.below(world.settings.partitions + 1);
+  return oneOf(random, [0, ...partitionIds(world)]);
 }
 
 /** The leader of the highest term. */
@@ -59,6 +59,14 @@ export function transfer(
       },
       (error: unknown) => checkTyped(world, error),
     );
+  });
+}
+
+export function fillDisk(world: World, random: Random, { disk }: Seat): void {
+  if (disk.state === 'failing') return;
+  disk.state = 'full';
+  world.time.setTimer(someMs(world, random), () => {
+    if (disk.state === 'full') disk.state = 'good';
   });
 }
 

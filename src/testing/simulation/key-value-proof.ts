@@ -2,6 +2,7 @@
 // keys and clients there are, where the machines have their state, and what the clients like to do, is drawn from the seed as well: the states in which rules
 // break need now few keys and many readers, now long logs, now large entries that travel one by one.
 
+import { keyRoutings } from '../../cluster/hash-ranges.ts';
 import type { KeyValueInput, KeyValueOutput } from '../linearizability/models.ts';
 import { keyValueModel } from '../linearizability/models.ts';
 import { type KeyValueMachine, keyValueMachine, keyValueWorkload } from './key-value-workload.ts';
@@ -16,6 +17,7 @@ export function keyValueProof(
   profile: ProfileName,
   over: Partial<KeyValueSimulation> = {},
 ): KeyValueSimulation {
+  if (profile === 'ranges') return { ...rangesProof(seed), ...over };
   const random = streamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
   const isFleet = profile === 'fleet';
@@ -56,5 +58,35 @@ export function keyValueProof(
     ...(isFleet ? { settings: { tickMs: 40, electionTicks: 6, heartbeatTicks: 2 } } : {}),
     ...(machines === 'none' ? {} : { model: keyValueModel() }),
     ...over,
+  };
+}
+
+function rangesProof(seed: number): KeyValueSimulation {
+  const random = streamOf(seed, 'proof');
+  const keyRouting = oneOf(random, keyRoutings);
+  return {
+    seed,
+    nodes: oneOf(random, [3, 4, 5]),
+    partitions: oneOf(random, [1, 2, 3]),
+    clients: oneOf(random, [1, 4, 8]),
+    faults: 'ranges',
+    durationMs: 20_000,
+    stateMachine: keyValueMachine,
+    machines: oneOf(random, ['inMemory', 'onDisk', 'mixed'] as const),
+    workload: keyValueWorkload({
+      // Only prefixes here. With few of them, some partitions get no writes.
+      partitions: oneOf(random, [3, 16]),
+      // The keys of a batch must have one hash.
+      keys: keyRouting === 'prefix' ? 3 : 1,
+      readPercent: oneOf(random, [20, 50]),
+      largePercent: oneOf(random, [2, 2, 30]),
+    }),
+    settings: {
+      keyRouting,
+      tickMs: oneOf(random, [20, 40]),
+      electionTicks: oneOf(random, [6, 10]),
+      heartbeatTicks: 2,
+    },
+    model: keyValueModel(),
   };
 }

@@ -3,11 +3,12 @@
 
 import { utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { Random } from '../../base/random.ts';
-import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
+import type { CommittedEntry, SnapshotData, StateMachine } from '../../ports/state-machine.ts';
 import type { KeyValueInput, KeyValueOutput } from '../linearizability/models.ts';
 import { oneOf, type SimulatedOperation, type SimulatedWorkload } from './options.ts';
 
-export interface KeyValueMachine extends Required<Pick<StateMachine, 'snapshot' | 'restore'>> {
+export interface KeyValueMachine
+  extends Required<Pick<StateMachine, 'snapshot' | 'restore' | 'snapshotRange' | 'restoreRange'>> {
   apply: StateMachine['apply'];
   get(key: string): string | undefined;
 }
@@ -39,15 +40,29 @@ export function keyValueMachine(): KeyValueMachine {
   }
   return {
     apply: (entries) => entries.map(applyOne),
-    snapshot: () => utf8Bytes(JSON.stringify([...values].sort(([a], [b]) => (a < b ? -1 : 1)))),
+    snapshot: () => bytesOf([...values]),
+    snapshotRange: (range) => bytesOf([...values].filter(([key]) => range.has(key))),
     async restore(data) {
-      values = new Map(JSON.parse(utf8Text(await data.bytes())) as [string, string][]);
+      values = new Map(await pairsIn(data));
+    },
+    async restoreRange(range, data) {
+      const given = data === undefined ? [] : await pairsIn(data);
+      values = new Map([...[...values].filter(([key]) => !range.has(key)), ...given]);
     },
     get: (key) => values.get(key),
   };
 }
 
+function bytesOf(pairs: [string, string][]): Uint8Array {
+  return utf8Bytes(JSON.stringify(pairs.sort(([a], [b]) => (a < b ? -1 : 1))));
+}
+
+async function pairsIn(data: SnapshotData): Promise<[string, string][]> {
+  return JSON.parse(utf8Text(await data.bytes()));
+}
+
 export interface KeyValueWorkloadOptions {
+  /** The keys of one partition have its id as their prefix. A batch stays among them. */
   readonly partitions: number;
   /** Keys of one partition. */
   readonly keys: number;
@@ -83,7 +98,7 @@ export function keyValueWorkload(
       case 'batch': {
         const length = 2 + random.below(4);
         const writes = Array.from({ length }, () => put(random, partitionId, client));
-        return { kind: 'batch', partitionId, writes };
+        return { kind: 'batch', partitionId, key: `${partitionId}/0`, writes };
       }
     }
   }
@@ -107,6 +122,7 @@ export function keyValueWorkload(
     return {
       kind: 'write',
       partitionId,
+      key: command.key,
       input,
       type,
       data: utf8Bytes(JSON.stringify(command)),
@@ -148,6 +164,7 @@ export function keyValueWorkload(
     return {
       kind: 'read',
       partitionId,
+      key,
       input: { type: 'get', key },
       consistency,
       output: (machine) => ({ value: machine.get(key) }),

@@ -19,6 +19,7 @@ import { crashStates } from './machine-store.ts';
 import { logListeners, machineOf, noteJump, noteMembers } from './machines.ts';
 import { streamOf } from './options.ts';
 import { processClock } from './process-clock.ts';
+import { checkMaps } from './ranges/rules.ts';
 import { checkDurableQuorum } from './safety.ts';
 import { ViolationError } from './violation.ts';
 import { type Life, openLives, type Seat, tellMoment, type World } from './world.ts';
@@ -145,10 +146,9 @@ export function endLife(world: World, life: Life, kind: CrashKind): void {
   const { seat, clock } = life;
   if (seat.life !== life) return;
   const { nodeId } = seat;
-  const isInJoint = [...(life.host?.partitions.values() ?? [])].some(({ raft }) =>
-    isJoint(raft.confState),
-  );
-  if (isInJoint) world.coverage.jointAtCrash += 1;
+  const partitions = [...(life.host?.partitions.values() ?? [])];
+  if (partitions.some(({ raft }) => isJoint(raft.confState))) world.coverage.jointAtCrash += 1;
+  if (partitions.some(({ ranging }) => ranging.isChanging)) world.coverage.crashInStep += 1;
   clock.kill();
   seat.life = undefined;
   world.network.died(nodeId, kind);
@@ -278,6 +278,8 @@ function observed(world: World, life: Life, { name, level, fields }: ObservedEve
       Number(partitionId),
     );
   }
+  // One step may bring several versions.
+  if (name === 'map-changed' && world.ranges !== undefined) checkMaps(world, life);
   if (name === 'timer-late') world.coverage.timerLate += 1;
   if (name === 'cluster-formed') life.seat.replicaId = Number(fields.replicaId);
   if (name === 'leadership-given-away' && Number(fields.stalledMs) > 0) {

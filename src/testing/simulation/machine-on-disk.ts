@@ -10,6 +10,7 @@ import { bytesOfSnapshot, snapshotDataOf } from '../snapshot-bytes.ts';
 import {
   letGo,
   type MachineStore,
+  presentState,
   type StoredState,
   syncStates,
   writeState,
@@ -22,6 +23,7 @@ export type MachineWork = 'apply' | 'restore' | 'snapshot' | 'appliedIndex';
 export interface MachineOnDisk {
   readonly apply: (entries: readonly CommittedEntry[]) => Promise<readonly unknown[] | undefined>;
   readonly appliedIndex: () => Promise<LogIndex>;
+  readonly restoreRange: NonNullable<StateMachine['restoreRange']>;
   /** `read` is called when the machine is ready for the state. */
   readonly restore: (
     read: () => Promise<{ readonly index: LogIndex; readonly bytes: Uint8Array }>,
@@ -92,6 +94,12 @@ export function machineOnDisk(options: {
       await pass('appliedIndex');
       if (habits.syncsWhenAsked && !options.isDead()) syncStates(store);
       return store.synced.index;
+    },
+    async restoreRange(range, data) {
+      await open();
+      await pass('restore');
+      await inner.restoreRange?.(range, data);
+      await write(presentState(store).index);
     },
     async restore(read) {
       await open();

@@ -12,6 +12,8 @@ import { lastPlace } from './applied-order.ts';
 import type { MachineWork } from './machine-on-disk.ts';
 import { type MachineStore, newMachineStore } from './machine-store.ts';
 import { oneOf, streamOf } from './options.ts';
+import { newLedger } from './ranges/ledger.ts';
+import { checkCounted, checkForgetting } from './ranges/rules.ts';
 import { partitionRecord } from './safety.ts';
 import { ViolationError } from './violation.ts';
 import { watchedLog } from './watched-log.ts';
@@ -26,8 +28,15 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
   const random = streamOf(settings.seed, `machine ${of}`);
   const { order } = partitionRecord(world.safety, partitionId);
   const store = storeOf(world, life, partitionId);
+  const inner = world.makeMachine(partitionId);
   const watched = watchedMachine({
-    inner: world.makeMachine(partitionId),
+    inner,
+    ledger:
+      world.ranges &&
+      newLedger(world.ranges, inner, {
+        counted: (entry, count) => checkCounted(world, life, entry, count),
+        forgets: () => checkForgetting(world, life, partitionId),
+      }),
     order,
     clock: life.clock,
     delayMs: () => (settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1)),

@@ -207,6 +207,8 @@ function differences(
 export function mayLose(world: World, seat: Seat): boolean {
   const lost = lostSeats(world);
   lost.add(seat.nodeId);
+  // Any nodes may become the voters of a partition.
+  if (world.ranges !== undefined && 2 * lost.size >= world.ranges.votersMin) return false;
   return possibleVoters(world).every((voters) => {
     const left = voters.filter((nodeId) => !lost.has(nodeId)).length;
     return 2 * left > voters.length;
@@ -239,7 +241,7 @@ function possibleVoters(world: World): (readonly NodeId[])[] {
 }
 
 function halvesOf({ voters, votersOutgoing }: ConfState): (readonly number[])[] {
-  return votersOutgoing.length === 0 ? [voters] : [voters, votersOutgoing];
+  return [voters, votersOutgoing].filter((half) => half.length > 0);
 }
 
 function namesOf(world: World, replicas: readonly number[]): NodeId[] {

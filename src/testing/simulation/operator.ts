@@ -8,7 +8,7 @@ import { Role } from '../../raft/types.ts';
 import { loseSeat } from './lives.ts';
 import { oneOf, streamOf } from './options.ts';
 import { ViolationError } from './violation.ts';
-import { checkTyped, type Life, openLives, type Seat, type World } from './world.ts';
+import { checkTyped, type Life, openLives, partitionIds, type Seat, type World } from './world.ts';
 
 /** Milliseconds between two looks at what became of a readmission. */
 const lookMs = 100;
@@ -27,7 +27,8 @@ export function noteRefused(world: World, { seat, number }: Life): void {
   }
   world.coverage.wipedRefused += 1;
   const random = streamOf(world.settings.seed, `operator ${seat.nodeId} ${number}`);
-  if (random.below(givenUpOneIn) === 0) {
+  // A merge may wait for any member.
+  if (random.below(givenUpOneIn) === 0 && world.ranges === undefined) {
     loseSeat(world, seat);
     return;
   }
@@ -57,7 +58,7 @@ function ask(world: World, seat: Seat, asked: Life): void {
 /** The node runs, and no current voter of a partition knows any of its former numbers. */
 function isReadmitted(world: World, seat: Seat): boolean {
   if (seat.life?.host?.state !== 'running') return false;
-  for (let partitionId = 0; partitionId <= world.settings.partitions; partitionId++) {
+  for (const partitionId of [0, ...partitionIds(world)]) {
     if (
       !isReadmittedIn(world, seat.life.host.partitions.get(partitionId)?.raft.id ?? 0, partitionId)
     ) {

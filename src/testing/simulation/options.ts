@@ -10,44 +10,54 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { SequentialModel } from '../linearizability/history.ts';
 import {
+  type FaultKind,
   type FaultProfile,
   fixedNodeFaults,
+  fixedPartitionFaults,
   fleetFaultKinds,
   type ProfileName,
   profiles,
+  rangeFaultKinds,
 } from './profiles.ts';
 
+/** Where an operation goes. */
+export interface SimulatedAddress {
+  /** In a run whose partitions stay as they are. */
+  readonly partitionId: PartitionId;
+  /** In a run whose partitions change, where it is required: the operation goes to the owner of this key. */
+  readonly key?: string;
+}
+
 /** What a client does next. The workload draws it; the run carries it out and writes down what the client saw. */
-export type SimulatedOperation<Input, Output, Machine extends StateMachine> =
-  | {
-      readonly kind: 'write';
-      readonly partitionId: PartitionId;
-      /** For the model. */
-      readonly input: Input;
-      readonly type: string;
-      readonly data: Uint8Array;
-      /** What the client sees of what `apply` returned. */
-      readonly output: (result: unknown) => Output;
-    }
-  | {
-      readonly kind: 'batch';
-      readonly partitionId: PartitionId;
-      /** Written as one proposal; for the model they are writes of their own that were called together. */
-      readonly writes: readonly {
+export type SimulatedOperation<Input, Output, Machine extends StateMachine> = SimulatedAddress &
+  (
+    | {
+        readonly kind: 'write';
+        /** For the model. */
         readonly input: Input;
         readonly type: string;
         readonly data: Uint8Array;
+        /** What the client sees of what `apply` returned. */
         readonly output: (result: unknown) => Output;
-      }[];
-    }
-  | {
-      readonly kind: 'read';
-      readonly partitionId: PartitionId;
-      readonly input: Input;
-      /** `linearizable` reads (the default) are compared with the model; `local` ones may be old. */
-      readonly consistency?: 'linearizable' | 'local';
-      readonly output: (machine: Machine) => Output;
-    };
+      }
+    | {
+        readonly kind: 'batch';
+        /** Written as one proposal; for the model they are writes of their own that were called together. */
+        readonly writes: readonly {
+          readonly input: Input;
+          readonly type: string;
+          readonly data: Uint8Array;
+          readonly output: (result: unknown) => Output;
+        }[];
+      }
+    | {
+        readonly kind: 'read';
+        readonly input: Input;
+        /** `linearizable` reads (the default) are compared with the model; `local` ones may be old. */
+        readonly consistency?: 'linearizable' | 'local';
+        readonly output: (machine: Machine) => Output;
+      }
+  );
 
 export interface SimulatedWorkload<Input, Output, Machine extends StateMachine = StateMachine> {
   /** Draws the next operation of a client (0 … clients - 1) from `random`, and from nothing else. */
@@ -76,6 +86,7 @@ export type SimulatedNodeOptions = Partial<
     | 'checkpointEntries'
     | 'snapshotsFrom'
     | 'logOnlyCompaction'
+    | 'keyRouting'
   >
 >;
 
@@ -129,6 +140,8 @@ export interface SimulationSettings {
   readonly profile: FaultProfile;
   /** Nodes join, leave or move. */
   readonly isFleet: boolean;
+  /** Partitions are created, split, merged or moved. */
+  readonly hasRanges: boolean;
   readonly durationMs: number;
   readonly clients: number;
   readonly operationsMax: number;
@@ -187,7 +200,8 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
     nodeIds: 'abcdefg'.slice(0, nodes).split(''),
     partitions: whole('partitions', options.partitions ?? 4, 1, 64),
     profile,
-    isFleet: isFleet(profile),
+    isFleet: hasChanges(profile, fleetFaultKinds, fixedNodeFaults),
+    hasRanges: hasChanges(profile, rangeFaultKinds, fixedPartitionFaults),
     durationMs: whole('durationMs', options.durationMs ?? 60_000, 1, 86_400_000),
     clients: whole('clients', options.clients ?? 8, 1, 64),
     operationsMax: options.operationsMax ?? Number.POSITIVE_INFINITY,
@@ -200,12 +214,16 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
   };
 }
 
-function isFleet({ weights }: FaultProfile): boolean {
+function hasChanges(
+  { weights }: FaultProfile,
+  changes: object,
+  excluded: readonly FaultKind[],
+): boolean {
   const kinds = Object.entries(weights).flatMap(([kind, weight]) => (weight > 0 ? kind : []));
-  const changing = kinds.find((kind) => kind in fleetFaultKinds);
-  const fixed = fixedNodeFaults.find((kind) => kinds.includes(kind));
+  const changing = kinds.find((kind) => kind in changes);
+  const fixed = excluded.find((kind) => kinds.includes(kind));
   if (changing !== undefined && fixed !== undefined)
-    throw invalid('faults', `has ${changing} and ${fixed}, which needs nodes that stay the same`);
+    throw invalid('faults', `has ${changing} and ${fixed}, which cannot be in one run`);
   return changing !== undefined;
 }
 

@@ -12,11 +12,12 @@ import type { RaftState } from '../../raft/state.ts';
 import { type Entry, EntryKind, type ReplicaId, Role } from '../../raft/types.ts';
 import { bytesOfSnapshot } from '../snapshot-bytes.ts';
 import { type AppliedPlace, contentOf, lastPlace } from './applied-order.ts';
-import { type Clients, checkAcknowledged } from './clients.ts';
+import { type Clients, checkAcknowledged, writeName } from './clients.ts';
 import { fleetUnrest } from './fleet/rest.ts';
+import { rangesUnrest } from './ranges/rest.ts';
 import { partitionRecord } from './safety.ts';
 import { ViolationError } from './violation.ts';
-import { type Life, openLives, type World } from './world.ts';
+import { type Life, openLives, partitionIds, type Unrest, type World } from './world.ts';
 
 /** Elections that a healed cluster may take, in election timeouts, and everything that follows from them. */
 const recoveryElections = 60;
@@ -42,11 +43,6 @@ export async function recover(world: World): Promise<void> {
   }
 }
 
-interface Unrest {
-  readonly partitionId: PartitionId | undefined;
-  readonly what: string;
-}
-
 /** What is not yet as it must become, or undefined. */
 function firstUnrest(world: World): Unrest | undefined {
   for (const seat of world.seats.values()) {
@@ -60,12 +56,13 @@ function firstUnrest(world: World): Unrest | undefined {
       return { partitionId: undefined, what: `node ${seat.nodeId} is not readmitted` };
     }
   }
-  for (let partitionId = 0; partitionId <= world.settings.partitions; partitionId++) {
+  for (const partitionId of [0, ...partitionIds(world)]) {
     const what = partitionUnrest(world, partitionId);
     if (what !== undefined) return { partitionId, what };
   }
   const what = world.fleet === undefined ? undefined : fleetUnrest(world);
-  return what === undefined ? undefined : { partitionId: undefined, what };
+  if (what !== undefined) return { partitionId: undefined, what };
+  return world.ranges === undefined ? undefined : rangesUnrest(world);
 }
 
 function partitionUnrest(world: World, partitionId: PartitionId): string | undefined {
@@ -108,7 +105,7 @@ export function membersOfPartition(world: World, partitionId: PartitionId): Life
 
 /** Replicas that have the same have the same state. */
 export async function checkEqualStates(world: World): Promise<void> {
-  for (let partitionId = 1; partitionId <= world.settings.partitions; partitionId++) {
+  for (const partitionId of partitionIds(world)) {
     let first: { readonly nodeId: string; readonly state: string } | undefined;
     const end = lastPlace(partitionRecord(world.safety, partitionId).order);
     for (const life of membersOfPartition(world, partitionId)) {
@@ -211,7 +208,7 @@ export function checkOutcomes(world: World, clients: Clients, isUnique: boolean)
   const counts = new Map<string, number>();
   for (const { partitionId, order } of world.safety.partitions.values()) {
     for (const [index, { content }] of order.entries) {
-      const key = `${partitionId} ${content}`;
+      const key = writeName(world, partitionId, content);
       const count = (counts.get(key) ?? 0) + 1;
       counts.set(key, count);
       if (count === 1) continue;
@@ -223,7 +220,7 @@ export function checkOutcomes(world: World, clients: Clients, isUnique: boolean)
     }
   }
   for (const { partitionId, content, code } of clients.failed) {
-    if (!counts.has(`${partitionId} ${content}`)) continue;
+    if (!counts.has(writeName(world, partitionId, content))) continue;
     throw new ViolationError(
       'A write that was reported as without effect has none',
       `${JSON.stringify(content)} failed with ${code} and was applied`,
@@ -231,7 +228,7 @@ export function checkOutcomes(world: World, clients: Clients, isUnique: boolean)
     );
   }
   for (const { partitionId, content } of clients.unknown) {
-    if (counts.has(`${partitionId} ${content}`)) world.coverage.unknownTookEffect += 1;
+    if (counts.has(writeName(world, partitionId, content))) world.coverage.unknownTookEffect += 1;
   }
 }
 

@@ -2,7 +2,7 @@
 // its faults off (swarm testing: what never happens together with something else is not hidden by it) and draws the
 // strength of the others.
 
-import type { CoverageState } from './coverage.ts';
+import { type CoverageState, rangeStates } from './coverage.ts';
 
 /** Changes of the cluster's nodes (`fleet/`). A run with any of them begins with only some of its nodes. */
 export const fleetFaultKinds = {
@@ -17,6 +17,15 @@ export const fleetFaultKinds = {
 } as const;
 
 export type FleetFaultKind = keyof typeof fleetFaultKinds;
+
+/** Changes of the partitions (`ranges/`). In a run with any of them, operations go to the owners of their keys. */
+export const rangeFaultKinds = {
+  splitRange: 'a partition is split',
+  mergeRanges: 'two neighbours are merged',
+  createOrRemove: 'a partition without keys is created or removed',
+  moveReplicas: 'a partition gets other members',
+  ambush: 'a fault strikes at a chosen moment of a split, a merge or the release of a replica',
+} as const;
 
 /** Faults that are planned: each one begins at a moment and, where it lasts, ends by itself. */
 export const faultKinds = {
@@ -52,9 +61,10 @@ export const faultKinds = {
     'a leader is replaced while it takes writes, finds a snapshot when it is back, and leads again',
   divide: 'most voters are removed, and cut off from the others before they know it',
   lostWord: 'the one message that a leader waits for is lost, and the connection stays',
+  lull: 'all clients pause, so that partitions fall asleep',
 } as const;
 
-export type FaultKind = keyof typeof faultKinds | FleetFaultKind;
+export type FaultKind = keyof typeof faultKinds | FleetFaultKind | keyof typeof rangeFaultKinds;
 
 /** Faults that count quorums among the first nodes, so that a fleet cannot have them. */
 export const fixedNodeFaults: readonly FaultKind[] = [
@@ -65,6 +75,9 @@ export const fixedNodeFaults: readonly FaultKind[] = [
   'membership',
   'divide',
 ];
+
+/** Faults that lose a node for good, or count on nobody else changing the members. Partitions that change cannot have them. */
+export const fixedPartitionFaults: readonly FaultKind[] = ['damage', 'rot', 'membership', 'divide'];
 
 export interface FaultProfile {
   /** How likely each kind is, beside the others; what is absent never happens. */
@@ -184,6 +197,7 @@ export type ProfileName =
   | 'moments'
   | 'images'
   | 'fleet'
+  | 'ranges'
   | 'long'
   | 'calm';
 
@@ -410,7 +424,31 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'questionLost',
     ],
   }),
-  /** Everything but older images and changes of the nodes, and it must reach everything. */
+  /** Partitions are created, split, merged, moved and removed, among faults of all kinds. */
+  ranges: profile({
+    weights: {
+      ...everything,
+      ...Object.fromEntries(fixedPartitionFaults.map((kind) => [kind, 0])),
+      wipe: 4,
+      lull: 4,
+      splitRange: 30,
+      mergeRanges: 30,
+      createOrRemove: 10,
+      moveReplicas: 25,
+      ambush: 50,
+    },
+    gapMs: [100, 250, 600],
+    trailingEntries: [0, 3, 4_096],
+    checkpointEntries: [0, 5, 30, 250_000],
+    promises: [
+      ...alwaysPromised,
+      ...(Object.keys(rangeStates) as CoverageState[]),
+      'readmitted',
+      'machineAhead',
+      'machineBehind',
+    ],
+  }),
+  /** Everything but older images and changes of the nodes or partitions, and it must reach everything. */
   long: profile({
     weights: { ...everything, ...atMoments },
     trailingEntries: [0, 3, 20, 4_096],

@@ -11,6 +11,7 @@ import type { KommanderNode } from '../../node/api.ts';
 import { crashReportOf } from '../../node/crash-reports/crash-report.ts';
 import type { CrashReport } from '../../node/crash-reports/crash-report-file.ts';
 import { checkOptions } from '../../node/options.ts';
+import { missingMethods } from '../../node/ranges/range-machine.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { ReplicaId } from '../../raft/types.ts';
@@ -47,6 +48,7 @@ import {
   membersOfPartition,
   recover,
 } from './outcome-checks.ts';
+import { newRanges } from './ranges/state.ts';
 import { violationReport } from './report.ts';
 import { checkSent, newSafety } from './safety.ts';
 import { segmentDisk } from './segment-disk.ts';
@@ -57,6 +59,7 @@ import {
   type Life,
   newSeat,
   openLives,
+  partitionIds,
   type Seat,
   seatOf,
   type World,
@@ -153,7 +156,18 @@ function checkNodeSettings({ nodeSettings, partitions }: SimulationSettings): vo
 }
 
 /** @throws INVALID_ARGUMENT */
-function checkMachines(options: AnySimulationOptions, { machines }: SimulationSettings): void {
+function checkMachines(
+  options: AnySimulationOptions,
+  { machines, hasRanges }: SimulationSettings,
+): void {
+  const missing = hasRanges
+    ? missingMethods(machines === 'none' ? undefined : options.stateMachine(1))
+    : '';
+  if (missing !== '')
+    throw new KommanderError(
+      `the faults of this simulation change the partitions, which needs state machines with ${missing}`,
+      { code: 'INVALID_ARGUMENT', details: { argument: 'stateMachine' } },
+    );
   if (machines !== 'onDisk' && machines !== 'mixed') return;
   const machine = options.stateMachine(1);
   if (machine.snapshot !== undefined && machine.restore !== undefined) return;
@@ -224,7 +238,7 @@ async function run(world: World, ms: number): Promise<void> {
 
 /** Every member of every partition serves: a checkpoint is a write that every state machine understands. */
 async function checkService(world: World): Promise<void> {
-  for (let partitionId = 0; partitionId <= world.settings.partitions; partitionId++) {
+  for (const partitionId of [0, ...partitionIds(world)]) {
     for (const life of membersOfPartition(world, partitionId)) {
       const calls = {
         'takes new writes': (node: KommanderNode) =>
@@ -247,7 +261,7 @@ async function checkService(world: World): Promise<void> {
 
 /** What every member has stored is read, as a restart would. */
 async function checkLogs(world: World): Promise<void> {
-  for (let partitionId = 1; partitionId <= world.settings.partitions; partitionId++) {
+  for (const partitionId of partitionIds(world)) {
     for (const life of membersOfPartition(world, partitionId)) {
       let isRead = false;
       life.clock.input(() => {
@@ -398,6 +412,7 @@ function newWorld(
     seats,
     members,
     fleet,
+    ranges: settings.hasRanges ? newRanges(settings) : undefined,
     random: streamOf(seed, 'world'),
     makeMachine: options.stateMachine,
     invariant: options.invariant,
@@ -412,6 +427,7 @@ function newWorld(
     momentListeners: new Set(),
     touched: new Set(),
     nextMoment: 1,
+    lullUntilMs: 0,
     isOver: false,
     violation: undefined,
     stepCount: 0,

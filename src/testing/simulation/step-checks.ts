@@ -19,6 +19,8 @@ import {
 } from './lives.ts';
 import { noteLogOnly } from './machines.ts';
 import { noteRefused } from './operator.ts';
+import { checkMaps } from './ranges/rules.ts';
+import { noteStage } from './ranges/stages.ts';
 import { checkReplica, newReplicaWatch, partitionRecord, type ReplicaWatch } from './safety.ts';
 import { checkStandstill } from './standstill.ts';
 import { ViolationError } from './violation.ts';
@@ -36,6 +38,7 @@ export function checkTouched(world: World): void {
 function checkLife(world: World, life: Life): void {
   const { host } = life;
   if (host === undefined) return;
+  if (world.ranges !== undefined) checkMaps(world, life);
   if (world.fleet !== undefined) checkFleetNode(world, life.seat, host);
   if (host.failure?.code === 'NODE_REMOVED' || (host.state === 'closed' && hasLeft(host))) {
     noteRemoved(world, life);
@@ -53,6 +56,7 @@ function checkLife(world: World, life: Life): void {
     const { id, raft, stopped } = partition;
     if (partition.retention.holds.size > 0) checkHolds(life, partition);
     noteLogOnly(world, life, partition);
+    if (world.ranges !== undefined) noteStage(world, life, partition);
     if (stopped !== undefined) {
       noteStopped(world, life, id, stopped);
       return;

@@ -8,6 +8,7 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { Random } from '../../base/random.ts';
 import type {
   CommittedEntry,
+  KeyRange,
   SnapshotBytes,
   SnapshotData,
   StateMachine,
@@ -28,6 +29,7 @@ import {
 import { type MachineWork, machineOnDisk } from './machine-on-disk.ts';
 import type { MachineStore } from './machine-store.ts';
 import type { ProcessClock } from './process-clock.ts';
+import type { Ledger } from './ranges/ledger.ts';
 import { callUsers, ViolationError } from './violation.ts';
 
 export interface WatchedMachine {
@@ -35,6 +37,8 @@ export interface WatchedMachine {
   readonly machine: StateMachine;
   /** The user's. */
   readonly inner: StateMachine;
+  /** Around the user's, in a run whose partitions change. */
+  readonly ledger: Ledger | undefined;
   /** How far it was given entries. */
   readonly place: AppliedPlace;
 }
@@ -47,6 +51,8 @@ export type MachineFate = 'goesOn' | 'dies' | 'fails';
 
 export interface WatchOptions {
   readonly inner: StateMachine;
+  /** Around the user's, in a run whose partitions change. */
+  readonly ledger: Ledger | undefined;
   readonly order: AppliedOrder;
   readonly clock: ProcessClock;
   /** Milliseconds that `apply` and `snapshot` take; 0: they answer at once. */
@@ -77,7 +83,8 @@ const pieceBytes = 100_000;
 const checksumBytes = 4;
 
 export function watchedMachine(options: WatchOptions): WatchedMachine {
-  const { inner, order, clock } = options;
+  const { ledger, order, clock } = options;
+  const inner = ledger ?? options.inner;
   let place: AppliedPlace = appliedNothing;
   let isGiving = false;
   let isOpened = false;
@@ -91,9 +98,14 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
           isDead: () => clock.isDead,
           pass,
           written: ({ index, bytes }) => {
-            if (bytes !== undefined) noteState(order, index, bytes);
+            if (bytes !== undefined) compareState(index, bytes);
           },
         });
+
+  /** Splits and merges change a state without an entry, so there the ledger compares. */
+  function compareState(index: LogIndex, state: Uint8Array): void {
+    if (ledger === undefined) noteState(order, index, state);
+  }
 
   async function pass(work: MachineWork): Promise<void> {
     const fate = options.fate(work);
@@ -108,7 +120,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   function checkInvariant(): void {
-    const broken = callUsers('the invariant', () => options.invariant?.(inner));
+    const broken = callUsers('the invariant', () => options.invariant?.(options.inner));
     if (broken === undefined) return;
     throw new ViolationError(
       "The state machine's own invariant holds after every batch",
@@ -146,7 +158,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
 
   async function appliedIndex(): Promise<LogIndex> {
     const index = await must(onDisk, 'a machine in memory is not asked').appliedIndex();
-    if (!isOpened) {
+    // A partition that is added while its node runs is not asked at first.
+    if (!isOpened && place === appliedNothing) {
       isOpened = true;
       place = lastPlace(order, index);
       options.opened(index);
@@ -158,7 +171,16 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     const { index, chain } = place;
     options.gives(index);
     const state = await bytesOfSnapshot((await inner.snapshot?.()) ?? new Uint8Array(0));
-    noteState(order, index, state);
+    compareState(index, state);
+    return give({ index, chain }, state);
+  }
+
+  async function snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
+    const source = must(await inner.snapshotRange?.(range), 'a ledger gives ranges');
+    return give(appliedNothing, await bytesOfSnapshot(source));
+  }
+
+  async function give({ index, chain }: AppliedPlace, state: Uint8Array): Promise<SnapshotBytes> {
     await pass('snapshot');
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
@@ -202,6 +224,17 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     checkInvariant();
   }
 
+  /** In two steps, between which the keys are missing. */
+  async function restoreRange(range: KeyRange, data: SnapshotData | undefined): Promise<void> {
+    await (onDisk ?? inner).restoreRange?.(range, undefined);
+    await pass('restore');
+    if (data !== undefined) {
+      const { bytes } = stateIn(await data.bytes(), order.partitionId);
+      await (onDisk ?? inner).restoreRange?.(range, snapshotDataOf(bytes));
+    }
+    checkInvariant();
+  }
+
   return {
     // The node must refuse a machine that lacks one of the two.
     machine: {
@@ -210,8 +243,10 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       concurrentSnapshots: options.giving === 'concurrently',
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
+      ...(ledger?.query === undefined ? {} : { snapshotRange, restoreRange, query: ledger.query }),
     },
-    inner,
+    inner: options.inner,
+    ledger,
     get place() {
       return place;
     },

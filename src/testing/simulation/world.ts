@@ -22,6 +22,7 @@ import type { MachineStore } from './machine-store.ts';
 import type { LinkQuality, SimulatedNetwork } from './network.ts';
 import type { SimulationSettings } from './options.ts';
 import type { ProcessClock } from './process-clock.ts';
+import type { Ranges } from './ranges/state.ts';
 import type { ReplicaWatch, Safety } from './safety.ts';
 import { ViolationError } from './violation.ts';
 import type { WatchedLog } from './watched-log.ts';
@@ -105,7 +106,21 @@ export type Moment =
   | 'handingOver'
   | 'restored'
   | 'changeCommitted'
-  | 'joint';
+  | 'joint'
+  | (typeof rangeMoments)[number];
+
+/**
+ * `phaseBegun`: it is the first to know a new phase of a split or merge. `stepBegun`, `stepApplied`, `sealed`: it applies an
+ * entry of one. `stepStored`: the state after that is on its disk. `released`: it gives up a replica, or gets it back.
+ */
+export const rangeMoments = [
+  'phaseBegun',
+  'stepBegun',
+  'stepApplied',
+  'sealed',
+  'stepStored',
+  'released',
+] as const;
 
 export type MomentListener = (moment: Moment, partitionId: PartitionId, nodeId: NodeId) => void;
 
@@ -131,6 +146,8 @@ export interface World {
   readonly members: Readonly<Record<NodeId, Endpoint>>;
   /** Undefined unless nodes join, leave or move in this run. */
   readonly fleet: Fleet | undefined;
+  /** Undefined unless the partitions change in this run. */
+  readonly ranges: Ranges | undefined;
   readonly random: Random;
   readonly makeMachine: (partitionId: PartitionId) => StateMachine;
   readonly invariant:
@@ -156,11 +173,19 @@ export interface World {
   readonly touched: Set<Life>;
   /** Numbers the moments at which clients call and are answered. */
   nextMoment: number;
+  /** Until then, clients begin nothing. */
+  lullUntilMs: number;
   /** Faults and clients have ended. */
   isOver: boolean;
   /** The first broken rule. */
   violation: ViolationError | undefined;
   stepCount: number;
+}
+
+/** What is not yet as it must become after the faults. */
+export interface Unrest {
+  readonly partitionId: PartitionId | undefined;
+  readonly what: string;
 }
 
 export function seatOf(world: World, nodeId: NodeId): Seat {
@@ -169,6 +194,16 @@ export function seatOf(world: World, nodeId: NodeId): Seat {
 
 export function fleetOf({ fleet }: World): Fleet {
   return must(fleet, 'the run has a fleet');
+}
+
+export function rangesOf({ ranges }: World): Ranges {
+  return must(ranges, 'the partitions of the run change');
+}
+
+/** The application's partitions that exist now. */
+export function partitionIds({ ranges, settings }: World): PartitionId[] {
+  if (ranges !== undefined) return [...ranges.map.entries.keys()];
+  return Array.from({ length: settings.partitions }, (_, at) => at + 1);
 }
 
 /** The address with this number, from 0. */

@@ -1,0 +1,92 @@
+// The planned changes of the partitions. Each is one call through any node, by the newest map. It is not repeated: what
+// has begun, the cluster must finish by itself.
+
+import type { Random } from '../../../base/random.ts';
+import type { MemberRole } from '../../../cluster/member-plan.ts';
+import type { KommanderNode, WaitOptions } from '../../../node/api.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { oneOf } from '../options.ts';
+import { checkTyped, openLives, rangesOf, type World } from '../world.ts';
+import { keylessIds } from './state.ts';
+
+/** More partitions would cost steps, and each would see fewer changes. */
+const rangesMax = 6;
+const keylessMax = 2;
+
+export function splitRange(world: World, random: Random): void {
+  const { ranges } = rangesOf(world).map;
+  if (ranges.length >= rangesMax) return mergeRanges(world, random);
+  const { partitionId, fromHash, endHash } = oneOf(random, ranges);
+  const at = fromHash + Math.floor(random.unit() * (endHash - fromHash));
+  const place = random.below(2) === 0 ? { at } : {};
+  order(world, random, `split ${partitionId}`, (node, limits) =>
+    node.splitPartition(partitionId, { ...limits, ...place }),
+  );
+}
+
+export function mergeRanges(world: World, random: Random): void {
+  const { ranges } = rangesOf(world).map;
+  if (ranges.length === 1) return splitRange(world, random);
+  const at = random.below(ranges.length - 1);
+  const pair = ranges.slice(at, at + 2).map(({ partitionId }) => partitionId);
+  const [targetId = 0, sourceId = 0] = random.below(2) === 0 ? pair : pair.reverse();
+  order(world, random, `merge ${sourceId} to ${targetId}`, (node, limits) =>
+    node.mergePartitions(targetId, sourceId, limits),
+  );
+}
+
+export function createOrRemove(world: World, random: Random): void {
+  const partitionId = keylessIds(rangesOf(world))[random.below(keylessMax)];
+  if (partitionId === undefined)
+    return order(world, random, 'create', (node, limits) => node.createPartition(limits));
+  order(world, random, `remove ${partitionId}`, (node, limits) =>
+    node.removePartition(partitionId, limits),
+  );
+}
+
+/** Gives a partition other members, whatever else it takes part in. */
+export function moveReplicas(world: World, random: Random, partitionId: PartitionId): void {
+  const left = [...world.settings.nodeIds];
+  const voterCount = rangesOf(world).votersMin + random.below(2);
+  const wanted: Record<string, MemberRole> = {};
+  for (let count = 0; left.length > 0; count++) {
+    const [nodeId = ''] = left.splice(random.below(left.length), 1);
+    wanted[nodeId] =
+      count < voterCount ? 'voter' : oneOf(random, ['none', 'none', 'none', 'learner'] as const);
+  }
+  order(world, random, `move ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
+    node.setMembers(wanted, { ...limits, partitions: [partitionId] }),
+  );
+}
+
+/** Makes a call of the operator through any node. */
+export function order(
+  world: World,
+  random: Random,
+  what: string,
+  call: (node: KommanderNode, limits: WaitOptions) => Promise<unknown>,
+): void {
+  const ranges = rangesOf(world);
+  const lives = openLives(world);
+  const life = lives.length === 0 ? undefined : oneOf(random, lives);
+  const node = life?.node;
+  if (life === undefined || node === undefined) return;
+  const timeoutMs = oneOf(random, [1, 5, 20]) * world.settings.electionMs;
+  const where = { nodeId: node.nodeId };
+  const { promise: answer, resolve } = Promise.withResolvers<string>();
+  world.log.note('call', where, { what });
+  ranges.callCount += 1;
+  life.clock.input(() => {
+    call(node, { timeoutMs }).then(
+      () => resolve('done'),
+      (error: unknown) => {
+        checkTyped(world, error);
+        resolve(String(error));
+      },
+    );
+  });
+  void Promise.race([answer, life.end]).then((outcome) => {
+    ranges.callCount -= 1;
+    world.log.note('call-ended', where, { what, outcome });
+  });
+}

@@ -1,0 +1,101 @@
+// Wraps a user's state machine and counts the writes of each hash. The counts are part of the state: they travel in
+// snapshots, splits and merges. So a state that is lost, old or in the wrong partition shows, whatever the machine is.
+
+import { must } from '../../../base/assert.ts';
+import { block, decode, encode, list, record, whole } from '../../../base/codec.ts';
+import { type Hashes, hashEnd } from '../../../cluster/hash-ranges.ts';
+import type {
+  CommittedEntry,
+  SnapshotBytes,
+  SnapshotData,
+  StateMachine,
+} from '../../../ports/state-machine.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
+import { contentOf } from '../applied-order.ts';
+import type { Counts, Ranges } from './state.ts';
+
+export interface Ledger extends StateMachine {
+  readonly counts: Counts;
+}
+
+export interface Count {
+  readonly hash: number;
+  readonly count: number;
+}
+
+export interface LedgerListeners {
+  readonly counted: (entry: CommittedEntry, count: Count) => void;
+  /** The machine deletes the range that it has just given for a split. */
+  readonly forgets: () => void;
+}
+
+const allHashes: Hashes = { fromHash: 0, endHash: hashEnd };
+
+const stateCodec = record<{ readonly rows: readonly Count[]; readonly state: Uint8Array }>({
+  rows: list(record<Count>({ hash: whole, count: whole }), hashEnd),
+  state: block,
+});
+
+export function newLedger(ranges: Ranges, inner: StateMachine, listeners: LedgerListeners): Ledger {
+  const counts: Counts = new Map();
+  let hasGivenRange = false;
+
+  async function give(
+    range: Hashes,
+    source: SnapshotBytes | Promise<SnapshotBytes> | undefined,
+  ): Promise<Uint8Array> {
+    const rows = countsIn(counts, range);
+    const state = await bytesOfSnapshot(must(await source, 'the machine gives its state'));
+    return encode(stateCodec, { rows, state });
+  }
+
+  /** @returns the machine's own part */
+  async function take(data: SnapshotData): Promise<SnapshotData> {
+    const { rows, state } = decode(stateCodec, await data.bytes());
+    for (const { hash, count } of rows) counts.set(hash, count);
+    return snapshotDataOf(state);
+  }
+
+  return {
+    counts,
+    apply(entries) {
+      for (const entry of entries) {
+        const hash = must(
+          ranges.hashes.get(contentOf(entry.type, entry.data)),
+          'a client wrote it',
+        );
+        const count = (counts.get(hash) ?? 0) + 1;
+        counts.set(hash, count);
+        listeners.counted(entry, { hash, count });
+      }
+      return inner.apply(entries);
+    },
+    snapshot: () => give(allHashes, inner.snapshot?.()),
+    snapshotRange(range) {
+      hasGivenRange = true;
+      return give(range, inner.snapshotRange?.(range));
+    },
+    async restore(data) {
+      counts.clear();
+      await inner.restore?.(await take(data));
+    },
+    async restoreRange(range, data) {
+      if (hasGivenRange) listeners.forgets();
+      hasGivenRange = false;
+      for (const { hash } of countsIn(counts, range)) counts.delete(hash);
+      await inner.restoreRange?.(range, data && (await take(data)));
+    },
+    query(request) {
+      const query = must(ranges.queries[decode(whole, request)], 'a client asked it');
+      return encode(whole, ranges.answers.push(query(inner)) - 1);
+    },
+  };
+}
+
+/** Ascending by hash. */
+export function countsIn(counts: Counts, { fromHash, endHash }: Hashes = allHashes): Count[] {
+  return [...counts]
+    .filter(([hash]) => fromHash <= hash && hash < endHash)
+    .map(([hash, count]) => ({ hash, count }))
+    .sort((a, b) => a.hash - b.hash);
+}

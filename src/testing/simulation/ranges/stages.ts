@@ -1,0 +1,46 @@
+// Follows each replica through the stages of splits, merges and its release, after every step. They are counted, and told
+// to the faults that wait for them.
+
+import type { Partition } from '../../../node/partition.ts';
+import { storedVersion } from '../../../node/ranges/fence.ts';
+import type { RangeState } from '../../../node/ranges/state.ts';
+import { type Life, type Moment, rangesOf, tellMoment, type World } from '../world.ts';
+
+interface Stage {
+  readonly applied: RangeState;
+  readonly isChanging: boolean;
+  readonly stored: number;
+}
+
+const stages = new WeakMap<Partition, Stage>();
+
+export function noteStage(world: World, life: Life, partition: Partition): void {
+  const { id: partitionId, ranging } = partition;
+  const { applied, isChanging, sinceIndex } = ranging;
+  const stored = storedVersion(partition);
+  const former = stages.get(partition);
+  if (former?.applied === applied && former.isChanging === isChanging && former.stored === stored)
+    return;
+  stages.set(partition, { applied, isChanging, stored });
+  const where = { nodeId: life.seat.nodeId, partitionId };
+  world.log.note('range', where, { ...applied, sinceIndex, isChanging, stored });
+  if (former === undefined) return;
+  const tell = (moment: Moment): void => tellMoment(world, moment, partitionId, life);
+  if (isChanging && !former.isChanging) tell('stepBegun');
+  if (stored > former.stored) tell('stepStored');
+  if (applied.isReleased !== former.applied.isReleased) {
+    world.coverage[applied.isReleased ? 'replicaReleased' : 'releasedCameBack'] += 1;
+    tell('released');
+  } else if (applied.version > former.applied.version) {
+    const isSkipped = life.restoredIndexes.get(partitionId) === sinceIndex;
+    if (isSkipped) noteSkipped(world, partition);
+    tell(applied.sealedFor === undefined ? 'stepApplied' : 'sealed');
+  }
+}
+
+/** A snapshot has taken the place of a step. */
+function noteSkipped(world: World, { id, ranging }: Partition): void {
+  const change = rangesOf(world).changes.get(ranging.applied.version);
+  if (change?.kind === 'split' && change.sourceId === id) world.coverage.splitBySnapshot += 1;
+  if (change?.kind === 'merge' && change.targetId === id) world.coverage.mergeBySnapshot += 1;
+}

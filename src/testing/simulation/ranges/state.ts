@@ -1,0 +1,56 @@
+// The state of a run in which partitions are created, split, merged and moved: what the cluster has committed and applied,
+// as seen from outside.
+
+import { evenRanges } from '../../../cluster/hash-ranges.ts';
+import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { oneOf, type SimulationSettings, streamOf } from '../options.ts';
+
+/** How many writes each hash has had. */
+export type Counts = Map<number, number>;
+
+export interface Ranges {
+  /** The newest one that any node has had. */
+  map: PartitionMap;
+  /** By version. */
+  readonly maps: Map<number, PartitionMap>;
+  /** All that have begun, by version, ascending. */
+  readonly changes: Map<number, RangeChange>;
+  /** The fewest voters that are asked for. Disks are emptied only with three. */
+  readonly votersMin: number;
+  /** The hash by which each write was routed, by its content. */
+  readonly hashes: Map<string, number>;
+  /** Of the partitions that own keys, together. */
+  readonly counts: Counts;
+  /** Of each partition that was created without keys. */
+  readonly keylessCounts: Map<PartitionId, Counts>;
+  /** Which write of its hash an entry is, by partition and index. */
+  readonly ordinals: Map<string, number>;
+  /** Only the positions in these two lists travel as queries and answers. */
+  readonly queries: ((machine: StateMachine) => unknown)[];
+  readonly answers: unknown[];
+  /** Calls of the operator that are under way. */
+  callCount: number;
+}
+
+export function newRanges({ seed, partitions, nodeSettings }: SimulationSettings): Ranges {
+  return {
+    map: firstMap(evenRanges(partitions), nodeSettings.keyRouting),
+    maps: new Map(),
+    changes: new Map(),
+    votersMin: oneOf(streamOf(seed, 'ranges'), [1, 2, 3, 3]),
+    hashes: new Map(),
+    counts: new Map(),
+    keylessCounts: new Map(),
+    ordinals: new Map(),
+    queries: [],
+    answers: [],
+    callCount: 0,
+  };
+}
+
+/** The partitions of the newest map that were created without keys. */
+export function keylessIds({ map, keylessCounts }: Ranges): PartitionId[] {
+  return [...map.entries.keys()].filter((partitionId) => keylessCounts.has(partitionId));
+}
