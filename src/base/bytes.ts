@@ -200,6 +200,14 @@ export class ByteWriter {
   }
 
   text(value: string): void {
+    const start = this.#at;
+    this.varint(value.length);
+    this.#reserve(value.length);
+    if (tryWriteAscii(this.#bytes, this.#at, value)) {
+      this.#at += value.length;
+      return;
+    }
+    this.#at = start;
     this.block(utf8Bytes(value));
   }
 
@@ -258,4 +266,14 @@ function readUint32(bytes: Uint8Array, offset: number): number {
       ((bytes[offset + 3] as number) << 24)) >>>
     0
   );
+}
+
+/** Writes `text` if it is ASCII, without the allocation of an encoder. There must be room for one byte per character. */
+export function tryWriteAscii(target: Uint8Array, offset: number, text: string): boolean {
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code > 0x7f) return false;
+    target[offset + at] = code;
+  }
+  return true;
 }

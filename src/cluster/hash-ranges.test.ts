@@ -10,7 +10,9 @@ import {
   evenRanges,
   hashEnd,
   hashOfBytes,
+  hashOfKey,
   jumpHash,
+  keyRoutings,
   partitionOfHash,
   partitionOfKey,
   prefixOf,
@@ -203,5 +205,12 @@ test('jump hashing fills its buckets evenly', () => {
 test('jump hashing wants at least one bucket', () => {
   for (const count of [0, -1, 1.5, 2 ** 31]) {
     assert.throws(() => jumpHash(1n, count), { name: 'AssertionError' }, String(count));
+  }
+});
+
+test('a text has the hash of its UTF-8 bytes, with either routing', () => {
+  for (const key of ['', '/', 'a/b/c', 'ä/b', 'a/ö', 'k/'.repeat(128), 'k/'.repeat(129)]) {
+    for (const routing of keyRoutings)
+      assert.equal(hashOfKey(key, routing), hashOfKey(utf8Bytes(key), routing), key);
   }
 });

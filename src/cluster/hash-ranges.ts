@@ -3,7 +3,7 @@
 // Veach 2014) is for applications that distribute their own data.
 
 import { assert, must } from '../base/assert.ts';
-import { utf8Bytes } from '../base/bytes.ts';
+import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
 import type { KeyRange } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 
@@ -93,8 +93,19 @@ export function partitionOfKey(
   return partitionOfHash(ranges, hashOfKey(key, routing));
 }
 
+/** A split hashes every key, and a buffer for each would take most of its time. */
+const scratch = new Uint8Array(256);
+
 /** The hash by which a key is routed: an integer, 0 … 2^32 - 1. */
 export function hashOfKey(key: string | Uint8Array, routing: KeyRouting = 'key'): number {
+  if (
+    typeof key === 'string' &&
+    key.length <= scratch.byteLength &&
+    tryWriteAscii(scratch, 0, key)
+  ) {
+    const slash = routing === 'prefix' ? key.lastIndexOf('/') : -1;
+    return hashOfBytes(scratch, slash === -1 ? key.length : slash);
+  }
   const bytes = typeof key === 'string' ? utf8Bytes(key) : key;
   return hashOfBytes(routing === 'prefix' ? prefixOf(bytes) : bytes);
 }
@@ -121,8 +132,7 @@ const prime4 = 0x27d4_eb2f;
 const prime5 = 0x1656_67b1;
 
 /** xxHash32 with seed 0: an integer, 0 … 2^32 - 1. */
-export function hashOfBytes(bytes: Uint8Array): number {
-  const { byteLength } = bytes;
+export function hashOfBytes(bytes: Uint8Array, byteLength: number = bytes.byteLength): number {
   let at = 0;
   let hash = prime5;
   if (byteLength >= 16) {

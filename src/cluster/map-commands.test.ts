@@ -139,6 +139,10 @@ test('maps, commands and steps keep their bytes for ever', () => {
     ],
     [encode(rangeStepCodec, { ...change, kind: 'seal' }), '01 01 020103 098080808010'],
     [
+      encode(rangeStepCodec, { ...change, kind: 'merge', sourceIndex: 7 }),
+      '01 02 020103 098080808010 07',
+    ],
+    [
       encode(mapCodec, map),
       `01 06 01 04
        03  01 010009 02 00 0000  02 00 00 01010100 0101010178  03 01098080808010 02 020102 0000

@@ -42,8 +42,8 @@ export type RangeStep =
   | ({ readonly kind: 'split' } & Handover & FirstReplicas)
   /** In the source of a merge: its state is final. */
   | ({ readonly kind: 'seal' } & Handover)
-  /** In the target of a merge: it takes that state. */
-  | ({ readonly kind: 'merge' } & Handover);
+  /** In the target of a merge: it takes that state, which the source had at this index. */
+  | ({ readonly kind: 'merge'; readonly sourceIndex: number } & Handover);
 
 type Handover = Omit<RangeChange, 'kind' | 'phase'>;
 
@@ -61,7 +61,11 @@ const handover = { version: whole, sourceId: whole, targetId: whole, range };
 
 export const rangeStepCodec: Codec<RangeStep> = versioned(
   formatVersion,
-  variant<RangeStep>({ split: { ...handover, ...replicas }, seal: handover, merge: handover }),
+  variant<RangeStep>({
+    split: { ...handover, ...replicas },
+    seal: handover,
+    merge: { ...handover, sourceIndex: whole },
+  }),
 );
 
 export const mapCommandCodec: Codec<MapCommand> = versioned(

@@ -38,7 +38,7 @@ import { membershipProposal } from './membership/membership.ts';
 import { readmissionOf, readmissionPayload, readmissionResult } from './membership/readmission.ts';
 import { setMembers } from './membership/set-members.ts';
 import { openHost } from './opening.ts';
-import type { Partition } from './partition.ts';
+import { hasReplica, type Partition } from './partition.ts';
 import { checkpointProposal, LocalOrigin, Proposal } from './proposals/proposal.ts';
 import { submitProposal } from './proposals/proposals.ts';
 import { partitionMoved, routedVersion } from './ranges/fence.ts';
@@ -94,7 +94,12 @@ export function nodeOf(host: Host): KommanderNode {
       return holdLog(host, partitionOf(host, partitionId), { fromIndex, owner });
     },
     isLeader: (partitionId) => isLeading(host, partitionOf(host, partitionId)),
-    leaderOf: (partitionId) => leaderNode(host, partitionOf(host, partitionId)),
+    leaderOf: (partitionId) => {
+      const partition = partitionOf(host, partitionId);
+      const found =
+        hasReplica(partition) || host.state !== 'running' ? undefined : partition.leadership.found;
+      return found ?? leaderNode(host, partition);
+    },
     waitForLeader: (partitionId, options) =>
       waiting(host, partitionId, options, (partition, wait) =>
         submitLeaderWait(host, partition, wait),

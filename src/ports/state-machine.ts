@@ -76,8 +76,14 @@ export interface StateMachine {
    * For splits and merges: deletes the keys in `range`, then adds those of `data`, a snapshot of another partition. Other keys
    * stay. After a restart it may be called again with the same arguments. In a store of the machine's own, its effects
    * must become durable in order with those of entries, and it does not change `appliedIndex`.
+   *
+   * @param sourceIndex with `data`: above the index of every entry of that partition, and the same on all replicas
    */
-  restoreRange?(range: KeyRange, data: SnapshotData | undefined): void | Promise<void>;
+  restoreRange?(
+    range: KeyRange,
+    data: SnapshotData | undefined,
+    sourceIndex?: LogIndex,
+  ): void | Promise<void>;
   /**
    * For state machines that store their state themselves: the index of the last entry whose effects survive a power loss,
    * or 0. After a restart, later entries are applied again and no snapshot is restored; snapshots are taken only for

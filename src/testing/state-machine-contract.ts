@@ -306,6 +306,7 @@ function defineRanges(rule: Rule): void {
         await machine.restoreRange(
           upper,
           snapshotDataOf(await snapshotOf(target.machine), pieceBytes),
+          otherFirstIndex,
         );
         assert.deepStrictEqual(await source.state(), whole, 'a merge undoes the split');
       }

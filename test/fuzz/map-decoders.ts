@@ -42,7 +42,7 @@ export const mapDecoders: readonly Decoder[] = [
   described(
     'range-step',
     rangeStepCodec,
-    map.changes.map((change) => ({ ...change, ...replicas })),
+    map.changes.map((change) => ({ ...change, ...replicas, sourceIndex: 9 })),
   ),
   described('remote-write', writeTopic.request, [
     { partitionId: 1, rangeVersion: 2, timeoutMs: 5_000, entries: [{ type: 'put', data }] },

@@ -88,7 +88,7 @@ async function runMerge(
     await makeStep(call, { ...change, kind: 'seal' });
     const holders = await awaitStored(call, change, change.sourceId);
     if (isStuck) await handOverTo(call, change.targetId, holders);
-    await makeStep(call, { ...change, kind: 'merge' });
+    await makeStep(call, { ...change, kind: 'merge', sourceIndex: 0 });
   } catch (error) {
     // Replicas lack the source's state: the members may have been changed since they were aligned.
     if (isKommanderError(error, 'PARTITION_BUSY'))

@@ -79,15 +79,24 @@ export function proposeStep(
   if (step.version <= ranging.applied.version) throw partitionBusy(id, 'the step was made already');
   if (isJoint(raft.confState) || raft.pendingConfChangeIndex > raft.log.appliedIndex)
     throw partitionBusy(id, 'its members are being changed');
-  if (step.kind === 'merge' && sealedSource(host, step) === undefined)
-    throw partitionBusy(id, `its leader lacks the state of partition ${step.sourceId}`);
-  const { voters, learners } = raft.confState;
-  const complete = step.kind === 'split' ? { ...step, voters, learners } : step;
-  const payload = new OutgoingPayload(type, encode(rangeStepCodec, complete));
+  const payload = new OutgoingPayload(
+    type,
+    encode(rangeStepCodec, completed(host, partition, step)),
+  );
   payload.timestamp = host.hybridClock.now();
   const outcome = propose(raft, layOutRun([payload]));
   ranging.fenceIndex = raft.log.lastIndex;
   return outcome;
+}
+
+/** Adds what only the leader knows. */
+function completed(host: Host, { id, raft }: Partition, step: RangeStep): RangeStep {
+  const { voters, learners } = raft.confState;
+  if (step.kind === 'split') return { ...step, voters, learners };
+  if (step.kind === 'seal') return step;
+  const source = sealedSource(host, step);
+  if (source !== undefined) return { ...step, sourceIndex: source.storage.baseIndex };
+  throw partitionBusy(id, `its leader lacks the state of partition ${step.sourceId}`);
 }
 
 /** The source of a merge, if its final state is on this node's disk. */

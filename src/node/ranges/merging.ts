@@ -12,7 +12,11 @@ import { sealedSource, storedVersion } from './fence.ts';
 import { replaceRange } from './range-machine.ts';
 
 /** @throws APPLY_FAILED, WAL_CORRUPT */
-export async function takeSource(host: Host, target: Partition, step: RangeStep): Promise<void> {
+export async function takeSource(
+  host: Host,
+  target: Partition,
+  step: Extract<RangeStep, { readonly kind: 'merge' }>,
+): Promise<void> {
   const source = must(
     sealedSource(host, step),
     'Invariant: a log has a merge only beside its source',
@@ -25,7 +29,7 @@ export async function takeSource(host: Host, target: Partition, step: RangeStep)
   try {
     const reader = await host.wal.snapshots.open(name, metadata);
     const data = storedData(reader, { offset: 0, byteLength: metadata.byteLength });
-    const [outcome] = await Promise.allSettled([replaceRange(host, target, step.range, data)]);
+    const [outcome] = await Promise.allSettled([replaceRange(host, target, { ...step, data })]);
     await reader.close();
     // The machine may have wrapped or swallowed an error of the disk.
     if (data.failure !== undefined) throw data.failure;

@@ -14,15 +14,22 @@ export function missingMethods(machine: StateMachine | undefined): string {
   return missing.map((name) => `${name}()`).join(' and ');
 }
 
-/** Replaces the machine's state within `hashes`. @throws APPLY_FAILED */
+/** Replaces the machine's state within `range`. @throws APPLY_FAILED */
 export async function replaceRange(
   host: Host,
   partition: Partition,
-  hashes: Hashes,
-  data?: SnapshotData,
+  {
+    range,
+    data,
+    sourceIndex,
+  }: { readonly range: Hashes; readonly data?: SnapshotData; readonly sourceIndex?: number },
 ): Promise<void> {
   try {
-    await partition.machine?.restoreRange?.(keyRange(hashes, host.map.keyRouting), data);
+    await partition.machine?.restoreRange?.(
+      keyRange(range, host.map.keyRouting),
+      data,
+      sourceIndex,
+    );
   } catch (cause) {
     throw machineFailed(partition, 'failed in restoreRange()', cause);
   }
@@ -41,7 +48,7 @@ export function machineFailed(
 
 /** Empties the machine of a replica that this node has given up, and tells the application. @throws APPLY_FAILED */
 export async function emptyMachine(host: Host, partition: Partition): Promise<void> {
-  await replaceRange(host, partition, { fromHash: 0, endHash: hashEnd });
+  await replaceRange(host, partition, { range: { fromHash: 0, endHash: hashEnd } });
   const fields = { partitionId: partition.id, isFinal: !host.partitions.has(partition.id) };
   host.observe({ level: 'info', name: 'replica-released', fields });
   host.events.emit('replicaReleased', fields);

@@ -35,7 +35,7 @@ export async function tryApplyStep(
     if (machine?.appliedIndex !== undefined) await enqueueCommit(host, partition);
     if (step.kind === 'split') await seedTarget(host, partition, { entry, step });
     if (isHostStopped(host) || partition.stopped !== undefined) return false;
-    if (step.kind === 'split') await replaceRange(host, partition, step.range);
+    if (step.kind === 'split') await replaceRange(host, partition, step);
     else await takeSource(host, partition, step);
     applying.machineIndex = entry.index;
   }
