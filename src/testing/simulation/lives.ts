@@ -278,6 +278,8 @@ function observed(world: World, life: Life, { name, level, fields }: ObservedEve
       Number(partitionId),
     );
   }
+  if (name === 'replica-not-released' && life.failedMachines.has(Number(partitionId)))
+    life.clock.defer(() => afterMachineFailure(world, life.seat));
   // One step may bring several versions.
   if (name === 'map-changed' && world.ranges !== undefined) checkMaps(world, life);
   if (name === 'timer-late') world.coverage.timerLate += 1;

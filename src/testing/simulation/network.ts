@@ -424,7 +424,7 @@ function deliver(
     if (!to.isOpen) return;
     const { lane, bytes, isCopy } = arrival;
     const { frame } = to.decoder.decode(bytes);
-    const taken = isCopy ? withoutProposals(frame) : frame;
+    const taken = isCopy ? repeatablePart(frame) : frame;
     if (from.clock.isDead) network.coverage.messageFromThePast += 1;
     if (isCopy) network.coverage.messageDuplicated += 1;
     network.arriving?.(from.nodeId, to.nodeId, lane, taken);
@@ -432,7 +432,10 @@ function deliver(
   });
 }
 
-/** The port promises that a write which is passed on arrives at most once: everything else may come twice. */
-function withoutProposals(frame: Frame): Frame {
-  return { ...frame, items: frame.items.filter(({ kind }) => kind !== 'propose') };
+/** The port promises that frames arrive at most once. Only forwarded writes and calls rely on that. */
+function repeatablePart(frame: Frame): Frame {
+  return {
+    ...frame,
+    items: frame.items.filter(({ kind }) => kind !== 'propose' && kind !== 'call'),
+  };
 }
