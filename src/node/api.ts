@@ -359,14 +359,15 @@ export interface KommanderNode extends AsyncDisposable, PartitionMethods, Balanc
   forgetLeader(partitionId: PartitionId): void;
 
   /**
-   * Copies all partitions of this node while it runs, as a stream for `saveBackup`. Each partition is copied at one
+   * Copies all partitions of the running cluster, as a stream for `saveBackup`. Each partition is copied at one
    * committed entry, and the copy includes every entry that any node acknowledged before the first piece was
    * requested. For a state machine with `snapshot()`, the stream contains the state, which also becomes the latest
    * snapshot, as at a checkpoint; otherwise it contains the log. Only one backup can run at a time; ending the
    * iteration ends it.
    *
    * @throws QUEUE_FULL another backup is running
-   * @throws NO_LEADER, READ_TIMEOUT, NO_REPLICA a partition cannot be copied now; errors are thrown by the iteration
+   * @throws NO_LEADER, READ_TIMEOUT, NO_REPLICA, PEER_UNAVAILABLE, PARTITION_BUSY a partition cannot be copied now;
+   * errors are thrown by the iteration
    * @throws DISK_FULL, WAL_FAILED, WAL_CORRUPT, NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, ABORTED
    */
   backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;

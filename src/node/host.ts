@@ -20,6 +20,7 @@ import type {
 } from '../ports/transport.ts';
 import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import { type ReplicaId, Role } from '../raft/types.ts';
+import type { Backups } from './backup/state.ts';
 import type { BalanceWork } from './balance/state.ts';
 import type { EventHub } from './events.ts';
 import type { Genesis } from './formation/genesis-record.ts';
@@ -107,8 +108,7 @@ export interface Host {
   readonly outbox: Outbox;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
-  /** Only one backup runs at a time. */
-  isBackingUp: boolean;
+  readonly backups: Backups;
   readonly checkpoints: CheckpointSchedule;
 
   /** A timestamp above all of earlier starts. */

@@ -2,14 +2,19 @@
 // payloads of entries. Only the host knows these encodings.
 
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
+import { decode } from '../base/codec.ts';
+import { mapCommandCodec, type RangeStep, rangeStepCodec } from '../cluster/map-format.ts';
+import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { Timestamp } from '../ports/clock.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
+import { systemTypes } from './apply/system-types.ts';
 import { clusterIdOf, decodeGenesis, storedMap, storedRoster } from './formation/genesis-record.ts';
 import { checkRestored, decodeMetadata, decodeNumber, metaKeys } from './meta.ts';
 import { decodePayload } from './proposals/payload.ts';
+import { firstRangeState } from './ranges/state.ts';
 import type { NamedSnapshot } from './snapshots/snapshot-descriptor.ts';
 import { baseDescriptor } from './snapshots/stored-snapshots.ts';
 
@@ -33,6 +38,10 @@ export interface NodeFacts {
   }[];
   /** Number of application partitions of the cluster. */
   readonly partitionCount: number;
+  /** Those of the newest map that the node knew, with partition 0. */
+  readonly partitionIds: readonly PartitionId[];
+  /** Other ids below this one were removed or merged. */
+  readonly nextPartitionId: PartitionId;
 }
 
 /** What the base of a partition says about the state at that index. */
@@ -41,6 +50,12 @@ export interface BaseFacts {
    * The stored snapshot; undefined if only the state machine's own store has the state, or there is no state machine.
    */
   readonly snapshot: NamedSnapshot | undefined;
+  /** The version of the last split or merge in the state; 0 if there was none. */
+  readonly rangeVersion: number;
+  /** The partition into which this final state is merged. */
+  readonly sealedFor: PartitionId | undefined;
+  /** The node has given up the state: the replica was moved away, or the partition has left the map. */
+  readonly isReleased: boolean;
 }
 
 /** A decoded entry. */
@@ -53,9 +68,11 @@ export interface EntryFacts {
   readonly type: string | undefined;
   readonly timestamp: Timestamp | undefined;
   /**
-   * The application's data, or a membership change as text, or the undecoded payload. Bytes are a view of the entry.
+   * The application's data, or a change of members, map or range as text, or the undecoded payload. Bytes are a view of the entry.
    */
   readonly data: Uint8Array | string;
+  /** Of a merge: a log may have the entry only if the same store has this base. */
+  readonly neededBase?: { readonly partitionId: PartitionId; readonly rangeVersion: number };
 }
 
 /**
@@ -70,6 +87,7 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
   const stored = meta.get(metaKeys.genesis);
   const genesis = stored === undefined ? undefined : decodeGenesis(stored);
   const members = genesis === undefined ? [] : storedRoster(genesis, meta).members;
+  const map = genesis === undefined ? undefined : storedMap(genesis, meta);
   return {
     nodeId: owner === undefined ? undefined : decodeMetadata('a node id', () => utf8Text(owner)),
     clusterId: genesis === undefined ? undefined : clusterIdOf(genesis),
@@ -82,7 +100,9 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
       endpoint,
       nonce,
     })),
-    partitionCount: genesis === undefined ? 0 : storedMap(genesis, meta).entries.size,
+    partitionCount: map?.entries.size ?? 0,
+    partitionIds: map === undefined ? [] : partitionIdsOf(map),
+    nextPartitionId: map?.nextPartitionId ?? 0,
   };
 }
 
@@ -93,7 +113,9 @@ export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts 
  * @throws WAL_VERSION a newer version wrote it
  */
 export function describeBase(partitionId: PartitionId, base: LogBase): BaseFacts {
-  return { snapshot: baseDescriptor(partitionId, base)?.stored };
+  const { stored: snapshot, range = firstRangeState } = baseDescriptor(partitionId, base) ?? {};
+  const { version: rangeVersion, sealedFor, isReleased } = range;
+  return { snapshot, rangeVersion, sealedFor, isReleased };
 }
 
 /** Decodes an entry. Never throws. */
@@ -104,7 +126,7 @@ export function describeEntry(entry: Entry): EntryFacts {
       return { ...plain, kind: 'confChange', data: changeText(payload) };
     if (payload.byteLength === 0) return { ...plain, kind: 'newTerm', data: payload };
     const { type, timestamp, data } = decodePayload(entry);
-    return { kind: 'normal', type, timestamp, data };
+    return { kind: 'normal', type, timestamp, ...contentOf(type, data) };
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     return { ...plain, kind: 'unknown', data: payload };
@@ -112,6 +134,25 @@ export function describeEntry(entry: Entry): EntryFacts {
 }
 
 const plain = { type: undefined, timestamp: undefined } as const;
+
+type Content = Pick<EntryFacts, 'data' | 'neededBase'>;
+
+function contentOf(type: string, data: Uint8Array): Content {
+  if (type === systemTypes.range) return stepContent(decode(rangeStepCodec, data));
+  if (type !== systemTypes.map) return { data };
+  const { kind, ...fields } = decode(mapCommandCodec, data);
+  const given = Object.entries(fields).filter(([, value]) => value !== undefined);
+  const texts = given.map(
+    ([name, value]) => `${name} ${JSON.stringify(value).replaceAll('"', '')}`,
+  );
+  return { data: `${kind}: ${texts.join(', ')}` };
+}
+
+function stepContent({ kind, range, sourceId, targetId, version }: RangeStep): Content {
+  const data = `${kind}: hashes ${range.fromHash} … ${range.endHash - 1} go from partition ${sourceId} to ${targetId}, version ${version}`;
+  if (kind !== 'merge') return { data };
+  return { data, neededBase: { partitionId: sourceId, rangeVersion: version } };
+}
 
 function changeText(payload: Uint8Array): string {
   const { changes } = decodeConfChange(payload);

@@ -12,7 +12,6 @@ import type {
   KommanderNode,
   NodeOptions,
   ReadmissionResult,
-  ReadResult,
   ReplicateOptions,
   SetMembersOptions,
   SetMembersResult,
@@ -42,7 +41,6 @@ import { hasReplica, type Partition } from './partition.ts';
 import { checkpointProposal, LocalOrigin, Proposal } from './proposals/proposal.ts';
 import { submitProposal } from './proposals/proposals.ts';
 import { partitionMoved, routedVersion } from './ranges/fence.ts';
-import { submitRead } from './reads/reads.ts';
 import { checkServing, readHere, writeHere } from './requests.ts';
 import { hasLeft } from './roster/adoption.ts';
 import { query, routeOf } from './routing/route.ts';
@@ -153,17 +151,7 @@ export function nodeOf(host: Host): KommanderNode {
       guard(host, partition, () => forgetLeader(partition.raft));
       markDirty(host, partition);
     },
-    backup: ({ signal } = {}) =>
-      backUp(host, {
-        signal,
-        read: (partitionId) =>
-          waiting<ReadResult>(
-            host,
-            partitionId,
-            signal === undefined ? {} : { signal },
-            (partition, wait) => submitRead(host, partition, wait),
-          ),
-      }),
+    backup: ({ signal } = {}) => backUp(host, signal),
     partitionOf: (key) => partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting),
     partitionIds: () => partitionIdsOf(host.map),
     status: (page) => statusOf(host, page),

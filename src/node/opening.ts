@@ -12,6 +12,7 @@ import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
 import { hybridClock } from '../time/hybrid-clock.ts';
 import { guardedTransport, guardedWal } from './adapters.ts';
 import type { KommanderNode, NodeListeners, NodeOptions } from './api.ts';
+import { newBackups } from './backup/state.ts';
 import { newBalanceWork } from './balance/state.ts';
 import { nodeCalls } from './calls.ts';
 import { type EventHub, eventHub } from './events.ts';
@@ -250,7 +251,7 @@ async function buildHost(
     }),
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(settings.clock.monotonicMs()),
-    isBackingUp: false,
+    backups: newBackups(),
     checkpoints: newCheckpointSchedule(),
     startedAt: firstRequestId,
     nextRequestId: firstRequestId,

@@ -11,7 +11,7 @@ import { publishMark, syncDirectory, withholdMark } from '../wal/store-directory
 import type { StoreItem } from '../wal/store-reader.ts';
 import { type StoreSurvey, type SurveyedPartition, surveyStore } from '../wal/store-survey.ts';
 import type { WalEngine } from './wal-engines.ts';
-import { type StoredBases, snapshotDamages, withBasesNoted } from './wal-snapshots.ts';
+import { checkedBases, type StoredBases, withBasesNoted } from './wal-snapshots.ts';
 
 /**
  * Creates a store of `engine` from `items` in the new directory `draft`. When it resolves, the store is complete and
@@ -98,14 +98,11 @@ export function differences(expected: StoreSurvey, found: StoreSurvey): string[]
   if (found.damageCount > 0) problems.push(`${found.damageCount} places are damaged`);
   if (metadataText(expected) !== metadataText(found))
     problems.push('the metadata of the node differs');
-  const ids = new Set(
-    [...expected.partitions, ...found.partitions].map((each) => each.partitionId),
-  );
-  for (const id of ids) {
-    const [one, other] = [expected, found].map((survey) =>
-      survey.partitions.find(({ partitionId }) => partitionId === id),
-    );
-    if (partitionText(one) !== partitionText(other)) problems.push(`partition ${id} differs`);
+  const textsOf = ({ partitions }: StoreSurvey): Map<number, string> =>
+    new Map(partitions.map((each) => [each.partitionId, partitionText(each)]));
+  const [one, other] = [textsOf(expected), textsOf(found)];
+  for (const id of new Set([...one.keys(), ...other.keys()])) {
+    if (one.get(id) !== other.get(id)) problems.push(`partition ${id} differs`);
   }
   return problems;
 }
@@ -127,7 +124,7 @@ async function surveyOf(engine: WalEngine, path: string): Promise<StoreSurvey> {
   try {
     const bases: StoredBases = new Map();
     const survey = await surveyStore(withBasesNoted(reader.items(), bases), { digest: true });
-    const damages = await snapshotDamages(path, bases);
+    const { damages } = await checkedBases(path, bases);
     return { ...survey, damageCount: survey.damageCount + damages.length };
   } finally {
     await reader.close();
@@ -143,8 +140,7 @@ function metadataText({ metadata }: StoreSurvey): string {
 }
 
 /** Treats absent records and their default values as equal, because engines differ in what they store. */
-export function partitionText(partition: SurveyedPartition | undefined): string {
-  if (partition === undefined) return '';
+export function partitionText(partition: SurveyedPartition): string {
   const { byteLength: _bytes, hardState, base, ...rest } = partition;
   return JSON.stringify([
     Object.entries(rest).sort(([one], [other]) => (one < other ? -1 : 1)),

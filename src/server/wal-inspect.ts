@@ -1,7 +1,7 @@
 // The output of `kommander wal inspect` and `kommander wal verify` for a closed store. Neither writes to it.
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
-import { describeEntry, describeFacts, type NodeFacts } from '../index.ts';
+import { type BaseFacts, describeEntry, describeFacts, type NodeFacts } from '../index.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { Entry, LogIndex } from '../raft/types.ts';
 import { formatTimestamp } from '../time/timestamp.ts';
@@ -9,7 +9,7 @@ import { type StoreDamage, wholeDamage } from '../wal/store-reader.ts';
 import { type StoreSurvey, type SurveyedPartition, surveyStore } from '../wal/store-survey.ts';
 import { alignedLines } from './table.ts';
 import type { ClosedStore } from './wal-engines.ts';
-import { type StoredBases, snapshotDamages, withBasesNoted } from './wal-snapshots.ts';
+import { checkedBases, type StoredBases, withBasesNoted } from './wal-snapshots.ts';
 
 /** Maximum size of an entry's data in the output. */
 const shownBytesMax = 64;
@@ -20,6 +20,8 @@ export interface WalReport {
   readonly survey: StoreSurvey;
   /** Undefined: the metadata of the node cannot be read, which `survey` lists as well. */
   readonly node: NodeFacts | undefined;
+  /** Of the bases that can be read. */
+  readonly states: ReadonlyMap<PartitionId, BaseFacts>;
 }
 
 /** Surveys the store. Invalid metadata, incomplete snapshots and missing votes count as damage, too. */
@@ -29,31 +31,30 @@ export async function reportOf(
 ): Promise<WalReport> {
   const bases: StoredBases = new Map();
   const survey = await surveyStore(withBasesNoted(store.items(), bases), options);
-  const damages = await snapshotDamages(store.path, bases);
+  const { states, damages } = await checkedBases(store.path, bases);
   try {
     const node = describeFacts(survey.metadata);
     damages.push(...missingVotes(survey, node));
-    return { survey: withDamages(survey, damages), node };
+    return { survey: withDamages(survey, damages), node, states };
   } catch (error) {
     if (!isKommanderError(error)) throw error;
     damages.push(wholeDamage(error.message, undefined));
-    return { survey: withDamages(survey, damages), node: undefined };
+    return { survey: withDamages(survey, damages), node: undefined, states };
   }
 }
 
 /**
  * Partitions of the node whose hard state is missing or older than their log. If a whole file is lost, no checksum is
- * wrong. But a node writes every partition with its genesis record, and never an entry before its term.
+ * wrong. But a node writes every partition with the map that names it, and never an entry before its term.
  */
 function missingVotes(
   { partitions, damages }: StoreSurvey,
-  { clusterId, partitionCount }: NodeFacts,
+  { partitionIds }: NodeFacts,
 ): StoreDamage[] {
-  if (clusterId === undefined) return [];
   const anything = damages.filter(({ lost }) => lost === 'anything');
   const found = new Map(partitions.map((each) => [each.partitionId, each]));
   const missing: StoreDamage[] = [];
-  for (let partitionId = 0; partitionId <= partitionCount; partitionId++) {
+  for (const partitionId of partitionIds) {
     // Another damaged place may already explain the missing hard state.
     const isTold = anything.some((each) => (each.partitionId ?? partitionId) === partitionId);
     const { hardState, base, termRuns } = found.get(partitionId) ?? {};
@@ -76,6 +77,7 @@ export function inspectText(store: ClosedStore, report: WalReport): string {
   return [
     ...headLines(store, report),
     ...alignedLines([columns, ...survey.partitions.map(partitionRow)]),
+    ...rangeLines(report),
     ...(survey.damageCount === 0
       ? []
       : [`${damagesText(survey)}: kommander wal verify ${store.path} lists them`]),
@@ -101,12 +103,15 @@ export function verifyText(store: ClosedStore, report: WalReport): string {
 }
 
 /** The output of both commands with `--json`. */
-export function reportJson(store: ClosedStore, { survey, node }: WalReport): string {
+export function reportJson(store: ClosedStore, { survey, node, states }: WalReport): string {
   return jsonLine({
     path: store.path,
     ...store.engine.format,
     node,
-    partitions: survey.partitions.map(({ digest: _digest, ...partition }) => partition),
+    partitions: survey.partitions.map(({ digest: _digest, ...partition }) => ({
+      ...partition,
+      state: states.get(partition.partitionId),
+    })),
     damages: survey.damages,
     damageCount: survey.damageCount,
   });
@@ -165,6 +170,26 @@ function partitionRow(partition: SurveyedPartition): string[] {
     ...[partition.byteLength, terms, hardState?.term, hardState?.votedFor, hardState?.commitIndex],
     ...[base?.index, partition.dataBytes, partition.compactedIndex],
   ].map((cell) => String(cell ?? '-'));
+}
+
+/** Explains the rows that are not those of ordinary replicas. */
+function rangeLines({ node, states }: WalReport): string[] {
+  if (node === undefined) return [];
+  const mapped = new Set(node.partitionIds);
+  const all = [...states].sort(([one], [other]) => one - other);
+  const isRetired = (id: PartitionId): boolean => id < node.nextPartitionId && !mapped.has(id);
+  const kinds = {
+    'removed or merged': all.flatMap(([id]) => (isRetired(id) ? id : [])),
+    'moved to other nodes': all.flatMap(([id, { isReleased }]) =>
+      isReleased && !isRetired(id) ? id : [],
+    ),
+    'sealed for a merge': all.flatMap(([id, { sealedFor }]) =>
+      sealedFor === undefined ? [] : `${id} into ${sealedFor}`,
+    ),
+  };
+  return Object.entries(kinds).flatMap(([kind, ids]) =>
+    ids.length === 0 ? [] : `${kind}: ${ids.join(', ')}`,
+  );
 }
 
 function headLines({ path, engine }: ClosedStore, { node, survey }: WalReport): string[] {

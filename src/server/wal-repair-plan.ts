@@ -132,20 +132,23 @@ export function appliedBy(peer: LogPeer, partitionId: PartitionId): LogIndex {
   return peer.partitions.get(partitionId)?.lastApplied ?? 0;
 }
 
-/**
- * Checks that a log which ends with the committed entry `committed` is at least as up to date as the damaged one
- * (§5.4.1).
- *
- * @throws REPAIR_REFUSED it is not
- */
-export function checkUpToDate(
-  need: PartitionNeed,
-  committed: { readonly term: Term; readonly index: LogIndex },
-): void {
-  const { partitionId, end } = need;
-  if (end === undefined || committed.term > end.term) return;
+interface LogEnd {
+  readonly term: Term;
+  readonly index: LogIndex;
+}
+
+/** Whether a log which ends with the entry `committed` is at least as up to date as the damaged one (§5.4.1). */
+export function isUpToDate({ end }: PartitionNeed, committed: LogEnd): boolean {
+  if (end === undefined || committed.term > end.term) return true;
   const { term, lastIndex = Number.POSITIVE_INFINITY } = end;
-  if (committed.term === term && committed.index >= lastIndex) return;
+  return committed.term === term && committed.index >= lastIndex;
+}
+
+/** @throws REPAIR_REFUSED unless `isUpToDate` */
+export function checkUpToDate(need: PartitionNeed, committed: LogEnd): void {
+  const { partitionId, end } = need;
+  if (end === undefined || isUpToDate(need, committed)) return;
+  const { term } = end;
   const was = end.lastIndex === undefined ? `of term ${term}` : `${end.lastIndex} of term ${term}`;
   throw new KommanderError(
     `partition ${partitionId} cannot be repaired yet: its log may have ended with entry ${was}, which this node may have ` +

@@ -5,6 +5,7 @@
 import { rename } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { KommanderError } from '../base/errors.ts';
+import { describeEntry } from '../index.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 import { syncDirectory } from '../wal/store-directory.ts';
 import type { StoreSurvey } from '../wal/store-survey.ts';
@@ -22,7 +23,14 @@ import { type Print, reportOf, type WalReport } from './wal-inspect.ts';
 import { askPeer, fetchEntries, type LogPeer } from './wal-peers.ts';
 import { countedItems, progressOf } from './wal-progress.ts';
 import { hardStateAfter, type PartitionRepair, repairedItems } from './wal-repair-entries.ts';
-import { appliedBy, checkUpToDate, needsOf, peerFor, refused } from './wal-repair-plan.ts';
+import {
+  appliedBy,
+  checkUpToDate,
+  isUpToDate,
+  needsOf,
+  peerFor,
+  refused,
+} from './wal-repair-plan.ts';
 
 /** Running nodes of the store's cluster. */
 export interface RepairPeers {
@@ -77,7 +85,7 @@ async function isFinished(draft: string): Promise<boolean> {
 
 /** The repair of each damaged partition, and the peer that provides its entries. */
 async function repairsOf(
-  { survey, node }: WalReport,
+  { survey, node, states }: WalReport,
   { urls, credentials }: RepairPeers,
 ): Promise<PartitionRepair[]> {
   const needs = needsOf(survey);
@@ -98,16 +106,51 @@ async function repairsOf(
   const repairs: PartitionRepair[] = [];
   for (const need of needs) {
     const peer = peerFor(need, peers);
-    if (need.end === undefined) {
-      repairs.push({ need, peer, committed: undefined });
-      continue;
-    }
-    const index = appliedBy(peer, need.partitionId);
-    const committed = { index, term: await termAt(peer, need.partitionId, index) };
-    checkUpToDate(need, committed);
+    const committed = need.end && (await newEnd({ need, peer }, states));
     repairs.push({ need, peer, committed });
   }
   return repairs;
+}
+
+type Fetching = Pick<PartitionRepair, 'need' | 'peer'>;
+
+/** The committed entry with which a log ends whose end was damaged. */
+async function newEnd(
+  { need, peer }: Fetching,
+  states: WalReport['states'],
+): Promise<PartitionRepair['committed']> {
+  const { partitionId } = need;
+  // With a longer log, it would ignore the snapshot that brings it back.
+  if (states.get(partitionId)?.isReleased === true)
+    throw refused(
+      `the end of partition ${partitionId}, which was moved to other nodes, is damaged`,
+    );
+  const mergeIndex = await firstMergeWithoutSource({ need, peer }, states);
+  const index = mergeIndex === undefined ? appliedBy(peer, partitionId) : mergeIndex - 1;
+  const committed = { index, term: await termAt(peer, partitionId, index) };
+  if (mergeIndex !== undefined && !isUpToDate(need, committed))
+    throw refused(
+      `entry ${mergeIndex} of partition ${partitionId} is a merge with a state that this store lacks`,
+    );
+  checkUpToDate(need, committed);
+  return committed;
+}
+
+/** The node could not apply such an entry. Without it, it asks its leader for a snapshot. */
+async function firstMergeWithoutSource(
+  { need, peer }: Fetching,
+  states: WalReport['states'],
+): Promise<LogIndex | undefined> {
+  const range = { from: need.commitIndex + 1, last: appliedBy(peer, need.partitionId) };
+  for await (const entries of fetchEntries(peer, need.partitionId, range)) {
+    for (const entry of entries) {
+      const { neededBase } = describeEntry(entry);
+      if (neededBase === undefined) continue;
+      if (states.get(neededBase.partitionId)?.rangeVersion !== neededBase.rangeVersion)
+        return entry.index;
+    }
+  }
+  return undefined;
 }
 
 async function termAt(peer: LogPeer, partitionId: number, index: LogIndex): Promise<Term> {

@@ -2,7 +2,7 @@
 // tools read all of them completely. Nothing is written.
 
 import { isKommanderError } from '../base/errors.ts';
-import { describeBase } from '../index.ts';
+import { type BaseFacts, describeBase } from '../index.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
 import { snapshotFileOf, snapshotProblem } from '../wal/snapshot-copy.ts';
 import type { StoreDamage, StoreItem } from '../wal/store-reader.ts';
@@ -26,18 +26,27 @@ export async function* withBasesNoted(
 }
 
 /**
- * The damaged places of the snapshots of the store in `path`.
+ * What the readable bases of the store in `path` say, and the damaged places of bases and snapshots.
  *
  * @throws WAL_FAILED one cannot be read
  * @throws WAL_VERSION a base has a newer version
  */
-export async function snapshotDamages(path: string, bases: StoredBases): Promise<StoreDamage[]> {
+export async function checkedBases(
+  path: string,
+  bases: StoredBases,
+): Promise<{
+  readonly states: ReadonlyMap<PartitionId, BaseFacts>;
+  readonly damages: StoreDamage[];
+}> {
+  const states = new Map<PartitionId, BaseFacts>();
   const damages: StoreDamage[] = [];
   for (const [partitionId, base] of bases) {
     const { index } = base;
     const place = { partitionId, index, lastIndex: index };
     try {
-      const { snapshot } = describeBase(partitionId, base);
+      const state = describeBase(partitionId, base);
+      states.set(partitionId, state);
+      const { snapshot } = state;
       if (snapshot === undefined) continue;
       const problem = await snapshotProblem(path, snapshot);
       if (problem === undefined) continue;
@@ -48,5 +57,5 @@ export async function snapshotDamages(path: string, bases: StoredBases): Promise
       damages.push({ ...place, file: undefined, what: error.message, lost: 'state' });
     }
   }
-  return damages;
+  return { states, damages };
 }

@@ -6,7 +6,7 @@
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { invalidOption } from '../../base/errors.ts';
-import { partitionIdsOf } from '../../cluster/partition-map.ts';
+import { indexed, type PartitionMap, partitionIdsOf } from '../../cluster/partition-map.ts';
 import {
   decodeSystemState,
   encodeSystemState,
@@ -110,7 +110,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     for (const copy of partitions) {
       writes.push(await fill({ wal, backup, system, confState }, copy));
     }
-    const clock = Math.max(timestamp, ...partitions.map((copy) => copy.timestamp));
+    const clock = partitions.reduce((last, copy) => Math.max(last, copy.timestamp), timestamp);
     await wal.write({
       writes,
       meta: new Map([
@@ -149,7 +149,14 @@ async function checkBackup(backup: BackupDirectory, members: FirstMembers): Prom
   if (ids.join() !== partitions.map(({ partition }) => partition).join()) {
     throw corruptBackup('the partitions in its manifest and in its partition map differ');
   }
-  return { ...genesisState(members, 1), map: system.map };
+  return { ...genesisState(members, 1), map: withoutHistory(system.map) };
+}
+
+/** The same partitions, ranges and placement as the first map of a cluster. Ids that were used stay used. */
+function withoutHistory(map: PartitionMap): PartitionMap {
+  const origin = { kind: 'genesis' } as const;
+  const entries = [...map.entries.values()].map((entry) => ({ ...entry, rangeVersion: 0, origin }));
+  return { ...map, ...indexed(entries), version: 0, changes: [], mergedIds: [], sites: [] };
 }
 
 async function readThrough(source: AsyncGenerator): Promise<void> {
