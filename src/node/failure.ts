@@ -9,6 +9,7 @@ import { failCalls } from './peer-calls/calling.ts';
 import { noReplica, outcomeUnknown } from './proposals/proposal-errors.ts';
 import { failProposals } from './proposals/proposals.ts';
 import { failReads } from './reads/reads.ts';
+import { watch } from './turns.ts';
 
 /** Stops a replica after a failed internal check or a failure of the state machine. */
 export function stopPartition(host: Host, partition: Partition, cause: unknown): void {
@@ -20,6 +21,7 @@ export function stopPartition(host: Host, partition: Partition, cause: unknown):
   const kept = evidence === undefined ? {} : { evidence };
   const error = isOfMachine ? cause : replicaStopped(partition, cause, kept);
   partition.stopped = error;
+  watch(host, partition);
   host.observe({
     level: 'error',
     name: 'replica-stopped',

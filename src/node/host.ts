@@ -29,6 +29,7 @@ import type { NodeSettings } from './options.ts';
 import type { Outbox } from './outbox.ts';
 import type { Partition } from './partition.ts';
 import type { PeerCalls } from './peer-calls/state.ts';
+import type { Link } from './quiet/state.ts';
 import type { RosterWork } from './roster/state.ts';
 import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts';
 import type { StorageWriter } from './storage/requests.ts';
@@ -104,6 +105,10 @@ export interface Host {
   readonly dirty: Set<Partition>;
   /** Partitions that have committed entries to apply. */
   readonly toApply: Set<Partition>;
+  /** Partitions that the timer visits. The others sleep, have stopped or have no replica, and no caller waits in them. */
+  readonly watched: Set<Partition>;
+  /** By the peer's current replica id. */
+  readonly links: Map<ReplicaId, Link>;
   isTurnScheduled: boolean;
   readonly outbox: Outbox;
   readonly writer: StorageWriter;

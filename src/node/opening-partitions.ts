@@ -12,7 +12,7 @@ import { machineFailed } from './ranges/range-machine.ts';
 import { restoreBase } from './snapshots/restoring.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
 import { baseDescriptor, openSnapshots } from './snapshots/stored-snapshots.ts';
-import { guard, markDirty } from './turns.ts';
+import { guard, markDirty, watch } from './turns.ts';
 
 /** Receives the trace events of the cores. */
 export type CoreTrace = (partitionId: PartitionId, event: TraceEvent) => void;
@@ -25,6 +25,7 @@ export function openStored(
 ): Partition {
   const partition = openOne(host, stored, { machine: machineFor(host, stored.partitionId), trace });
   host.partitions.set(partition.id, partition);
+  watch(host, partition);
   return partition;
 }
 

@@ -233,6 +233,8 @@ async function buildHost(
     starts: storedStarts(contents.meta.get(metaKeys.starts)),
     dirty: new Set(),
     toApply: new Set(),
+    watched: new Set(),
+    links: new Map(),
     isTurnScheduled: false,
     loop: {
       runTurn: () => runTurn(host),

@@ -91,6 +91,7 @@ function itemBytes(item: FrameItem): number {
       for (const payload of item.payloads) bytes += payload.byteLength + 8;
       return bytes;
     }
+    case 'pulse':
     case 'call':
     case 'callResponse':
       return itemOverheadBytes + item.bytes.byteLength;

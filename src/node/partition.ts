@@ -14,6 +14,7 @@ import type { Leadership, Membership } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
 import type { NodeSettings } from './options.ts';
 import { newProposals, type Proposals } from './proposals/proposal.ts';
+import { newQuiet, type Quiet } from './quiet/state.ts';
 import { firstRangeState, newRanging, type Ranging } from './ranges/state.ts';
 import { newReads, type Reads } from './reads/state.ts';
 import type { SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
@@ -47,6 +48,7 @@ export interface Partition {
   readonly checkpoints: CheckpointCounts;
   readonly retention: Retention;
   readonly ranging: Ranging;
+  readonly quiet: Quiet;
   /** Why this replica stopped; undefined while it runs. */
   stopped: KommanderError | undefined;
 }
@@ -156,6 +158,7 @@ export function openPartition(options: {
     checkpoints: newCheckpointCounts(base.index),
     retention: newRetention(stored.compactedIndex),
     ranging: newRanging(range, base.index),
+    quiet: newQuiet(),
     stopped: undefined,
   };
   return partition;

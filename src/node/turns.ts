@@ -9,7 +9,15 @@ import type { Partition } from './partition.ts';
 /** Schedules a turn in which the partition's core is asked for work. */
 export function markDirty(host: Host, partition: Partition): void {
   host.dirty.add(partition);
+  watch(host, partition);
   scheduleTurn(host);
+}
+
+/** Makes the timer visit the partition, for as long as that is needed. */
+export function watch(host: Host, partition: Partition): void {
+  if (partition.quiet.isWatched) return;
+  partition.quiet.isWatched = true;
+  host.watched.add(partition);
 }
 
 /** Schedules a turn behind the input that is already waiting. */
@@ -31,6 +39,7 @@ export function stepPartition(host: Host, partition: Partition, message: Message
 /** Calls a core. An exception means a broken invariant, and stops this replica, not the node. */
 export function guard(host: Host, partition: Partition, call: () => void): void {
   if (partition.stopped !== undefined) return;
+  watch(host, partition);
   try {
     call();
   } catch (error) {

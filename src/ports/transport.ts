@@ -170,6 +170,19 @@ export interface CallResponseItem {
   readonly mayHaveCommitted: boolean;
 }
 
+/** The heartbeat of a node, which stands for those of its sleeping partitions (node/quiet). */
+export interface PulseItem {
+  readonly kind: 'pulse';
+  /** When the sender started. */
+  readonly startedAt: Timestamp;
+  /** The same of the receiver, if the sender hears its pulses; otherwise 0. */
+  readonly heardStartedAt: Timestamp;
+  /** The number of the last notice that the sender has from that start. */
+  readonly receivedNumber: number;
+  /** Notices of replicas that fell asleep or woke, encoded. */
+  readonly bytes: Uint8Array;
+}
+
 export type FrameItem =
   | RaftItem
   | SnapshotPieceItem
@@ -179,7 +192,8 @@ export type FrameItem =
   | ProposeResponseItem
   | GenesisItem
   | CallItem
-  | CallResponseItem;
+  | CallResponseItem
+  | PulseItem;
 
 /** The messages of all partitions for one peer and lane in one turn. */
 export interface Frame {

@@ -20,7 +20,11 @@ export type CoreInput =
   | { readonly kind: 'transferLeadership'; readonly transferee: ReplicaId }
   | { readonly kind: 'readIndex'; readonly context: number }
   | {
-      readonly kind: 'reportUnreachable' | 'noteSnapshotProgress' | 'offerSnapshot';
+      readonly kind:
+        | 'reportUnreachable'
+        | 'reportSilent'
+        | 'noteSnapshotProgress'
+        | 'offerSnapshot';
       readonly peer: ReplicaId;
     }
   | { readonly kind: 'seedLog'; readonly snapshot: HollowSnapshot }

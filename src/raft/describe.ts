@@ -41,6 +41,7 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
     case 'readIndex':
       return `readIndex, context ${input.context}`;
     case 'reportUnreachable':
+    case 'reportSilent':
     case 'noteSnapshotProgress':
       return `${input.kind} of ${nameOf(input.peer)}`;
     case 'offerSnapshot':

@@ -36,13 +36,19 @@ export type CampaignKind = 'preVote' | 'election' | 'transfer';
 
 /** One tick of a replica that does not lead. */
 export function tickElection(state: RaftState): void {
+  const isDue = isCampaignDue(state);
   state.electionElapsed += 1;
-  if (state.config.priority === 0 || !isPromotable(state)) return;
-  if (state.electionElapsed < state.randomizedElectionTicks) return;
+  if (!isDue) return;
   state.electionElapsed = 0;
   // Drawn again for every attempt, so that two replicas that split the vote do not do so again (§5.2).
   drawElectionTicks(state);
   startCampaign(state, state.config.preVote ? 'preVote' : 'election');
+}
+
+/** Whether the next tick ends the election timeout of a replica that may campaign. */
+export function isCampaignDue(state: RaftState): boolean {
+  if (state.electionElapsed + 1 < state.randomizedElectionTicks) return false;
+  return state.role !== Role.leader && state.config.priority > 0 && isPromotable(state);
 }
 
 /** One tick of a leader. */

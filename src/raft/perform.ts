@@ -24,6 +24,7 @@ import {
   type Raft,
   readIndex,
   refuseSnapshot,
+  reportSilent,
   reportSnapshot,
   reportUnreachable,
   restartElectionTimer,
@@ -72,6 +73,8 @@ export function perform(raft: Raft, input: CoreInput): void {
       return;
     case 'reportUnreachable':
       return reportUnreachable(raft, input.peer);
+    case 'reportSilent':
+      return reportSilent(raft, input.peer);
     case 'noteSnapshotProgress':
       return noteSnapshotProgress(raft, input.peer);
     case 'reportSnapshot':

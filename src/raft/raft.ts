@@ -9,6 +9,7 @@ import {
   handleRequestVote,
   handleRequestVoteResponse,
   holdsLease,
+  isCampaignDue,
   sendVote,
   setLeader,
   startCampaign,
@@ -436,6 +437,15 @@ export function reportUnreachable(raft: Raft, peer: ReplicaId): void {
   else handleUnreachable(raft, peer);
 }
 
+/** Nothing was heard from `peer` for an election timeout, during which this core got no ticks. */
+export function reportSilent(raft: Raft, peer: ReplicaId): void {
+  recordInput(raft, { kind: 'reportSilent', peer });
+  const progress = raft.progress.get(peer);
+  if (raft.role === Role.leader && progress !== undefined) progress.isRecentlyActive = false;
+  else if (raft.leader === peer)
+    raft.electionElapsed = Math.max(raft.electionElapsed, raft.config.electionTicks);
+}
+
 /** Part of the snapshot for `peer` was sent: its timeout of `snapshotTicks` starts again. */
 export function noteSnapshotProgress(raft: Raft, peer: ReplicaId): void {
   recordInput(raft, { kind: 'noteSnapshotProgress', peer });
@@ -534,4 +544,4 @@ export { checkInvariants } from './invariants.ts';
 export type { Raft } from './recording.ts';
 export { raftStatus } from './status.ts';
 export { hasReady } from './take-ready.ts';
-export { confChangeRefusal, hasRoomFor, successors };
+export { confChangeRefusal, hasRoomFor, isCampaignDue, successors };

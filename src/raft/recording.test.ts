@@ -181,6 +181,7 @@ const examples: Readonly<Record<CoreInput['kind'], readonly CoreInput[]>> = {
   refuseSnapshot: [
     { kind: 'refuseSnapshot', message: { type: 'installSnapshot', ...peer, snapshot } },
   ],
+  reportSilent: [{ kind: 'reportSilent', peer: 2 }],
   offerSnapshot: [{ kind: 'offerSnapshot', peer: 2 }],
   seedLog: [{ kind: 'seedLog', snapshot }],
   leaveGroup: [{ kind: 'leaveGroup' }],
@@ -198,6 +199,7 @@ const noVerbs = [
   'successors',
   'confChangeRefusal',
   'hasRoomFor',
+  'isCampaignDue',
 ];
 
 describe('a core records its inputs', () => {

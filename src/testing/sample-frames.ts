@@ -171,6 +171,13 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     refused: { code: 'NOT_LEADER', message: 'ask "b"', details: { partitionId: 4, leader: 'b' } },
     mayHaveCommitted: false,
   },
+  pulse: {
+    kind: 'pulse',
+    startedAt: 900_173_813_002_240,
+    heardStartedAt: 900_173_812_500_480,
+    receivedNumber: 6,
+    bytes: Uint8Array.of(1, 9, 4, 1, 2, 7),
+  },
 };
 
 /** One item of every kind, and one message of every type. */

@@ -21,6 +21,7 @@ export interface LogPages {
   clear(): void;
   /** Drops all pages if none was requested since the last call. */
   clearIfUnused(): void;
+  isEmpty(): boolean;
 }
 
 export function logPages(options: {
@@ -81,6 +82,7 @@ export function logPages(options: {
       generation += 1;
       pages = [];
     },
+    isEmpty: () => pages.length === 0,
     clearIfUnused() {
       if (!isUsed) pages = [];
       isUsed = false;

@@ -8,6 +8,7 @@ import { emptyConfState } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { newProposals } from '../proposals/proposal.ts';
+import { newQuiet } from '../quiet/state.ts';
 import type { SnapshotReceive } from '../snapshots/state.ts';
 import { newSnapshots } from '../snapshots/state.ts';
 import { newNodeSnapshots } from '../snapshots/transfers.ts';
@@ -85,13 +86,20 @@ test('a lost connection is reported to the cores of all partitions at once, and 
   const partitions = new Map(
     [...raftStates].map(([id, raft]) => [
       id,
-      { id, raft, stopped: undefined, proposals: newProposals() } as unknown as Partition,
+      {
+        id,
+        raft,
+        stopped: undefined,
+        proposals: newProposals(),
+        quiet: newQuiet(),
+      } as unknown as Partition,
     ]),
   );
   const parts: Partial<Record<keyof Host, unknown>> = {
     ...{ state: 'running', partitions, dirty, isTurnScheduled: true },
     reachable: new Set(['b']),
     peerCalls: new Map(),
+    watched: new Set(),
     replicaIds: new Map([['b', 1]]),
     snapshots: newNodeSnapshots(0),
     observe: ({ name }: { readonly name: string }) => events.push(name),

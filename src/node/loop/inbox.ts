@@ -15,6 +15,8 @@ import { handleCall } from '../peer-calls/answering.ts';
 import { handleCallResponse } from '../peer-calls/calling.ts';
 import { releasePeer } from '../peers.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
+import { handlePulse } from '../quiet/pulses.ts';
+import { noteCandidate } from '../quiet/sleeping.ts';
 import { screenAppend } from '../ranges/screening.ts';
 import {
   beginSnapshotReceive,
@@ -63,6 +65,7 @@ function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
   if (!host.genesis.isComplete || host.genesis.unknownDirectories.has(from)) return;
   if (item.kind === 'call') void handleCall(host, from, item);
   else if (item.kind === 'callResponse') handleCallResponse(host, from, item);
+  else if (item.kind === 'pulse') handlePulse(host, from, item);
   else receiveForPartition(host, from, item);
 }
 
@@ -123,6 +126,7 @@ function receiveMessage(
     beginSnapshotReceive(host, partition, from, message);
     return;
   }
+  if (message.type === 'requestVote') noteCandidate(host, partition, message.from);
   noteDenial(host, partition, from, message);
   const taken =
     message.type === 'appendEntries' ? screenAppend(host, partition, from, message) : message;

@@ -41,6 +41,7 @@ export function enqueueAppend(host: Host, partition: Partition, request: Storage
     resetLog: snapshot !== undefined,
     entries,
   });
+  if (hardState !== write.hardState) host.writer.lazy.add(partition);
   if (snapshot !== undefined) {
     noteBase(partition, snapshot);
     partition.pages.clear();
@@ -161,12 +162,14 @@ export async function flushLazyHardStates(host: Host): Promise<void> {
   const { writer } = host;
   if (isWriterBusy(host) || isDiskFull(host) || host.state === 'failed') return;
   if (writer.queue.length > 0) return;
-  const flushed = [...host.partitions.values()].flatMap((partition) => {
+  const flushed = [...writer.lazy].flatMap((partition) => {
     const {
       storage: { lazyHardState: hardState },
       stopped,
     } = partition;
-    return hardState === undefined || stopped !== undefined ? [] : [{ partition, hardState }];
+    if (hardState !== undefined && stopped === undefined) return [{ partition, hardState }];
+    writer.lazy.delete(partition);
+    return [];
   });
   if (flushed.length === 0 && writer.lazyMeta.size === 0) return;
   writer.busySinceMs = nowMs(host);

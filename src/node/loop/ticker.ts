@@ -3,26 +3,22 @@
 // that does not respond, and a full disk.
 
 import type { Timer } from '../../ports/clock.ts';
-import { hasReady, stepDown, successors, tick, transferLeadership } from '../../raft/raft.ts';
+import { stepDown, successors, transferLeadership } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
 import { tickBalance } from '../balance/balancer.ts';
 import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
 import { tickMap } from '../map/upkeep.ts';
-import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
-import { advanceReadmissions } from '../membership/readmission.ts';
 import type { Partition } from '../partition.ts';
 import { expireCalls } from '../peer-calls/calling.ts';
-import { timedOut } from '../proposals/proposal-errors.ts';
-import { expireProposals } from '../proposals/proposals.ts';
-import { sweepReads } from '../reads/reads.ts';
+import { reviewLinks, sendPulses } from '../quiet/pulses.ts';
 import { tickRoster } from '../roster/upkeep.ts';
 import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
 import { tickSnapshotReceives } from '../snapshots/snapshot-receiving.ts';
 import { tickSnapshotSends } from '../snapshots/snapshot-sending.ts';
 import { tickSnapshotServes } from '../snapshots/snapshot-serving.ts';
-import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
 import { guard, markDirty } from '../turns.ts';
+import { sweepPartitions, tickPartitions } from './partition-ticks.ts';
 import { flushLazyHardStates, retryWrite } from './storage-writer.ts';
 
 /** Ticks between two writes of commit indexes that wait for an idle disk. */
@@ -82,12 +78,10 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   expireCalls(host);
   retryWrite(host);
   if (host.state === 'running' || host.state === 'closing') {
-    for (const partition of host.partitions.values()) tickPartition(host, partition);
-    if (host.tickCount % host.settings.electionTicks === 0) {
-      readmitAll(host);
-      tellSynced(host);
-      for (const { pages } of host.partitions.values()) pages.clearIfUnused();
-    }
+    reviewLinks(host);
+    tickPartitions(host);
+    sendPulses(host);
+    if (host.tickCount % host.settings.electionTicks === 0) tellSynced(host);
     tickSnapshotSends(host);
     tickSnapshotServes(host);
     tickSnapshotReceives(host);
@@ -96,29 +90,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
     transferWhileFull(host, stall.offers);
     if (host.tickCount % lazyFlushTicks === 0) void flushLazyHardStates(host);
   }
-  for (const partition of host.partitions.values()) {
-    expireProposals(host, partition);
-    sweepReads(host, partition);
-    expireLeaderWaits(host, partition);
-    partition.membership.waits.expire(nowMs(host), () => timedOut(partition));
-  }
-}
-
-function tickPartition(host: Host, partition: Partition): void {
-  // A campaign starts with a durable vote for the own replica, so there is none while the disk cannot store it.
-  const canVote = !isDiskFull(host) && !isQueueFull(host, partition);
-  if (partition.raft.role !== Role.leader && !canVote) return;
-  guard(host, partition, () => {
-    tick(partition.raft);
-    repeatHandOver(host, partition);
-    if (hasReady(partition.raft)) markDirty(host, partition);
-  });
-}
-
-function readmitAll(host: Host): void {
-  for (const partition of host.partitions.values()) {
-    guard(host, partition, () => advanceReadmissions(host, partition));
-  }
+  sweepPartitions(host);
 }
 
 /**

@@ -9,7 +9,7 @@ import { type ReplicaId, Role } from '../../raft/types.ts';
 import { type Host, isLeading, leaderNode, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
-import { markDirty, sendMessage } from '../turns.ts';
+import { markDirty, sendMessage, watch } from '../turns.ts';
 import type { Wait } from '../wait.ts';
 
 /**
@@ -103,6 +103,7 @@ export function submitLeaderWait(
     );
   }
   partition.leadership.waits.add(wait, wanted);
+  watch(host, partition);
 }
 
 /**
@@ -141,8 +142,9 @@ export function submitTransfer(
  * Whether the leader has recently heard from the replica. A quorum check resets this, so it says nothing right
  * afterwards.
  */
-function isHeardOf(host: Host, { raft }: Partition, replicaId: ReplicaId): boolean {
-  const isJustChecked = raft.electionElapsed <= 2 * host.settings.heartbeatTicks;
+function isHeardOf(host: Host, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
+  const isJustChecked =
+    quiet.sleep === undefined && raft.electionElapsed <= 2 * host.settings.heartbeatTicks;
   return isJustChecked || raft.progress.get(replicaId)?.isRecentlyActive === true;
 }
 

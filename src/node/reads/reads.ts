@@ -8,7 +8,7 @@ import type { ReadResult } from '../api.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
-import { markDirty } from '../turns.ts';
+import { markDirty, watch } from '../turns.ts';
 import { type Wait, Waits } from '../wait.ts';
 import type { ReadRound, Reads } from './state.ts';
 
@@ -44,6 +44,7 @@ export function submitLocalRead(host: Host, partition: Partition, read: Wait<Rea
     rounds.push(round);
   }
   round.reads.add(read, undefined);
+  watch(host, partition);
 }
 
 /** @throws QUEUE_FULL */

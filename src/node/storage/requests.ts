@@ -29,6 +29,8 @@ export interface StorageWriter {
   queue: StorageRequest[];
   /** Partitions whose proposals wait until the disk is idle. */
   readonly proposers: Set<Partition>;
+  /** Includes every running partition that has a `lazyHardState`. */
+  readonly lazy: Set<Partition>;
   /** When the running write started, on the monotonic clock; undefined while the disk is idle. */
   busySinceMs: number | undefined;
   /** Set by a write that was rejected with DISK_FULL, until a later one succeeds. */
@@ -52,6 +54,7 @@ export function newStorageWriter(): StorageWriter {
   return {
     queue: [],
     proposers: new Set(),
+    lazy: new Set(),
     busySinceMs: undefined,
     full: undefined,
     idleWaits: [],

@@ -84,9 +84,14 @@ function members(calls: NodeCalls): string {
   return JSON.stringify({ members: listed });
 }
 
+const partitionIdMax = 0x7fff_ffff;
+
 function leader(calls: NodeCalls, { captured }: NodeRequest): string {
-  if (!/^\d{1,5}$/.test(captured)) {
-    throw badArgument('partition', 'the partition in the path must be a number from 0 to 65535');
+  if (!/^\d{1,10}$/.test(captured) || Number(captured) > partitionIdMax) {
+    throw badArgument(
+      'partition',
+      `the partition in the path must be a number from 0 to ${partitionIdMax}`,
+    );
   }
   const partitionId = Number(captured);
   const nodeId = calls.leaderOf(partitionId);
@@ -118,7 +123,7 @@ async function change(
 
 const replica = {
   nodeId: v.pipe(v.string(), v.minLength(1), v.maxLength(64)),
-  partitionId: v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(65_535)),
+  partitionId: v.pipe(v.number(), v.integer(), v.minValue(0), v.maxValue(partitionIdMax)),
 };
 const leaveSchema = v.strictObject(replica);
 const joinSchema = v.strictObject({

@@ -217,6 +217,13 @@ const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameItem> } =
     refused,
     mayHaveCommitted: fc.boolean(),
   }),
+  pulse: fc.record({
+    kind: fc.constant('pulse'),
+    startedAt: number,
+    heardStartedAt: number,
+    receivedNumber: number,
+    bytes,
+  }),
   genesis: fc.record({
     kind: fc.constant('genesis'),
     recordHash: text,

@@ -92,6 +92,8 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
       };
     case 'call':
       return { kind: item.case, ...plain(item.value), bytes: ownedBytes(item.value.bytes) };
+    case 'pulse':
+      return { kind: item.case, ...plain(item.value), bytes: ownedBytes(item.value.bytes) };
     case 'callResponse': {
       const [bytes, refused] = [ownedBytes(item.value.bytes), refusalFrom(item.value.refused)];
       return { kind: item.case, ...plain(item.value), bytes, refused };

@@ -174,6 +174,13 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
     refused: undefined,
     mayHaveCommitted: false,
   },
+  pulse: {
+    kind: 'pulse',
+    startedAt: 900_173_813_002_240,
+    heardStartedAt: 900_173_812_500_480,
+    receivedNumber: 6,
+    bytes: Uint8Array.of(1, 9, 4, 1, 2, 7),
+  },
 };
 
 const page = readFileSync(

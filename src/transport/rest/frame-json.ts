@@ -61,6 +61,7 @@ export const itemRoutes: Readonly<Record<ItemKind, string>> = {
   genesis: '/v1/raft/genesis',
   call: '/v1/raft/call',
   callResponse: '/v1/raft/call-response',
+  pulse: '/v1/raft/pulse',
 };
 
 const int32Max = 2_147_483_647;
@@ -212,6 +213,7 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
   },
   call: { requestId: number, topic: shortText, bytes: base64 },
   callResponse: { requestId: number, bytes: base64, refused, mayHaveCommitted: flag },
+  pulse: { startedAt: number, heardStartedAt: number, receivedNumber: number, bytes: base64 },
 };
 
 const codecOfRoute: ReadonlyMap<string, JsonCodec<FrameItem>> = new Map([

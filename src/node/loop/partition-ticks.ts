@@ -1,0 +1,93 @@
+// What a tick does for the partitions. It visits only the watched ones: whatever touches a partition makes it watched, and
+// it stays so while its core needs ticks or a caller has a deadline. Campaigns are paced, so that thousands of elections
+// do not block the node until its peers give up on it.
+
+import { hasReady, isCampaignDue, tick } from '../../raft/raft.ts';
+import { Role } from '../../raft/types.ts';
+import { type Host, nowMs } from '../host.ts';
+import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
+import { advanceReadmissions } from '../membership/readmission.ts';
+import { hasReplica, type Partition } from '../partition.ts';
+import { timedOut } from '../proposals/proposal-errors.ts';
+import { expireProposals } from '../proposals/proposals.ts';
+import { reviewSleep } from '../quiet/sleeping.ts';
+import { sweepReads } from '../reads/reads.ts';
+import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
+import { guard, markDirty } from '../turns.ts';
+
+/** Campaigns that the timers of the application's partitions start in one tick. */
+export const campaignsMax = 128;
+
+/** Gives a tick to the cores that are awake. */
+export function tickPartitions(host: Host): void {
+  const wanted: Partition[] = [];
+  const others: Partition[] = [];
+  for (const partition of host.watched) {
+    reviewSleep(host, partition);
+    if (!takesTick(host, partition)) continue;
+    if (partition.id === 0 || !isCampaignDue(partition.raft)) tickCore(host, partition);
+    else (hasCallers(partition) ? wanted : others).push(partition);
+  }
+  const first = drawn(host, wanted, campaignsMax);
+  for (const partition of [...first, ...drawn(host, others, campaignsMax - first.length)])
+    tickCore(host, partition);
+  if (host.tickCount % host.settings.electionTicks !== 0) return;
+  for (const partition of host.watched) {
+    guard(host, partition, () => advanceReadmissions(host, partition));
+    partition.pages.clearIfUnused();
+  }
+}
+
+/** Expires the deadlines of callers, and stops watching the partitions that need no timer. */
+export function sweepPartitions(host: Host): void {
+  for (const partition of host.watched) {
+    if (hasCallers(partition)) {
+      expireProposals(host, partition);
+      sweepReads(host, partition);
+      expireLeaderWaits(host, partition);
+      partition.membership.waits.expire(nowMs(host), () => timedOut(partition));
+    } else if (!needsTimer(host, partition)) {
+      partition.quiet.isWatched = false;
+      host.watched.delete(partition);
+    }
+  }
+}
+
+function takesTick(host: Host, partition: Partition): boolean {
+  if (partition.quiet.sleep !== undefined || partition.stopped !== undefined) return false;
+  // A campaign starts with a durable vote for the own replica, so there is none while the disk cannot store it.
+  const canVote = !isDiskFull(host) && !isQueueFull(host, partition);
+  return partition.raft.role === Role.leader || canVote;
+}
+
+function tickCore(host: Host, partition: Partition): void {
+  guard(host, partition, () => {
+    tick(partition.raft);
+    repeatHandOver(host, partition);
+    if (hasReady(partition.raft)) markDirty(host, partition);
+  });
+}
+
+/** Takes up to `count` out of `partitions`. At random, or all nodes would campaign in the same ones and split the votes. */
+function drawn({ random }: Host, partitions: Partition[], count: number): Partition[] {
+  if (partitions.length <= count) return partitions;
+  const draw = (): Partition[] => partitions.splice(random.below(partitions.length), 1);
+  return Array.from({ length: count }, draw).flat();
+}
+
+function hasCallers({ proposals, reads, leadership, membership }: Partition): boolean {
+  if (proposals.entries > 0 || reads.queued.length > 0 || reads.rounds.length > 0) return true;
+  return leadership.waits.length > 0 || membership.waits.length > 0;
+}
+
+function needsTimer(host: Host, partition: Partition): boolean {
+  const { raft, quiet, machine, ranging } = partition;
+  // Its partners have yet to be told.
+  if (partition.stopped !== undefined) return quiet.sleep !== undefined;
+  if (quiet.sleep === undefined && hasReplica(partition)) return true;
+  if (host.dirty.has(partition) || !partition.pages.isEmpty()) return true;
+  if (quiet.sleep !== undefined) return false;
+  // Without a replica: it must stop looking led, and `ranges/releasing.ts` must find what it can free.
+  if (raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks) return true;
+  return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isReleased;
+}
