@@ -8,7 +8,7 @@ import { isRetired } from '../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import { systemTypes } from '../apply/system-types.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
-import type { Partition } from '../partition.ts';
+import { hasReplica, type Partition } from '../partition.ts';
 import { systemProposal } from '../proposals/proposal.ts';
 import { sendProposal } from '../proposals/proposals.ts';
 import { type WaitLimits, waited } from '../wait.ts';
@@ -78,7 +78,7 @@ export async function findMembers(
   for (let attempt = 0; ; attempt++) {
     const peers = [...host.reachable].sort();
     // A node that was removed may know an earlier leader for ever, so every other question goes to somebody else.
-    const known = attempt % 2 === 0 ? leaderNode(host, partition) : undefined;
+    const known = attempt % 2 === 0 ? likelyLeader(host, partition) : undefined;
     const asked = hint ?? known ?? peers[Math.floor(attempt / 2) % peers.length];
     checkRunning(host);
     if (isRetired(host.map, partition.id)) throw unknownPartition(host.map, partition.id);
@@ -86,12 +86,21 @@ export async function findMembers(
       asked === undefined
         ? { reason: 'no other node is connected' }
         : await askLeader(call, partition, asked, { settles, successor: undefined });
+    if (!hasReplica(partition))
+      partition.leadership.found =
+        'voters' in heard && asked !== host.settings.nodeId ? asked : undefined;
     if ('voters' in heard) return heard;
     if (call.isChanging && attempt === 0 && isOver(call)) throw timedOut(call, partition, missing);
     hint = heard.leader;
     // A leader that another node has named is asked at once, but not every time: two nodes may name each other.
     if (hint === undefined || attempt % 2 === 1) await pause(call, partition, heard.reason);
   }
+}
+
+function likelyLeader(host: Host, partition: Partition): NodeId | undefined {
+  const { found } = partition.leadership;
+  const isBetter = !hasReplica(partition) && found !== undefined && host.reachable.has(found);
+  return isBetter ? found : leaderNode(host, partition);
 }
 
 /** Why a node did not tell the members, and which leader it knows. */

@@ -106,7 +106,8 @@ function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex 
   return isCurrent ? settling.index : undefined;
 }
 
-function membersOf(host: Host, partition: Partition): LeaderAnswer {
+/** The members as this leader knows them, without asking a quorum. */
+export function membersOf(host: Host, partition: Partition): LeaderAnswer {
   const { confState, confIndex, pendingConfChangeIndex, log } = partition.raft;
   const committedBefore = partition.membership.readmissionCommitIndex;
   const isReady = (replica: ReplicaId): boolean =>

@@ -47,6 +47,12 @@ export interface Goal {
   readonly partitions: readonly Partition[];
   /** Nodes that are not named keep their roles. */
   readonly roles: ReadonlyMap<NodeId, MemberRole>;
+  /** Replaces `roles` for a partition with these members. It is asked before every step; what it throws ends the call. */
+  readonly rolesIn?: (found: Found) => ReadonlyMap<NodeId, MemberRole>;
+  /** Preferred when a leader loses its vote. */
+  readonly successors?: readonly NodeId[];
+  /** The balancer follows the roles in partition 0, and would undo what is done before those have changed. */
+  readonly isSystemFirst?: boolean;
   /** Which nodes the names mean. One that joins under the name of a removed node does not lose its replicas. */
   readonly replicaIds: ReadonlyMap<NodeId, ReplicaId>;
   /**
@@ -71,16 +77,17 @@ interface Run extends Call, Goal {
 export async function planPartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
   const run = newRun(call, goal);
   await eachOf(run, goal.partitions, (partition) => findMembers(run, partition));
-  const partitions = shownMembers(run);
-  return { steps: planMembers(partitions, wishesOf(run, [...run.found.values()])), partitions };
+  const steps = groupsOf(goal)
+    .flatMap((group) => group.toSorted((a, b) => a.id - b.id))
+    .flatMap(({ id }) => run.found.get(id) ?? [])
+    .flatMap((found) => planMembers([found], wishesOf(run, found)));
+  return { steps, partitions: shownMembers(run) };
 }
 
-/** Changes the partitions, the system partition last. @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED */
+/** Makes the steps to the goal. @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED */
 export async function changePartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
   const run = newRun(call, goal);
-  const system = goal.partitions.filter(({ id }) => id === 0);
-  const others = goal.partitions.filter(({ id }) => id !== 0);
-  for (const group of [others, system])
+  for (const group of groupsOf(goal))
     await eachOf(run, group, (partition) => changePartition(run, partition));
   return { steps: run.steps, partitions: shownMembers(run) };
 }
@@ -113,6 +120,13 @@ export async function changeWithNewPartitions(
   };
 }
 
+/** The system partition and the others, in the order in which they are changed. */
+function groupsOf({ partitions, isSystemFirst }: Goal): Partition[][] {
+  const system = partitions.filter(({ id }) => id === 0);
+  const others = partitions.filter(({ id }) => id !== 0);
+  return isSystemFirst ? [system, others] : [others, system];
+}
+
 function newRun(call: Call, goal: Goal): Run {
   return { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
 }
@@ -128,16 +142,17 @@ function shownMembers({ partitions, found }: Run): PartitionMembers[] {
     }));
 }
 
-function wishesOf({ host, roles, replicaIds }: Run, found: readonly Found[]): MemberWishes {
+function wishesOf(run: Run, found: Found): MemberWishes {
+  const { host, replicaIds } = run;
+  const roles = run.rolesIn?.(found) ?? run.roles;
   const isMeant = (nodeId: NodeId): boolean => !isRemoved(host.roster, replicaIds.get(nodeId) ?? 0);
-  const caughtUp = new Map(found.map((each) => [each.partitionId, each.caughtUp]));
   return {
     wanted: new Map([...roles].filter(([nodeId, role]) => role !== 'none' || isMeant(nodeId))),
     // A node with an emptied or outdated directory is connected, but cannot vote.
     isReachable: (nodeId) =>
       nodeId === host.settings.nodeId ||
       (host.reachable.has(nodeId) && !host.genesis.unknownDirectories.has(nodeId)),
-    isCaughtUp: (partitionId, nodeId) => caughtUp.get(partitionId)?.includes(nodeId) === true,
+    isCaughtUp: (_, nodeId) => found.caughtUp.includes(nodeId),
   };
 }
 
@@ -149,8 +164,8 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
   let reason: string | undefined;
   for (;;) {
     const found = await findMembers(run, partition, { missing: reason, settles });
-    const wishes = wishesOf(run, [found]);
-    const step = nextMemberStep(withLastingLearners(run, found), wishes);
+    const wishes = wishesOf(run, found);
+    const step = nextMemberStep(withLastingLearners(wishes, found), wishes);
     if (tried !== undefined && isDone(tried, found)) {
       run.steps.push(tried);
       tried = undefined;
@@ -170,9 +185,9 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
 }
 
 /** A readmitted voter is a learner only until it has caught up. To stay one, it must be added explicitly. */
-function withLastingLearners({ roles }: Run, found: Found): PartitionMembers {
+function withLastingLearners({ wanted }: MemberWishes, found: Found): PartitionMembers {
   const isPassing = (nodeId: NodeId): boolean =>
-    roles.get(nodeId) === 'learner' && found.readmitting.includes(nodeId);
+    wanted.get(nodeId) === 'learner' && found.readmitting.includes(nodeId);
   return { ...found, learners: found.learners.filter((nodeId) => !isPassing(nodeId)) };
 }
 
@@ -219,10 +234,12 @@ async function tryHandOver(
   const { leader, voters } = found;
   if (step.voters.includes(leader) || handedOver.has(leader)) return undefined;
   handedOver.add(leader);
-  const { isReachable } = wishesOf(run, []);
+  const { isReachable } = wishesOf(run, found);
   const staying = voters.filter((nodeId) => step.voters.includes(nodeId) && isReachable(nodeId));
+  const preferred = staying.filter((nodeId) => run.successors?.includes(nodeId));
+  const choice = preferred.length > 0 ? preferred : staying;
   // Not all partitions get the same leader.
-  const successor = staying[partition.id % staying.length];
+  const successor = choice[partition.id % choice.length];
   if (successor === undefined) return undefined;
   await askLeader(run, partition, leader, { settles: false, successor });
   return `${leader} hands the leadership over`;

@@ -16,7 +16,9 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { SetMembersResult } from '../api.ts';
 import { badArgument } from '../bad-argument.ts';
+import { placedGoal } from '../balance/placing.ts';
 import { type Host, partitionOf } from '../host.ts';
+import { refreshMap } from '../map/committing.ts';
 import { checkUpgraded, commitRoster, refreshRoster } from '../roster/committing.ts';
 import type { WaitLimits } from '../wait.ts';
 import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
@@ -62,13 +64,16 @@ export async function setMembers(host: Host, request: SetMembersCall): Promise<S
   const leaving = host.roster.members.filter(({ nodeId }) => roles.get(nodeId) === 'removed');
   const removed = leaving.map(({ nodeId }) => nodeId);
   if (removed.length > 0) checkUpgraded(host, removed);
-  const goal: Goal = {
+  const exact: Goal = {
     partitions,
     replicaIds: new Map(host.replicaIds),
     roles: new Map(
       [...roles].map(([nodeId, role]) => [nodeId, role === 'removed' ? 'none' : role]),
     ),
   };
+  // A placement that was just committed counts too.
+  if (isForAll && roles.size > 0) await refreshMap(host, asking.limits);
+  const goal = isForAll ? await placedGoal(asking, exact) : exact;
   const plan = await planPartitions(asking, goal);
   if (request.isPlan) return { ...plan, removed };
   try {

@@ -3,6 +3,7 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import { isEverywhere, isRetired, partitionIdsOf } from '../../cluster/partition-map.ts';
+import { hasLabels } from '../../cluster/placement.ts';
 import {
   isJoining,
   memberNamed,
@@ -65,11 +66,15 @@ export function afterMove(host: Host, roster: Roster): Roster | undefined {
 async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promise<void> {
   const { host } = call;
   await refreshMap(host, call.limits);
-  const isMeant = (id: number): boolean => isEverywhere(host.map, id);
+  const role = phase === 'joiningAsVoter' ? 'voter' : 'learner';
+  // A voter gets its share of the other partitions from the balancer.
+  const isMeant = (id: number): boolean =>
+    role === 'voter'
+      ? isEverywhere(host.map, id)
+      : hasLabels(host.settings, host.map.entries.get(id)?.placement.labels ?? []);
   const partitions = partitionIdsOf(host.map)
     .filter(isMeant)
     .map((id) => partitionOf(host, id));
-  const role = phase === 'joiningAsVoter' ? 'voter' : 'learner';
   const goal: Goal = {
     partitions,
     roles: new Map([[nodeId, role]]),
@@ -77,7 +82,7 @@ async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promis
   };
   await changeWithNewPartitions(call, goal, isMeant);
   for (const partition of partitions) {
-    while (!hasReplica(partition) && !isRetired(host.map, partition.id))
+    while (!hasReplica(partition) && !isRetired(host.map, partition.id) && isMeant(partition.id))
       await pause(call, partition, `${nodeId} must catch up first`);
   }
   await commitRoster(call, (roster) =>

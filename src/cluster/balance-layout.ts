@@ -1,0 +1,47 @@
+// What plans of the balancer are made from, and what they consist of.
+
+import type { NodeId } from '../ports/node-id.ts';
+import type { MemberRole } from './member-plan.ts';
+import type { PlacedNode, PlacedPartition } from './placement.ts';
+
+export type MoveKind = 'leader' | 'replica';
+
+export interface LedPartition extends PlacedPartition {
+  readonly leader: NodeId;
+  /** Its load as a whole number that ignores noise (`load.ts`); 0 if it is quiet. */
+  readonly heat: number;
+  /** It counts, but cannot be changed now. */
+  readonly isFixed: boolean;
+  /** Nodes that it has lately left because of their load. It does not return merely to even things out. */
+  readonly left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId }[];
+}
+
+/** The cluster at one moment, without partition 0. */
+export interface Layout {
+  readonly nodes: readonly PlacedNode[];
+  readonly partitions: readonly LedPartition[];
+}
+
+export interface Move {
+  readonly kind: MoveKind;
+  /** As it is before the move. */
+  readonly partition: LedPartition;
+  readonly from: NodeId | undefined;
+  readonly to: NodeId | undefined;
+  /** The roles that change. */
+  readonly roles: ReadonlyMap<NodeId, MemberRole>;
+  /** Who leads afterwards. */
+  readonly leader: NodeId;
+  /** `rule`: the placement or the health of a node requires it. */
+  readonly cause: 'rule' | 'load' | 'number';
+  readonly reason: string;
+}
+
+export function afterMove({ partition, roles, leader }: Move): LedPartition {
+  const having = (role: MemberRole, present: readonly NodeId[]): NodeId[] =>
+    [...new Set([...present, ...roles.keys()])]
+      .filter((id) => (roles.get(id) ?? role) === role)
+      .sort();
+  const voters = having('voter', partition.voters);
+  return { ...partition, leader, voters, learners: having('learner', partition.learners) };
+}

@@ -1,0 +1,247 @@
+// Plans the moves of the balancer; pure functions. Rules come first. Every other move lowers a sum of squares over the nodes,
+// and raises none before it in this order: load of replicas, number of replicas, load of leaders, number of leaders. So
+// plans come to an end, and never return to a layout (docs/internals/balancer.md).
+
+import type { NodeId } from '../ports/node-id.ts';
+import {
+  afterMove,
+  type Layout,
+  type LedPartition,
+  type Move,
+  type MoveKind,
+} from './balance-layout.ts';
+import type { MemberRole } from './member-plan.ts';
+import {
+  addTo,
+  canElect,
+  isAvailable,
+  lowest,
+  mayVote,
+  type Nodes,
+  neighbourCount,
+  type PlacedNode,
+  scatter,
+  type Tally,
+} from './placement.ts';
+import { learnerRepair, type Repair, voterRepair, votersOf } from './placement-repair.ts';
+
+/** The share of a node's load by which it may exceed another's without any move. */
+const loadTolerance = 0.1;
+
+type Measure = 'load' | 'number';
+
+/** The layout after the moves so far. */
+interface Draft extends Nodes {
+  readonly movable: Set<LedPartition>;
+  /** Those of `movable` that may break a rule. */
+  readonly unchecked: Record<MoveKind, Set<LedPartition>>;
+  /** Members and placements that need no repair. Many partitions have the same. */
+  readonly sound: Set<string>;
+  readonly tallies: Record<MoveKind, Record<Measure, Tally>>;
+}
+
+/** A way to even out two nodes. */
+interface Shift {
+  readonly kind: MoveKind;
+  readonly measure: Measure;
+  readonly from: PlacedNode;
+  readonly to: PlacedNode;
+}
+
+/** The next moves in their order, at most `countMax`. Empty if nothing can be improved. */
+export function planBalance(layout: Layout, countMax: number): Move[] {
+  const draft = draftOf(layout);
+  const moves: Move[] = [];
+  while (moves.length < countMax) {
+    const move =
+      firstByRule(draft, 'leader') ??
+      firstByRule(draft, 'replica') ??
+      evenOut(draft, 'replica', [...draft.movable]) ??
+      evenOut(draft, 'leader', [...draft.movable]);
+    if (move === undefined) break;
+    moves.push(move);
+    count(draft, move.partition, -1);
+    count(draft, afterMove(move), 1);
+  }
+  return moves;
+}
+
+function draftOf({ nodes, partitions }: Layout): Draft {
+  const votes: Tally = new Map();
+  const draft: Draft = {
+    nodes,
+    votes,
+    movable: new Set(),
+    unchecked: { leader: new Set(), replica: new Set() },
+    sound: new Set(),
+    tallies: {
+      replica: { load: new Map(), number: votes },
+      leader: { load: new Map(), number: new Map() },
+    },
+  };
+  // Unfinished moves first, so that only one copy is under way.
+  const urgent = partitions.toSorted(
+    (a, b) => b.learners.length - a.learners.length || b.heat - a.heat,
+  );
+  for (const partition of urgent) count(draft, partition, 1);
+  return draft;
+}
+
+function count(
+  { tallies, movable, unchecked }: Draft,
+  partition: LedPartition,
+  sign: 1 | -1,
+): void {
+  for (const kind of ['replica', 'leader'] as const) {
+    addTo(tallies[kind].number, holders(partition, kind), sign);
+    if (partition.heat > 0)
+      addTo(tallies[kind].load, holders(partition, kind), sign * partition.heat);
+  }
+  for (const set of [movable, unchecked.leader, unchecked.replica]) {
+    if (sign < 0) set.delete(partition);
+    else if (!partition.isFixed) set.add(partition);
+  }
+}
+
+function holders({ voters, leader }: LedPartition, kind: MoveKind): readonly NodeId[] {
+  return kind === 'replica' ? voters : [leader];
+}
+
+function firstByRule(draft: Draft, kind: MoveKind): Move | undefined {
+  for (const partition of draft.unchecked[kind]) {
+    const move = kind === 'leader' ? relief(draft, partition) : repair(draft, partition);
+    if (move !== undefined) return move;
+    draft.unchecked[kind].delete(partition);
+  }
+  return undefined;
+}
+
+/** Takes the leadership from a node that is slow, or that should lead less than another voter. */
+function relief(draft: Draft, partition: LedPartition): Move | undefined {
+  const voters = votersOf(draft.nodes, partition);
+  const from = voters.find(({ nodeId }) => nodeId === partition.leader);
+  if (from === undefined || !isAvailable(from)) return undefined;
+  const better = voters.filter((node) => claimToLead(node) > claimToLead(from));
+  const to = bestLeader(draft, partition, better);
+  if (to === undefined) return undefined;
+  const reason = `${from.nodeId} ${from.state === 'slow' ? 'is slow' : `has a lower election priority than ${to}`}`;
+  return {
+    kind: 'leader',
+    partition,
+    from: from.nodeId,
+    to,
+    roles: new Map(),
+    leader: to,
+    cause: 'rule',
+    reason,
+  };
+}
+
+function claimToLead({ state, electionPriority }: PlacedNode): number {
+  return state === 'healthy' ? electionPriority : 0;
+}
+
+function bestLeader(
+  draft: Draft,
+  { heat }: LedPartition,
+  voters: readonly PlacedNode[],
+): NodeId | undefined {
+  const { load, number } = draft.tallies.leader;
+  return lowest(voters, (node) => [
+    -claimToLead(node),
+    Number(node.state === 'unreachable'),
+    -node.electionPriority,
+    heat * amountOf(load, node),
+    amountOf(number, node),
+  ])?.nodeId;
+}
+
+function repair(draft: Draft, partition: LedPartition): Move | undefined {
+  const { voters, learners, factor, labels } = partition;
+  const shape = `${voters} ${learners} ${factor} ${labels}`;
+  if (draft.sound.has(shape)) return undefined;
+  const ofVoters = voterRepair(draft, partition);
+  if (ofVoters !== undefined) return replicaMove(draft, partition, ofVoters);
+  const ofLearners = learnerRepair(draft, partition);
+  if (ofLearners === undefined) {
+    draft.sound.add(shape);
+    return undefined;
+  }
+  const begun = draft.nodes.filter(({ nodeId }) => nodeId === ofLearners.from);
+  return evenOut(draft, 'replica', [partition], begun) ?? replicaMove(draft, partition, ofLearners);
+}
+
+function replicaMove(draft: Draft, partition: LedPartition, change: Repair): Move {
+  const { leader } = partition;
+  const move: Move = { ...change, kind: 'replica', partition, leader, cause: 'rule' };
+  if (change.from !== leader) return move;
+  const voters = votersOf(draft.nodes, afterMove(move));
+  return { ...move, leader: bestLeader(draft, partition, voters) ?? leader };
+}
+
+/** A move of one of `partitions`, from the fullest node that has one to the emptiest that can take it. */
+function evenOut(
+  draft: Draft,
+  kind: MoveKind,
+  partitions: readonly LedPartition[],
+  targets: readonly PlacedNode[] = draft.nodes,
+): Move | undefined {
+  for (const measure of ['load', 'number'] as const) {
+    const tally = draft.tallies[kind][measure];
+    const gap = (a: PlacedNode, b: PlacedNode): number => amountOf(tally, a) - amountOf(tally, b);
+    const takers = targets.filter(({ state }) => state === 'healthy').sort(gap);
+    for (const from of draft.nodes.filter(isAvailable).sort(gap).reverse()) {
+      const emptier = takers.filter((to) => gap(from, to) > 1);
+      if (emptier.length === 0) break;
+      const held = partitions.filter((each) => holders(each, kind).includes(from.nodeId));
+      for (const to of emptier) {
+        const move = bestShift(draft, { kind, measure, from, to }, held);
+        if (move !== undefined) return move;
+      }
+    }
+  }
+  return undefined;
+}
+
+function bestShift(draft: Draft, shift: Shift, held: readonly LedPartition[]): Move | undefined {
+  const { kind, measure, from, to } = shift;
+  const { load, number } = draft.tallies[kind];
+  const gap = amountOf(load, from) - amountOf(load, to);
+  const tolerated = loadTolerance * amountOf(load, from);
+  const helps = ({ heat }: LedPartition): boolean =>
+    measure === 'load' ? heat > 0 && heat < gap - tolerated : heat === 0 || heat <= gap;
+  const position = draft.nodes.indexOf(to);
+  const partition = lowest(
+    held.filter((each) => helps(each) && isAllowed(draft, shift, each)),
+    ({ heat, leader, partitionId }) => [
+      measure === 'load' ? heat * (heat - gap) : heat,
+      Number(leader === from.nodeId),
+      scatter(partitionId, position),
+    ],
+  );
+  if (partition === undefined) return undefined;
+  const verb = kind === 'leader' ? 'leads' : 'holds';
+  const reason =
+    measure === 'load'
+      ? `${to.nodeId} ${verb} ${Math.round((100 * gap) / amountOf(load, from))}% less load than ${from.nodeId}`
+      : `${from.nodeId} ${verb} ${amountOf(number, from)} partitions, ${to.nodeId} ${verb} ${amountOf(number, to)}`;
+  const change = { from: from.nodeId, to: to.nodeId, roles: new Map<NodeId, MemberRole>(), reason };
+  if (kind === 'leader') return { ...change, kind, partition, leader: to.nodeId, cause: measure };
+  change.roles.set(from.nodeId, 'none').set(to.nodeId, 'voter');
+  return { ...replicaMove(draft, partition, change), cause: measure };
+}
+
+/** Whether no rule would undo the shift. */
+function isAllowed({ nodes }: Draft, { kind, from, to }: Shift, partition: LedPartition): boolean {
+  if (partition.left.some((each) => each.kind === kind && each.nodeId === to.nodeId)) return false;
+  const isVoter = partition.voters.includes(to.nodeId);
+  if (kind === 'leader') return isVoter && claimToLead(to) >= Math.max(1, claimToLead(from));
+  if (isVoter || !mayVote(to, partition)) return false;
+  const others = votersOf(nodes, partition).filter((node) => node !== from);
+  if (!others.every(isAvailable) || !canElect([to, ...others])) return false;
+  return neighbourCount(to, others) <= neighbourCount(from, others);
+}
+
+function amountOf(tally: Tally, { nodeId }: PlacedNode): number {
+  return tally.get(nodeId) ?? 0;
+}

@@ -1,0 +1,103 @@
+// Turns noisy measurements into verdicts that seldom change: how hot a partition is, and whether a node is slow. Pure
+// functions. The unit of time is the election timeout.
+
+import type { NodeId } from '../ports/node-id.ts';
+
+/** Per election timeout. */
+export interface Rates {
+  readonly writes: number;
+  readonly bytes: number;
+}
+
+/** Election timeouts over which rates are averaged. */
+const averagedElections = 10;
+/** So many bytes weigh as much as one more write. */
+const bytesPerWrite = 4_096;
+/** The least load that has heat 1, so that a nearly idle cluster is balanced by number alone. */
+const unitLoadMin = 20;
+/** The factor by which the load must differ from its heat before that changes. */
+const heatBand = 1.8;
+/** Units of load at which a partition becomes quiet, and at which it stops being so. */
+const quietBand = { below: 0.25, above: 0.6 } as const;
+
+/** The moving average after a sample that covers `elections`. */
+export function averaged(before: Rates | undefined, sample: Rates, elections: number): Rates {
+  if (before === undefined) return sample;
+  const share = elections / (elections + averagedElections);
+  return {
+    writes: before.writes + share * (sample.writes - before.writes),
+    bytes: before.bytes + share * (sample.bytes - before.bytes),
+  };
+}
+
+export interface Heated {
+  readonly rates: Rates | undefined;
+  readonly heat: number;
+}
+
+/** The next heat of each partition: about its load in multiples of the mean. */
+export function nextHeats(partitions: readonly Heated[]): number[] {
+  const loadOf = ({ rates }: Heated): number =>
+    rates ? rates.writes + rates.bytes / bytesPerWrite : 0;
+  const total = partitions.reduce((sum, each) => sum + loadOf(each), 0);
+  const unit = Math.max(unitLoadMin, total / partitions.length);
+  return partitions.map((each) => {
+    const units = loadOf(each) / unit;
+    const low = each.heat === 1 ? quietBand.below : each.heat / heatBand;
+    const high = each.heat === 0 ? quietBand.above : each.heat * heatBand;
+    return units >= low && units <= high ? each.heat : Math.round(units);
+  });
+}
+
+/** Mean delays of a node during one sample; undefined where nothing was measured. */
+export interface Delays {
+  readonly disk: number | undefined;
+  readonly eventLoop: number | undefined;
+}
+
+export interface Health {
+  /** Samples in a row in which it lagged behind the others. */
+  readonly strikes: number;
+  /** It counts as slow until this time. */
+  readonly slowUntil: number;
+  /** How long that is after its last bad sample. */
+  readonly probation: number;
+}
+
+export const goodHealth: Health = { strikes: 0, slowUntil: -Infinity, probation: 0 };
+
+export const healthLimits = {
+  /** A node lags if its delay exceeds this multiple of the others' median, plus `delayMin`. */
+  lagFactor: 3,
+  delayMin: 0.02,
+  strikesMax: 3,
+  probationMin: 60,
+  probationMax: 3_840,
+} as const;
+
+/** What is much slower on this node than on most others, if anything. */
+export function lagOf(
+  samples: ReadonlyMap<NodeId, Delays>,
+  nodeId: NodeId,
+): keyof Delays | undefined {
+  return (['disk', 'eventLoop'] as const).find((part) => {
+    const others = [...samples].flatMap(([id, delays]) =>
+      id === nodeId ? [] : (delays[part] ?? []),
+    );
+    const median = others.sort((a, b) => a - b)[Math.floor(others.length / 2)] ?? Infinity;
+    return (
+      (samples.get(nodeId)?.[part] ?? 0) > healthLimits.lagFactor * median + healthLimits.delayMin
+    );
+  });
+}
+
+/** The health after one more sample. A node may be slow only while it leads, so each relapse doubles its probation. */
+export function nextHealth(health: Health, isLagging: boolean, now: number): Health {
+  const { strikesMax, probationMin, probationMax } = healthLimits;
+  const strikes = isLagging ? health.strikes + 1 : 0;
+  if (strikes < strikesMax) return { ...health, strikes };
+  let { probation } = health;
+  if (now > health.slowUntil + probationMax) probation = probationMin;
+  else if (now >= health.slowUntil) probation = Math.min(2 * probation, probationMax);
+  return { strikes, slowUntil: now + probation, probation };
+}

@@ -1,0 +1,97 @@
+// The next change that brings one partition closer to its placement, and what no change can put right; pure functions.
+
+import type { NodeId } from '../ports/node-id.ts';
+import type { Move } from './balance-layout.ts';
+import type { MemberRole } from './member-plan.ts';
+import {
+  bestVoters,
+  canElect,
+  hasLabels,
+  hasReachableMajority,
+  isAvailable,
+  lowest,
+  mayVote,
+  type Nodes,
+  type PlacedNode,
+  type PlacedPartition,
+  roleIn,
+  shouldLearn,
+} from './placement.ts';
+
+export type Repair = Pick<Move, 'from' | 'to' | 'roles' | 'reason'>;
+
+/** Adds, removes or replaces one voter. */
+export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | undefined {
+  const present = votersOf(all.nodes, partition);
+  const best = bestVoters(all, partition);
+  const to = best.find((node) => !present.includes(node) && isAvailable(node));
+  const grown = to === undefined ? present : [...present, to];
+  const spare = grown.length > best.length ? present.filter((node) => !best.includes(node)) : [];
+  const from = lowest(spare, (node) => [
+    Number(node.state !== 'unreachable'),
+    -(all.votes.get(node.nodeId) ?? 0),
+  ]);
+  const after = grown.filter((node) => node !== from);
+  if ((from ?? to) === undefined || !hasReachableMajority(after)) return undefined;
+  if (canElect(present) && !canElect(after)) return undefined;
+  const roles = new Map<NodeId, MemberRole>();
+  if (to !== undefined) roles.set(to.nodeId, 'voter');
+  if (from !== undefined) roles.set(from.nodeId, shouldLearn(from, partition) ? 'learner' : 'none');
+  let reason = `the number of its voters is ${present.length} and should be ${best.length}`;
+  if (from !== undefined && to !== undefined)
+    reason = canElect(present) ? 'its voters can be spread better over the zones' : noCampaign;
+  return {
+    from: from?.nodeId,
+    to: to?.nodeId,
+    roles,
+    reason: (from && flawOf(from, partition)) ?? reason,
+  };
+}
+
+const noCampaign = 'all its voters have election priority 0';
+
+function flawOf(node: PlacedNode, { labels }: PlacedPartition): string | undefined {
+  const { nodeId } = node;
+  if (node.state === 'leaving') return `${nodeId} is leaving`;
+  if (node.isLost) return `${nodeId} has been unreachable for too long`;
+  if (!hasLabels(node, labels)) return `${nodeId} lacks a label of ${labels.join(', ')}`;
+  return node.role === 'voter' ? undefined : `${nodeId} does not vote in partition 0`;
+}
+
+/** Adds or removes one learner. Nodes that vote in partition 0 are learners elsewhere only during a move. */
+export function learnerRepair({ nodes }: Nodes, partition: PlacedPartition): Repair | undefined {
+  for (const node of nodes) {
+    const { nodeId } = node;
+    const role = roleIn(partition, nodeId);
+    if (role === 'none' && shouldLearn(node, partition) && isAvailable(node)) {
+      const reason = `${nodeId} is a learner of the cluster`;
+      return { from: undefined, to: nodeId, roles: new Map([[nodeId, 'learner']]), reason };
+    }
+    if (role !== 'learner' || node.state === 'joining') continue;
+    if (node.role !== 'voter' && hasLabels(node, partition.labels)) continue;
+    const reason = flawOf(node, partition) ?? `an unfinished move to ${nodeId} is given up`;
+    return { from: nodeId, to: undefined, roles: new Map([[nodeId, 'none']]), reason };
+  }
+  return undefined;
+}
+
+/** Why these nodes cannot give the partition its placement. */
+export function shortage(
+  nodes: readonly PlacedNode[],
+  partition: PlacedPartition,
+): string | undefined {
+  const { factor, labels } = partition;
+  const able = nodes.filter((node) => mayVote(node, partition));
+  const which = labels.length === 0 ? '' : ` with the labels ${labels.join(', ')}`;
+  if (able.length < Math.max(1, factor))
+    return `too few voting nodes${which}: ${able.length} of ${Math.max(1, factor)}`;
+  if (!canElect(able)) return `all voting nodes${which} have election priority 0`;
+  const zoneCount = new Set(able.map((node) => node.zone ?? node)).size;
+  return zoneCount < factor
+    ? `too few zones${which}: ${zoneCount} for ${factor} voters`
+    : undefined;
+}
+
+export function votersOf(nodes: readonly PlacedNode[], { voters }: PlacedPartition): PlacedNode[] {
+  return nodes.filter(({ nodeId }) => voters.includes(nodeId));
+}

@@ -1,0 +1,187 @@
+// Which nodes should hold one partition: as many as its factor says, with its labels, in different zones. Pure functions,
+// shared by new partitions, changes of the members and the balancer, so that those agree (docs/internals/balancer.md).
+
+import type { NodeId } from '../ports/node-id.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { MemberRole } from './member-plan.ts';
+import type { Placement, Policy, Site } from './partition-map.ts';
+
+/** `joining`: also during a readmission. */
+export const nodeStates = ['healthy', 'slow', 'unreachable', 'joining', 'leaving'] as const;
+
+export interface PlacedNode extends Site {
+  /** In partition 0. Its voters share the votes of the other partitions, and its learners follow them all. */
+  readonly role: MemberRole;
+  readonly state: (typeof nodeStates)[number];
+  /** Unreachable for so long that others take its replicas. */
+  readonly isLost: boolean;
+  readonly electionPriority: number;
+}
+
+/** A placement, completed by the settings of the cluster. */
+export interface Demand {
+  /** 0: all nodes. */
+  readonly factor: number;
+  readonly labels: readonly string[];
+}
+
+export interface PlacedPartition extends Demand {
+  readonly partitionId: PartitionId;
+  readonly voters: readonly NodeId[];
+  readonly learners: readonly NodeId[];
+}
+
+/** A number for each node; 0 for one that is missing. */
+export type Tally = Map<NodeId, number>;
+
+export interface Nodes {
+  readonly nodes: readonly PlacedNode[];
+  /** In how many partitions each of them votes. */
+  readonly votes: Tally;
+}
+
+export function addTo(tally: Tally, nodeIds: readonly NodeId[], amount: number): void {
+  for (const nodeId of nodeIds) tally.set(nodeId, (tally.get(nodeId) ?? 0) + amount);
+}
+
+export function demandOf(policy: Policy, { replicationFactor, labels }: Placement): Demand {
+  return { factor: replicationFactor ?? policy.replicationFactor ?? 0, labels };
+}
+
+export function hasLabels(node: Pick<Site, 'labels'>, labels: readonly string[]): boolean {
+  return labels.every((label) => node.labels.includes(label));
+}
+
+export function mayVote(node: PlacedNode, { labels }: Demand): boolean {
+  return node.role === 'voter' && hasLabels(node, labels);
+}
+
+export function shouldLearn(node: PlacedNode, { labels }: Demand): boolean {
+  return node.role === 'learner' && hasLabels(node, labels);
+}
+
+/** Whether the node can take a replica now. */
+export function isAvailable({ state }: PlacedNode): boolean {
+  return state === 'healthy' || state === 'slow';
+}
+
+export function hasReachableMajority(voters: readonly PlacedNode[]): boolean {
+  return 2 * voters.filter(({ state }) => state === 'unreachable').length < voters.length;
+}
+
+/** How many of `others` are in the node's zone. A node without a zone shares none. */
+export function neighbourCount({ zone }: PlacedNode, others: readonly PlacedNode[]): number {
+  return zone === undefined ? 0 : others.filter((other) => other.zone === zone).length;
+}
+
+export function canElect(voters: readonly PlacedNode[]): boolean {
+  return voters.some(({ electionPriority }) => electionPriority > 0);
+}
+
+export function roleIn(
+  { voters, learners }: Pick<PlacedPartition, 'voters' | 'learners'>,
+  nodeId: NodeId,
+): MemberRole {
+  if (voters.includes(nodeId)) return 'voter';
+  return learners.includes(nodeId) ? 'learner' : 'none';
+}
+
+/**
+ * The best voters for the partition, with as few changes as possible. A voter that should go stays while no node can take
+ * its place. Nodes that are not available are added only if there are no others.
+ *
+ * @param kept voters that stay in any case
+ */
+export function bestVoters(
+  { nodes, votes }: Nodes,
+  partition: PlacedPartition,
+  kept: readonly NodeId[] = [],
+): PlacedNode[] {
+  const { factor, voters, learners, partitionId } = partition;
+  const count = factor || nodes.filter((node) => mayVote(node, partition)).length || voters.length;
+  const chosen = nodes.filter(({ nodeId }) => kept.includes(nodeId));
+  const rest = new Set(
+    nodes.filter((node) => mayVote(node, partition) || voters.includes(node.nodeId)),
+  );
+  for (const node of chosen) rest.delete(node);
+  const rank = (node: PlacedNode): number[] => [
+    unfitness(node, partition),
+    Number(node.electionPriority === 0 && !canElect(chosen)),
+    neighbourCount(node, chosen),
+    Number(!voters.includes(node.nodeId)),
+    // Whoever continues a move chooses the node that has begun to catch up.
+    Number(!learners.includes(node.nodeId)),
+    Number(node.state === 'unreachable'),
+    Number(node.state !== 'healthy'),
+    votes.get(node.nodeId) ?? 0,
+    scatter(partitionId, nodes.indexOf(node)),
+  ];
+  while (chosen.length < count) {
+    const next = lowest(rest, rank);
+    if (next === undefined) break;
+    rest.delete(next);
+    chosen.push(next);
+  }
+  return chosen;
+}
+
+function unfitness(node: PlacedNode, partition: PlacedPartition): number {
+  if (!partition.voters.includes(node.nodeId)) return isAvailable(node) ? 0 : 3;
+  if (node.isLost && partition.factor > 0) return 2;
+  return mayVote(node, partition) ? 0 : 1;
+}
+
+/** Breaks ties differently for each partition, so that the same nodes do not always end up together. */
+export function scatter(partitionId: PartitionId, position: number): number {
+  const mixed = Math.imul(partitionId, 0x9e37_79b1) ^ Math.imul(position + 1, 0x85eb_ca6b);
+  return Math.imul(mixed ^ (mixed >>> 15), 0xc2b2_ae35);
+}
+
+/** The first item with the lowest rank. The first number in which two ranks differ decides. */
+export function lowest<Item>(
+  items: Iterable<Item>,
+  rankOf: (item: Item) => readonly number[],
+): Item | undefined {
+  let best: Item | undefined;
+  let bestRank: readonly number[] = [];
+  for (const item of items) {
+    const rank = rankOf(item);
+    const at = rank.findIndex((value, position) => value !== bestRank[position]);
+    if (at < 0 || (rank[at] ?? 0) > (bestRank[at] ?? Infinity)) continue;
+    best = item;
+    bestRank = rank;
+  }
+  return best;
+}
+
+/**
+ * What roles in the whole cluster mean for one placed partition. A voter that goes is replaced. A node that becomes a voter
+ * of the cluster gets a vote here only if one is missing.
+ *
+ * @param present the nodes with their roles before the change
+ */
+export function placedRoles(
+  present: Nodes,
+  partition: PlacedPartition,
+  wanted: ReadonlyMap<NodeId, MemberRole>,
+): Map<NodeId, MemberRole> {
+  const roles = new Map<NodeId, MemberRole>();
+  const voters = partition.voters.filter((nodeId) => (wanted.get(nodeId) ?? 'voter') === 'voter');
+  for (const node of present.nodes) {
+    const role = wanted.get(node.nodeId);
+    if (role === undefined || voters.includes(node.nodeId)) continue;
+    // If it is a learner here, a move or a merge is under way.
+    if (role === 'voter' && node.role === 'voter') continue;
+    const learns = role === 'learner' && hasLabels(node, partition.labels);
+    roles.set(node.nodeId, learns ? 'learner' : 'none');
+  }
+  const nodes = present.nodes.map((node) => ({
+    ...node,
+    role: wanted.get(node.nodeId) ?? node.role,
+  }));
+  const best = bestVoters({ ...present, nodes }, { ...partition, voters }, voters);
+  for (const [at, { nodeId }] of best.entries()) {
+    if (at < partition.voters.length || wanted.has(nodeId)) roles.set(nodeId, 'voter');
+  }
+  return roles;
+}
