@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { decodeQuestion } from '../../src/node/joining/questions.ts';
 import type { Transport } from '../../src/ports/transport.ts';
+import { memoryWal } from '../../src/wal/memory.ts';
 import { membersOf, through } from '../support/changing-cluster.ts';
 import { withoutRoster } from '../support/earlier-version.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
@@ -114,4 +115,103 @@ test('no cluster is formed beside a node of an earlier version', async () => {
   await cluster.run(10 * electionMs);
   assert.equal(clusterIds(cluster).length, 1);
   assert.match(lastReason(cluster, 'd'), /a cluster may exist already.*earlier version/);
+});
+
+/** b, c and d meet through a, and form the cluster while it is down. */
+async function formWithoutA(cluster: NodeCluster): Promise<void> {
+  begin(cluster, 'abcd', 'a');
+  await cluster.run(electionMs);
+  await cluster.crash('a');
+  await cluster.until(() => clusterIds(cluster).length === 3, 'three nodes are open');
+  await cluster.run(5 * electionMs);
+}
+
+/** Lets a propose, and crashes another node before that hears of the result. */
+async function proposeAndCrash(
+  cluster: NodeCluster,
+  { seeds, crashed }: { readonly seeds: string; readonly crashed: string },
+): Promise<void> {
+  const inner = cluster.network.transport();
+  const transport: Transport = {
+    ...inner,
+    async ask(endpoint, question) {
+      if (decodeQuestion(question).kind === 'chosen') cluster.isolate([crashed], 'cut');
+      return must(await inner.ask?.(endpoint, question), 'the transport asks');
+    },
+  };
+  await cluster.open('a', { bootstrapExpect: 3, transport, ...through(cluster, seeds) });
+  assert.equal(cluster.seat(crashed).node, undefined);
+  await cluster.crash(crashed);
+  cluster.network.heal();
+}
+
+test('the node through which the others met joins the cluster that they formed without it', async () => {
+  await using cluster = nodeCluster({ nodes: 4 });
+  await formWithoutA(cluster);
+  begin(cluster, 'a', 'a');
+  await formed(cluster);
+});
+
+test('a first member that missed the decision is found by members that have moved', async () => {
+  await using cluster = nodeCluster();
+  begin(cluster, 'bc', 'c');
+  await proposeAndCrash(cluster, { seeds: 'c', crashed: 'c' });
+  await cluster.run(5 * electionMs);
+  for (const nodeId of 'ab') await cluster.close(nodeId);
+  await cluster.open('a', { listen: '127.0.0.1:11', ...through(cluster, 'c') });
+  await cluster.open('b', { listen: '127.0.0.1:12', ...through(cluster, 'c') });
+  begin(cluster, 'c', 'abc');
+  await formed(cluster);
+});
+
+test('a node that missed the decision asks the members of the record that it has accepted', async () => {
+  await using cluster = nodeCluster({ nodes: 4 });
+  begin(cluster, 'bcd', 'a');
+  await proposeAndCrash(cluster, { seeds: 'bc', crashed: 'd' });
+  cluster.begin('d', { bootstrapExpect: 3, join: ['127.0.0.1:99'] }).catch(() => {});
+  await formed(cluster);
+});
+
+test('members do not draw in a node for another cluster at an address that they still list', async () => {
+  await using cluster = nodeCluster({ nodes: 5 });
+  await formWithoutA(cluster);
+  for (const options of [
+    through(cluster, 'e'),
+    { bootstrapExpect: 3, ...through(cluster, 'ae') },
+    { bootstrapExpect: 2 },
+    { bootstrapExpect: 3, partitions: 4 },
+    { nodeId: 'b', wal: memoryWal(), ...through(cluster, 'e') },
+  ]) {
+    const opening = cluster.begin('a', { ...options, joinTimeoutMs: 25 * electionMs });
+    assert.equal((await cluster.driveFailure(opening)).code, 'JOIN_TIMEOUT');
+  }
+  const other = await cluster.open('e', { bootstrapExpect: 1 });
+  // Its admission waits, so that it hears from both clusters.
+  const unreachable = { advertise: '127.0.0.1:99', joinTimeoutMs: 25 * electionMs };
+  const opening = cluster.begin('a', { ...unreachable, ...through(cluster, 'e') });
+  assert.equal((await cluster.driveFailure(opening)).code, 'JOIN_TIMEOUT');
+  const node = await cluster.open('a', through(cluster, 'e'));
+  assert.equal(node.status().clusterId, other.status().clusterId);
+});
+
+test('a member that misses no peer asks only addresses without a member, rarely and silently', async () => {
+  await using cluster = nodeCluster({ nodes: 4 });
+  await formWithoutA(cluster);
+  const inner = cluster.network.transport();
+  const asked: string[] = [];
+  const transport: Transport = {
+    ...inner,
+    async ask(endpoint, question) {
+      asked.push(endpoint);
+      return must(await inner.ask?.(endpoint, question), 'the transport asks');
+    },
+  };
+  await cluster.restart('b', { transport, ...through(cluster, 'abcd') });
+  await cluster.run(10 * electionMs);
+  const { observed } = cluster.seat('b');
+  asked.length = 0;
+  observed.length = 0;
+  await cluster.run(40 * electionMs);
+  assert.deepEqual(asked, through(cluster, 'aa').join);
+  assert.deepEqual(observed, []);
 });

@@ -1,4 +1,4 @@
-// Finds a cluster for a node with an empty directory. In rounds, it asks every endpoint that it knows. If members answer,
+// Finds a cluster for a node with an empty directory. In rounds, it looks for other nodes (`search.ts`). If members answer,
 // it asks them for admission until their roster has it; if none does, it may form a cluster (`founding.ts`). The node
 // gets its replicas later, as a member (`roster/own-entry.ts`).
 
@@ -9,8 +9,9 @@ import { wiped } from '../formation/admissions.ts';
 import { checkPartitions, type FirstState } from '../formation/first-state.ts';
 import { chosenGenesis, clusterIdOf } from '../formation/genesis-record.ts';
 import { tryFound } from './founding.ts';
-import { askAll, type Newcomer, noteHint } from './newcomer.ts';
+import { askAll, type Newcomer } from './newcomer.ts';
 import type { Heard, MemberAnswer } from './questions.ts';
+import { type Leads, lookUpAll } from './search.ts';
 
 /** What a round ends with: the cluster, or the error to give if the time is over. */
 type Outcome = FirstState | KommanderError;
@@ -32,9 +33,11 @@ export async function findCluster(
   const { clock, tickMs, electionTicks, joinTimeoutMs, join = [] } = newcomer.settings;
   const deadlineMs = clock.monotonicMs() + joinTimeoutMs;
   const log = waitLog(newcomer);
+  const named = new Set<Endpoint>();
   try {
     for (;;) {
-      const outcome = founded(newcomer) ?? (await runRound(newcomer, [...join, ...discovered()]));
+      const listed = [...join, ...discovered()];
+      const outcome = founded(newcomer) ?? (await runRound(newcomer, { listed, named }));
       if (newcomer.failure !== undefined) throw newcomer.failure;
       if (!isKommanderError(outcome)) return outcome;
       if (clock.monotonicMs() >= deadlineMs) throw outcome;
@@ -77,8 +80,8 @@ function founded({ chosen, settings, pledge }: Newcomer): FirstState | undefined
   return { genesis: chosenGenesis(chosen), roster: chosen, endpoints: new Map() };
 }
 
-async function runRound(newcomer: Newcomer, listed: readonly Endpoint[]): Promise<Outcome> {
-  const { others, errors } = await lookUpAll(newcomer, listed);
+async function runRound(newcomer: Newcomer, leads: Leads): Promise<Outcome> {
+  const { others, errors } = await lookUpAll(newcomer, leads);
   const members = others.filter((other) => other.kind === 'member');
   if (members.length > 0) return askMembers(newcomer, members);
   const [error] = errors;
@@ -93,33 +96,6 @@ async function runRound(newcomer: Newcomer, listed: readonly Endpoint[]): Promis
     ? await tryFound(newcomer, newcomers, errors.length)
     : 'no member of a cluster has answered';
   return waiting(error === undefined ? reason : `${reason} (${error.message})`);
-}
-
-/** @returns the other nodes, each once, and why listed endpoints did not answer */
-async function lookUpAll(
-  newcomer: Newcomer,
-  listed: readonly Endpoint[],
-): Promise<{ readonly others: readonly Heard[]; readonly errors: readonly KommanderError[] }> {
-  const { endpoint, hints, pledge, settings } = newcomer;
-  const endpoints = [...new Set([...listed, ...hints])].filter((each) => each !== endpoint);
-  hints.clear();
-  const answers = await askAll(newcomer, endpoints, { kind: 'lookup', endpoint });
-  const others = new Map<string, Heard>();
-  const errors: KommanderError[] = [];
-  for (const [at, answer] of answers.entries()) {
-    if (isKommanderError(answer)) {
-      if (listed.some((each) => each === endpoints[at])) errors.push(answer);
-      continue;
-    }
-    // This node itself, under another name of its address.
-    if (answer.kind === 'newcomer' && answer.pledge.nonce === pledge.nonce) continue;
-    if (answer.nodeId === settings.nodeId) throw idTaken(answer);
-    const cluster = answer.kind === 'member' ? answer.genesis.recordHash : '';
-    others.set(`${answer.nodeId} ${cluster}`, answer);
-    for (const hint of answer.endpoints.values()) noteHint(newcomer, hint);
-  }
-  newcomer.reached = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
-  return { others: [...others.values()], errors };
 }
 
 async function askMembers(
@@ -170,12 +146,5 @@ function waiting(reason: string): KommanderError {
   return new KommanderError(
     `this node has not joined a cluster in time: ${reason}; start it again with the same directory to continue`,
     { code: 'JOIN_TIMEOUT', details: { reason } },
-  );
-}
-
-function idTaken({ nodeId, askedAt: endpoint }: Heard): KommanderError {
-  return new KommanderError(
-    `the node id "${nodeId}" is taken by the node at ${endpoint}; choose another id, or remove that node first`,
-    { code: 'NODE_ID_TAKEN', details: { nodeId, endpoint } },
   );
 }

@@ -28,7 +28,7 @@ export interface Newcomer {
   mayFound: boolean;
   /** The record that a quorum has accepted. */
   chosen: SystemState | undefined;
-  /** Endpoints that other nodes have named, to be asked in the next round. At most `memberCountMax`. */
+  /** Endpoints of the nodes that have called, to be asked in the next round. At most `memberCountMax`. */
   readonly hints: Set<Endpoint>;
   /** The nodes that answered in the last round. */
   reached: ReadonlyMap<NodeId, Endpoint>;
@@ -42,7 +42,7 @@ export async function answerAsNewcomer(
 ): Promise<NewcomerAnswer> {
   const { settings } = newcomer;
   if (question.kind === 'lookup' && question.endpoint !== undefined)
-    noteHint(newcomer, question.endpoint);
+    noteHint(newcomer.hints, question.endpoint);
   if (question.kind === 'chosen') {
     newcomer.chosen ??= question.record;
   }
@@ -88,7 +88,8 @@ export function writePledge(wal: Wal, nodeId: NodeId, pledge: Pledge): Promise<v
   return wal.write({ writes: [], meta, sync: true });
 }
 
-export function noteHint({ hints }: Newcomer, endpoint: Endpoint): void {
+/** Keeps at most `memberCountMax`. */
+export function noteHint(hints: Set<Endpoint>, endpoint: Endpoint): void {
   if (hints.size < memberCountMax) hints.add(endpoint);
 }
 

@@ -24,7 +24,7 @@ export interface JoinQuestion {
 }
 
 export type Question =
-  /** Only asks. A node without a cluster adds its endpoint, so that others like it can ask back. */
+  /** Only asks. The caller adds its endpoint, so that a node without a cluster can ask back. */
   | { readonly kind: 'lookup'; readonly endpoint: Endpoint | undefined }
   | JoinQuestion
   /** The steps by which new nodes agree on a genesis record (`cluster/pledge.ts`). */

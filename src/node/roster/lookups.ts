@@ -1,6 +1,6 @@
 // Asks other endpoints for the roster when no peer can be expected to bring it. Members do not call a removed node, nor one
 // whose address they do not know. So this is how a node that was down learns that it was removed, or where the others
-// are now, also from a discovery that finds only addresses.
+// are now, also from a discovery that finds only addresses. It is also how a new node that knows no member hears of one.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Endpoint } from '../../ports/transport.ts';
@@ -9,10 +9,13 @@ import { noteEndpoint, ownEndpoint } from '../formation/endpoints.ts';
 import { clusterIdOf } from '../formation/genesis-record.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { askNode, type Heard, type MemberAnswer } from '../joining/questions.ts';
+import { isFoundedTogether } from '../joining/search.ts';
 import { hearRoster } from './adoption.ts';
 
 /** Endpoints that are asked at a time. The next call continues with the others. */
 const lookupsMax = 3;
+/** Election timeouts between the lookups of a node that misses nothing. Even: `lookAround` is called every two. */
+const idleElections = 20;
 
 export function lookAround(host: Host): void {
   const endpoints = worthAsking(host);
@@ -35,7 +38,10 @@ function worthAsking(host: Host): Endpoint[] {
   const { raft } = partitionOf(host, 0);
   const isLed = raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks;
   const isInformed = isLed || raft.role === Role.leader;
-  if (isInformed && host.reachable.size === host.replicaIds.size - 1) return [];
+  const isIdle = isInformed && host.reachable.size === host.replicaIds.size - 1;
+  const isDue = host.tickCount % (idleElections * host.settings.electionTicks) === 0;
+  // The node through which the first members met may still wait, and know none of them.
+  if (isIdle && !(isDue && isFoundedTogether(host.genesis))) return [];
   const listed = [...host.discovered, ...host.roster.members].flatMap((one) => one.endpoint ?? []);
   const endpoints = new Set([...listed, ...(host.settings.join ?? [])]);
   for (const [peer, endpoint] of host.endpoints) {
@@ -43,7 +49,8 @@ function worthAsking(host: Host): Endpoint[] {
     if (isInformed && host.reachable.has(peer)) endpoints.delete(endpoint);
     else endpoints.add(endpoint);
   }
-  return [...endpoints].filter((endpoint) => endpoint !== ownEndpoint(host));
+  const own = ownEndpoint(host);
+  return [...endpoints].filter((endpoint) => endpoint !== own);
 }
 
 /** Asks the first endpoints of the option `join`: they may belong to another cluster than the data directory does. */
@@ -60,7 +67,7 @@ export function checkJoinOption(host: Host): void {
 }
 
 function lookUp(host: Host, endpoint: Endpoint, onAnswer?: (answer: Heard) => void): void {
-  askNode(host.transport, endpoint, { kind: 'lookup', endpoint: undefined })
+  askNode(host.transport, endpoint, { kind: 'lookup', endpoint: ownEndpoint(host) })
     .then((answer) => {
       if (host.state === 'closing' || host.state === 'closed' || host.state === 'failed') return;
       if (isKommanderError(answer)) return;
