@@ -258,6 +258,7 @@ export const hostDecoders: readonly Decoder[] = [
       }),
       encodeAnswer({
         kind: 'newcomer',
+        keyRouting: 'prefix',
         endpoints,
         pledge,
         expectedCount: 3,

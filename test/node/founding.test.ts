@@ -215,3 +215,17 @@ test('a member that misses no peer asks only addresses without a member, rarely 
   assert.deepEqual(asked, through(cluster, 'aa').join);
   assert.deepEqual(observed, []);
 });
+
+test('nodes form a cluster only with the same routing of keys, and it keeps that', async () => {
+  await using cluster = nodeCluster({ settings: { keyRouting: 'prefix' } });
+  begin(cluster, 'ab', 'a');
+  cluster
+    .begin('c', { bootstrapExpect: 3, keyRouting: 'key', ...through(cluster, 'a') })
+    .catch(() => {});
+  await cluster.run(10 * electionMs);
+  assert.match(lastReason(cluster, 'a'), /"c" routes by key, this node by prefix/);
+  await cluster.crash('c');
+  begin(cluster, 'c', 'a');
+  await formed(cluster);
+  assert.equal(cluster.node('c').partitionMap().keyRouting, 'prefix');
+});

@@ -142,3 +142,16 @@ test('partition 0 makes a checkpoint after 256 versions of the map', async () =>
   );
   assert.equal((await cluster.restart('a')).partitionMap().version, 256);
 });
+
+test('a node of an earlier version is not admitted once the map has changed', async () => {
+  await using cluster = await counterCluster({ nodes: 2, firstMembers: 1 });
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  const transport = withoutMap(cluster.network.transport());
+  const joining = cluster.open('b', {
+    join: [cluster.seat('a').endpoint],
+    transport,
+    joinTimeoutMs: 500,
+  });
+  await assert.rejects(joining, { code: 'JOIN_TIMEOUT', message: /upgrade this node/ });
+  assert.equal(cluster.node('a').status().roster.length, 1);
+});

@@ -1,6 +1,8 @@
 // A node of an earlier version, as its peers see it: it does not know one of the library's own types.
 
+import { must } from '../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
+import { decodeAnswer, encodeAnswer } from '../../src/node/joining/questions.ts';
 import type { Transport } from '../../src/ports/transport.ts';
 
 /** Renames what arrives of `type` to a type of the library that no node has ever heard of. */
@@ -46,6 +48,21 @@ export function withoutRoster(transport: Transport): Transport {
 export function withoutMap(transport: Transport): Transport {
   return {
     ...transport,
+    open: (context) =>
+      transport.open({
+        ...context,
+        get identity() {
+          return context.identity;
+        },
+        async answer(from, question) {
+          const answer = decodeAnswer(
+            must(await context.answer?.(from, question), 'a node answers'),
+          );
+          return encodeAnswer(
+            answer.kind === 'member' ? answer : { ...answer, keyRouting: undefined },
+          );
+        },
+      }),
     send(peer, lane, { timestamp, items }, sent) {
       const earlier = items.map((item) =>
         item.kind === 'genesis' ? { ...item, mapVersion: undefined } : item,

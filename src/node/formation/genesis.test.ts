@@ -90,7 +90,12 @@ test('partition 0 restores members and partition map from its snapshot, not from
   await systemMachine(holder as unknown as Host).restore?.(
     snapshotDataOf(await bytesOfSnapshot(source)),
   );
-  assert.deepEqual(holder, { system: replicated, roster: replicated, isSystemKnown: true });
+  assert.deepEqual(holder, {
+    system: replicated,
+    roster: replicated,
+    map: system.map,
+    isSystemKnown: true,
+  });
 });
 
 test('the stored form of a genesis record does not change', () => {

@@ -72,6 +72,11 @@ async function admit(
       attempt.problem = `members cannot reach this node at ${endpoint} (${why}); check the option advertise (--advertise)`;
       return;
     }
+    if (echo.keyRouting === undefined && host.map.version > 0) {
+      attempt.problem =
+        "the cluster's partitions have changed, which its version cannot follow; upgrade this node";
+      return;
+    }
     const { removedIdMax } = host.roster;
     await commitRoster(backgroundCall(host), (roster) => {
       // Another member may have admitted it, and it may even have been removed since. If not, it asks again.

@@ -24,13 +24,21 @@ export async function tryFound(
   others: readonly Acceptor[],
   silentCount: number,
 ): Promise<string> {
-  const { nodeId, bootstrapExpect: expectedCount, partitions } = newcomer.settings;
+  const {
+    nodeId,
+    bootstrapExpect: expectedCount,
+    partitions,
+    keyRouting = 'key',
+  } = newcomer.settings;
   const willing = others.filter((other) => other.expectedCount > 0);
   const odd = willing.find(
     (other) => other.expectedCount !== expectedCount || other.partitionCount !== partitions,
   );
   if (odd !== undefined)
     return `"${odd.nodeId}" expects ${odd.expectedCount} nodes and ${odd.partitionCount} partitions, this node ${expectedCount} and ${partitions}: give all nodes the same options`;
+  const stranger = willing.find((each) => (each.keyRouting ?? 'key') !== keyRouting);
+  if (stranger !== undefined)
+    return `"${stranger.nodeId}" routes by ${stranger.keyRouting ?? 'key'}, this node by ${keyRouting}: give all nodes the same options`;
   const names = [nodeId, ...willing.map((other) => other.nodeId)].sort();
   const quorum = foundingQuorum({ expectedCount, knownCount: names.length + silentCount });
   const isOwnTurn = takeTurn(newcomer, names);
@@ -96,7 +104,7 @@ function recordOf({ settings }: Newcomer, promises: readonly Acceptor[]): System
   const first = promises.slice(0, settings.bootstrapExpect);
   const endpoints = new Map(first.map((each) => [each.nodeId, each.endpoints.get(each.nodeId)]));
   const nonces = new Map(first.map((each) => [each.nodeId, each.pledge.nonce]));
-  const state = genesisState(endpoints, settings.partitions);
+  const state = genesisState(endpoints, settings.partitions, settings.keyRouting);
   const members = state.members.map((each) => ({ ...each, nonce: nonces.get(each.nodeId) }));
   return { ...state, version: 1, members };
 }

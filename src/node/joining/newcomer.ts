@@ -54,6 +54,7 @@ export async function answerAsNewcomer(
     pledge: newcomer.pledge,
     expectedCount: settings.bootstrapExpect,
     partitionCount: settings.partitions,
+    keyRouting: settings.keyRouting ?? 'key',
     isGranted: newcomer.pledge === next,
   };
 }

@@ -3,6 +3,7 @@
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { type KeyRouting, keyRoutings } from '../../cluster/hash-ranges.ts';
 import { type MemberRole, memberRoles } from '../../cluster/member-plan.ts';
 import { decodePledge, encodePledge, type Pledge } from '../../cluster/pledge.ts';
 import { decodeRoster, encodeRoster, memberCountMax, type Roster } from '../../cluster/roster.ts';
@@ -51,6 +52,8 @@ export interface NewcomerAnswer {
   /** Its option `bootstrapExpect`; 0 if it only joins. */
   readonly expectedCount: number;
   readonly partitionCount: number;
+  /** Undefined in releases whose partition map cannot change. */
+  readonly keyRouting: KeyRouting | undefined;
   /** Whether it has stored what `prepare` or `accept` asked for. */
   readonly isGranted: boolean;
 }
@@ -144,6 +147,7 @@ export function encodeAnswer(answer: Answer): Uint8Array {
     writer.varint(answer.expectedCount);
     writer.varint(answer.partitionCount);
     writer.uint8(Number(answer.isGranted));
+    if (answer.keyRouting !== undefined) writer.uint8(keyRoutings.indexOf(answer.keyRouting));
   }
   return writer.finish();
 }
@@ -166,6 +170,7 @@ export function decodeAnswer(bytes: Uint8Array): Answer {
     expectedCount: reader.varint(),
     partitionCount: reader.varint(),
     isGranted: reader.choice([false, true]),
+    keyRouting: reader.remaining === 0 ? undefined : reader.choice(keyRoutings),
   };
 }
 

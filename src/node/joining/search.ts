@@ -104,7 +104,7 @@ function fitsOptions({ settings }: Newcomer, genesis: Genesis): boolean {
   return (
     isFoundedTogether(genesis) &&
     genesis.record.members.length === settings.bootstrapExpect &&
-    genesis.record.ranges.length === settings.partitions
+    genesis.record.map.entries.size === settings.partitions
   );
 }
 

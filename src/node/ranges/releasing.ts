@@ -51,7 +51,8 @@ const releasedData = encodeDescriptor({
 export function releaseStrays(host: Host): void {
   const { doubted } = host.mapWork;
   const due: Partition[] = [];
-  for (const partition of host.partitions.values()) {
+  // The others sleep, which only members with a leader do, or have no data.
+  for (const partition of host.watched) {
     const { ranging } = partition;
     ranging.strayRounds = isStray(host, partition) ? ranging.strayRounds + 1 : 0;
     if (ranging.strayRounds >= strayRoundsMin && !doubted.has(partition)) due.push(partition);
