@@ -15,9 +15,10 @@ import { changeAt, type MapEntry, type PartitionMap } from '../../cluster/partit
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkedKey, checkedOptions, checkOpen, limitsOf } from '../arguments.ts';
 import { badArgument } from '../bad-argument.ts';
-import { checkedPlacement, firstReplicas } from '../balance/placing.ts';
+import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
 import { type Host, nodesOf, nowMs, partitionOf } from '../host.ts';
 import {
+  backgroundCall,
   type Call,
   findMembers,
   roundTripLimits,
@@ -105,6 +106,14 @@ async function change(
   const ids = resultingIds(committed, command);
   const partitionId = ids.at(-1) ?? planned.partitionId;
   await awaitFinished(host, limits, { partitionId, version: committed.version });
+  if (command.kind === 'create') {
+    // The partition exists, so its caller must get the id in any case.
+    await addLatecomers(backgroundCall(host, limits.signal), partitionId).catch(
+      (error: unknown) => {
+        host.observe({ level: 'warn', name: 'replicas-not-added', fields: { partitionId, error } });
+      },
+    );
+  }
   if (command.kind === 'merge' && host.map.entries.has(command.sourceId))
     throw partitionBusy(
       partitionId,
