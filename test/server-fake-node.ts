@@ -189,13 +189,14 @@ export function fakeService(partitionCount = 2): FakeService {
         const partitionId = node.partitionOf(key);
         return { partitionId, ...(await replicate(partitionId, type, data, options)) };
       },
-      async read(reader, options) {
-        await node.read(node.partitionOf(key), options);
-        return reader(node.partitionOf(key));
-      },
-      query: needsRealNode,
+      read: needsRealNode,
+      query: (request, options) => node.query(node.partitionOf(key), request, options),
     }),
-    query: needsRealNode,
+    async query(partitionId, request, options) {
+      const position = await node.read(partitionId, options);
+      const answer = machines.get(partitionId)?.query(request) ?? new Uint8Array();
+      return { partitionId, ...position, answer };
+    },
     partitionMap: () => ({
       version: 0,
       keyRouting: 'key',
@@ -212,7 +213,7 @@ export function fakeService(partitionCount = 2): FakeService {
     setBalance: needsRealNode,
     explainBalance: needsRealNode,
     partitionIds: () => [0, ...machines.keys()],
-    status: () => ({
+    status: ({ fromPartition = 0, limit = partitionCount } = {}) => ({
       nodeId: 'a',
       clusterId: 'fake-cluster',
       incarnation: 1,
@@ -227,14 +228,17 @@ export function fakeService(partitionCount = 2): FakeService {
           reachable: true,
           replicaId: 1,
           refused: false,
-          voterOf: [0, 1, 2],
+          voterOf: [...machines.keys()],
           learnerOf: [],
           readmittingIn: [],
         },
       ],
-      partitions: [...machines.keys()].map(partitionStatus),
+      partitions: [...machines.keys()]
+        .filter((id) => id >= fromPartition)
+        .slice(0, limit)
+        .map(partitionStatus),
       partitionCount,
-      nextPartition: undefined,
+      nextPartition: [...machines.keys()].filter((id) => id >= fromPartition)[limit],
       mapVersion: 0,
       wal: { writeCount: 0, syncCount: 0, entryCount: 0, bytesWritten: 0 },
       failure: service.failure,

@@ -2,8 +2,16 @@
 // (`key-commands.ts`) and members (`members-commands.ts`). They use the HTTP API and print its errors unchanged.
 
 import type { Command } from 'commander';
-import { FreeKommanderError, isErrorCode, isErrorDetails, KommanderError } from '../base/errors.ts';
+import {
+  FreeKommanderError,
+  isErrorCode,
+  isErrorDetails,
+  isKommanderError,
+  KommanderError,
+} from '../base/errors.ts';
 import type { HttpErrorBody } from '../base/http-errors.ts';
+import { partitionCountMax } from '../cluster/hash-ranges.ts';
+import { partitionIn, valueIn } from './command-arguments.ts';
 import {
   addCredentialOptions,
   bytesOf,
@@ -13,6 +21,7 @@ import {
   type HttpReply,
   send,
 } from './http-client.ts';
+import { integer } from './option-values.ts';
 import { print } from './output.ts';
 import { alignedLines } from './table.ts';
 import { defaultUrl, nodeUrl } from './urls.ts';
@@ -31,8 +40,10 @@ export interface Target extends CredentialFlags {
 export function addClientCommands(program: Command): void {
   addCommand(program, 'status', 'show a node and its partitions')
     .option('--json', 'as JSON')
-    .action(async (options: Target & { json?: true }) => {
-      const text = await textOf(options, '/v1/status');
+    .option('--from <PARTITION>', 'only partitions from this one on')
+    .option('--limit <N>', 'at most this many partitions')
+    .action(async (options: Target & PageFlags & { json?: true }) => {
+      const text = await textOf(options, `/v1/status${pageQuery(options)}`);
       print(options.json ? text : statusTable(JSON.parse(text) as StatusJson));
     });
 
@@ -40,18 +51,24 @@ export function addClientCommands(program: Command): void {
     .argument('<PARTITION>')
     .argument('<NODE>')
     .action(async (partition: string, to: string, options: Target) => {
-      if (!/^\d{1,10}$/.test(partition)) throw badPartition(partition);
-      const path = `/v1/partitions/${encodeURIComponent(partition)}/transfer`;
+      const path = `/v1/partitions/${partitionIn(partition)}/transfer`;
       const init = { method: 'POST', body: JSON.stringify({ to }) };
       print(await textOf(options, path, init));
     });
 }
 
-function badPartition(text: string): KommanderError {
-  return new KommanderError(`PARTITION: "${text}" is not the number of a partition, such as 1`, {
-    code: 'INVALID_OPTION',
-    details: { option: 'PARTITION', value: text },
-  });
+interface PageFlags {
+  readonly from?: string;
+  readonly limit?: string;
+}
+
+/** Empty without the flags: earlier versions refuse the parameters. */
+function pageQuery({ from, limit }: PageFlags): string {
+  const query = new URLSearchParams();
+  const count = integer('N', 0, partitionCountMax + 1);
+  if (from !== undefined) query.set('from', `${partitionIn(from, '--from')}`);
+  if (limit !== undefined) query.set('limit', `${valueIn('--limit', limit, count)}`);
+  return query.size === 0 ? '' : `?${query}`;
 }
 
 export function addCommand(program: Command, name: string, description: string): Command {
@@ -105,6 +122,26 @@ export async function textOf(target: Target, path: string, init?: RequestInput):
   return new TextDecoder().decode(await answerOf(target, path, init));
 }
 
+/** Gets JSON from a route that earlier versions lack, or posts `body` to it. @throws as `request` */
+export async function callRoute<Json>(
+  target: Target,
+  path: string,
+  { body, ...init }: { readonly body?: object; readonly signal?: AbortSignal } = {},
+): Promise<Json> {
+  try {
+    const post = body && { method: 'POST', body: JSON.stringify(body) };
+    return JSON.parse(await textOf(target, path, { ...init, ...post })) as Json;
+  } catch (error) {
+    const isUnknown =
+      isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
+    if (!isUnknown) throw error;
+    throw new FreeKommanderError(
+      `the node at ${target.http} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
+      { code: error.code },
+    );
+  }
+}
+
 /** The server's error. Where the answer is not a node's, a proxy may have answered after the node did what was asked. */
 async function failureOf(url: string, reply: HttpReply): Promise<KommanderError> {
   let body: unknown;
@@ -144,9 +181,10 @@ interface StatusJson {
     reachable: boolean;
     phase?: string;
   }[];
-  readonly partitions: readonly Readonly<Record<string, string | number | null>>[];
+  readonly partitions: readonly Readonly<Record<string, string | number | boolean | null>>[];
   /** Missing in the answers of released nodes. */
   readonly failure?: string | null;
+  readonly nextPartition?: number | null;
   readonly diskFull: boolean;
 }
 
@@ -160,7 +198,11 @@ function statusTable(status: StatusJson): string {
     'lastApplied',
     'lastIndex',
   ];
-  const rows = status.partitions.map((each) => columns.map((name) => String(each[name] ?? '-')));
+  const rows = status.partitions
+    .map((each): typeof each =>
+      each.hasReplica === false ? { partition: `${each.partition}`, role: 'none' } : each,
+    )
+    .map((each) => columns.map((name) => String(each[name] ?? '-')));
   const roster = status.roster.map(
     ({ node, endpoint, reachable, phase = 'member' }) =>
       `${node}=${endpoint ?? '?'}${phase === 'member' ? '' : ` (${phase})`}${reachable ? '' : ' (unreachable)'}`,
@@ -176,6 +218,9 @@ function statusTable(status: StatusJson): string {
     ...(status.diskFull ? ['the disk of its log store is full: it stores nothing new'] : []),
     ...alignedLines([columns, ...rows]),
     ...stopped.map(({ partition, stopped: why }) => `partition ${partition} stopped: ${why}`),
+    ...(typeof status.nextPartition === 'number'
+      ? [`more partitions follow: --from ${status.nextPartition}`]
+      : []),
     '',
   ].join('\n');
 }

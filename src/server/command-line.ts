@@ -13,6 +13,7 @@ import { addKeyCommands } from './key-commands.ts';
 import { addMembersCommands } from './members-commands.ts';
 import { flagOf, helpOf, type OptionTable } from './option-table.ts';
 import { guardOutput } from './output.ts';
+import { addPartitionsCommands } from './partitions-commands.ts';
 import { addReplay } from './replay.ts';
 import { configOption, readServeOptions, serveOptionTable } from './serve-options.ts';
 import { addWalCommands } from './wal-commands.ts';
@@ -47,6 +48,7 @@ function buildProgram(entryFile: string): Command {
   addKeyCommands(program);
   addClientCommands(program);
   addMembersCommands(program);
+  addPartitionsCommands(program);
   addBackupCommands(program, addOptions);
   addCertificateCommands(program);
   addReplay(program, (exitCode) => {

@@ -1,6 +1,7 @@
 // The routes of the key-value store: reads and writes of one key, and listings.
 
 import { must } from '../base/assert.ts';
+import { decode, encode } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
 import type { CommitResult } from '../index.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -10,13 +11,15 @@ import type { RouteContext } from '../transport/http/route-server.ts';
 import { parseForward, parseIfIndex, parseKeyed } from './http-key-parameters.ts';
 import { listedKeysDefault, listedKeysMax } from './http-limits.ts';
 import type { KeyValueService } from './http-service.ts';
-import type { KeyValueMachine, KeyValueResult } from './key-value.ts';
+import { listAllKeys } from './key-listing.ts';
+import type { KeyValueResult } from './key-value.ts';
 import {
   commandEntryType,
   encodeCommand,
   type KeyValueCommand,
   keyValueLimits,
 } from './key-value-command.ts';
+import { requestCodec, valueCodec } from './key-value-requests.ts';
 
 export async function putValue(service: KeyValueService, context: RouteContext): Promise<Answer> {
   const { key, parameters } = parseKeyed(context, ['if-index', 'forward']);
@@ -43,10 +46,9 @@ async function writeCommand(
   command: KeyValueCommand,
   options: { readonly forward: boolean; readonly signal: AbortSignal },
 ): Promise<Answer> {
-  const { node } = service;
-  const partition = node.partitionOf(command.key);
   const data = encodeCommand(command);
-  const commit = await node.replicate(partition, commandEntryType, data, options);
+  const commit = await service.node.route(command.key).replicate(commandEntryType, data, options);
+  const { partitionId: partition, term, timestamp } = commit;
   const result = resultOf(commit);
   if (result.outcome === 'notFound') throw keyNotFound(command.key, partition);
   if (result.outcome === 'conditionFailed') {
@@ -58,8 +60,7 @@ async function writeCommand(
       { code: 'CONDITION_FAILED', details: { partitionId: partition, presentIndex } },
     );
   }
-  const { index, term, timestamp } = commit;
-  return jsonAnswer(200, { partition, index, term, timestamp });
+  return jsonAnswer(200, { partition, index: result.index, term, timestamp });
 }
 
 /** What the state machine returned; `replicate` does not know its type. */
@@ -77,10 +78,10 @@ export async function getValue(service: KeyValueService, context: RouteContext):
   const consistency =
     parseChoice('consistency', parameters.consistency, ['linearizable', 'local']) ?? 'linearizable';
   const forward = parseForward(parameters.forward);
-  const { node } = service;
-  const partition = node.partitionOf(key);
-  await node.read(partition, { consistency, forward, signal: context.signal });
-  const stored = machineOf(service, partition).get(key);
+  const request = encode(requestCodec, { kind: 'value', key });
+  const options = { consistency, forward, signal: context.signal };
+  const { partitionId: partition, answer } = await service.node.route(key).query(request, options);
+  const stored = decode(valueCodec, answer);
   if (stored === undefined) throw keyNotFound(key, partition);
   return {
     status: 200,
@@ -93,18 +94,16 @@ export async function getValue(service: KeyValueService, context: RouteContext):
   };
 }
 
-export function listKeys(service: KeyValueService, context: RouteContext): Answer {
+export async function listKeys(service: KeyValueService, context: RouteContext): Promise<Answer> {
   const query = parseQuery(context.query, ['prefix', 'after', 'limit']);
   const range = { min: 1, max: listedKeysMax };
   const limit = parseInteger('limit', query.limit, range) ?? listedKeysDefault;
   const { prefix = '', after } = query;
-  const listed = [...service.machines].flatMap(([partition, machine]) =>
-    machine.list({ prefix, after, limit: limit + 1 }).map((each) => ({ ...each, partition })),
-  );
-  listed.sort((one, other) => (one.key < other.key ? -1 : 1));
-  const keys = listed.slice(0, limit).map(({ key, partition, index, term, valueBytes }) => ({
+  const selection = { prefix, after, limit: limit + 1 };
+  const listed = await listAllKeys(service.node, selection, context.signal);
+  const keys = listed.slice(0, limit).map(({ key, partitionId, index, term, valueBytes }) => ({
     key,
-    partition,
+    partition: partitionId,
     index,
     term,
     bytes: valueBytes,
@@ -117,8 +116,4 @@ function keyNotFound(key: string, partition: PartitionId): KommanderError {
     code: 'KEY_NOT_FOUND',
     details: { key, partitionId: partition },
   });
-}
-
-function machineOf(service: KeyValueService, partition: PartitionId): KeyValueMachine {
-  return must(service.machines.get(partition), 'every application partition has a machine');
 }

@@ -32,6 +32,10 @@ export const defaultHttpLimits: HttpLimits = {
 export const listedKeysMax = 10_000;
 /** Keys in one listing when the request does not say. */
 export const listedKeysDefault = 100;
+/** Partitions of one page, unless the request says otherwise. */
+export const pagePartitions = 1_000;
+/** Partitions that are named as reasons why a node is not ready. */
+export const readinessReasonsMax = 100;
 /** Payload bytes of one answer with entries of a log; one entry is always served whole. */
 export const logBytesMax = 1_048_576;
 /** Bytes of a JSON body. */

@@ -21,7 +21,7 @@ export async function getLog(service: KeyValueService, context: RouteContext): P
       'from',
       '"from" and "end" are needed: the first index, and the one behind the last',
     );
-  const status = service.node.status();
+  const status = service.node.status({ fromPartition: partitionId, limit: 1 });
   const partition = status.partitions.find((each) => each.partitionId === partitionId);
   if (partition === undefined) {
     throw new KommanderError(`there is no partition ${partitionId}`, {

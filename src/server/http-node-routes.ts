@@ -1,8 +1,8 @@
-// The routes of the node behind the key-value store: how it is, who its members are, leadership and backups.
+// The routes of the node behind the key-value store: who its members are, leadership and backups.
 
 import * as v from 'valibot';
 import { badArgument } from '../base/http-errors.ts';
-import type { NodeStatus, SetMembersOptions, WantedMembers } from '../index.ts';
+import type { MemberStep, SetMembersOptions, WantedMembers } from '../index.ts';
 import type { MembershipChange } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import { type Answer, jsonAnswer } from '../transport/http/answers.ts';
@@ -13,44 +13,8 @@ import { beginBackup } from './backup-stream.ts';
 import { parseForward } from './http-key-parameters.ts';
 import { jsonBytesMax, membersBytesMax } from './http-limits.ts';
 import type { KeyValueService } from './http-service.ts';
-
-export function getStatus(service: KeyValueService, context: RouteContext): Answer {
-  parseQuery(context.query, []);
-  const { partitions, endpoint, nodeId, clusterId, incarnation, state, ...rest } =
-    service.node.status();
-  return jsonAnswer(200, {
-    node: nodeId,
-    clusterId,
-    incarnation,
-    state,
-    failure: rest.failure,
-    endpoint,
-    rosterVersion: rest.rosterVersion,
-    roster: rest.roster.map((member) => ({
-      node: member.nodeId,
-      endpoint: member.endpoint,
-      reachable: member.reachable,
-      phase: member.phase,
-    })),
-    partitions: partitions.map((each) => ({
-      partition: each.partitionId,
-      role: each.role,
-      term: each.term,
-      leader: each.leader,
-      commitIndex: each.commitIndex,
-      lastApplied: each.lastApplied,
-      lastIndex: each.lastIndex,
-      compactedIndex: each.compactedIndex,
-      log: each.log,
-      queuedProposals: each.queuedProposals,
-      keys: service.machines.get(each.partitionId)?.keyCount,
-      stopped: each.stopped,
-    })),
-    wal: rest.wal,
-    diskFull: rest.diskFull,
-    timerLatenessMsMax: rest.timerLatenessMsMax,
-  });
-}
+import type { StepsJson } from './members-table.ts';
+import { type Members, surveyMembers } from './partition-survey.ts';
 
 const transferSchema = v.strictObject({ to: v.pipe(v.string(), v.minLength(1), v.maxLength(64)) });
 
@@ -123,11 +87,7 @@ export async function setMembers(service: KeyValueService, context: RouteContext
     { ...options, signal: context.signal } as SetMembersOptions,
   );
   return jsonAnswer(200, {
-    steps: steps.map(({ partitionId, changes, ...step }) => ({
-      partition: partitionId,
-      changes: changes.map(({ kind, nodeId }) => ({ kind, node: nodeId })),
-      ...step,
-    })),
+    steps: stepsJson(steps),
     partitions: partitions.map(({ partitionId, ...members }) => ({
       partition: partitionId,
       ...members,
@@ -136,27 +96,42 @@ export async function setMembers(service: KeyValueService, context: RouteContext
   });
 }
 
+export function stepsJson(steps: readonly MemberStep[]): StepsJson['steps'] {
+  return steps.map(({ partitionId, changes, ...step }) => ({
+    partition: partitionId,
+    changes: changes.map(({ kind, nodeId }) => ({ kind, node: nodeId })),
+    ...step,
+  }));
+}
+
 /** A failure before the first piece is answered as an error; a later one is sent within the stream. */
 export async function takeBackup(service: KeyValueService, context: RouteContext): Promise<Answer> {
   parseQuery(context.query, []);
   return { status: 200, stream: await beginBackup(service.node, context.signal) };
 }
 
-export function getMembers(service: KeyValueService, context: RouteContext): Answer {
+export async function getMembers(
+  { node }: KeyValueService,
+  context: RouteContext,
+): Promise<Answer> {
   parseQuery(context.query, []);
-  const { nodeId, roster, rosterVersion: version, partitions } = service.node.status();
+  const status = node.status();
+  const { nodeId, roster, rosterVersion: version, partitionCount } = status;
+  const { members: found, unconfirmed } = await surveyMembers(node, status, context.signal);
+  const idsWhere = (member: NodeId, role: keyof Members): number[] =>
+    [...found.keys()].filter((id) => found.get(id)?.[role].includes(member));
   const members = roster.map((member) => ({
     node: member.nodeId,
     replica: member.replicaId,
     endpoint: member.endpoint,
     reachable: member.reachable,
     refused: member.refused,
-    voterOf: member.voterOf,
-    learnerOf: member.learnerOf,
+    voterOf: idsWhere(member.nodeId, 'voters'),
+    learnerOf: idsWhere(member.nodeId, 'learners'),
     readmittingIn: member.readmittingIn,
     phase: member.phase,
   }));
-  return jsonAnswer(200, { members, node: nodeId, version, partitionCount: partitions.length });
+  return jsonAnswer(200, { members, node: nodeId, version, partitionCount, unconfirmed });
 }
 
 export async function startReadmission(
@@ -176,33 +151,4 @@ function nodeIdIn(captured: string): NodeId {
   const nodeId = percentDecoded(captured);
   if (nodeId !== undefined) return nodeId;
   throw badArgument('node', 'the node id in the path is not URL-encoded UTF-8');
-}
-
-/** Live: the process answers, and its node has not failed. */
-export function getHealth(service: KeyValueService): Answer {
-  const { state } = service.node.status();
-  return jsonAnswer(state === 'failed' ? 503 : 200, { status: state });
-}
-
-/** Ready: restored, a member with its replicas, and every hosted partition has a known leader. */
-export function getReadiness(service: KeyValueService): Answer {
-  const status = service.node.status();
-  const { state, partitions } = status;
-  const absence = state === 'running' ? absenceOf(status) : undefined;
-  if (absence !== undefined) return jsonAnswer(503, { ready: false, reasons: [absence] });
-  const reasons = partitions.flatMap(({ partitionId, leader, stopped }) => {
-    // The status has the reason; unlike this route, it needs authentication.
-    if (stopped !== undefined) return [`partition ${partitionId} has stopped`];
-    return leader === undefined ? [`partition ${partitionId} has no known leader`] : [];
-  });
-  if (state !== 'running') reasons.unshift(`the node is ${state}`);
-  return jsonAnswer(reasons.length === 0 ? 200 : 503, { ready: reasons.length === 0, reasons });
-}
-
-/** Why a running node should get no clients, whatever leaders it knows. */
-function absenceOf({ nodeId, roster }: NodeStatus): string | undefined {
-  const own = roster.find((member) => member.nodeId === nodeId);
-  if (own === undefined || own.phase === 'leaving') return 'the node is leaving the cluster';
-  if (own.phase === 'joining') return 'the node is joining: it still gets its replicas';
-  return own.voterOf.length + own.learnerOf.length === 0 ? 'the node has no replicas' : undefined;
 }

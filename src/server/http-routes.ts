@@ -6,16 +6,24 @@ import { deleteValue, getValue, listKeys, putValue } from './http-key-routes.ts'
 import { getLog } from './http-log.ts';
 import {
   changeMembers,
-  getHealth,
   getMembers,
-  getReadiness,
-  getStatus,
   setMembers,
   startReadmission,
   takeBackup,
   transferLeadership,
 } from './http-node-routes.ts';
+import {
+  createPartition,
+  getBalance,
+  getPartitions,
+  mergePartitions,
+  placePartition,
+  removePartition,
+  setBalance,
+  splitPartition,
+} from './http-partition-routes.ts';
 import type { HttpRoute } from './http-service.ts';
+import { getHealth, getReadiness, getStatus } from './http-status-routes.ts';
 
 const isForOperators = true;
 
@@ -28,6 +36,14 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'POST /v1/partitions/{p}/transfer': { answer: transferLeadership, isForOperators },
   'POST /v1/partitions/{p}/members': { answer: changeMembers, isForOperators },
   'GET /v1/partitions/{p}/log': { answer: getLog, isForOperators },
+  'GET /v1/partitions': { answer: getPartitions, isForOperators },
+  'POST /v1/partitions': { answer: createPartition, isForOperators },
+  'POST /v1/partitions/{p}/remove': { answer: removePartition, isForOperators },
+  'POST /v1/partitions/{p}/split': { answer: splitPartition, isForOperators },
+  'POST /v1/partitions/{p}/merge': { answer: mergePartitions, isForOperators },
+  'POST /v1/partitions/{p}/place': { answer: placePartition, isForOperators },
+  'GET /v1/balance': { answer: getBalance, isForOperators },
+  'POST /v1/balance': { answer: setBalance, isForOperators },
   'POST /v1/backup': { answer: takeBackup, isForOperators },
   'GET /v1/members': { answer: getMembers, isForOperators },
   'POST /v1/members': { answer: setMembers, isForOperators },

@@ -1,7 +1,7 @@
 // Snapshots of a key-value machine: writes its state in pieces while writes to it continue, and reads it back from pieces of any
 // length. A view keeps old values that were replaced before it returned them. Format: version (u8), three zero bytes, number
 // of keys (varint); for each key, ascending, the key (text), index, term, bytes of the value (varints), the value; CRC-32 of
-// everything before it (u32).
+// everything before it (u32). Version 2 is written only with a version floor (varint), which follows the number of keys.
 
 import { crc32 } from 'node:zlib';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
@@ -11,7 +11,8 @@ import type { LogIndex } from '../raft/types.ts';
 import { type SortedKeys, sortedKeys } from './sorted-keys.ts';
 import type { StoredValue } from './stored-value.ts';
 
-const formatVersion = 1;
+const plainFormat = 1;
+const floorFormat = 2;
 const footBytes = 4;
 /** A piece ends when it has this many bytes. */
 const pieceBytes = 65_536;
@@ -24,6 +25,9 @@ export interface StateView extends IterableIterator<Uint8Array> {
   noteChange(key: string, present: StoredValue, isRemoved: boolean): void;
 }
 
+/** The values of a snapshot by their keys, and its version floor (`key-value.ts`). */
+type ReadState = Map<string, StoredValue> & { readonly versionFloor: number };
+
 interface Replaced {
   readonly value: StoredValue;
   isRemoved: boolean;
@@ -32,7 +36,7 @@ interface Replaced {
 /**
  * Returns a view of the present state.
  *
- * @param state the live state; `index` is that of the last applied entry
+ * @param state the live state, of which the view has `keys`; only later writes have versions above `index`
  * @param ended called once, when the view returns no more pieces
  */
 export function viewState(
@@ -40,10 +44,11 @@ export function viewState(
     readonly values: ReadonlyMap<string, StoredValue>;
     readonly keys: SortedKeys;
     readonly index: LogIndex;
+    readonly versionFloor: number;
   },
   ended: (view: StateView) => void,
 ): StateView {
-  const { values, keys, index } = state;
+  const { values, keys, index, versionFloor } = state;
   /** Values of this view that were replaced or removed in `values`. */
   const replaced = new Map<string, Replaced>();
   /** Those among them whose key may be gone. */
@@ -51,7 +56,7 @@ export function viewState(
   let after: string | undefined;
   let checksum = 0;
   let stage: 'head' | 'records' | 'foot' | 'end' = 'head';
-  const keyCount = values.size;
+  const keyCount = keys.size;
 
   /** The next keys of the view, ascending: present ones and removed ones. */
   function nextKeys(): string[] {
@@ -104,9 +109,10 @@ export function viewState(
     const writer = new ByteWriter(16);
     switch (stage) {
       case 'head':
-        writer.uint8(formatVersion);
+        writer.uint8(versionFloor === 0 ? plainFormat : floorFormat);
         writer.raw(new Uint8Array(3));
         writer.varint(keyCount);
+        if (versionFloor > 0) writer.varint(versionFloor);
         stage = 'records';
         return writer.finish();
       case 'records':
@@ -155,7 +161,7 @@ function ascending(a: string, b: string): number {
 }
 
 /** @throws SNAPSHOT_CORRUPT the checksum or the version does not match, or the state is incomplete */
-export async function readState(data: SnapshotData): Promise<ReadonlyMap<string, StoredValue>> {
+export async function readState(data: SnapshotData): Promise<ReadState> {
   try {
     const reader = new StateReader(data.byteLength);
     for await (const piece of data) reader.push(piece);
@@ -175,6 +181,7 @@ class StateReader {
   readonly #values = new Map<string, StoredValue>();
   readonly #bodyBytes: number;
   #keyCount: number | undefined;
+  #versionFloor = 0;
   /** Bytes that arrived and were not read yet. */
   #rest: Uint8Array[] = [];
   #restBytes = 0;
@@ -203,7 +210,8 @@ class StateReader {
     const rest = Buffer.concat(this.#rest);
     const footInRest = Math.max(0, this.#pushedBytes - this.#bodyBytes);
     const reader = new ByteReader(rest, 0, Math.max(0, rest.byteLength - footInRest));
-    if (this.#keyCount === undefined && reader.remaining > 0 && rest[0] !== formatVersion)
+    const isKnown = rest[0] === plainFormat || rest[0] === floorFormat;
+    if (this.#keyCount === undefined && reader.remaining > 0 && !isKnown)
       throw new MalformedBytesError(`unknown version ${rest[0]}`);
     while (reader.remaining > 0) {
       const { at } = reader;
@@ -231,9 +239,11 @@ class StateReader {
   }
 
   #readHead(reader: ByteReader): void {
-    // The version was checked; three zeros follow.
-    reader.skip(4);
-    this.#keyCount = reader.varint();
+    const format = reader.uint8();
+    reader.skip(3);
+    const keyCount = reader.varint();
+    if (format === floorFormat) this.#versionFloor = reader.varint();
+    this.#keyCount = keyCount;
   }
 
   #readRecord(reader: ByteReader): void {
@@ -245,13 +255,13 @@ class StateReader {
     this.#values.set(key, { value, index, term });
   }
 
-  finish(): ReadonlyMap<string, StoredValue> {
+  finish(): ReadState {
     if (this.#restBytes !== footBytes)
       throw new MalformedBytesError('it is cut off, damaged or of an unknown version');
     const checksum = new ByteReader(Buffer.concat(this.#rest)).uint32();
     if (checksum !== this.#checksum) throw new MalformedBytesError('the checksum does not match');
     if (this.#values.size !== this.#keyCount)
       throw new MalformedBytesError(`${this.#values.size} keys instead of ${this.#keyCount}`);
-    return this.#values;
+    return Object.assign(this.#values, { versionFloor: this.#versionFloor });
   }
 }

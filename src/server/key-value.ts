@@ -2,31 +2,40 @@
 // answers reads from memory. The index of a key's last write is its version: conditions compare it. Whether a read is
 // linearizable is decided by the caller (`node.read` first), not here.
 
-import { utf8Bytes } from '../base/bytes.ts';
+import { must } from '../base/assert.ts';
+import { decode, encode } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
-import type { CommittedEntry, SnapshotData, StateMachine } from '../ports/state-machine.ts';
-import type { LogIndex, Term } from '../raft/types.ts';
+import type {
+  CommittedEntry,
+  KeyRange,
+  SnapshotData,
+  StateMachine,
+} from '../ports/state-machine.ts';
+import type { LogIndex } from '../raft/types.ts';
 import { commandEntryType, decodeCommand, type KeyValueCommand } from './key-value-command.ts';
 import { decodeQuery, encodeAnswer } from './key-value-query.ts';
+import {
+  answeredKeysMax,
+  type KeySelection,
+  keysCodec,
+  type ListedKey,
+  requestCodec,
+  requestFormat,
+  sizeCodec,
+  valueCodec,
+} from './key-value-requests.ts';
 import { readState, type StateView, viewState } from './key-value-snapshot.ts';
 import { type SortedKeys, sortedKeys } from './sorted-keys.ts';
 import type { StoredValue } from './stored-value.ts';
 
 /** What `apply` returns for a command. */
 export type KeyValueResult =
-  /** It took effect; `index` is the command's own. */
+  /** It took effect; `index` is the command's version. */
   | { readonly outcome: 'applied'; readonly index: LogIndex }
   /** The condition did not hold: `presentIndex` is the index of the key's last write, 0 when there is no such key. */
   | { readonly outcome: 'conditionFailed'; readonly presentIndex: LogIndex }
   /** A delete of a key that does not exist. */
   | { readonly outcome: 'notFound' };
-
-export interface ListedKey {
-  readonly key: string;
-  readonly index: LogIndex;
-  readonly term: Term;
-  readonly valueBytes: number;
-}
 
 /** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
 const recordOverheadBytes = 32;
@@ -37,8 +46,21 @@ export class KeyValueMachine implements StateMachine {
   #keys: SortedKeys = sortedKeys();
   /** Snapshots that are being taken. */
   readonly #views = new Set<StateView>();
-  #lastIndex: LogIndex = 0;
+  /** Invariant: no stored version is higher, and every later one is. */
+  #lastVersion = 0;
+  /**
+   * A merge brings keys from a log that may be longer. Until this log has caught up, versions count on from here instead of
+   * being log indexes, so that those of a key never repeat. Otherwise 0. Part of the replicated state.
+   */
+  #versionFloor = 0;
   #stateBytes = 0;
+  #writeCount = 0;
+  #sample: { readonly keys: string[]; readonly count: number } | undefined;
+
+  /** Commands that this replica has applied since it was opened. */
+  get writeCount(): number {
+    return this.#writeCount;
+  }
 
   get keyCount(): number {
     return this.#values.size;
@@ -52,8 +74,9 @@ export class KeyValueMachine implements StateMachine {
   /** @throws MALFORMED_COMMAND an entry is not a command; the replica stops */
   apply(entries: readonly CommittedEntry[]): readonly KeyValueResult[] {
     return entries.map((entry) => {
-      this.#lastIndex = entry.index;
-      return this.#applyCommand(commandOf(entry), entry.index, entry.term);
+      const command = commandOf(entry);
+      this.#noteWrite(command.key);
+      return this.#applyCommand(command, entry);
     });
   }
 
@@ -65,29 +88,30 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * The value of a key, as `key-value-query.ts` writes it.
+   * Answers as `key-value-query.ts` and `key-value-requests.ts` say.
    *
    * @throws MalformedBytesError
    */
   query(request: Uint8Array): Uint8Array {
-    return encodeAnswer(this.#values.get(decodeQuery(request)));
+    if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
+    const asked = decode(requestCodec, request);
+    if (asked.kind === 'value') return encode(valueCodec, this.get(asked.key));
+    if (asked.kind === 'size') return encode(sizeCodec, this);
+    const limit = Math.min(asked.limit, answeredKeysMax);
+    return encode(keysCodec, this.list({ ...asked, limit }));
   }
 
   get(key: string): StoredValue | undefined {
     return this.#values.get(key);
   }
 
-  /** Keys that begin with `prefix` and follow `after`, ascending, at most `limit`. */
-  list(options: {
-    readonly prefix: string;
-    readonly after: string | undefined;
-    readonly limit: number;
-  }): readonly ListedKey[] {
-    const { prefix, after, limit } = options;
+  /** The selected keys, ascending. */
+  list({ prefix, after, before, limit }: KeySelection): readonly ListedKey[] {
     const listed: ListedKey[] = [];
     const from = after !== undefined && after > prefix ? after : prefix;
     for (const key of this.#keys.from(from)) {
       if (listed.length >= limit || !key.startsWith(prefix)) break;
+      if (before !== undefined && key >= before) break;
       if (key === after) continue;
       const stored = this.#values.get(key);
       if (stored === undefined) continue;
@@ -97,12 +121,31 @@ export class KeyValueMachine implements StateMachine {
     return listed;
   }
 
+  /** About `count` keys, each of which stands for the same number of bytes: a large one appears several times. */
+  sampleBytes(count: number): readonly string[] {
+    const keys: string[] = [];
+    let bytes = 0;
+    for (const [key, stored] of this.#values) {
+      bytes += recordBytes(key, stored);
+      while ((keys.length + 0.5) * this.#stateBytes < bytes * count) keys.push(key);
+    }
+    return keys;
+  }
+
+  /** Notes the keys of the next `count` commands. @returns those that were noted since the previous call */
+  sampleWrites(count: number): readonly string[] {
+    const keys = this.#sample?.keys ?? [];
+    this.#sample = count === 0 ? undefined : { keys: [], count };
+    return keys;
+  }
+
   /** The whole state as bytes, in pieces; deterministic for equal states. Writes may continue while the pieces are taken. */
   snapshot(): Iterable<Uint8Array> {
-    const state = { values: this.#values, keys: this.#keys, index: this.#lastIndex };
-    const view = viewState(state, (ended) => this.#views.delete(ended));
-    this.#views.add(view);
-    return view;
+    return this.#view(this.#keys);
+  }
+
+  snapshotRange(range: KeyRange): Iterable<Uint8Array> {
+    return this.#view(sortedKeys([...this.#keys.from('')].filter((key) => range.has(key))));
   }
 
   /**
@@ -112,55 +155,115 @@ export class KeyValueMachine implements StateMachine {
    */
   async restore(data: SnapshotData): Promise<void> {
     const restored = await readState(data);
-    this.#values = new Map();
-    this.#keys = sortedKeys();
+    this.#values = restored;
+    this.#keys = sortedKeys([...restored.keys()].sort());
     this.#views.clear();
+    this.#versionFloor = restored.versionFloor;
     this.#stateBytes = 0;
-    this.#lastIndex = 0;
-    for (const [key, stored] of restored) {
-      this.#put(key, stored);
-      this.#lastIndex = Math.max(this.#lastIndex, stored.index);
-    }
+    this.#lastVersion = 0;
+    for (const [key, stored] of restored) this.#count(key, stored);
   }
 
-  #applyCommand(command: KeyValueCommand, index: LogIndex, term: Term): KeyValueResult {
+  /** On an error nothing is changed. @throws SNAPSHOT_CORRUPT */
+  async restoreRange(
+    range: KeyRange,
+    data: SnapshotData | undefined,
+    sourceIndex = 0,
+  ): Promise<void> {
+    const taken = data && (await readState(data));
+    // Unfinished snapshots keep the former state.
+    if (this.#views.size > 0) this.#values = new Map(this.#values);
+    this.#views.clear();
+    const keys: string[] = [];
+    for (const key of this.#keys.from('')) {
+      if (range.has(key)) this.#forget(key);
+      else keys.push(key);
+    }
+    if (taken !== undefined) {
+      // Deleted keys have left no version, but none was above the source's index and floor.
+      this.#versionFloor = Math.max(this.#versionFloor, taken.versionFloor, sourceIndex);
+      for (const [key, stored] of taken) {
+        // A program that names partitions itself may have written a key to the wrong one.
+        if (!range.has(key)) continue;
+        keys.push(key);
+        this.#values.set(key, stored);
+        this.#count(key, stored);
+        this.#versionFloor = Math.max(this.#versionFloor, stored.index);
+      }
+      // Two ascending runs, which are sorted in one pass.
+      keys.sort();
+    }
+    this.#keys = sortedKeys(keys);
+  }
+
+  #view(keys: SortedKeys): StateView {
+    const state = {
+      values: this.#values,
+      keys,
+      index: this.#lastVersion,
+      versionFloor: this.#versionFloor,
+    };
+    const view = viewState(state, (ended) => this.#views.delete(ended));
+    this.#views.add(view);
+    return view;
+  }
+
+  #noteWrite(key: string): void {
+    this.#writeCount += 1;
+    const sample = this.#sample;
+    if (sample !== undefined && sample.keys.length < sample.count) sample.keys.push(key);
+  }
+
+  #applyCommand(command: KeyValueCommand, entry: CommittedEntry): KeyValueResult {
     const { key, ifIndex } = command;
     const presentIndex = this.#values.get(key)?.index ?? 0;
     if (ifIndex !== undefined && ifIndex !== presentIndex) {
       return { outcome: 'conditionFailed', presentIndex };
     }
+    if (command.operation === 'delete' && presentIndex === 0) return { outcome: 'notFound' };
+    const index = Math.max(entry.index, this.#versionFloor + 1);
+    this.#versionFloor = index > entry.index ? index : 0;
     if (command.operation === 'put') {
-      this.#put(key, { value: copyOf(command.value), index, term });
-      return { outcome: 'applied', index };
+      this.#put(key, { value: copyOf(command.value), index, term: entry.term });
+    } else {
+      this.#forget(key);
+      this.#keys.remove(key);
     }
-    if (presentIndex === 0) return { outcome: 'notFound' };
-    this.#remove(key);
     return { outcome: 'applied', index };
   }
 
   #put(key: string, stored: StoredValue): void {
     const replaced = this.#values.get(key);
-    if (replaced !== undefined) this.#noteChange(key, replaced, false);
     if (replaced === undefined) {
       this.#keys.add(key);
-      this.#stateBytes += utf8Bytes(key).byteLength + recordOverheadBytes;
+    } else {
+      this.#noteChange(key, replaced, false);
+      this.#stateBytes -= recordBytes(key, replaced);
     }
-    this.#stateBytes += stored.value.byteLength - (replaced?.value.byteLength ?? 0);
     this.#values.set(key, stored);
+    this.#count(key, stored);
   }
 
-  #remove(key: string): void {
-    const removed = this.#values.get(key);
-    if (removed === undefined) return;
+  #count(key: string, stored: StoredValue): void {
+    this.#stateBytes += recordBytes(key, stored);
+    this.#lastVersion = Math.max(this.#lastVersion, stored.index);
+  }
+
+  /** The caller takes the key out of the sorted ones. */
+  #forget(key: string): void {
+    const removed = must(this.#values.get(key), 'only a stored key is removed');
     this.#noteChange(key, removed, true);
     this.#values.delete(key);
-    this.#keys.remove(key);
-    this.#stateBytes -= utf8Bytes(key).byteLength + recordOverheadBytes + removed.value.byteLength;
+    this.#stateBytes -= recordBytes(key, removed);
   }
 
   #noteChange(key: string, present: StoredValue, isRemoved: boolean): void {
     for (const view of this.#views) view.noteChange(key, present, isRemoved);
   }
+}
+
+function recordBytes(key: string, { value }: StoredValue): number {
+  return Buffer.byteLength(key) + recordOverheadBytes + value.byteLength;
 }
 
 /** A copy that shares nothing; `slice` of a Node.js buffer would be a view. */

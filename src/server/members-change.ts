@@ -5,7 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
 import type { MemberRole, WantedRole } from '../index.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { type Target, textOf } from './client-commands.ts';
+import { callRoute, type Target, textOf } from './client-commands.ts';
 import { type MembersJson, type StepsJson, stepsTable } from './members-table.ts';
 import { print } from './output.ts';
 
@@ -242,23 +242,9 @@ function planOf({ target }: Change, wish: Wish): Promise<StepsJson> {
   return post(target, { ...wish, plan: true });
 }
 
-async function post(
+function post(
   target: Target,
   wish: Wish & { readonly plan?: true; readonly timeoutMs?: number },
 ): Promise<StepsJson> {
-  try {
-    const text = await textOf(target, '/v1/members', {
-      method: 'POST',
-      body: JSON.stringify(wish),
-    });
-    return JSON.parse(text) as StepsJson;
-  } catch (error) {
-    const isUnknown =
-      isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
-    if (!isUnknown) throw error;
-    throw new FreeKommanderError(
-      `the node at ${target.http} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
-      { code: error.code },
-    );
-  }
+  return callRoute(target, '/v1/members', { body: wish });
 }

@@ -3,10 +3,12 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { isNodeId } from '../base/endpoint.ts';
-import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { isKommanderError } from '../base/errors.ts';
+import { partitionCountMax } from '../cluster/hash-ranges.ts';
 import type { WantedRole } from '../index.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { addCommand, type Target, textOf } from './client-commands.ts';
+import { badOption, secondsIn } from './command-arguments.ts';
 import {
   type Change,
   type Roles,
@@ -19,8 +21,6 @@ import { type MembersJson, membersTable } from './members-table.ts';
 import { print } from './output.ts';
 
 const watchMs = 1_000;
-/** The highest number of a partition. */
-const partitionIdMax = 65_535;
 const wantedRoles: readonly WantedRole[] = ['voter', 'learner', 'none', 'removed'];
 
 interface ShowFlags extends Target {
@@ -168,23 +168,11 @@ function rolesIn(text: string, isWhole: boolean): Roles {
 
 function idsIn(text: string): number[] {
   const ids = text.split(',').flatMap((part) => {
-    const [, first, last = first] = /^(\d{1,5})(?:-(\d{1,5}))?$/.exec(part) ?? [];
+    const [, first, last = first] = /^(\d{1,10})(?:-(\d{1,10}))?$/.exec(part) ?? [];
     const count = Number(last) - Number(first) + 1;
-    if (count >= 1 && Number(last) <= partitionIdMax)
+    if (count >= 1 && count <= partitionCountMax + 1)
       return Array.from({ length: count }, (_, at) => Number(first) + at);
     throw badOption('--partitions', part, 'expected partitions, for example 1-3,7');
   });
   return [...new Set(ids)];
-}
-
-function secondsIn(text: string): number {
-  if (/^[1-9]\d{0,5}$/.test(text)) return Number(text);
-  throw badOption('--timeout', text, 'expected seconds from 1 to 999999');
-}
-
-function badOption(option: string, value: string, expected: string): KommanderError {
-  return new KommanderError(`${option}: "${value}" is not valid: ${expected}`, {
-    code: 'INVALID_OPTION',
-    details: { option, value },
-  });
 }

@@ -9,6 +9,8 @@ export interface MembersJson {
   readonly node?: string;
   readonly version?: number;
   readonly partitionCount?: number;
+  /** Partitions without a replica on that node whose leaders did not answer. */
+  readonly unconfirmed?: readonly number[];
   readonly members: readonly {
     readonly node: string;
     readonly replica: number;
@@ -28,6 +30,7 @@ export function membersTable({
   members,
   version = 0,
   partitionCount = 0,
+  unconfirmed,
 }: MembersJson): string {
   const columns = ['node', 'replica', 'endpoint', 'state', 'voter', 'learner', 'readmitting'];
   const rows = members.map((member) => [
@@ -40,14 +43,19 @@ export function membersTable({
     idsText(member.readmittingIn),
     ...(version === 0 ? [] : [phaseText(member, partitionCount)]),
   ]);
-  if (version === 0) return [...alignedLines([columns, ...rows]), ''].join('\n');
-  const isPartial = members.some(
-    (each) => each.node === node && each.voterOf.length + each.learnerOf.length < partitionCount,
-  );
+  const doubts = unconfirmed?.length
+    ? [`roles may be out of date in partitions ${idsText(unconfirmed)}: no leader answered`]
+    : [];
+  if (version === 0) return [...alignedLines([columns, ...rows]), ...doubts, ''].join('\n');
+  // Earlier versions do not ask the leaders.
+  const isPartial =
+    unconfirmed === undefined &&
+    members.some(
+      (each) => each.node === node && each.voterOf.length + each.learnerOf.length < partitionCount,
+    );
   const note = isPartial ? `; roles may be out of date where ${node} has no replica` : '';
-  return [...alignedLines([[...columns, 'phase'], ...rows]), `version ${version}${note}`, ''].join(
-    '\n',
-  );
+  const table = alignedLines([[...columns, 'phase'], ...rows]);
+  return [...table, ...doubts, `version ${version}${note}`, ''].join('\n');
 }
 
 function phaseText(member: MembersJson['members'][number], partitionCount: number): string {

@@ -3,6 +3,7 @@
 
 import * as v from 'valibot';
 import { endpointProblem, isNodeId, nodeIdRule } from '../base/endpoint.ts';
+import { mapLimits } from '../cluster/partition-map.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import {
   discoveryForms,
@@ -97,6 +98,27 @@ export const nodeId: OptionValue<NodeId> = {
   placeholder: 'ID',
   range: nodeIdRule,
   schema: v.pipe(v.string(`expected ${nodeIdRule}`), v.check(isNodeId, `expected ${nodeIdRule}`)),
+};
+
+export const replicationFactor: OptionValue<number> = integer('N', 0, 1_024);
+
+const labelsExpected = `expected up to ${mapLimits.labelsMax} labels, such as ssd,eu, each of ${nodeIdRule}`;
+
+export const labels: OptionValue<readonly string[]> = {
+  placeholder: 'LIST',
+  schema: v.pipe(
+    v.union(
+      [
+        v.pipe(
+          v.string(),
+          v.transform((text) => text.split(',').map((part) => part.trim())),
+        ),
+        v.array(v.string()),
+      ],
+      labelsExpected,
+    ),
+    v.check((list) => list.length <= mapLimits.labelsMax && list.every(isNodeId), labelsExpected),
+  ),
 };
 
 const discoveryExpected = `expected one of ${discoveryForms.join(', ')}`;

@@ -5,6 +5,7 @@
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
 import { KommanderError } from '../base/errors.ts';
+import { keyRoutings } from '../cluster/hash-ranges.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import { protocolVersionMax, protocolVersionMin } from '../transport/handshake/handshake.ts';
 import { isIdList } from './discovery-option.ts';
@@ -26,8 +27,10 @@ import {
   file,
   integer,
   joinAddresses,
+  labels,
   members,
   nodeId,
+  replicationFactor,
   secret,
   switched,
 } from './option-values.ts';
@@ -138,9 +141,51 @@ export const serveOptionTable = {
   },
   partitions: {
     value: integer('N', 1, 65_535),
-    help: 'number of application partitions',
-    note: 'the same on every node',
+    help: 'number of application partitions that the cluster begins with',
+    note: 'the same on every node, also after splits and merges',
     otherwise: `${usualPartitionCount}; a node that joins takes the number of its cluster`,
+  },
+  keyRouting: {
+    value: choice('HOW', keyRoutings),
+    help: 'which part of a key decides its partition',
+    note: 'prefix is the text before the last /; the same on every first member, and for ever',
+    otherwise: 'key, or that of its cluster',
+  },
+  replicationFactor: {
+    value: replicationFactor,
+    help: 'voters of each partition',
+    note: 'counts until the cluster has a factor, which kommander balance set changes',
+    otherwise: '0, which means all nodes',
+  },
+  balance: {
+    value: { ...switched, placeholder: 'BOOLEAN', isOptional: true },
+    help: 'spread replicas and leaders over the nodes',
+    note: 'counts until the cluster has a setting, which kommander balance pause and resume change',
+    otherwise: 'only with --replication-factor',
+  },
+  zone: {
+    value: { ...nodeId, placeholder: 'NAME' },
+    help: 'zone of this node',
+    note: 'the replicas of a partition are placed in different zones',
+  },
+  labels: { value: labels, help: 'labels of this node that a partition may ask for: ssd,eu' },
+  splitBytes: {
+    value: byteCount(65_536, 1_099_511_627_776),
+    help: 'split partitions above this size, and merge small ones',
+    note: 'the same on every node',
+    otherwise: 'off',
+  },
+  splitWritesPerSecond: {
+    value: integer('N', 10, 10_000_000),
+    help: 'split partitions with more writes than this, and merge small ones',
+    note: 'the same on every node',
+    otherwise: 'off',
+  },
+  partitionsMin: {
+    value: integer('N', 1, 65_535),
+    help: 'number of partitions that automatic merges leave',
+    note: 'the same on every node',
+    otherwise: `--partitions, or ${usualPartitionCount}`,
   },
   tickMs: { value: integer('MS', 5, 10_000), help: 'milliseconds of a tick', byDefault: 50 },
   electionTicks: {
@@ -249,6 +294,11 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
     return origin === flag ? flag : `${flag} (${origin})`;
   });
   if (contradiction !== undefined) throw badOptions([contradiction], help);
+  if (options.partitionsMin && !options.splitBytes && !options.splitWritesPerSecond) {
+    const problem =
+      '--partitions-min has no effect without --split-bytes or --split-writes-per-second';
+    throw badOptions([{ name: 'partitionsMin', problem }], help);
+  }
   if (wal !== 'memory' && data === undefined) {
     const withWal = wal === undefined ? '' : ` with --wal ${wal}`;
     const problem = `--data is required${withWal}: the directory of the durable log`;

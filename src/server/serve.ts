@@ -4,7 +4,7 @@
 import { write } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../base/assert.ts';
-import { type KommanderNode, openNode } from '../index.ts';
+import { type KommanderNode, type NodeOptions, openNode } from '../index.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint, Transport } from '../ports/transport.ts';
 import type { PartitionId, Wal } from '../ports/wal.ts';
@@ -16,7 +16,8 @@ import type { KeyValueService } from './http-service.ts';
 import { KeyValueMachine } from './key-value.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
-import { clusterOptionsOf } from './serve-cluster.ts';
+import { startResizing } from './resizing.ts';
+import { clusterOptionsOf, usualPartitionCount } from './serve-cluster.ts';
 import type { ServeOptions, WalName } from './serve-options.ts';
 import { httpSecurityOf, openTransport } from './serve-security.ts';
 import { onEndSignals, onOtherSignals } from './signals.ts';
@@ -75,7 +76,15 @@ export async function openServer(
     const logger = notingWaits(observer, start);
     const { node, machines, log, removed } = await openService(options, transport, logger);
     api.attach({ node, machines, log: log.wal });
-    return { node, http: api.endpoint, log, removed, close: once(() => closeServer(api, node)) };
+    const closing = new AbortController();
+    const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
+    const limits = { ...options, partitionsMin };
+    startResizing({ node, machines, limits, clock: systemClock, observer, signal: closing.signal });
+    const close = once(() => {
+      closing.abort();
+      return closeServer(api, node);
+    });
+    return { node, http: api.endpoint, log, removed, close };
   } catch (error) {
     await api.close();
     throw error;
@@ -103,6 +112,7 @@ async function openService(
   const log = await openWal(options, logger);
   const node = await openNode({
     ...clusterOptionsOf(options),
+    ...placementOptionsOf(options),
     nodeId: options.nodeId,
     listen: options.listen,
     advertise: options.advertise,
@@ -113,7 +123,12 @@ async function openService(
       machines.set(partitionId, machine);
       return machine;
     },
-    listeners: { removed: () => removal.resolve() },
+    listeners: {
+      removed: () => removal.resolve(),
+      replicaReleased({ partitionId, isFinal }) {
+        if (isFinal) machines.delete(partitionId);
+      },
+    },
     logger,
     tickMs: options.tickMs,
     electionTicks: options.electionTicks,
@@ -124,6 +139,12 @@ async function openService(
       : { evidenceDirectory: join(directoryOf(options), 'evidence') }),
   });
   return { node, machines, log, removed: removal.promise };
+}
+
+function placementOptionsOf(options: ServeOptions): Partial<NodeOptions> {
+  const { keyRouting, replicationFactor, balance, zone, labels } = options;
+  const given = Object.entries({ keyRouting, replicationFactor, balance, zone, labels });
+  return Object.fromEntries(given.filter(([, value]) => value !== undefined));
 }
 
 /**
@@ -181,7 +202,7 @@ function announce(options: ServeOptions, server: Server, observer: Observer): vo
 
 /** A majority is not enough to form a cluster: this tells an operator who started two of three nodes what is missing. */
 function reportMissing(node: KommanderNode, observer: Observer): void {
-  const { state, roster } = node.status();
+  const { state, roster } = node.status({ limit: 0 });
   if (state !== 'forming') return;
   const missing = roster.flatMap(({ nodeId, reachable }) => (reachable ? [] : [nodeId]));
   observer({ level: 'warn', name: 'cluster-waits-for-first-members', fields: { missing } });
@@ -193,7 +214,7 @@ function reportMissing(node: KommanderNode, observer: Observer): void {
  */
 function readyText(options: ServeOptions, { node, http, log }: Server): string {
   const { nodeId, listen, data, httpSecurity } = options;
-  const partitions = node.status().partitions.filter(({ partitionId }) => partitionId > 0).length;
+  const partitions = node.partitionIds().length - 1;
   const { name, choice } = log;
   const scheme = httpSecurity === undefined ? 'http' : 'https';
   const where = name === 'memory' ? '' : ` data=${data}`;

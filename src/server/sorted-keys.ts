@@ -17,10 +17,12 @@ export interface SortedKeys {
   from(from: string): Iterable<string>;
 }
 
-/** An empty set of keys. */
-export function sortedKeys(): SortedKeys {
+/** A set of keys, which begins with those of `ascending`. */
+export function sortedKeys(ascending: readonly string[] = []): SortedKeys {
   const blocks: string[][] = [];
-  let size = 0;
+  let size = ascending.length;
+  for (let at = 0; at < size; at += blockKeysMax)
+    blocks.push(ascending.slice(at, at + blockKeysMax));
 
   /** The last block that begins at or before `key`; the first block when all begin after it. */
   function blockIndexOf(key: string): number {

@@ -6,7 +6,7 @@ import type { LogIndex, Term } from '../raft/types.ts';
 export interface StoredValue {
   /** Never changed; a later write replaces it. */
   readonly value: Uint8Array;
-  /** Index of the key's last write in the partition's log. */
+  /** The key's version: the log index of its last write, or more after a merge. */
   readonly index: LogIndex;
   /** Term of that entry. */
   readonly term: Term;

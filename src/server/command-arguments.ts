@@ -1,0 +1,34 @@
+// Checks the arguments and options that several client commands have. A bad one ends the command before any request.
+
+import * as v from 'valibot';
+import { KommanderError } from '../base/errors.ts';
+import type { OptionValue } from './option-table.ts';
+
+/** @throws INVALID_OPTION */
+export function valueIn<Value>(option: string, text: string, kind: OptionValue<Value>): Value {
+  const parsed = v.safeParse(kind.schema, text);
+  if (parsed.success) return parsed.output;
+  throw badOption(option, text, parsed.issues[0].message);
+}
+
+/** @throws INVALID_OPTION */
+export function partitionIn(text: string, option = 'PARTITION'): number {
+  if (/^\d{1,10}$/.test(text)) return Number(text);
+  throw new KommanderError(`${option}: "${text}" is not the number of a partition, such as 1`, {
+    code: 'INVALID_OPTION',
+    details: { option, value: text },
+  });
+}
+
+/** The value of `--timeout`. @throws INVALID_OPTION */
+export function secondsIn(text: string): number {
+  if (/^[1-9]\d{0,5}$/.test(text)) return Number(text);
+  throw badOption('--timeout', text, 'expected seconds from 1 to 999999');
+}
+
+export function badOption(option: string, value: string, expected: string): KommanderError {
+  return new KommanderError(`${option}: "${value}" is not valid: ${expected}`, {
+    code: 'INVALID_OPTION',
+    details: { option, value },
+  });
+}
