@@ -31,6 +31,7 @@ const withPrograms = { skip: skipWithout('bash', 'curl', 'openssl') };
 for (const [file, subject] of [
   ['secure-a-cluster', 'a secure cluster'],
   ['change-members', 'growing, replacing and moving'],
+  ['partitions', 'splitting and merging'],
 ] as const) {
   test(`the commands of the guide to ${subject} do what the page says`, withPrograms, async () => {
     await inDirectory(async (directory) => {

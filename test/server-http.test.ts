@@ -250,6 +250,7 @@ test('status tells node, cluster, roster and every partition, absent values as n
     queuedProposals: 0,
     keys: 1,
     stopped: null,
+    hasReplica: true,
   });
 });
 

@@ -1,6 +1,7 @@
 // Lists keys over all partitions, wherever they are. A partition answers for the version of its range in this node's map. So a
 // listing is complete once every range of one map has answered, and after a split or merge only the changed ones are asked again.
 
+import { setMaxListeners } from 'node:events';
 import { decode, encode } from '../base/codec.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import type { KommanderNode } from '../index.ts';
@@ -35,6 +36,8 @@ export async function listAllKeys(
   signal: AbortSignal,
 ): Promise<readonly FoundKey[]> {
   const listing: Listing = { node, selection, signal, found: [], before: undefined };
+  // Each open question listens to it, which Node.js would take for a leak.
+  setMaxListeners(0, signal);
   const askedVersions = new Map<PartitionId, number>();
   for (let round = 0; ; round++) {
     const missing = node

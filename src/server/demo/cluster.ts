@@ -13,6 +13,7 @@ export interface NodeView {
   readonly roster: readonly { readonly node: string; readonly phase: string }[];
   readonly partitions: readonly {
     readonly partition: number;
+    readonly hasReplica: boolean;
     readonly role: string;
     readonly term: number;
     readonly leader: string | null;
@@ -61,7 +62,7 @@ export class Cluster {
     return this.running().filter(({ phase }) => phase === 'member');
   }
 
-  /** Every member runs, knows every partition's leader, agrees with the others about it, and has caught up. */
+  /** Every member runs, and each of its replicas knows its leader, agrees with the others about it, and has caught up. */
   isHealthy(): boolean {
     const views = this.nodes
       .filter(({ phase }) => phase === 'member')
@@ -69,7 +70,9 @@ export class Cluster {
     const [first] = views;
     if (first === undefined || first.partitions.length === 0) return false;
     return first.partitions.every((_, at) => {
-      const replicas = views.map((view) => view?.partitions[at]);
+      const replicas = views
+        .map((view) => view?.partitions[at])
+        .filter((replica) => replica?.hasReplica !== false);
       const leaders = new Set(replicas.map((replica) => replica?.leader ?? undefined));
       const applied = replicas.map((replica) => replica?.lastApplied ?? Number.NEGATIVE_INFINITY);
       const isAgreed = leaders.size === 1 && !leaders.has(undefined);

@@ -23,6 +23,12 @@ export const demoOptionTable = {
     help: 'grow from one node to five, shrink to three others, and end',
     byDefault: false,
   },
+  split: {
+    value: switched,
+    help: 'split one partition on three nodes into --partitions on five, merge some, and end',
+    byDefault: false,
+  },
+  fillMib: { value: integer('N', 1, 1_024), help: 'MiB of data to write before the load' },
   json: { value: switched, help: 'print only the summary, as one line of JSON', byDefault: false },
   wal: {
     value: choice('ENGINE', walNames),
@@ -30,7 +36,11 @@ export const demoOptionTable = {
     note: 'memory uses no disk',
     otherwise: 'rocksdb where it works, otherwise segment',
   },
-  partitions: { value: integer('N', 1, 1_024), help: 'number of partitions', byDefault: 8 },
+  partitions: {
+    value: integer('N', 1, 1_024),
+    help: 'number of partitions',
+    otherwise: '8, or 64 with --split',
+  },
   /** Under it every run makes its own directory. */
   data: { value: directory, help: 'where runs keep their data', byDefault: '.kommander' },
   clients: { value: integer('N', 1, 1_024), help: 'concurrent writers', byDefault: 64 },
@@ -62,7 +72,7 @@ export const demoOptionTable = {
   },
 } as const satisfies Readonly<Record<string, OptionRow>>;
 
-export type DemoOptions = OptionsOf<typeof demoOptionTable>;
+export type DemoOptions = OptionsOf<typeof demoOptionTable> & { readonly partitions: number };
 
 const help = 'kommander demo --help';
 
@@ -72,15 +82,20 @@ export function readDemoOptions(flags: Readonly<Record<string, unknown>>): DemoO
     ([name, value]) => [name, { value, origin: flagOf(name) }] as const,
   );
   const options = checkOptions(demoOptionTable, new Map(given), help);
-  for (const [name, why] of [
-    ['seconds', 'the run ends when the cluster has grown and shrunk'],
-    ['killLeaderEvery', 'a cluster of one or two nodes cannot write while one is down'],
+  for (const [mode, name, why] of [
+    ['grow', 'seconds', 'the run ends when the cluster has grown and shrunk'],
+    ['grow', 'killLeaderEvery', 'a cluster of one or two nodes cannot write while one is down'],
+    ['split', 'seconds', 'the run ends when the partitions are split and balanced'],
+    ['split', 'killLeaderEvery', 'elections would be measured as pauses of splits'],
+    ['split', 'grow', 'each is a run of its own'],
   ] as const) {
-    if (!options.grow || options[name] === undefined) continue;
-    throw badOptions(
-      [{ name, problem: `${flagOf(name)} cannot be used with --grow: ${why}.` }],
-      help,
-    );
+    if (!options[mode] || !options[name]) continue;
+    const problem = `${flagOf(name)} cannot be used with ${flagOf(mode)}: ${why}.`;
+    throw badOptions([{ name, problem }], help);
+  }
+  if (options.split && options.partitions === 1) {
+    const problem = '--partitions is the number at the end of --split: give 2 or more.';
+    throw badOptions([{ name: 'partitions', problem }], help);
   }
   if (options.killLeaderEvery !== undefined && options.wal === 'memory') {
     const problem =
@@ -94,5 +109,5 @@ export function readDemoOptions(flags: Readonly<Record<string, unknown>>): DemoO
     throw badOptions([{ name: 'rotateSecretEvery', problem }], help);
   }
   checkDirectory(options.data, 'data');
-  return options;
+  return { ...options, partitions: options.partitions ?? (options.split ? 64 : 8) };
 }

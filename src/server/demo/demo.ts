@@ -11,6 +11,7 @@ import type { WalName } from '../serve-options.ts';
 import { onEndSignals } from '../signals.ts';
 import { Cluster, mustBecomeHealthy } from './cluster.ts';
 import type { DemoOptions } from './demo-options.ts';
+import { fill } from './filling.ts';
 import { findFreePorts, type NodePorts } from './free-ports.ts';
 import { growAndShrink, growingIds } from './growth.ts';
 import { type Load, startLoad } from './load.ts';
@@ -26,6 +27,7 @@ import {
   tableLines,
 } from './report.ts';
 import { makeRunDirectory } from './run-directory.ts';
+import { type Pauses, splitAndSpread } from './splitting.ts';
 import { verify } from './verify.ts';
 
 const usualIds = ['a', 'b', 'c'] as const;
@@ -46,6 +48,7 @@ interface Run {
   readonly screen: Screen;
   /** Fires when the load has to end: time is up, Ctrl-C, or a node exited by itself. */
   readonly ending: AbortController;
+  readonly pauses: Pauses;
   lastEvent: string;
   /** Why the run has failed, whatever its figures are. */
   failure: string | undefined;
@@ -71,7 +74,7 @@ export async function runDemo(given: DemoOptions, entryFile: string): Promise<nu
   const screen = given.json ? jsonScreen() : textScreen();
   const options = { ...given, wal: given.wal ?? (await usualEngine(screen)) };
   const directory = makeRunDirectory(options.data, systemClock.wallMs());
-  const nodeIds: readonly string[] = options.grow ? growingIds : usualIds;
+  const nodeIds: readonly string[] = options.grow || options.split ? growingIds : usualIds;
   const ports = await findFreePorts(nodeIds.length);
   const discovery = options.discovery === 'multicast' ? await loopbackMulticast() : 'static';
   const security = await openNodeSecurity(options, { directory, nodeIds });
@@ -98,6 +101,7 @@ export async function runDemo(given: DemoOptions, entryFile: string): Promise<nu
     random: seededRandom(seed),
     screen,
     ending,
+    pauses: { split: [], merge: [], transfer: [], idle: [] },
     lastEvent: '',
     failure: undefined,
   };
@@ -112,7 +116,7 @@ export async function runDemo(given: DemoOptions, entryFile: string): Promise<nu
     `Starting ${options.grow ? 'one node' : 'three nodes'}; data and logs are in ${directory}`,
   );
   try {
-    await cluster.start(options.grow ? 1 : nodeIds.length);
+    await cluster.start(options.grow ? 1 : usualIds.length);
     await mustBecomeHealthy(cluster, healthyMsMax, ending.signal);
     return await runLoad(run, directory);
   } catch (error) {
@@ -137,24 +141,29 @@ function meetingFlags(options: DemoOptions, ports: readonly NodePorts[], at: num
   const partitions = ['--partitions', `${options.partitions}`];
   // These keep the default election timeout: a shorter one would hide part of a pause.
   if (options.grow && at === 0) return ['--bootstrap-expect', '1', ...partitions];
-  if (options.grow) return isStatic ? ['--join', endpoints.slice(0, at).join()] : ['--join'];
+  if (options.grow || at >= usualIds.length)
+    return isStatic ? ['--join', endpoints.slice(0, at).join()] : ['--join'];
   const members = usualIds.map((id, each) => (isStatic ? `${id}=${endpoints[each]}` : id));
+  if (options.split)
+    return ['--members', members.join(), '--partitions', '1', '--replication-factor', '3'];
   return ['--members', members.join(), ...partitions, '--election-ticks', `${electionTicks}`];
 }
 
 async function runLoad(run: Run, directory: string): Promise<number> {
   const { options, cluster, random, screen, ending } = run;
   const [first, second] = cluster.nodes;
-  const isEndless = options.seconds === undefined && !options.grow;
+  const isEndless = options.seconds === undefined && !options.grow && !options.split;
   if (isEndless && first !== undefined && second !== undefined) {
     const [url, otherUrl] = [first, second].map((node) => `http://127.0.0.1:${node.httpPort}`);
     screen.say(`\n${invitation(url ?? '', otherUrl ?? '')}\n`);
   }
   const { clients: clientCount, partitions: partitionCount, seconds, thinkMs } = options;
+  if (options.fillMib !== undefined) screen.say(`Writing ${options.fillMib} MiB …`);
+  const filled = await fill(cluster, options.fillMib ?? 0, ending.signal);
   const load = startLoad({ cluster, clientCount, partitionCount, thinkMs, random });
   const loadMs = seconds === undefined ? Number.POSITIVE_INFINITY : seconds * 1_000;
   const watching = watch(run, load);
-  const troubles = [killLeaders(run), rotateSecrets(run), changeMembers(run, load)].map((trouble) =>
+  const troubles = [killLeaders(run), rotateSecrets(run), changeCluster(run, load)].map((trouble) =>
     trouble.catch((error: unknown) => {
       run.failure ??= error instanceof Error ? error.message : String(error);
       ending.abort();
@@ -168,9 +177,12 @@ async function runLoad(run: Run, directory: string): Promise<number> {
   screen.say('Reading everything back …');
   const isHealthy = await cluster.becomesHealthy(healthyMsMax);
   if (!isHealthy) run.failure ??= `the cluster was not healthy ${healthyMsMax} ms after the load`;
-  const problems = await verify(cluster, load.ledgers);
+  const problems = await verify(cluster, [...load.ledgers, ...filled]);
   const leaderChanges = cluster.leaders.changeCount;
-  const summary = summaryOf(load, { loadMs: endedMs, leaderChanges, lostAtEnd: problems.length });
+  const summary = {
+    ...summaryOf(load, { loadMs: endedMs, leaderChanges, lostAtEnd: problems.length }),
+    ...(options.split && { pausesMs: run.pauses }),
+  };
   for (const problem of [...load.problems, ...problems.slice(0, 20)]) {
     process.stderr.write(`${problem}\n`);
   }
@@ -219,11 +231,13 @@ async function rotateSecrets(run: Run): Promise<void> {
   }
 }
 
-/** With `grow`: changes the members, and ends the load after the last change. */
-async function changeMembers(run: Run, { availability }: Load): Promise<void> {
-  const { options, cluster, screen, ending } = run;
-  if (!options.grow) return;
-  await growAndShrink({ cluster, availability, signal: ending.signal, say: screen.sayAbove });
+/** With `grow` or `split`: makes the changes, and ends the load after the last one. */
+async function changeCluster(run: Run, load: Load): Promise<void> {
+  const { options, cluster, screen, ending, pauses } = run;
+  if (!options.grow && !options.split) return;
+  const shared = { cluster, signal: ending.signal, say: screen.sayAbove };
+  if (options.grow) await growAndShrink({ ...shared, availability: load.availability });
+  else await splitAndSpread({ ...shared, load, pauses, partitionCount: options.partitions });
   ending.abort();
 }
 
@@ -232,7 +246,8 @@ async function watch(run: Run, load: Load): Promise<void> {
   const { options, cluster, screen, ending } = run;
   const { partitions, wal, clients, transport, security = 'no security' } = options;
   const nodes = options.grow ? '1 → 5 → 3 nodes' : 'three nodes';
-  const title = `${nodes} · ${partitions} partitions · ${wal} · ${transport} · ${security} · ${clients} writers`;
+  const size = options.split ? `3 → 5 nodes · 1 → ${partitions}` : `${nodes} · ${partitions}`;
+  const title = `${size} partitions · ${wal} · ${transport} · ${security} · ${clients} writers`;
   let lastMs = performance.now();
   let lastCount = 0;
   while (!ending.signal.aborted) {

@@ -42,7 +42,8 @@ export async function growAndShrink(growth: Growth): Promise<void> {
   }
 }
 
-async function timeOf(work: Promise<void>): Promise<string> {
+/** How long the work takes, as text. */
+export async function timeOf(work: Promise<void>): Promise<string> {
   const beganMs = performance.now();
   await work;
   return `${((performance.now() - beganMs) / 1_000).toFixed(1)} s`;
@@ -55,7 +56,11 @@ async function report({ cluster, availability, say, signal }: Growth, what: stri
   say(`${what.padEnd(21)}members ${members.join(' ').padEnd(12)}longest gap ${gapMs} ms`);
 }
 
-async function join({ cluster, signal }: Growth, node: NodeProcess): Promise<void> {
+/** Starts the node, and waits until it is a member. */
+export async function join(
+  { cluster, signal }: Pick<Growth, 'cluster' | 'signal'>,
+  node: NodeProcess,
+): Promise<void> {
   node.phase = 'joining';
   await node.start();
   await until(signal, `${node.nodeId} has not got its replicas; see ${node.logFile}`, () => {

@@ -5,6 +5,7 @@ import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { HttpErrorBody } from '../../base/http-errors.ts';
 import type { Random } from '../../base/random.ts';
+import { evenRanges, partitionOfKey } from '../../cluster/hash-ranges.ts';
 import { Availability } from './availability.ts';
 import type { Cluster } from './cluster.ts';
 import { ConnectionFailure, HttpConnection, type HttpReply } from './http-connection.ts';
@@ -31,6 +32,8 @@ const requestsPerNode = 500;
 /** Keys per partition, over all writers: enough that every partition has some. */
 const keysPerPartition = 64;
 const problemsKeptMax = 20;
+/** Milliseconds after which a measured key that takes no write is given up. */
+const gapMsMax = 30_000;
 
 export interface Load {
   /** Every key's history. */
@@ -43,6 +46,8 @@ export interface Load {
   /** Milliseconds on the monotonic clock. */
   readonly startMs: number;
   readonly problems: string[];
+  /** Writes each key without a pause, from before `change` until after it. @returns the longest time between two acknowledgements of one */
+  longestGapMs(keys: readonly string[], change: () => Promise<unknown>): Promise<number>;
   /** Ends the load; resolves when every writer has its last answer. */
   stop(): Promise<void>;
 }
@@ -65,6 +70,9 @@ interface Writer {
   requestsLeft: number;
 }
 
+/** A writer of one key. */
+type Probe = Writer & { readonly ledgers: readonly [KeyLedger] };
+
 /** Starts `clientCount` writers over `partitionCount` partitions; they run until `stop`. */
 export function startLoad(options: {
   readonly cluster: Cluster;
@@ -81,18 +89,32 @@ export function startLoad(options: {
   );
   const startMs = performance.now();
   const partitions = Array.from({ length: partitionCount }, (_, at) => at + 1);
+  // Gaps are measured by these, which stay when partitions are split.
+  const ranges = evenRanges(partitionCount);
+  const ledgers = writers.flatMap((writer) => writer.ledgers);
   const order = new LogOrder();
   const partitionsOf = new Map<KeyLedger, number>();
   let isRunning = true;
 
   const load: Load = {
-    ledgers: writers.flatMap((writer) => writer.ledgers),
+    ledgers,
     counts: { writes: 0, acknowledged: 0, indeterminate: 0, failed: 0, readBacks: 0, lost: 0 },
     latency: createHistogram(),
     recentLatency: createHistogram(),
     availability: new Availability(partitions, startMs),
     startMs,
     problems: [],
+    async longestGapMs(keys, change) {
+      const probes = keys.map(newProbe);
+      await Promise.all(probes.map(insist));
+      let isOver = false;
+      const gaps = Promise.all(probes.map((probe) => watchGaps(probe, () => isOver)));
+      await change().finally(() => {
+        isOver = true;
+        return gaps;
+      });
+      return Math.max(...(await gaps));
+    },
     async stop() {
       isRunning = false;
       await Promise.all(running);
@@ -112,7 +134,8 @@ export function startLoad(options: {
     connection: HttpConnection,
   ): Promise<boolean> {
     const sequence = beginWrite(ledger);
-    const lastIndexBefore = order.lastIndex(partitionsOf.get(ledger));
+    const formerPartition = partitionsOf.get(ledger);
+    const formerIndex = order.lastIndex(formerPartition);
     counts.writes += 1;
     const beganMs = performance.now();
     const outcome = await outcomeOf(connection, ledger.key, sequence);
@@ -123,8 +146,11 @@ export function startLoad(options: {
       counts.acknowledged += 1;
       load.latency.record(latencyUs);
       load.recentLatency.record(latencyUs);
-      load.availability.acknowledged(partition, nowMs);
+      load.availability.acknowledged(partitionOfKey(ranges, ledger.key), nowMs);
       partitionsOf.set(ledger, partition);
+      // In another partition, only the key's own version must grow.
+      const lastIndexBefore =
+        partition === formerPartition ? formerIndex : (ledger.acknowledged?.index ?? 0);
       contradiction(order.acknowledged({ partition, index, lastIndexBefore }));
       acknowledgeWrite(ledger, { sequence, index });
       return true;
@@ -137,6 +163,34 @@ export function startLoad(options: {
     }
     writer.requestsLeft = 0;
     return false;
+  }
+
+  function newProbe(key: string): Probe {
+    const ledger = ledgers.find((each) => each.key === key) ?? emptyLedger(key);
+    if (!ledgers.includes(ledger)) ledgers.push(ledger);
+    return { ledgers: [ledger], connection: undefined, requestsLeft: 0 };
+  }
+
+  /** Writes until one write is acknowledged. @returns the milliseconds that it took */
+  async function insist(probe: Probe): Promise<number> {
+    const beganMs = performance.now();
+    while (isRunning && performance.now() - beganMs < gapMsMax) {
+      const connection = connectionOf(probe, cluster, random);
+      if (connection !== undefined && (await write(probe, probe.ledgers[0], connection))) break;
+      await pause(1);
+    }
+    return performance.now() - beganMs;
+  }
+
+  async function watchGaps(probe: Probe, isOver: () => boolean): Promise<number> {
+    let longestMs = 0;
+    // The last write begins after the change.
+    for (let isLast = false; isRunning && !isLast; ) {
+      isLast = isOver();
+      longestMs = Math.max(longestMs, await insist(probe));
+    }
+    probe.connection?.close();
+    return longestMs;
   }
 
   async function run(writer: Writer): Promise<void> {
@@ -234,14 +288,16 @@ export async function readLinearizably(
   return { found: { sequence: sequenceOf(key, reply.body), index } };
 }
 
-/** Unique over all writes. */
-function valueText(key: string, sequence: number): string {
+/** Unique over all writes. Padding may follow after a space. */
+export function valueText(key: string, sequence: number): string {
   return `${key}#${sequence}`;
 }
 
 /** The sequence number in a value; 0 when the value is not a write of this key. */
 function sequenceOf(key: string, value: string): number {
   const prefix = `${key}#`;
-  const sequence = value.startsWith(prefix) ? Number(value.slice(prefix.length)) : 0;
+  const sequence = value.startsWith(prefix)
+    ? Number(value.slice(prefix.length).split(' ', 1)[0])
+    : 0;
   return Number.isSafeInteger(sequence) ? sequence : 0;
 }

@@ -4,6 +4,7 @@
 import type { RecordableHistogram } from 'node:perf_hooks';
 import type { Cluster } from './cluster.ts';
 import type { Load } from './load.ts';
+import type { Pauses } from './splitting.ts';
 
 /** The figures of a run. */
 export interface Summary {
@@ -24,6 +25,8 @@ export interface Summary {
   /** Latency of acknowledged writes in milliseconds. */
   readonly p50Ms: number;
   readonly p99Ms: number;
+  /** Only of `--split`. */
+  readonly pausesMs?: Pauses;
 }
 
 /** The summary of a load that has ended after `loadMs`; `lost` counts what reading everything at the end found too. */
@@ -57,8 +60,27 @@ export function summaryText(summary: Summary): string {
     ['leader changes', count(summary.leaderChanges)],
     ['longest gap of a partition', `${count(summary.unavailableMsMax)} ms`],
     ['latency p50 / p99', `${summary.p50Ms} ms / ${summary.p99Ms} ms`],
+    ...(summary.pausesMs === undefined ? [] : pauseRows(summary.pausesMs)),
   ];
   return rows.map(([name, value]) => `  ${name.padEnd(28)}${value}`).join('\n');
+}
+
+function pauseRows({ split, merge, transfer, idle }: Pauses): [string, string][] {
+  const kinds = {
+    'of a split': split,
+    'of a merge': merge,
+    'of a moved leader': transfer,
+    'without a change': idle,
+  };
+  return Object.entries(kinds)
+    .filter(([, pauses]) => pauses.length > 0)
+    .map(([kind, pauses]) => {
+      const median = pauses.toSorted((one, other) => one - other)[pauses.length >>> 1];
+      return [
+        `pause ${kind}`,
+        `longest ${Math.max(...pauses)} ms, median ${median} ms, of ${pauses.length}`,
+      ];
+    });
 }
 
 export interface LiveFigures {
@@ -80,14 +102,17 @@ export function tableLines(figures: LiveFigures): readonly string[] {
   const { acknowledged, indeterminate, failed, lost } = load.counts;
   const partitionCount = load.availability.partitionCount;
   const hasColumns = partitionCount <= partitionColumnsMax;
-  const columns = hasColumns
-    ? Array.from({ length: partitionCount }, (_, at) => `${at + 1}`.padStart(3)).join('')
-    : '';
+  const [view] = cluster.nodes.flatMap((node) => cluster.viewOf(node) ?? []);
+  const ids = view?.partitions.slice(1).map(({ partition }) => `${partition}`.padStart(3)) ?? [];
+  const columns = hasColumns ? ids.join('') : '';
   const rows = cluster.nodes.map((node) => {
     const partitions = cluster.viewOf(node)?.partitions.filter(({ partition }) => partition > 0);
     const leads = partitions?.filter(({ role }) => role === 'leader').length ?? 0;
     const applied = partitions?.reduce((sum, each) => sum + each.lastApplied, 0);
-    const roles = partitions?.map(({ role }) => roleLetter(role).padStart(3)).join('') ?? '';
+    const roles =
+      partitions
+        ?.map(({ role, hasReplica }) => (hasReplica ? roleLetter(role) : '').padStart(3))
+        .join('') ?? '';
     return [
       node.nodeId.padEnd(6),
       `127.0.0.1:${node.httpPort}`.padEnd(16),
