@@ -165,3 +165,12 @@ test('a demo grows from one node to five and shrinks to three others without a l
   assert.match(demo.stderr, /^e joined .* members a b c d e +longest gap \d+ ms$/m);
   assert.match(demo.stderr, /^b left .* members c d e +longest gap \d+ ms$/m);
 });
+
+test('a demo splits, merges and spreads its partitions over five nodes without a loss', async (t) => {
+  const load = sized(['--partitions', '2', '--clients', '1', '--think-ms', '100'], []);
+  const demo = startDemo(t, '--split', '--fill-mib', '1', ...load);
+  assert.equal(await exitCode(demo), 0, demo.stderr);
+  assert.match(demo.stdout, /^ {2}lost +0$/m);
+  assert.match(demo.stdout, /^balanced .* d [1-9]\d*\/\d+, e [1-9]/m);
+  assert.match(demo.stdout, /pause of a split +longest \d+ ms.*\n +pause of a merge +longest/);
+});

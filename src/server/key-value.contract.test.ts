@@ -31,18 +31,27 @@ function randomCommand(random: Random, index: number): KeyValueCommand {
   return { operation: 'put', key, ifIndex: wanted, value };
 }
 
-stateMachineContract({ test }, async () => ({
-  machine: () => new ObservedMachine(),
-  command: (random, index) => ({
-    type: commandEntryType,
-    data: encodeCommand(randomCommand(random, index)),
+stateMachineContract(
+  { test },
+  async () => ({
+    machine: () => new ObservedMachine(),
+    command: (random, index) => ({
+      type: commandEntryType,
+      data: encodeCommand(randomCommand(random, index)),
+    }),
+    query: (random) =>
+      Uint8Array.from([
+        1,
+        ...Buffer.from(`${['user/', '', 'ключ '][random.below(3)]}${random.below(2)}`),
+      ]),
+    // A merge also leaves a version floor in the snapshot.
+    state: (machine: KeyValueMachine) =>
+      machine
+        .list({ prefix: '', after: undefined, limit: 99 })
+        .map(({ key }) => [key, machine.get(key)]),
   }),
-  query: (random) =>
-    Uint8Array.from([
-      1,
-      ...Buffer.from(`${['user/', '', 'ключ '][random.below(3)]}${random.below(2)}`),
-    ]),
-}));
+  { ranges: true },
+);
 
 test('the commands of the contract succeed, fail by their conditions, and find nothing to delete', () => {
   for (const outcome of ['applied', 'conditionFailed', 'notFound']) {

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { MalformedBytesError } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
+import { hashEnd, keyRange } from '../cluster/hash-ranges.ts';
 import type { CommittedEntry } from '../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
 import { KeyValueMachine, type KeyValueResult } from './key-value.ts';
@@ -211,6 +212,44 @@ test('golden bytes: snapshot of format version 1', async () => {
   assert.equal(hex, '01000000' + '02' + '0161010701' + '76' + '0162020700' + '76587bd7');
 });
 
+const allKeys = keyRange({ fromHash: 0, endHash: hashEnd }, 'key');
+
+/** An empty machine that has taken over `source`, whose log ended at `sourceIndex`. */
+async function mergedFrom(source: KeyValueMachine, sourceIndex: number): Promise<KeyValueMachine> {
+  const target = new KeyValueMachine();
+  const data = snapshotDataOf(await bytesOfSnapshot(source.snapshot()), 1);
+  await target.restoreRange(allKeys, data, sourceIndex);
+  return target;
+}
+
+test('versions stay above those of a merged log, over snapshots, splits and further merges', async () => {
+  const first = await mergedFrom(new KeyValueMachine(), 300);
+  applyAll(first, put('a', 'v'), remove('a'));
+  const bytes = await bytesOfSnapshot(first.snapshot());
+  assert.equal(Buffer.from(bytes).toString('hex'), '02000000' + '00' + 'ae02' + '1c3e79d4');
+  const [restored, split] = [new KeyValueMachine(), new KeyValueMachine()];
+  await restored.restore(snapshotDataOf(bytes));
+  await split.restore(snapshotDataOf(await bytesOfSnapshot(first.snapshotRange(allKeys))));
+  for (const machine of [restored, split, await mergedFrom(first, 3), first])
+    assert.deepEqual(applyAll(machine, put('a', 'v')), [{ outcome: 'applied', index: 303 }]);
+  first.apply([entryOf(encodeCommand(put('a', 'v')), 400)]);
+  assert.equal(first.get('a')?.index, 400);
+  assert.equal((await bytesOfSnapshot(first.snapshot()))[0], 1, 'the log has caught up');
+});
+
+test('a snapshot after a merge has the merged keys, and nothing that happens while it is read', async () => {
+  const source = new KeyValueMachine();
+  applyAll(source, put('a', '1'), put('b', '2'), put('c', '3'));
+  const machine = await mergedFrom(source, 4);
+  assert.equal(machine.stateBytes, source.stateBytes);
+  const before = await bytesOfSnapshot(machine.snapshot());
+  const view = machine.snapshot();
+  applyAll(machine, put('new', 'x'), put('b', 'x'), remove('c'));
+  await machine.restoreRange(allKeys, undefined);
+  assert.deepEqual(await bytesOfSnapshot(view), before);
+  assert.deepEqual([machine.keyCount, machine.stateBytes], [0, 0]);
+});
+
 test('what is encoded is decoded again, for any key, value and condition', () => {
   const keys = fc.string({ unit: 'binary', minLength: 1, maxLength: 40 }).filter(isValidKey);
   fc.assert(
@@ -269,6 +308,9 @@ test('a query and its answer have the documented bytes', () => {
   assert.equal(ask('016bc3b679'), 'ac02' + '76616c7565');
   assert.equal(ask('016e6f6e65'), 'ad02');
   assert.equal(ask('0161'), '');
+  assert.equal(ask('0200' + '046e6f6e65'), '01' + 'ad02' + '07' + '00');
+  assert.equal(ask('0201' + '016e' + '0000' + '09'), '01' + '046e6f6e65' + 'ad02' + '07' + '00');
+  assert.equal(ask('0202'), '02' + '4d');
   for (const hex of ['', '01', '0261', '01ff', `01${'61'.repeat(1_025)}`]) {
     assert.throws(() => ask(hex), MalformedBytesError, hex);
   }

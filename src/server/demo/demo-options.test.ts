@@ -7,6 +7,7 @@ import { readDemoOptions } from './demo-options.ts';
 test('without flags the demo runs until it is stopped, with a durable log and without killing nodes', () => {
   assert.deepEqual(readDemoOptions({}), {
     grow: false,
+    split: false,
     json: false,
     partitions: 8,
     data: '.kommander',
@@ -38,6 +39,8 @@ test('bad values are refused with their name, the value and the valid options', 
     ],
     [{ grow: true, seconds: '5' }, /--seconds cannot be used with --grow/],
     [{ grow: true, killLeaderEvery: '5' }, /--kill-leader-every cannot be used with --grow/],
+    [{ split: true, grow: true }, /--grow cannot be used with --split/],
+    [{ split: true, partitions: '1' }, /give 2 or more/],
     [{ data: '' }, /--data: ""/],
     [{ clients: '-1' }, /--clients: "-1"/],
     [{ discovery: 'x' }, /--discovery: "x" is not valid: expected one of static, multicast/],
