@@ -39,6 +39,7 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
   const { failed, worked } = reporter(observe, 'transport');
   const ask = transport.ask?.bind(transport);
   return {
+    frameBytesMax: transport.frameBytesMax ?? Number.POSITIVE_INFINITY,
     ...(ask && { ask }),
     open: async (context) => transport.open(context),
     setPeer(peer, endpoint) {

@@ -43,7 +43,8 @@ import { submitProposal } from './proposals/proposals.ts';
 import { partitionMoved, routedVersion } from './ranges/fence.ts';
 import { checkServing, readHere, writeHere } from './requests.ts';
 import { hasLeft } from './roster/adoption.ts';
-import { query, routeOf } from './routing/route.ts';
+import { transferThere } from './routing/remote.ts';
+import { isServedHere, query, routeOf } from './routing/route.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
 import { guard, markDirty } from './turns.ts';
@@ -112,10 +113,12 @@ export function nodeOf(host: Host): KommanderNode {
     query: (partitionId, request, options) => query(host, () => partitionId, request, options),
     transferLeadership: async (partitionId, to, options) => {
       const { tickMs, electionTicks } = host.settings;
-      const { timeoutMs = 3 * tickMs * electionTicks } = checkedOptions(options);
-      await waiting<string>(host, partitionId, { ...options, timeoutMs }, (partition, wait) =>
-        submitTransfer(host, partition, to, wait),
-      );
+      const limits = limitsOf(host, checkedOptions(options), 3 * tickMs * electionTicks);
+      checkOpen(host);
+      const partition = partitionOf(host, partitionId);
+      if (!isServedHere(host, partition)) return transferThere(host, partition, to, limits);
+      checkServing(host, partition);
+      await waited<NodeId>(limits, (wait) => submitTransfer(host, partition, to, wait));
     },
     changeMembership: (partitionId, changes, options) =>
       waiting<MembershipResult>(host, partitionId, options, (partition, wait, { forward = true }) =>

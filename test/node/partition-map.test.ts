@@ -155,3 +155,12 @@ test('a node of an earlier version is not admitted once the map has changed', as
   await assert.rejects(joining, { code: 'JOIN_TIMEOUT', message: /upgrade this node/ });
   assert.equal(cluster.node('a').status().roster.length, 1);
 });
+
+test('a call that was aborted changes nothing, also on the leader of partition 0', async () => {
+  await using cluster = await counterCluster({ nodes: 1 });
+  const node = cluster.node('a');
+  await cluster.drive(node.createPartition());
+  const removal = node.removePartition(2, { signal: AbortSignal.abort() });
+  await assert.rejects(cluster.drive(removal), { code: 'ABORTED', mayHaveCommitted: false });
+  assert.deepEqual(node.partitionIds(), [0, 1, 2]);
+});

@@ -138,3 +138,28 @@ test('a route gives up at its deadline, on its signal, when too many pause, and 
   await cluster.close('c');
   assert.equal(await closed, 'NODE_CLOSED');
 });
+
+test('an answer that does not fit into a frame is an error at once', async () => {
+  const frameBytesMax = 2_000_000;
+  await using cluster = await withOutsider({}, (machine) => ({
+    ...machine,
+    query: (request) => new Uint8Array(request.byteLength === 0 ? frameBytesMax : 1),
+  }));
+  await cluster.restart('a', { transport: { ...cluster.network.transport(), frameBytesMax } });
+  await cluster.until(() => cluster.node('a').leaderOf(1) !== undefined, 'there is a leader');
+  await cluster.drive(cluster.node('a').transferLeadership(1, 'a'));
+  await assert.rejects(cluster.drive(cluster.node('c').query(1, new Uint8Array(0)), 500), {
+    code: 'REQUEST_REFUSED',
+    message: /ask a node with a replica/,
+  });
+});
+
+test('a node without a replica transfers the leadership', async () => {
+  await using cluster = await withOutsider();
+  const node = cluster.node('c');
+  await assert.rejects(cluster.drive(node.transferLeadership(1, 'c')), {
+    code: 'TRANSFER_REFUSED',
+  });
+  await cluster.drive(node.transferLeadership(1, 'b'));
+  assert.deepEqual([cluster.node('b').isLeader(1), node.leaderOf(1)], [true, 'b']);
+});

@@ -1,7 +1,7 @@
 // Answers the calls of peers (`calling.ts`).
 
 import { decode, encode } from '../../base/codec.ts';
-import { type ErrorCode, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { type ErrorCode, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
 import { backupTopics } from '../backup/remote-copies.ts';
 import { balanceTopics } from '../balance/balancer.ts';
@@ -9,12 +9,12 @@ import type { Host } from '../host.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from '../map/committing.ts';
 import { replicaTopic, stepTopic } from '../ranges/range-calls.ts';
 import { snapshotTopic } from '../ranges/screening.ts';
-import { queryTopic, writeTopic } from '../routing/remote.ts';
+import { queryTopic, transferTopic, writeTopic } from '../routing/remote.ts';
 import { scheduleTurn } from '../turns.ts';
 import { type Topic, unavailable } from './calling.ts';
 
 export const topics: readonly Topic<unknown, unknown>[] = [
-  ...[writeTopic, queryTopic],
+  ...[writeTopic, queryTopic, transferTopic],
   ...[commitTopic, mapTopic, mapVersionTopic],
   ...[stepTopic, replicaTopic, snapshotTopic],
   ...balanceTopics,
@@ -44,7 +44,7 @@ export async function handleCall(host: Host, from: NodeId, item: CallItem): Prom
     const topic = topics.find(({ name }) => name === item.topic);
     if (topic === undefined) throw unavailable(nodeId, 'its version lacks this call', false);
     const response = await topic.answer(host, decode(topic.request, item.bytes), from);
-    bytes = encode(topic.response, response);
+    bytes = sendable(host, encode(topic.response, response));
   } catch (error) {
     failure = forCaller(nodeId, error);
     if (!isKommanderError(error))
@@ -59,6 +59,19 @@ export async function handleCall(host: Host, from: NodeId, item: CallItem): Prom
     mayHaveCommitted: failure?.mayHaveCommitted ?? false,
   });
   scheduleTurn(host);
+}
+
+/** Room in a frame for the other fields of a response. */
+const overheadBytes = 1_024;
+
+/** The transport would drop a larger response, and its caller would wait in vain. @throws REQUEST_REFUSED */
+function sendable({ transport }: Host, bytes: Uint8Array): Uint8Array {
+  if (bytes.byteLength + overheadBytes <= (transport.frameBytesMax ?? Infinity)) return bytes;
+  const reason = `its result has ${bytes.byteLength} bytes, too many for a frame`;
+  throw new KommanderError(
+    `the request was carried out, but ${reason}; ask a node with a replica, or raise frameBytesMax`,
+    { code: 'REQUEST_REFUSED', details: { reason }, mayHaveCommitted: true },
+  );
 }
 
 function forCaller(nodeId: NodeId, error: unknown): KommanderError {

@@ -44,7 +44,7 @@ export async function callPeer<Request, Response>(
   const { nodeId, queuedEntriesMax } = host.settings;
   // Without its timer, nothing would end the wait.
   if (host.state !== 'running') throw unavailable(peer, `this node is ${host.state}`, false);
-  if (peer === nodeId) return topic.answer(host, request, nodeId);
+  if (peer === nodeId) return callSelf(host, { topic, request, limits });
   if (!takesCalls(host, peer)) throw unavailable(peer, 'it is not connected', false);
   if (host.peerCalls.size >= queuedEntriesMax) {
     const message = `${queuedEntriesMax} calls wait for other nodes, the maximum; try again later`;
@@ -64,6 +64,29 @@ export async function callPeer<Request, Response>(
     if (!(error instanceof MalformedBytesError)) throw error;
     throw unavailable(peer, `its response is malformed (${error.message})`, true);
   }
+}
+
+/** The caller's limits hold here too. */
+function callSelf<Request, Response>(
+  host: Host,
+  { topic, request, limits }: PeerCall<Request, Response>,
+): Promise<Response> {
+  const { nodeId, clock } = host.settings;
+  return waited(limits, (wait) => {
+    wait.mayTakeEffect = true;
+    const answer = topic.answer(host, request, nodeId);
+    if (!(answer instanceof Promise)) return wait.succeed(answer);
+    const restMs = Math.max(0, limits.deadlineMs - nowMs(host));
+    const timer = clock.setTimer(restMs, () =>
+      wait.fail(unavailable(nodeId, 'the time is over', true)),
+    );
+    answer
+      .finally(() => timer.cancel())
+      .then(
+        (response) => wait.succeed(response),
+        (error: Error) => wait.fail(error),
+      );
+  });
 }
 
 /**

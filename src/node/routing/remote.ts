@@ -1,18 +1,20 @@
-// Writes and queries of a node without a replica. It cannot apply an entry itself, so the leader does all of the work and
+// Writes, queries and transfers of leadership of a node without a replica. It cannot apply an entry itself, so the leader does all of the work and
 // sends the result.
 
 import { MalformedBytesError, utf8Text } from '../../base/bytes.ts';
 import { block, type Codec, flag, list, optional, record, text, whole } from '../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../base/errors.ts';
 import type { ReadAnswer } from '../../ports/calls.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { checkedRead, checkedWrite, type Write } from '../arguments.ts';
+import { checkedRead, checkedWrite, limitsOf, type Write } from '../arguments.ts';
 import type { CommitResult, ProposalInput } from '../call-types.ts';
 import { type Host, nowMs } from '../host.ts';
+import { submitTransfer } from '../membership/leadership.ts';
 import type { Partition } from '../partition.ts';
 import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { jsonOf, queryHere, type RoutedRead, writeHere } from '../requests.ts';
-import type { WaitLimits } from '../wait.ts';
+import { type WaitLimits, waited } from '../wait.ts';
 
 interface Addressed {
   readonly partitionId: PartitionId;
@@ -110,6 +112,36 @@ export const queryTopic: Topic<RemoteQuery, ReadAnswer> = {
     const read = { ...checkedRead(host, { timeoutMs }), isLocal, rangeVersion };
     return queryHere(host, ledPartition(host, partitionId), read, query);
   },
+};
+
+interface RemoteTransfer {
+  readonly partitionId: PartitionId;
+  readonly to: NodeId;
+  readonly timeoutMs: number;
+}
+
+export async function transferThere(
+  host: Host,
+  partition: Partition,
+  to: NodeId,
+  limits: WaitLimits,
+): Promise<void> {
+  const request = { partitionId: partition.id, to: String(to), timeoutMs: restMs(host, limits) };
+  partition.leadership.found = await callLeader(host, partition, {
+    topic: transferTopic,
+    request,
+    limits,
+  });
+}
+
+export const transferTopic: Topic<RemoteTransfer, NodeId> = {
+  name: 'transfer',
+  request: record<RemoteTransfer>({ partitionId: whole, to: text, timeoutMs: whole }),
+  response: text,
+  answer: (host, { partitionId, to, timeoutMs }) =>
+    waited(limitsOf(host, { timeoutMs }), (wait) =>
+      submitTransfer(host, ledPartition(host, partitionId), to, wait),
+    ),
 };
 
 function restMs(host: Host, { deadlineMs }: WaitLimits): number {

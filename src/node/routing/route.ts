@@ -83,7 +83,7 @@ export async function query(
 }
 
 /** A replica that is on its way out takes no more: it might never learn the outcome. */
-function isServedHere(host: Host, partition: Partition): boolean {
+export function isServedHere(host: Host, partition: Partition): boolean {
   const {
     id,
     confState: { voters, learners, learnersNext },
