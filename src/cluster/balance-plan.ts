@@ -137,7 +137,8 @@ function relief(draft: Draft, partition: LedPartition): Move | undefined {
   };
 }
 
-function claimToLead({ state, electionPriority }: PlacedNode): number {
+/** Of a partition's voters, those with the highest claim should lead it. With 0, a node is given no leadership. */
+export function claimToLead({ state, electionPriority }: PlacedNode): number {
   return state === 'healthy' ? electionPriority : 0;
 }
 

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { balanced, explained, placesOf, stepsOf } from '../support/balanced-cluster.ts';
+import { balanced, explained, hasty, placesOf, stepsOf } from '../support/balanced-cluster.ts';
 import { joinAll } from '../support/changing-cluster.ts';
 import { counterCluster } from '../support/counter-cluster.ts';
-import { electionMs } from '../support/node-cluster.ts';
+import { electionMs, nodeCluster, text } from '../support/node-cluster.ts';
 
 test('a cluster that asks for nothing commits nothing and moves nothing, until it is resumed', async () => {
   await using cluster = await counterCluster({
@@ -36,6 +36,7 @@ test('new nodes get their share of replicas and leaders, and no write fails mean
   await cluster.run(3 * electionMs);
   assert.equal((await explained(cluster)).state, 'paused');
   assert.deepEqual(placesOf(cluster), Array(5).fill('abc/'));
+  for (const { disk } of cluster.seats.values()) disk.latencyMs = 4;
   const end = cluster.beginCounting(['a', 'b', 'e']);
   await cluster.drive(cluster.node('e').setBalance({ paused: false }));
   const { nodes } = await balanced(cluster);
@@ -47,4 +48,114 @@ test('new nodes get their share of replicas and leaders, and no write fails mean
   await balanced(cluster);
   for (const place of placesOf(cluster)) assert.match(place, /^...\/$/);
   await cluster.check();
+});
+
+test('a node with a slow disk loses its leaderships, and gets them back only after its probation', async () => {
+  await using cluster = await counterCluster({
+    partitions: 3,
+    settings: { balance: true, ...hasty },
+  });
+  const leadersOfC = async (): Promise<number | undefined> =>
+    (await explained(cluster)).nodes[2]?.leaders;
+  const writeWith = async (latenciesMs: Record<string, number>): Promise<void> => {
+    for (const { nodeId, disk } of cluster.seats.values())
+      disk.latencyMs = latenciesMs[nodeId] ?? 0;
+    for (let count = 0; count < 12; count++) {
+      await cluster.drive(cluster.node('a').route('key').replicate('count', text('key')));
+      await cluster.run(electionMs);
+    }
+  };
+  await cluster.makeLeader('c', 0);
+  await writeWith({ a: 10, b: 10, c: 15 });
+  assert.equal(await leadersOfC(), 1);
+  await writeWith({ c: 15 });
+  await writeWith({});
+  assert.equal(stepsOf(cluster).filter(({ reason }) => reason === 'c is slow').length, 2);
+  assert.notEqual(await cluster.leader(0), 'c');
+  assert.equal(await leadersOfC(), 0);
+  await cluster.run(55 * electionMs);
+  assert.equal(await leadersOfC(), 1);
+});
+
+test('two busy partitions get different leaders although the numbers are even', async () => {
+  await using cluster = await counterCluster({ nodes: 2, partitions: 4 });
+  const node = cluster.node('a');
+  for (const id of [1, 2, 3, 4]) await cluster.makeLeader(id <= 2 ? 'a' : 'b', id);
+  await cluster.drive(node.setBalance({ paused: false }));
+  const batch = Array(50).fill({ type: 'count', data: text('key') });
+  for (let count = 0; count < 10; count++) {
+    await cluster.drive(Promise.all([1, 2].map((id) => node.replicate(id, batch))));
+    await cluster.run(electionMs);
+  }
+  const { nodes, recent } = await explained(cluster);
+  assert.deepEqual(
+    recent.map(({ reason }) => reason),
+    ['b leads 100% less load than a', 'b leads 3 partitions, a leads 1'],
+  );
+  for (const each of nodes)
+    assert.ok(
+      Math.abs(each.writesPerSecond - 500) < 150 && each.bytesPerSecond > 1_000,
+      JSON.stringify(each),
+    );
+});
+
+test('a node that stays down keeps its replicas for 300 election timeouts', async () => {
+  await using cluster = await counterCluster({
+    nodes: 4,
+    firstMembers: 3,
+    settings: { replicationFactor: 3, ...hasty },
+  });
+  await balanced(cluster);
+  await joinAll(cluster, 'd');
+  await cluster.countAll('a');
+  await cluster.crash('c');
+  await cluster.run(290 * electionMs);
+  assert.deepEqual(placesOf(cluster), ['abc/']);
+  assert.match((await explained(cluster)).problems.join(), /^c has not answered; start it/);
+  await cluster.run(25 * electionMs);
+  assert.deepEqual(placesOf(cluster), ['abd/']);
+  await cluster.open('c');
+  await cluster.check();
+});
+
+test('a move that cannot end lets others pass after a while, and the next leader of partition 0 finishes it', async () => {
+  await using cluster = await counterCluster({
+    nodes: 4,
+    firstMembers: 3,
+    partitions: 2,
+    settings: { replicationFactor: 3, ...hasty },
+  });
+  const node = cluster.node('a');
+  await cluster.drive(node.setBalance({ replicationFactor: 3, paused: true }));
+  await joinAll(cluster, 'd');
+  await cluster.makeLeader('a', 0);
+  cluster.seat('d').disk.hold();
+  await cluster.drive(node.setBalance({ replicationFactor: 4, paused: false }));
+  await cluster.run(30 * electionMs);
+  assert.deepEqual(placesOf(cluster), ['abc/d', 'abc/']);
+  assert.deepEqual((await explained(cluster)).problems, ['partition 1: d must catch up first']);
+  await cluster.run(295 * electionMs);
+  assert.deepEqual(placesOf(cluster), ['abc/d', 'abc/d']);
+  await cluster.restart('a');
+  cluster.seat('d').disk.release();
+  await balanced(cluster);
+  assert.deepEqual(placesOf(cluster), ['abcd/', 'abcd/']);
+});
+
+test('logs without a state machine move too, and a report lists 8 next and 32 recent steps', async () => {
+  await using cluster = nodeCluster({
+    partitions: 18,
+    machine: undefined,
+    settings: { replicationFactor: 1, balance: false, ...hasty },
+  });
+  await cluster.openAll();
+  await cluster.run(5 * electionMs);
+  assert.equal((await explained(cluster)).next.length, 8);
+  await cluster.drive(cluster.node('a').setBalance({ paused: false }));
+  const { nodes, recent } = await balanced(cluster);
+  assert.deepEqual(
+    nodes.map(({ replicas }) => replicas),
+    [6, 6, 6],
+  );
+  assert.deepEqual(recent, stepsOf(cluster).slice(-32));
 });

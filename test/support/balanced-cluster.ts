@@ -5,6 +5,9 @@ import type { BalanceReport, BalanceStep } from '../../src/node/balance/api.ts';
 import { membersOf } from './changing-cluster.ts';
 import { electionMs, type NodeCluster } from './node-cluster.ts';
 
+/** The usual election timeout in fewer ticks, for tests with many nodes or long waits. */
+export const hasty = { tickMs: 25, electionTicks: 4 } as const;
+
 export function explained(cluster: NodeCluster, nodeId = 'a'): Promise<BalanceReport> {
   return cluster.drive(cluster.node(nodeId).explainBalance());
 }

@@ -14,9 +14,8 @@ import type { BalanceMethods } from './api.ts';
 import { explainTopic } from './explaining.ts';
 import { handOverTopic } from './moving.ts';
 import { checkedFactor, checkedPlacement, nodesFor } from './placing.ts';
-import { reportTopic } from './reports.ts';
+import { nowElections, reportTopic } from './reports.ts';
 import { runRound } from './rounds.ts';
-import { nowElections } from './survey.ts';
 
 export const balanceTopics: readonly Topic<unknown, unknown>[] = [
   reportTopic,

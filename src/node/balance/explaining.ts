@@ -14,16 +14,9 @@ import { backgroundCall, pause } from '../membership/leader-calls.ts';
 import type { Topic } from '../peer-calls/calling.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from './api.ts';
 import { policyOf } from './policy.ts';
-import { electionMs } from './reports.ts';
+import { electionMs, nowElections } from './reports.ts';
 import { roundLimits, stepOf } from './rounds.ts';
-import {
-  lostElections,
-  nowElections,
-  type Survey,
-  sampleElectionsMin,
-  survey,
-  watchOf,
-} from './survey.ts';
+import { lostElections, type Survey, sampleElectionsMin, survey, watchOf } from './survey.ts';
 
 const problemsMax = 32;
 /** Partitions that one problem names. */

@@ -21,6 +21,8 @@ import type { LeaderReport, Meters } from './state.ts';
 export interface NodeReport extends Omit<Site, 'nodeId'> {
   readonly electionPriority: number;
   readonly isDiskFull: boolean;
+  /** What is left of its probation. */
+  readonly slowElections: number;
   /** In how many partitions it votes, as far as it knows. */
   readonly voteCount: number;
   readonly meters: Meters;
@@ -31,15 +33,21 @@ export type Reports = ReadonlyMap<NodeId, NodeReport>;
 
 const replicaIds = list(whole, 2 * memberCountMax);
 
-/** The request says whether `led` is wanted. */
-export const reportTopic: Topic<boolean, NodeReport> = {
+interface ReportRequest {
+  readonly wantsLed: boolean;
+  /** For how long the caller counts the node as slow. */
+  readonly slowElections: number;
+}
+
+export const reportTopic: Topic<ReportRequest, NodeReport> = {
   name: 'node-report',
-  request: flag,
+  request: record<ReportRequest>({ wantsLed: flag, slowElections: whole }),
   response: record<NodeReport>({
     zone: optional(text),
     labels: list(text, mapLimits.labelsMax),
     electionPriority: whole,
     isDiskFull: flag,
+    slowElections: whole,
     voteCount: whole,
     meters: record<Meters>({
       startId: text,
@@ -61,15 +69,17 @@ export const reportTopic: Topic<boolean, NodeReport> = {
       partitionCountMax,
     ),
   }),
-  answer(host, wantsLed) {
+  answer(host, { wantsLed, slowElections }) {
     const { startId, tickCount, writer, balance } = host;
     const { zone, labels, electionPriority } = host.settings;
+    if (slowElections > 0) balance.slowUntil = nowElections(host) + slowElections;
     const partitions = [...host.partitions.values()].filter(({ id }) => host.map.entries.has(id));
     return {
       zone,
       labels,
       electionPriority,
       isDiskFull: isDiskFull(host),
+      slowElections: electionsUntil(host, balance.slowUntil),
       voteCount: partitions.filter(({ raft }) => raft.confState.voters.includes(raft.id)).length,
       meters: {
         startId,
@@ -99,6 +109,15 @@ export function electionMs({ settings }: Host): number {
   return settings.tickMs * settings.electionTicks;
 }
 
+/** The monotonic clock in election timeouts. */
+export function nowElections(host: Host): number {
+  return nowMs(host) / electionMs(host);
+}
+
+function electionsUntil(host: Host, time = -Infinity): number {
+  return Math.max(0, Math.floor(time - nowElections(host)));
+}
+
 /** The reports of the nodes that answer within an election timeout. @throws ABORTED */
 export async function collectReports(
   host: Host,
@@ -108,11 +127,10 @@ export async function collectReports(
   const limits = { deadlineMs: Math.min(deadlineMs, nowMs(host) + electionMs(host)), signal };
   const reports = new Map<NodeId, NodeReport>();
   const ask = async ({ nodeId }: RosterMember): Promise<void> => {
+    const { slowUntil } = host.balance.watch?.nodes.get(nodeId)?.health ?? {};
+    const request = { wantsLed, slowElections: electionsUntil(host, slowUntil) };
     try {
-      reports.set(
-        nodeId,
-        await callPeer(host, nodeId, { topic: reportTopic, request: wantsLed, limits }),
-      );
+      reports.set(nodeId, await callPeer(host, nodeId, { topic: reportTopic, request, limits }));
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (error.code === 'ABORTED') throw withoutEffect(error);
@@ -147,5 +165,5 @@ function stateOf(
   if (report === undefined) return 'unreachable';
   if (member.phase === 'leaving') return 'leaving';
   if (isJoining(member) || readmitting.includes(member.nodeId)) return 'joining';
-  return report.isDiskFull ? 'slow' : 'healthy';
+  return report.isDiskFull || report.slowElections > 0 ? 'slow' : 'healthy';
 }

@@ -3,15 +3,17 @@
 
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { Move } from '../../cluster/balance-layout.ts';
-import { planBalance } from '../../cluster/balance-plan.ts';
+import { claimToLead, planBalance } from '../../cluster/balance-plan.ts';
+import { lowest, type PlacedNode } from '../../cluster/placement.ts';
 import { type Host, isLeading, partitionOf } from '../host.ts';
 import { refreshMap } from '../map/committing.ts';
 import { backgroundCall, pause } from '../membership/leader-calls.ts';
 import type { BalanceStep } from './api.ts';
-import { makeMove, premisesOf } from './moving.ts';
+import { handOverTopic, makeMove, premisesOf } from './moving.ts';
 import { commitDefaults, commitSites } from './policy.ts';
+import { nowElections } from './reports.ts';
 import type { Watch, WatchedPartition } from './state.ts';
-import { nowElections, survey } from './survey.ts';
+import { survey } from './survey.ts';
 
 export const roundLimits = {
   /** Moves that are made after one survey. */
@@ -66,7 +68,10 @@ async function tryBalance(host: Host): Promise<boolean> {
     return retryAt > now ? { ...each, isFixed: true } : each;
   });
   const moves = planBalance({ nodes, partitions: due }, roundLimits.movesMax);
-  if (moves.length === 0) return false;
+  if (moves.length === 0) {
+    if (now < host.balance.slowUntil) await resign(host, nodes);
+    return false;
+  }
   // A new leader may not have applied a pause yet.
   await refreshMap(host, backgroundCall(host).limits);
   for (const move of moves) {
@@ -74,6 +79,19 @@ async function tryBalance(host: Host): Promise<boolean> {
     await pause(backgroundCall(host), partitionOf(host, 0), 'the balancer rests');
   }
   return true;
+}
+
+/** A slow node gives up partition 0 last, since that ends its rounds. */
+async function resign(host: Host, nodes: readonly PlacedNode[]): Promise<void> {
+  const from = host.settings.nodeId;
+  const able = nodes.filter(
+    (node) => node.role === 'voter' && node.nodeId !== from && claimToLead(node) > 0,
+  );
+  const to = lowest(able, (node) => [-claimToLead(node)])?.nodeId;
+  if (to === undefined) return;
+  await handOverTopic.answer(host, { partitionId: 0, to }, from);
+  const fields = { kind: 'leader', partitionId: 0, from, to, reason: `${from} is slow` };
+  host.observe({ level: 'info', name: 'balance-step', fields });
 }
 
 async function tryMove(

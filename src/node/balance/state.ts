@@ -65,6 +65,8 @@ export interface Watch {
 export interface BalanceWork {
   /** Of all ticks together. */
   latenessMs: number;
+  /** The end of this node's probation, as it was told. It passes that on to the next leader of partition 0. */
+  slowUntil: number;
   isRunning: boolean;
   /** When the next round is due. */
   dueAt: number;
@@ -74,5 +76,12 @@ export interface BalanceWork {
 }
 
 export function newBalanceWork(): BalanceWork {
-  return { latenessMs: 0, isRunning: false, dueAt: 0, problem: undefined, watch: undefined };
+  return {
+    latenessMs: 0,
+    slowUntil: -Infinity,
+    isRunning: false,
+    dueAt: 0,
+    problem: undefined,
+    watch: undefined,
+  };
 }

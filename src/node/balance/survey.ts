@@ -15,12 +15,12 @@ import { demandOf, type PlacedNode } from '../../cluster/placement.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ReplicaId } from '../../raft/types.ts';
-import { type Host, nowMs } from '../host.ts';
+import type { Host } from '../host.ts';
 import { backgroundCall } from '../membership/leader-calls.ts';
 import { membersOf } from '../membership/members-answer.ts';
 import { ledPartition } from '../peer-calls/calling.ts';
 import { policyOf } from './policy.ts';
-import { collectReports, electionMs, placedNodes, type Reports } from './reports.ts';
+import { collectReports, electionMs, nowElections, placedNodes, type Reports } from './reports.ts';
 import type { LeaderReport, Meters, Watch, WatchedPartition } from './state.ts';
 
 /** Election timeouts without an answer after which a node's replicas go to others. A restart should take less. */
@@ -32,11 +32,6 @@ export interface Survey extends Layout {
   readonly watch: Watch;
   /** The partitions for which a leader has answered. */
   readonly ledIds: ReadonlySet<PartitionId>;
-}
-
-/** The monotonic clock in election timeouts. */
-export function nowElections(host: Host): number {
-  return nowMs(host) / electionMs(host);
 }
 
 /** @throws NOT_LEADER */
