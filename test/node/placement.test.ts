@@ -113,5 +113,6 @@ test('settings that are invalid or cannot be met are refused, and nothing is com
   assert.equal(await codeOf(node.setPlacement(0, {})), 'PARTITION_REFUSED');
   assert.equal(await codeOf(node.setPlacement(1, { labels: ['ssd'] })), 'PARTITION_REFUSED');
   assert.equal(await codeOf(node.createPartition({ labels: ['ssd'] })), 'PARTITION_REFUSED');
+  await cluster.drive(node.setPlacement(1, { replicationFactor: 1 }, { plan: true }));
   assert.equal(node.partitionMap().version, 0);
 });

@@ -43,7 +43,7 @@ export interface NodeLoad {
 }
 
 export interface BalanceReport {
-  /** `off`: it was never switched on. */
+  /** `off`: it was never switched on. `moving`: also while it waits for a leader, a join, a split or a merge. */
   readonly state: 'off' | 'paused' | 'moving' | 'balanced';
   /** 0: all nodes. */
   readonly replicationFactor: number;
@@ -58,11 +58,16 @@ export interface BalanceReport {
 
 /** Any node takes these calls. They throw what changes of the partition map throw. */
 export interface BalanceMethods {
-  /** Replaces the placement of one partition. Resolves when that is committed; the balancer then moves the replicas. */
+  /**
+   * Replaces the placement of one partition. Resolves when that is committed; the balancer then moves the replicas. With
+   * `plan`, it is only checked.
+   *
+   * @throws PARTITION_REFUSED too few nodes have the labels
+   */
   setPlacement(
     partitionId: PartitionId,
     placement: PlacementOptions,
-    options?: WaitOptions,
+    options?: WaitOptions & { readonly plan?: boolean },
   ): Promise<void>;
   /** Changes the settings of the cluster. Resolves when they are committed. */
   setBalance(settings: BalanceSettings, options?: WaitOptions): Promise<void>;

@@ -36,11 +36,13 @@ export function balanceMethods(host: Host): BalanceMethods {
     async setPlacement(partitionId, given, options) {
       checkFields('placement', given, ['replicationFactor', 'labels']);
       const command = { kind: 'place', partitionId, placement: checkedPlacement(given) } as const;
+      const { plan: isPlan = false } = checkedOptions(options);
+      if (typeof isPlan !== 'boolean') throw badArgument('plan', isPlan);
       const call = await beginCall(host, options);
       // Refuses an id that could not be encoded.
       nextMap(host.map, command, host.roster);
       await nodesFor(call, partitionId, command.placement);
-      await commit(call, command);
+      if (!isPlan) await commit(call, command);
     },
     async setBalance(settings, options) {
       checkFields('settings', settings, ['replicationFactor', 'paused']);

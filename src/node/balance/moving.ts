@@ -89,7 +89,8 @@ export const handOverTopic: Topic<HandOver, void> = {
   response: nothing,
   async answer(host, { partitionId, to }) {
     const partition = ledPartition(host, partitionId);
-    const committedBefore = partition.membership.readmissionCommitIndex ?? 0;
+    const committedBefore =
+      partition.membership.readmissionCommitIndex ?? partition.raft.log.commitIndex;
     // Writes would wait while it catches up.
     if (!hasCaughtUp(host, partition, host.replicaIds.get(to) ?? 0, committedBefore)) {
       const reason = `${to} must catch up first`;

@@ -109,9 +109,10 @@ function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex 
 /** The members as this leader knows them, without asking a quorum. */
 export function membersOf(host: Host, partition: Partition): LeaderAnswer {
   const { confState, confIndex, pendingConfChangeIndex, log } = partition.raft;
-  const committedBefore = partition.membership.readmissionCommitIndex;
+  // A leader that is new, or has slept since, has not noted one.
+  const committedBefore = partition.membership.readmissionCommitIndex ?? log.commitIndex;
   const isReady = (replica: ReplicaId): boolean =>
-    committedBefore !== undefined && hasCaughtUp(host, partition, replica, committedBefore);
+    hasCaughtUp(host, partition, replica, committedBefore);
   return {
     voters: nodesOf(host, confState.voters),
     learners: nodesOf(host, [...confState.learners, ...confState.learnersNext]),
