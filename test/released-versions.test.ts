@@ -12,7 +12,7 @@ import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { openServer, type Server } from '../src/server/serve.ts';
-import { allReady, assertKeys, NodeProcess, writeKeys } from './server-node-process.ts';
+import { allReady, assertKeys, entryFile, NodeProcess, writeKeys } from './server-node-process.ts';
 import { eventually, isReady, serveOptions } from './server-support.ts';
 import { runCommand } from './support/command-line.ts';
 import { endOf, root } from './support/pages.ts';
@@ -102,7 +102,7 @@ test(
 const fixedRelease = path.join(releases, '98b10a7/released.tgz');
 
 test(
-  'joins and removals are refused while a node of a release without them runs, and work after the last upgrade',
+  'joins, removals and splits are refused while a node of a release without them runs, and work after the last upgrade',
   sized({ ...limits, skip: 'it takes a minute: npm run soak' }, limits),
   async (t) => {
     const directory = await mkdtemp(path.join(tmpdir(), 'kommander-released-'));
@@ -143,6 +143,15 @@ test(
         ]);
         assert.equal(removal.code, 1, removal.stdout);
         assert.match(removal.stderr, /earlier version.*upgrade/);
+        const split = await runCommand([
+          'partitions',
+          'split',
+          '1',
+          '--http',
+          `${nodes[asked]?.url}`,
+        ]);
+        assert.equal(split.code, 1, split.stdout);
+        assert.match(split.stderr, /earlier version.*upgrade/);
         const refused = start('d', joining(asked));
         await eventually(
           'd is refused',
@@ -151,20 +160,48 @@ test(
         assert.match(refused.stderr, /^kommander: .*earlier (version|release).*upgrade/m);
       }
       await writeKeys(nodes[at], `before-${nodeId}`, 20);
+      await succeed(['backup', '--out', path.join(directory, `backup-${nodeId}`)], nodes[0]);
       assert.equal(await nodes[at]?.end('SIGTERM'), 0);
       nodes[at] = start(nodeId, listed);
       await allReady(nodes);
     }
 
+    await succeed(['partitions', 'split', '1'], nodes[0]);
+    await succeed(['partitions', 'merge', '2', '5'], nodes[2]);
     const d = start('d', joining(0));
     await allReady([d]);
-    const removal = await runCommand(['members', 'remove', 'b', '--http', d.url]);
-    assert.equal(removal.code, 0, removal.stderr);
+    await succeed(['members', 'remove', 'b'], d);
     await eventually('b exits', () => nodes[1]?.child.exitCode === 0);
     await writeKeys(d, 'after', 20);
     for (const nodeId of nodeIds) await assertKeys(d, `before-${nodeId}`, 20);
+
+    // The first backup was made by the release, and the last one by this version. Each restores that of the other.
+    for (const [name, entry] of [
+      ['a', entryFile],
+      ['c', released],
+    ] as const) {
+      for (const node of started) if (!node.hasEnded) await node.end('SIGKILL');
+      const [data, backup] = [path.join(directory, name), path.join(directory, `backup-${name}`)];
+      await rm(data, { recursive: true });
+      const alone = ['--members', `${name}=${endpoints[0]}`];
+      const store = ['--node-id', name, '--data', data, '--wal', 'segment'];
+      const restoring = [entry, 'restore', '--from', backup, ...store, ...alone];
+      const { status, stderr } = spawnSync(process.execPath, restoring, {
+        env: {},
+        encoding: 'utf8',
+      });
+      assert.equal(status, 0, stderr);
+      const node = start(name, [...alone, '--partitions', `${partitions}`], entry);
+      await allReady([node]);
+      await assertKeys(node, `before-${name}`, 20);
+    }
   },
 );
+
+async function succeed(command: readonly string[], node: NodeProcess | undefined): Promise<void> {
+  const { code, stderr } = await runCommand([...command, '--http', `${node?.url}`]);
+  assert.equal(code, 0, stderr);
+}
 
 /** Installs a release as a user does. @returns the script of its command line */
 async function install(archive: string, directory: string): Promise<string> {

@@ -1,4 +1,4 @@
-// `kommander backup` and `kommander restore`: a copy of a running node in a directory, and the data directories of the
+// `kommander backup` and `kommander restore`: a copy of a running cluster in a directory, and the data directories of the
 // first members of a new cluster from it. What they mean is decided in src/node/backup/.
 
 import { mkdir } from 'node:fs/promises';
@@ -30,7 +30,7 @@ export function addBackupCommands(
   program: Command,
   addOptions: (command: Command, table: OptionTable) => void,
 ): void {
-  addCommand(program, 'backup', 'copy all partitions of a running node to a new directory')
+  addCommand(program, 'backup', 'copy all partitions of a running cluster to a new directory')
     .requiredOption('--out <DIR>', 'directory to create; it must not exist yet')
     .action(runBackup);
 

@@ -2,15 +2,17 @@
 // starts, and has the same data; and a repair that is not safe changes nothing.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
+import { firstRangeState } from '../../src/node/ranges/state.ts';
+import { encodeDescriptor } from '../../src/node/snapshots/snapshot-descriptor.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../../src/ports/run.ts';
-import type { Entry } from '../../src/raft/types.ts';
+import { type Entry, emptyConfState } from '../../src/raft/types.ts';
 import { openHttpApi } from '../../src/server/http-api.ts';
 import { openServer, type Server } from '../../src/server/serve.ts';
 import { openClosedStore } from '../../src/server/wal-engines.ts';
@@ -337,6 +339,50 @@ test('what was damaged beyond the own commit index waits until the cluster has c
   assert.deepEqual(repaired.hardState, { ...hardState, commitIndex: lastIndex + 10 });
   await cluster.open('c');
   assert.deepEqual(await cluster.contents('c'), await cluster.contents('a'));
+});
+
+test('a repaired log ends before a merge whose source the store lacks, and the node catches up by a snapshot', async (t) => {
+  const cluster = await openCluster(t);
+  await cluster.write('one', 6);
+  for (const partitionId of [0, 1, 2]) await cluster.makeLeader('a', partitionId);
+  await cluster.close('c');
+  const [path, urls] = [cluster.path('c'), [cluster.url('a')]];
+  await cluster.write('two', 6);
+  const body = JSON.stringify({ source: 2 });
+  const merged = await fetch(`${cluster.url('a')}/v1/partitions/1/merge`, { method: 'POST', body });
+  assert.equal(merged.status, 200, await merged.text());
+  const { lastIndex, termRuns } = await partitionAt(path, 1);
+  const term = termRuns.at(-1)?.term ?? 0;
+  async function damagedCopy(name: string, write: Parameters<typeof batchOf>[0]): Promise<string> {
+    const copy = `${path}-${name}`;
+    await cp(path, copy, { recursive: true });
+    await fillStore(copy, (wal) => wal.write(batchOf(write, true)));
+    await damageRun(copy, 1, lastIndex + 1);
+    return copy;
+  }
+
+  const ahead = await damagedCopy('ahead', {
+    hardState: { term: term + 99, votedFor: undefined, commitIndex: lastIndex },
+    entries: entriesFrom(lastIndex + 1, term + 99, 1),
+  });
+  assert.match(
+    await refusal(ahead, urls, 'REPAIR_REFUSED'),
+    /is a merge with a state that this store lacks/,
+  );
+  const entries = entriesFrom(lastIndex + 1, term, 1);
+  const range = { ...firstRangeState, isReleased: true };
+  const data = encodeDescriptor({ stored: undefined, clock: 0, machineIndex: 0, parts: [], range });
+  const base = { index: lastIndex, term, confState: emptyConfState, data };
+  const released = await damagedCopy('released', { base, entries });
+  assert.match(await refusal(released, urls, 'REPAIR_REFUSED'), /moved to other nodes/);
+
+  await fillStore(path, (wal) => wal.write(batchOf({ entries }, true)));
+  await damageRun(path, 1, lastIndex + 1);
+  await repairStore(path, { urls, credentials: {} }, () => {});
+  await cluster.open('c');
+  const contents = await cluster.contents('c');
+  assert.equal(contents.size, 12);
+  assert.deepEqual(contents, await cluster.contents('a'));
 });
 
 test('a log whose end is unknown is only replaced with one of a later term, in which the node has not voted', async (t) => {
