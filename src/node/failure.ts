@@ -7,7 +7,7 @@ import type { Host } from './host.ts';
 import type { Partition } from './partition.ts';
 import { failCalls } from './peer-calls/calling.ts';
 import { noReplica, outcomeUnknown } from './proposals/proposal-errors.ts';
-import { failProposals } from './proposals/proposals.ts';
+import { failProposals, failUnforwarded } from './proposals/proposals.ts';
 import { failReads } from './reads/reads.ts';
 import { watch } from './turns.ts';
 
@@ -99,6 +99,7 @@ export function failCallers(host: Host, partition: Partition, error: KommanderEr
 export function failCallersOfRemoved(host: Host, partition: Partition): void {
   const refusal = noReplica(host, partition);
   const unknown = outcomeUnknown(partition, "this node's replica was removed");
-  failProposals(host, partition, unknown, refusal);
+  // The leader refuses the others, so their callers may try elsewhere.
+  failUnforwarded(host, partition, unknown, refusal);
   failReads(partition, refusal);
 }

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
+import type { WantedMembers } from '../../src/node/api.ts';
 import { type CounterCluster, counterCluster, keys } from '../support/counter-cluster.ts';
 import { codeOf, text } from '../support/node-cluster.ts';
 
@@ -163,3 +164,18 @@ test('a node without a replica transfers the leadership', async () => {
   await cluster.drive(node.transferLeadership(1, 'b'));
   assert.deepEqual([cluster.node('b').isLeader(1), node.leaderOf(1)], [true, 'b']);
 });
+
+for (const wanted of [{ c: 'none' }, { c: 'none', d: 'voter' }] as const) {
+  test(`no write fails on a node whose replica is ${'d' in wanted ? 'replaced' : 'removed'}`, async () => {
+    await using cluster = await counterCluster({ nodes: 4 });
+    await cluster.makeLeader('a');
+    const change = (roles: WantedMembers): Promise<unknown> =>
+      cluster.drive(cluster.node('a').setMembers(roles, { partitions: [1] }));
+    await change({ d: 'learner' });
+    for (const [nodeId, { disk }] of cluster.seats) disk.latencyMs = nodeId === 'c' ? 7 : 2;
+    const end = cluster.beginCounting(['c']);
+    await cluster.run(30);
+    await change(wanted);
+    assert.deepEqual(await end(), []);
+  });
+}

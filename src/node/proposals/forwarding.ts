@@ -41,6 +41,7 @@ const forwardedErrors: ReadonlySet<ErrorCode> = new Set([
   'UNKNOWN_NODE',
   'MEMBERSHIP_REFUSED',
   'PARTITION_MOVED',
+  'PROPOSAL_DROPPED',
 ]);
 
 /**

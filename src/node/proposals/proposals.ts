@@ -16,7 +16,7 @@ import { systemTypes } from '../apply/system-types.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
 import { proposeMembershipChange } from '../membership/membership.ts';
 import type { Partition } from '../partition.ts';
-import { isAtVersion, isFenced, partitionMoved, proposeStep } from '../ranges/fence.ts';
+import { isFenced, partitionMoved, proposeStep } from '../ranges/fence.ts';
 import { stampedCheckpoint } from '../snapshots/retention.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
 import { markDirty } from '../turns.ts';
@@ -34,6 +34,7 @@ import {
   queueFull,
   timedOut,
 } from './proposal-errors.ts';
+import { refusalOf } from './refusals.ts';
 
 /** Unfinished proposals of the library's own, in one partition, that need no room in its queue. */
 const systemProposalsMax = 16;
@@ -130,9 +131,9 @@ function firstBatch(
   let bytes = 0;
   let end = 0;
   const { queue } = partition.proposals;
-  const areMoved = isMoved(partition, queue[0] as Proposal);
+  const refusal = refusalOf(host, partition, queue[0] as Proposal);
   for (const proposal of queue) {
-    if (isMoved(partition, proposal) !== areMoved) break;
+    if (refusalOf(host, partition, proposal) !== refusal) break;
     const { systemType } = proposal;
     const isAlone = systemType === systemTypes.membership || systemType === systemTypes.range;
     if (end > 0 && (isAlone || bytes + proposal.bytes > host.settings.appendBytesMax)) break;
@@ -141,10 +142,6 @@ function firstBatch(
     if (isAlone) break;
   }
   return { end, bytes };
-}
-
-function isMoved(partition: Partition, { systemType, rangeVersion }: Proposal): boolean {
-  return systemType === undefined && !isAtVersion(partition, rangeVersion);
 }
 
 /**
@@ -181,7 +178,8 @@ function append(host: Host, partition: Partition, batch: readonly Proposal[]): P
   const payloads: OutgoingPayload[] = [];
   for (const proposal of batch) {
     if (isAbandoned(proposal)) continue;
-    if (isMoved(partition, proposal)) throw partitionMoved(partition.id);
+    const refusal = refusalOf(host, partition, proposal);
+    if (refusal !== undefined) throw refusal(partition.id);
     if (proposal.systemType === systemTypes.range)
       return proposeStep(host, partition, proposal.payloads);
     if (proposal.systemType === systemTypes.membership) {
@@ -350,14 +348,25 @@ export function failProposals(
   error: KommanderError,
   refusal: KommanderError = withoutEffect(error),
 ): void {
+  const { forwarded } = partition.proposals;
+  for (const proposal of forwarded.values()) refuse(host, partition, proposal, error);
+  forwarded.clear();
+  failUnforwarded(host, partition, error, refusal);
+}
+
+/** As `failProposals`, except for those that wait for the leader's answer. */
+export function failUnforwarded(
+  host: Host,
+  partition: Partition,
+  error: KommanderError,
+  refusal: KommanderError,
+): void {
   const { proposals } = partition;
-  const { queue } = proposals;
-  const handedOver = [...proposals.forwarded.values(), ...proposals.pending];
+  const { queue, pending } = proposals;
   proposals.queue = [];
-  proposals.forwarded.clear();
   proposals.pending = [];
   for (const proposal of queue) refuse(host, partition, proposal, refusal);
-  for (const proposal of handedOver) refuse(host, partition, proposal, error);
+  for (const proposal of pending) refuse(host, partition, proposal, error);
   host.outbox.flush();
 }
 

@@ -9,6 +9,7 @@ import type { ReadOptions } from '../call-types.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { earlierMember, persistently } from '../map/committing.ts';
 import type { Partition } from '../partition.ts';
+import { isStaying } from '../proposals/refusals.ts';
 import { routedVersion } from '../ranges/fence.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
 import { queryHere, readAndUse, writeHere } from '../requests.ts';
@@ -84,10 +85,6 @@ export async function query(
 
 /** A replica that is on its way out takes no more: it might never learn the outcome. */
 export function isServedHere(host: Host, partition: Partition): boolean {
-  const {
-    id,
-    confState: { voters, learners, learnersNext },
-  } = partition.raft;
-  if (voters.includes(id) || learners.includes(id) || learnersNext.includes(id)) return true;
+  if (isStaying(partition.raft, partition.raft.id)) return true;
   return awaitedParent(host, partition) !== undefined || earlierMember(host) !== undefined;
 }

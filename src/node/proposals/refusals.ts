@@ -1,0 +1,54 @@
+// Decides whether the leader may append a write at the present end of its log.
+
+import { KommanderError } from '../../base/errors.ts';
+import { ConfChangeKind, decodeConfChange } from '../../raft/conf-change.ts';
+import type { Raft } from '../../raft/raft.ts';
+import { EntryKind, payloadOf, type ReplicaId } from '../../raft/types.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import { isAtVersion, partitionMoved } from '../ranges/fence.ts';
+import type { Proposal } from './proposal.ts';
+
+/** Makes the error for a write that must not be appended. */
+type Refusal = (partitionId: number) => KommanderError;
+
+/** Writes that are refused for the same reason get the same function. */
+export function refusalOf(
+  host: Host,
+  partition: Partition,
+  proposal: Proposal,
+): Refusal | undefined {
+  const { systemType, rangeVersion, origin } = proposal;
+  if (systemType !== undefined) return undefined;
+  if (!isAtVersion(partition, rangeVersion)) return partitionMoved;
+  if (origin.kind !== 'peer') return undefined;
+  // Its node would not get the entry, and so could never tell its caller the outcome.
+  const replica = host.replicaIds.get(origin.peer) ?? 0;
+  return isStaying(partition.raft, replica) && !isBeingRemoved(partition.raft, replica)
+    ? undefined
+    : senderLeaves;
+}
+
+/** Whether the replica is a member, also once a joint configuration is left. */
+export function isStaying(
+  { confState: { voters, learners, learnersNext } }: Raft,
+  replica: ReplicaId,
+): boolean {
+  return voters.includes(replica) || learners.includes(replica) || learnersNext.includes(replica);
+}
+
+function isBeingRemoved({ log, pendingConfChangeIndex: index }: Raft, replica: ReplicaId): boolean {
+  const entry = index > log.appliedIndex ? log.tail[index - log.tailFirstIndex] : undefined;
+  if (entry?.kind !== EntryKind.confChange) return false;
+  const { changes } = decodeConfChange(payloadOf(entry));
+  return changes.some(
+    (change) => change.kind === ConfChangeKind.remove && change.replica === replica,
+  );
+}
+
+function senderLeaves(partitionId: number): KommanderError {
+  return new KommanderError(
+    `this node's replica of partition ${partitionId} is being removed; nothing was written, use route, or ask another node`,
+    { code: 'PROPOSAL_DROPPED', details: { partitionId } },
+  );
+}
