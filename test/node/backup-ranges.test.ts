@@ -22,6 +22,7 @@ import {
 } from '../support/backups.ts';
 import { type Counters, counterCluster, counters, keys } from '../support/counter-cluster.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+import { sized } from '../support/test-size.ts';
 
 type Pieces = readonly Uint8Array[];
 
@@ -108,7 +109,7 @@ test('backups that begin at any moment of splits and merges have every key once,
   await cluster.countAll('a');
   for (const { disk } of cluster.seats.values()) disk.latencyMs = 1;
   const end = cluster.beginCounting(['a', 'b']);
-  for (let delayMs = 0, id = 1; delayMs < 24; delayMs += 4, id++) {
+  for (let delayMs = 0, id = 1; delayMs < 24; delayMs += sized(12, 1), id++) {
     const node = cluster.node('a');
     for (const change of [() => node.splitPartition(id), () => node.mergePartitions(id + 1, id)]) {
       const before = await countsAt(cluster, 'a');
@@ -295,19 +296,42 @@ test('a restored cluster has the old map without its history, and can be split, 
     members: { a: endpoint },
   });
   await fresh.open('a');
-  const joined = await fresh.open('b', { join: [endpoint] });
-  await fresh.until(() => joined.status().roster.at(-1)?.phase === 'member', 'b has joined');
   const partitions = node.partitionMap().partitions.map((info) => ({ ...info, rangeVersion: 0 }));
-  assert.deepEqual(joined.partitionMap(), {
+  assert.deepEqual(fresh.node('a').partitionMap(), {
     version: 0,
     keyRouting: 'prefix',
     partitions,
     changes: [],
   });
+  const joined = await fresh.open('b', { join: [endpoint] });
+  await fresh.until(() => joined.status().roster.at(-1)?.phase === 'member', 'b has joined');
   assert.deepEqual(await countsAt(fresh, 'b'), each(1));
   assert.equal(utf8Text((await fresh.drive(joined.query(4, text('by id')))).answer), '1');
   assert.equal((await fresh.drive(joined.splitPartition(2))).partitionId, 6);
   await fresh.drive(joined.mergePartitions(6, 3));
   for (const nodeId of fresh.nodeIds) await fresh.restart(nodeId, { join: [endpoint] });
   for (const nodeId of fresh.nodeIds) assert.deepEqual(await countsAt(fresh, nodeId), each(1));
+});
+
+test('backups succeed while the balancer moves replicas, and a restored cluster returns to the replication factor', async (t) => {
+  await using old = await counterCluster({ partitions: 3 });
+  const hasOneEach = (cluster: NodeCluster): boolean =>
+    cluster.nodeIds.every((nodeId) => {
+      const { partitions } = cluster.node(nodeId).status({ fromPartition: 1 });
+      return partitions.filter(({ hasReplica }) => hasReplica).length === 1;
+    });
+  await old.countAll('a');
+  await old.drive(old.node('a').setBalance({ replicationFactor: 1, paused: false }));
+  for (let round = 0; !hasOneEach(old); round++) {
+    assert.ok(round < 500, 'the replicas are moved');
+    await piecesOf(old, 'c');
+    await old.run(electionMs);
+  }
+  const { directory } = await backedUp(t, old, 'c');
+  await using fresh = await restored(directory, { partitions: 3, machine: counters });
+  await fresh.until(() => hasOneEach(fresh), 'each node has one replica');
+  await fresh.run(10 * electionMs);
+  assert.deepEqual(await countsAt(fresh, 'b'), each(1));
+  const files = await fresh.seat('b').disk.files.list();
+  assert.equal(files.filter(({ name }) => !name.startsWith('p0-')).length, 1);
 });
