@@ -2,6 +2,7 @@
 // time, each with the seed that is written down for it. One that is not found with that seed is looked for with others: a
 // change of the sources may have moved it. One that is not found at all is a missing check.
 
+import { readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { seededBugs } from '../test/seeded-bugs/catalogue.ts';
@@ -10,11 +11,13 @@ import { fail } from './bootstrap.mjs';
 
 const usage = `npm run seeded-bugs -- [options]
   --only ID,ID   these bugs only
-  --seeds N      seeds that are tried when the one of the catalogue finds nothing (default: 40)`;
+  --seeds N      seeds that are tried when the one of the catalogue finds nothing (default: 40)
+  --write        writes the seeds that were found into the catalogue`;
 
 const { values } = parseArgs({
   options: {
     help: { type: 'boolean', default: false },
+    write: { type: 'boolean', default: false },
     only: { type: 'string' },
     seeds: { type: 'string', default: '40' },
   },
@@ -34,9 +37,16 @@ for (const bug of seededBugs.filter(({ id }) => ids?.includes(id) ?? true)) {
   const known = await findBug(bug, bug.seed);
   const found = known ?? (await findBug(bug, 1, seedCount));
   if (found === undefined) missed.push(bug.id);
+  else if (values.write && known === undefined) writeSeed(bug.id, found.seed);
   const moved = known === undefined ? ` (no longer ${bug.seed})` : '';
   const outcome = found && `seed ${found.seed} of ${bug.profile}${moved}: ${found.rule}`;
   process.stdout.write(`${bug.id}: ${outcome ?? `not found in ${seedCount} seeds`}\n`);
 }
 process.stdout.write(`${missed.length} not found${missed.length > 0 ? `: ${missed}` : ''}\n`);
 process.exitCode = missed.length > 0 ? 1 : 0;
+
+function writeSeed(id: string, seed: number): void {
+  const file = new URL('../test/seeded-bugs/catalogue.ts', import.meta.url);
+  const place = new RegExp(`(?<before>id: '${id}',.*?seed: )[\\d_]+`, 's');
+  writeFileSync(file, readFileSync(file, 'utf8').replace(place, `$<before>${seed}`));
+}

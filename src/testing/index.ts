@@ -40,6 +40,7 @@ export {
 } from './linearizability/models.ts';
 export type { PictureOptions } from './linearizability/picture.ts';
 export type { CoverageState } from './simulation/coverage.ts';
+export type { FaultKind } from './simulation/fault-kinds.ts';
 export type {
   MachineKind,
   SimulatedNodeOptions,
@@ -47,7 +48,7 @@ export type {
   SimulatedWorkload,
   SimulationOptions,
 } from './simulation/options.ts';
-export type { FaultKind, FaultProfile, ProfileName } from './simulation/profiles.ts';
+export type { FaultProfile, ProfileName } from './simulation/profiles.ts';
 export { type SmallerRun, shrink } from './simulation/shrink.ts';
 export { type SimulationResult, simulate } from './simulation/simulate.ts';
 export { ViolationError } from './simulation/violation.ts';

@@ -1,4 +1,4 @@
-// Known bugs that prove the simulator: each breaks one rule of Raft, of storage, membership or reads, and is found within
+// Known bugs that prove the simulator: each breaks one rule of Raft, of storage, membership, reads or ranges, and is found within
 // a few seeds of its profile. `npm run seeded-bugs` applies them to a copy of the sources, one at a time.
 
 import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
@@ -11,7 +11,7 @@ export interface SeededBug {
   readonly says: string;
   /** The profile of the simulator that finds it. */
   readonly profile: ProfileName;
-  /** A seed of it that finds the bug. A change of the sources may move it: `npm run seeded-bugs` looks for another one. */
+  /** A seed of it that finds the bug. A change of the sources may move it: `npm run seeded-bugs -- --write` finds another. */
   readonly seed: number;
   readonly places: readonly Place[];
 }
@@ -409,5 +409,77 @@ export const seededBugs: readonly SeededBug[] = [
     profile: 'quick',
     seed: 1,
     places: [{ function: 'enqueueApply', change: { without: 'flushPlain', at: 2 } }],
+  },
+
+  // Splits and merges
+  {
+    id: 'write-behind-step',
+    says: 'A leader appends writes behind a split or seal that it has not applied yet.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'isFenced', change: { returns: 'false' } }],
+  },
+  {
+    id: 'new-leader-without-fence',
+    says: 'A new leader overlooks the split or seal that it has inherited.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
+  },
+  {
+    id: 'any-range-version',
+    says: 'A replica serves what was routed by another version of its range.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'isAtVersion', change: { only: 'right', of: '&&' } }],
+  },
+  {
+    id: 'read-across-split',
+    says: 'A read is not repeated when the range changes while its reader runs.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'readAndUse', change: { without: 'check' } }],
+  },
+  {
+    id: 'merge-without-source',
+    says: 'A log takes a merge although the sealed source is not on its disk.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'firstMergeWithoutSource', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'source-dropped-early',
+    says: 'The source of a merge is deleted before the target beside it has stored its state.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'dependentTarget', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'source-forgets-early',
+    says: 'The source of a split forgets the range before the target is durable.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'seedTarget', change: { without: 'enqueueCommit' } }],
+  },
+  {
+    id: 'source-keeps-range',
+    says: 'The source of a split keeps the keys that it has given away.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'tryApplyStep', change: { without: 'replaceRange' } }],
+  },
+  {
+    id: 'merge-takes-nothing',
+    says: 'The target of a merge does not take the state of its source.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'takeSource', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'replica-never-released',
+    says: 'A node keeps the data of replicas that were removed.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'isStray', change: { returns: 'false' } }],
   },
 ];

@@ -7,8 +7,9 @@ import {
   type CoverageState,
   newCoverage,
 } from '../../src/testing/simulation/coverage.ts';
+import type { FaultKind } from '../../src/testing/simulation/fault-kinds.ts';
 import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
-import { type FaultKind, profiles } from '../../src/testing/simulation/profiles.ts';
+import { profiles } from '../../src/testing/simulation/profiles.ts';
 import { simulate } from '../../src/testing/simulation/simulate.ts';
 
 const seedsMax = 4;

@@ -17,6 +17,8 @@ export const rangeStates = {
   ambushed: 'a fault struck at a chosen moment of a split, merge or release',
   replicaReleased: 'a node gave up the data of a removed replica',
   releasedCameBack: 'a released replica got a state again',
+  replicaBalanced: 'the balancer moved a replica',
+  leaderBalanced: 'the balancer moved a leadership',
   partitionMoved: 'a client was told PARTITION_MOVED',
   writeRerouted: 'a route took a write to the new owner of its key',
   writeWithoutReplica: 'a node without a replica had a write done',

@@ -3,8 +3,8 @@
 // nothing about the others.
 
 import type { Random } from '../../base/random.ts';
+import { type FaultKind, faultKinds, fleetFaultKinds, rangeFaultKinds } from './fault-kinds.ts';
 import { oneOf, type SimulationSettings, streamOf } from './options.ts';
-import { type FaultKind, faultKinds, fleetFaultKinds, rangeFaultKinds } from './profiles.ts';
 
 export interface PlannedFault {
   /** Its place in the plan. */

@@ -6,6 +6,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import { syncMsHealthy } from './disk.ts';
+import type { FaultKind } from './fault-kinds.ts';
 import type { PlannedFault } from './fault-plan.ts';
 import { fleetChanges } from './fleet/changes.ts';
 import { restoreWhenKnown, takeImage } from './images.ts';
@@ -34,9 +35,8 @@ import {
 } from './moment-faults.ts';
 import { healthyLink, type LinkQuality } from './network.ts';
 import { oneOf } from './options.ts';
-import type { FaultKind } from './profiles.ts';
 import { ambush } from './ranges/ambush.ts';
-import { createOrRemove, mergeRanges, moveReplicas, splitRange } from './ranges/changes.ts';
+import { createOrRemove, mergeRanges, moveReplicas, place, splitRange } from './ranges/changes.ts';
 import { isExpendable, rotInTransfer, tryRot } from './rot.ts';
 import { checkTyped, type Life, partitionIds, type Seat, seatOf, type World } from './world.ts';
 
@@ -67,6 +67,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   mergeRanges,
   createOrRemove,
   moveReplicas: (world, random) => moveReplicas(world, random, somePartition(world, random)),
+  place: (world, random) => place(world, random, somePartition(world, random)),
   ambush,
 
   lull(world, random) {

@@ -17,17 +17,19 @@ export function keyValueProof(
   profile: ProfileName,
   over: Partial<KeyValueSimulation> = {},
 ): KeyValueSimulation {
-  if (profile === 'ranges') return { ...rangesProof(seed), ...over };
+  if (profile === 'ranges' || profile === 'elastic')
+    return { ...rangesProof(seed, profile), ...over };
   const random = streamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
   const isFleet = profile === 'fleet';
+  const isIdle = profile === 'idle';
   const nodes = oneOf(random, isFleet ? [4, 5, 7] : [3, 3, 5, 5, 7]);
   // One partition under many writers of large values: its log is long, and every entry is a message of its own.
-  const isHeavy = random.below(4) === 0 && !isFleet;
+  const isHeavy = random.below(4) === 0 && !isFleet && !isIdle;
   // Entries that travel one by one reach a quorum one by one.
   const isApart = profile === 'moments';
   const partitions = isHeavy ? 1 : oneOf(random, isFleet ? [1, 1, 2] : [1, 2, 4]);
-  const clients = isHeavy ? 32 : oneOf(random, isFleet ? [1, 2, 4] : [4, 8, 16]);
+  const clients = isHeavy ? 32 : oneOf(random, isFleet || isIdle ? [1, 2, 4] : [4, 8, 16]);
   const workload = keyValueWorkload({
     partitions,
     keys: oneOf(random, [1, 3, 8]),
@@ -61,15 +63,15 @@ export function keyValueProof(
   };
 }
 
-function rangesProof(seed: number): KeyValueSimulation {
+function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {
   const random = streamOf(seed, 'proof');
   const keyRouting = oneOf(random, keyRoutings);
   return {
     seed,
-    nodes: oneOf(random, [3, 4, 5]),
+    nodes: oneOf(random, profile === 'elastic' ? [4, 5, 6] : [3, 4, 5]),
     partitions: oneOf(random, [1, 2, 3]),
     clients: oneOf(random, [1, 4, 8]),
-    faults: 'ranges',
+    faults: profile,
     durationMs: 20_000,
     stateMachine: keyValueMachine,
     machines: oneOf(random, ['inMemory', 'onDisk', 'mixed'] as const),

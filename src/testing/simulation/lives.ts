@@ -19,6 +19,7 @@ import { crashStates } from './machine-store.ts';
 import { logListeners, machineOf, noteJump, noteMembers } from './machines.ts';
 import { streamOf } from './options.ts';
 import { processClock } from './process-clock.ts';
+import { siteOptions } from './ranges/placement.ts';
 import { checkMaps } from './ranges/rules.ts';
 import { checkDurableQuorum } from './safety.ts';
 import { ViolationError } from './violation.ts';
@@ -78,6 +79,7 @@ async function openLife(world: World, life: Life): Promise<void> {
       clock,
       seed: streamOf(world.settings.seed, `node ${nodeId} ${life.number}`).below(0x7fff_ffff),
       logger: (event) => observed(world, life, event),
+      ...siteOptions(world, nodeId),
       ...world.settings.nodeSettings,
     },
     nodeOf,
@@ -280,6 +282,10 @@ function observed(world: World, life: Life, { name, level, fields }: ObservedEve
   }
   if (name === 'replica-not-released' && life.failedMachines.has(Number(partitionId)))
     life.clock.defer(() => afterMachineFailure(world, life.seat));
+  if (name === 'balance-step' && world.ranges !== undefined) {
+    world.ranges.balancedAtMs = world.time.monotonicMs();
+    world.coverage[fields.kind === 'leader' ? 'leaderBalanced' : 'replicaBalanced'] += 1;
+  }
   // One step may bring several versions.
   if (name === 'map-changed' && world.ranges !== undefined) checkMaps(world, life);
   if (name === 'timer-late') world.coverage.timerLate += 1;

@@ -11,14 +11,12 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { SequentialModel } from '../linearizability/history.ts';
 import {
   type FaultKind,
-  type FaultProfile,
   fixedNodeFaults,
   fixedPartitionFaults,
   fleetFaultKinds,
-  type ProfileName,
-  profiles,
   rangeFaultKinds,
-} from './profiles.ts';
+} from './fault-kinds.ts';
+import { type FaultProfile, type ProfileName, profiles } from './profiles.ts';
 
 /** Where an operation goes. */
 export interface SimulatedAddress {

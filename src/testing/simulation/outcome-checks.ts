@@ -21,13 +21,16 @@ import { type Life, openLives, partitionIds, type Unrest, type World } from './w
 
 /** Elections that a healed cluster may take, in election timeouts, and everything that follows from them. */
 const recoveryElections = 60;
+/** The balancer moves one replica at a time, and pauses after a move that has failed. */
+const balanceElections = 300;
 /** Milliseconds beside that: connections are noticed to be dead, and made again. */
 const recoveryMs = 20_000;
 
 /** Waits until the healed cluster is at rest. */
 export async function recover(world: World): Promise<void> {
   const { time, settings } = world;
-  const endMs = time.monotonicMs() + recoveryElections * settings.electionMs + recoveryMs;
+  const elections = recoveryElections + (world.ranges?.isPlaced ? balanceElections : 0);
+  const endMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
   for (;;) {
     if (world.violation !== undefined) return;
     const unrest = firstUnrest(world);

@@ -3,81 +3,7 @@
 // strength of the others.
 
 import { type CoverageState, rangeStates } from './coverage.ts';
-
-/** Changes of the cluster's nodes (`fleet/`). A run with any of them begins with only some of its nodes. */
-export const fleetFaultKinds = {
-  join: 'a node with an empty disk joins, perhaps under the name of a removed one',
-  remove: 'a node leaves or is removed, sometimes after its machine is gone',
-  replace: 'one call removes a voter and gives another node a vote',
-  setRole: 'a node becomes a voter, a learner, or a member without replicas',
-  setList: 'one call names all nodes that stay, with their roles',
-  startRemoved: 'a removed node is started again with its directory',
-  loseDisk: 'the disk of a member is emptied, and the member readmitted',
-  move: 'one or several nodes restart at other addresses',
-} as const;
-
-export type FleetFaultKind = keyof typeof fleetFaultKinds;
-
-/** Changes of the partitions (`ranges/`). In a run with any of them, operations go to the owners of their keys. */
-export const rangeFaultKinds = {
-  splitRange: 'a partition is split',
-  mergeRanges: 'two neighbours are merged',
-  createOrRemove: 'a partition without keys is created or removed',
-  moveReplicas: 'a partition gets other members',
-  ambush: 'a fault strikes at a chosen moment of a split, a merge or the release of a replica',
-} as const;
-
-/** Faults that are planned: each one begins at a moment and, where it lasts, ends by itself. */
-export const faultKinds = {
-  crash: 'a process is killed, or its machine loses power',
-  crashInWrite: 'a process dies before a write, between write and sync, or after the sync',
-  restart: 'a node is closed in good order and opened again',
-  isolate: 'a node is cut off, in one direction or both',
-  split: 'the nodes fall into two groups that do not hear each other',
-  alternate: 'leaders are cut off in turn: each comes back when the next one has just been elected',
-  slowLink: 'links are slow and narrow for a while',
-  noise: 'links lose, copy and reorder frames for a while',
-  pause: 'a process stands still (SIGSTOP, a blocked event loop)',
-  wallJump: 'a wall clock jumps',
-  slowDisk: 'syncs take long for a while',
-  fullDisk: 'a disk is full for a while, and has room again',
-  failedSync: 'a disk fails to sync',
-  damage: 'a record on a disk rots while its node is down',
-  wipe: 'a disk is emptied while its node is down',
-  rollBack: 'the machine of a node is restored from an older image',
-  transfer: 'leadership is handed over on request',
-  forgetLeader: 'a follower is told to forget its leader',
-  membership:
-    'members of a partition change: learners, promotions, removals, replacements, several at once',
-  checkpoint:
-    'a partition is checkpointed and its log compacted, sometimes while there is a hold on it',
-  crashInMachine: 'a process dies while a state machine applies, restores or gives its state',
-  machineFault: "a state machine's own store fails once",
-  rot: 'a bit of a stored snapshot flips',
-  blackout:
-    'all machines lose power at once when one has been away, and some of the others come back late',
-  duel: 'two leaders are cut off in turn, each with entries that nobody else has (Figure 8)',
-  comeback:
-    'a leader is replaced while it takes writes, finds a snapshot when it is back, and leads again',
-  divide: 'most voters are removed, and cut off from the others before they know it',
-  lostWord: 'the one message that a leader waits for is lost, and the connection stays',
-  lull: 'all clients pause, so that partitions fall asleep',
-} as const;
-
-export type FaultKind = keyof typeof faultKinds | FleetFaultKind | keyof typeof rangeFaultKinds;
-
-/** Faults that count quorums among the first nodes, so that a fleet cannot have them. */
-export const fixedNodeFaults: readonly FaultKind[] = [
-  'damage',
-  'wipe',
-  'rollBack',
-  'rot',
-  'membership',
-  'divide',
-];
-
-/** Faults that lose a node for good, or count on nobody else changing the members. Partitions that change cannot have them. */
-export const fixedPartitionFaults: readonly FaultKind[] = ['damage', 'rot', 'membership', 'divide'];
+import { type FaultKind, fixedPartitionFaults } from './fault-kinds.ts';
 
 export interface FaultProfile {
   /** How likely each kind is, beside the others; what is absent never happens. */
@@ -122,6 +48,32 @@ const everything: Readonly<Partial<Record<FaultKind, number>>> = {
   rot: 2,
   blackout: 3,
 };
+
+const fleetWeights = {
+  join: 24,
+  remove: 8,
+  replace: 6,
+  setRole: 8,
+  setList: 4,
+  startRemoved: 4,
+  loseDisk: 8,
+  move: 5,
+  crash: 6,
+  crashInWrite: 6,
+  restart: 2,
+  blackout: 2,
+  isolate: 6,
+  split: 5,
+  noise: 2,
+  slowLink: 2,
+  pause: 3,
+  wallJump: 1,
+  slowDisk: 2,
+  fullDisk: 1,
+  failedSync: 1,
+  transfer: 3,
+  checkpoint: 5,
+} as const;
 
 /** Faults that wait for their moment: between too many others it does not come. */
 const atMoments = { duel: 10, comeback: 10, divide: 5, lostWord: 10 } as const;
@@ -198,6 +150,8 @@ export type ProfileName =
   | 'images'
   | 'fleet'
   | 'ranges'
+  | 'elastic'
+  | 'idle'
   | 'long'
   | 'calm';
 
@@ -367,31 +321,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   }),
   /** Nodes join, leave and move, among crashes and failures of the network. */
   fleet: profile({
-    weights: {
-      join: 24,
-      remove: 8,
-      replace: 6,
-      setRole: 8,
-      setList: 4,
-      startRemoved: 4,
-      loseDisk: 8,
-      move: 5,
-      crash: 6,
-      crashInWrite: 6,
-      restart: 2,
-      blackout: 2,
-      isolate: 6,
-      split: 5,
-      noise: 2,
-      slowLink: 2,
-      pause: 3,
-      wallJump: 1,
-      slowDisk: 2,
-      fullDisk: 1,
-      failedSync: 1,
-      transfer: 3,
-      checkpoint: 5,
-    },
+    weights: fleetWeights,
     offPercent: 15,
     gapMs: [100, 300, 800],
     promises: [
@@ -429,15 +359,16 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     weights: {
       ...everything,
       ...Object.fromEntries(fixedPartitionFaults.map((kind) => [kind, 0])),
-      wipe: 4,
+      wipe: 8,
       lull: 4,
-      splitRange: 30,
-      mergeRanges: 30,
-      createOrRemove: 10,
-      moveReplicas: 25,
-      ambush: 50,
+      splitRange: 70,
+      mergeRanges: 70,
+      createOrRemove: 15,
+      moveReplicas: 50,
+      place: 20,
+      ambush: 90,
     },
-    gapMs: [100, 250, 600],
+    gapMs: [50, 120, 300],
     trailingEntries: [0, 3, 4_096],
     checkpointEntries: [0, 5, 30, 250_000],
     promises: [
@@ -448,6 +379,31 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'machineBehind',
     ],
   }),
+  /** The nodes and the partitions change at the same time. */
+  elastic: profile({
+    weights: {
+      ...fleetWeights,
+      splitRange: 30,
+      mergeRanges: 25,
+      createOrRemove: 10,
+      place: 10,
+      ambush: 20,
+    },
+    offPercent: 15,
+    gapMs: [80, 200, 400],
+    promises: [
+      ...alwaysPromised,
+      'joinedAsVoter',
+      'nodeRemoved',
+      'splitDone',
+      'mergeDone',
+      'partitionCreated',
+      'replicaBalanced',
+      'replicaReleased',
+    ],
+  }),
+  /** Clients often pause, so that faults meet partitions that sleep, fall asleep or wake up. */
+  idle: profile({ weights: { ...everything, lull: 40 }, gapMs: [150, 400, 1_000] }),
   /** Everything but older images and changes of the nodes or partitions, and it must reach everything. */
   long: profile({
     weights: { ...everything, ...atMoments },

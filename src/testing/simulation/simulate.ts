@@ -2,12 +2,10 @@
 // one cluster under one virtual clock, with faults planned from the seed and clients that do what the workload draws.
 // After every step the safety rules are checked; at the end everything heals, and liveness and the history are.
 
-import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { memberCountMax } from '../../cluster/roster.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
-import type { KommanderNode } from '../../node/api.ts';
 import { crashReportOf } from '../../node/crash-reports/crash-report.ts';
 import type { CrashReport } from '../../node/crash-reports/crash-report-file.ts';
 import { checkOptions } from '../../node/options.ts';
@@ -28,6 +26,7 @@ import { splitFounders } from './fleet/changes.ts';
 import { operate } from './fleet/operator.ts';
 import { checkMaySend } from './fleet/rules.ts';
 import { newFleet } from './fleet/state.ts';
+import { heal, run } from './healing.ts';
 import { checkHistory } from './history-check.ts';
 import { beginLife } from './lives.ts';
 import { healthyLink, type LinkQuality, simulatedNetwork } from './network.ts';
@@ -40,30 +39,14 @@ import {
   settingsOf,
   streamOf,
 } from './options.ts';
-import {
-  checkEqualStates,
-  checkOutcomes,
-  checkRecording,
-  checkStoredLog,
-  membersOfPartition,
-  recover,
-} from './outcome-checks.ts';
+import { checkOutcomes, checkRecording } from './outcome-checks.ts';
 import { newRanges } from './ranges/state.ts';
 import { violationReport } from './report.ts';
 import { checkSent, newSafety } from './safety.ts';
 import { segmentDisk } from './segment-disk.ts';
 import { checkTouched } from './step-checks.ts';
-import { asViolation, ViolationError } from './violation.ts';
-import {
-  endpointAt,
-  type Life,
-  newSeat,
-  openLives,
-  partitionIds,
-  type Seat,
-  seatOf,
-  type World,
-} from './world.ts';
+import { asViolation, type ViolationError } from './violation.ts';
+import { endpointAt, newSeat, openLives, type Seat, seatOf, type World } from './world.ts';
 
 export interface SimulationResult {
   readonly seed: number;
@@ -85,9 +68,6 @@ export interface SimulationResult {
   /** Hash of all events of a recorded run. */
   readonly digest: string | undefined;
 }
-
-/** Timeout of a new write or read at the end, in virtual milliseconds. */
-const serviceMs = 60_000;
 
 /**
  * Runs one seed. Equal options give equal runs, whatever the machine, the Node.js version or the time of day.
@@ -203,117 +183,6 @@ async function trouble(
     });
   }
   await run(world, settings.durationMs);
-}
-
-/** Ends all faults: stopped nodes restart, and pending operations complete. */
-async function heal(world: World, clients: Clients): Promise<void> {
-  world.isOver = true;
-  world.log.note('heal');
-  // Faults that end later find links as they should be.
-  world.baseQuality = healthyLink;
-  world.machineTroubles = [];
-  world.network.heal(healthyLink);
-  for (const seat of world.seats.values()) {
-    seat.disk.heal();
-    seat.life?.clock.resume();
-    if (seat.life !== undefined) world.touched.add(seat.life);
-    beginLife(world, seat);
-  }
-  // Clients give up after a while.
-  for (let i = 0; clients.busyCount > 0; i++) {
-    if (i > 1_000) throw new ViolationError('Every caller gets an answer', 'a client still waits');
-    await run(world, 100);
-  }
-  await recover(world);
-  await checkService(world);
-  await recover(world);
-  await checkEqualStates(world);
-  await checkLogs(world);
-}
-
-async function run(world: World, ms: number): Promise<void> {
-  await world.time.run(ms);
-  if (world.violation !== undefined) throw world.violation;
-}
-
-/** Every member of every partition serves: a checkpoint is a write that every state machine understands. */
-async function checkService(world: World): Promise<void> {
-  for (const partitionId of [0, ...partitionIds(world)]) {
-    for (const life of membersOfPartition(world, partitionId)) {
-      const calls = {
-        'takes new writes': (node: KommanderNode) =>
-          node.checkpoint(partitionId, { timeoutMs: serviceMs }),
-        'answers linearizable reads': (node: KommanderNode) =>
-          node.read(partitionId, { timeoutMs: serviceMs }),
-      };
-      for (const [what, call] of Object.entries(calls)) {
-        const problem = await tried(world, life, call);
-        if (problem === undefined) continue;
-        throw new ViolationError(
-          `Liveness: a healed cluster ${what}, on every member`,
-          `${life.seat.nodeId} did not within ${serviceMs} ms: ${problem}`,
-          partitionId,
-        );
-      }
-    }
-  }
-}
-
-/** What every member has stored is read, as a restart would. */
-async function checkLogs(world: World): Promise<void> {
-  for (const partitionId of partitionIds(world)) {
-    for (const life of membersOfPartition(world, partitionId)) {
-      let isRead = false;
-      life.clock.input(() => {
-        checkStoredLog(world, life, partitionId).then(
-          () => {
-            isRead = true;
-          },
-          (error: unknown) => {
-            world.violation ??= asViolation(error);
-          },
-        );
-      });
-      const endMs = world.time.monotonicMs() + serviceMs;
-      while (!isRead && world.time.monotonicMs() < endMs) await run(world, 5);
-      if (isRead) continue;
-      throw new ViolationError(
-        'Liveness: a healed node reads its log',
-        `${life.seat.nodeId} did not within ${serviceMs} ms`,
-        partitionId,
-      );
-    }
-  }
-}
-
-/** Calls until it succeeds. @returns why it did not within its time */
-async function tried(
-  world: World,
-  { node, clock }: Life,
-  call: (node: KommanderNode) => Promise<unknown>,
-): Promise<string | undefined> {
-  const endMs = world.time.monotonicMs() + serviceMs;
-  let problem = 'no answer';
-  while (world.time.monotonicMs() < endMs && node !== undefined) {
-    let outcome: { readonly error: unknown } | undefined;
-    clock.input(() => {
-      call(node).then(
-        () => {
-          outcome = { error: undefined };
-        },
-        (error: unknown) => {
-          outcome = { error };
-        },
-      );
-    });
-    while (outcome === undefined && world.time.monotonicMs() < endMs) await run(world, 5);
-    if (outcome === undefined) break;
-    if (outcome.error === undefined) return undefined;
-    // A snapshot may have taken the place of the entry on a replica that was behind: then it is not known.
-    problem = outcome.error instanceof Error ? outcome.error.message : inspect(outcome.error);
-    await run(world, 100);
-  }
-  return problem;
 }
 
 /** A cluster may have nodes of several engines. */

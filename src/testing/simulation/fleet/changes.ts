@@ -6,10 +6,10 @@ import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { storedCommitIndex } from '../durable-view.ts';
+import type { FleetFaultKind } from '../fault-kinds.ts';
 import { disturbLinks, pairsBetween, someMs } from '../interventions.ts';
 import { beginLater, beginLife, emptySeat, endLife, loseSeat } from '../lives.ts';
 import { oneOf, streamOf } from '../options.ts';
-import type { FleetFaultKind } from '../profiles.ts';
 import { endpointAt, fleetOf, type Seat, seatOf, type World } from '../world.ts';
 import { isAnchor, type Order, setWish } from './state.ts';
 
@@ -183,6 +183,7 @@ function withoutDisk(world: World): NodeId[] {
 
 function mayLoseDisk(world: World, { nodeId }: Seat): boolean {
   if (isAnchor(fleetOf(world), nodeId) || withoutDisk(world).length > 0) return false;
+  if (world.ranges?.isPlaced && world.ranges.votersMin < 3) return false;
   return hasTwoSureVoters(world, [nodeId]);
 }
 

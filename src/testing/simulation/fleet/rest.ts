@@ -40,7 +40,11 @@ function memberUnrest(world: World, { nodeId, phase, endpoint }: RosterMember): 
   for (const [partitionId, { confState }] of configurations) {
     const other = confState.learners.includes(seat.replicaId) ? 'learner' : 'none';
     const role = confState.voters.includes(seat.replicaId) ? 'voter' : other;
-    if (role !== wish?.role) return `is ${role} in partition ${partitionId}, not ${wish?.role}`;
+    // With placements, a node need not hold every partition.
+    const isSpared =
+      partitionId > 0 && world.ranges?.isPlaced && (role === 'none' || wish?.role === 'voter');
+    if (role !== wish?.role && !isSpared)
+      return `is ${role} in partition ${partitionId}, not ${wish?.role}`;
   }
   return undefined;
 }

@@ -2,9 +2,11 @@
 // disk per replica id, votes only for learners that have caught up, and none for nodes that were removed.
 
 import { isDeepStrictEqual } from 'node:util';
+import { isRetired } from '../../../cluster/partition-map.ts';
 import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../../cluster/roster.ts';
 import { type Host, ownReplicaId } from '../../../node/host.ts';
 import type { Partition } from '../../../node/partition.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf, votersOf } from '../../../raft/membership.ts';
 import { quorumSize } from '../../../raft/quorum.ts';
 import { storedCommitIndex } from '../durable-view.ts';
@@ -23,10 +25,17 @@ export function checkFleetNode(world: World, seat: Seat, host: Host): void {
   if (fleet.recordHash !== host.genesis.recordHash)
     throw new ViolationError('The nodes form one cluster', `${seat.nodeId} has another one`);
   checkDisk(fleet, seat, host);
+  for (const partitionId of fleet.configurations.keys()) {
+    if (isGone(world, partitionId)) fleet.configurations.delete(partitionId);
+  }
   for (const roster of [host.system, host.roster]) {
     if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
   }
   for (const partition of host.partitions.values()) checkConfiguration(world, partition);
+}
+
+function isGone({ ranges }: World, partitionId: PartitionId): boolean {
+  return ranges !== undefined && isRetired(ranges.map, partitionId);
 }
 
 /** Rosters are immutable, so each is compared once. */
@@ -121,6 +130,7 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   const { confIndex: index, confState } = raft;
   const former = fleet.configurations.get(partitionId);
   if (former !== undefined && index <= former.index) return;
+  if (confState.voters.length === 0 || isGone(world, partitionId)) return;
   const addedAt = new Map(membersOf(confState).map((id) => [id, former?.addedAt.get(id) ?? index]));
   const votedUntil = new Map(former?.votedUntil);
   for (const id of former === undefined ? [] : votersOf(former.confState))

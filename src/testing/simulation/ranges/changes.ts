@@ -7,6 +7,7 @@ import type { KommanderNode, WaitOptions } from '../../../node/api.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf } from '../options.ts';
 import { checkTyped, openLives, rangesOf, type World } from '../world.ts';
+import { drawFactor, drawPlacement } from './placement.ts';
 import { keylessIds } from './state.ts';
 
 /** More partitions would cost steps, and each would see fewer changes. */
@@ -18,9 +19,9 @@ export function splitRange(world: World, random: Random): void {
   if (ranges.length >= rangesMax) return mergeRanges(world, random);
   const { partitionId, fromHash, endHash } = oneOf(random, ranges);
   const at = fromHash + Math.floor(random.unit() * (endHash - fromHash));
-  const place = random.below(2) === 0 ? { at } : {};
+  const where = random.below(2) === 0 ? { at } : {};
   order(world, random, `split ${partitionId}`, (node, limits) =>
-    node.splitPartition(partitionId, { ...limits, ...place }),
+    node.splitPartition(partitionId, { ...limits, ...where }),
   );
 }
 
@@ -38,14 +39,32 @@ export function mergeRanges(world: World, random: Random): void {
 export function createOrRemove(world: World, random: Random): void {
   const partitionId = keylessIds(rangesOf(world))[random.below(keylessMax)];
   if (partitionId === undefined)
-    return order(world, random, 'create', (node, limits) => node.createPartition(limits));
+    return order(world, random, 'create', (node, limits) =>
+      node.createPartition({ ...limits, ...drawPlacement(world, random) }),
+    );
   order(world, random, `remove ${partitionId}`, (node, limits) =>
     node.removePartition(partitionId, limits),
   );
 }
 
+/** Changes the placement of a partition, or for partition 0 the settings of the cluster. */
+export function place(world: World, random: Random, partitionId: PartitionId): void {
+  if (!rangesOf(world).isPlaced) return;
+  const wanted =
+    partitionId === 0
+      ? { replicationFactor: drawFactor(world, random), paused: random.below(4) === 0 }
+      : drawPlacement(world, random);
+  order(world, random, `place ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
+    partitionId === 0
+      ? node.setBalance(wanted, limits)
+      : node.setPlacement(partitionId, wanted, limits),
+  );
+}
+
 /** Gives a partition other members, whatever else it takes part in. */
 export function moveReplicas(world: World, random: Random, partitionId: PartitionId): void {
+  // The roles in a fleet are up to its own operator.
+  if (world.fleet !== undefined) return place(world, random, partitionId);
   const left = [...world.settings.nodeIds];
   const voterCount = rangesOf(world).votersMin + random.below(2);
   const wanted: Record<string, MemberRole> = {};
@@ -60,7 +79,7 @@ export function moveReplicas(world: World, random: Random, partitionId: Partitio
 }
 
 /** Makes a call of the operator through any node. */
-export function order(
+function order(
   world: World,
   random: Random,
   what: string,

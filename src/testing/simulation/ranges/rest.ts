@@ -8,6 +8,7 @@ import { isMember } from '../../../raft/membership.ts';
 import { leaderOf } from '../interventions.ts';
 import { type Life, openLives, rangesOf, type Unrest, type World } from '../world.ts';
 import { countsIn } from './ledger.ts';
+import { placementUnrest } from './placement.ts';
 
 /** What is not yet as it must become, or undefined. Every partition has its leader. */
 export function rangesUnrest(world: World): Unrest | undefined {
@@ -24,7 +25,7 @@ export function rangesUnrest(world: World): Unrest | undefined {
       if (what !== undefined) return { partitionId, what: `${nodeId} ${what}` };
     }
   }
-  return undefined;
+  return placementUnrest(world);
 }
 
 function replicaUnrest(world: World, life: Life, partitionId: PartitionId): string | undefined {

@@ -19,6 +19,10 @@ export interface Ranges {
   readonly changes: Map<number, RangeChange>;
   /** The fewest voters that are asked for. Disks are emptied only with three. */
   readonly votersMin: number;
+  /** Whether placements are asked for, so that the balancer works. */
+  readonly isPlaced: boolean;
+  /** When the balancer made its last move. */
+  balancedAtMs: number;
   /** The hash by which each write was routed, by its content. */
   readonly hashes: Map<string, number>;
   /** Of the partitions that own keys, together. */
@@ -34,12 +38,14 @@ export interface Ranges {
   callCount: number;
 }
 
-export function newRanges({ seed, partitions, nodeSettings }: SimulationSettings): Ranges {
+export function newRanges({ seed, profile, partitions, nodeSettings }: SimulationSettings): Ranges {
   return {
     map: firstMap(evenRanges(partitions), nodeSettings.keyRouting),
     maps: new Map(),
     changes: new Map(),
     votersMin: oneOf(streamOf(seed, 'ranges'), [1, 2, 3, 3]),
+    isPlaced: (profile.weights.place ?? 0) > 0 && streamOf(seed, 'placed').below(3) > 0,
+    balancedAtMs: 0,
     hashes: new Map(),
     counts: new Map(),
     keylessCounts: new Map(),

@@ -1,0 +1,77 @@
+// The kinds of faults and changes that a simulated run can have, and which of them cannot be in one run.
+
+/** Changes of the cluster's nodes (`fleet/`). A run with any of them begins with only some of its nodes. */
+export const fleetFaultKinds = {
+  join: 'a node with an empty disk joins, perhaps under the name of a removed one',
+  remove: 'a node leaves or is removed, sometimes after its machine is gone',
+  replace: 'one call removes a voter and gives another node a vote',
+  setRole: 'a node becomes a voter, a learner, or a member without replicas',
+  setList: 'one call names all nodes that stay, with their roles',
+  startRemoved: 'a removed node is started again with its directory',
+  loseDisk: 'the disk of a member is emptied, and the member readmitted',
+  move: 'one or several nodes restart at other addresses',
+} as const;
+
+export type FleetFaultKind = keyof typeof fleetFaultKinds;
+
+/** Changes of the partitions (`ranges/`). In a run with any of them, operations go to the owners of their keys. */
+export const rangeFaultKinds = {
+  splitRange: 'a partition is split',
+  mergeRanges: 'two neighbours are merged',
+  createOrRemove: 'a partition without keys is created or removed',
+  moveReplicas: 'a partition gets other members',
+  place: 'a partition or the cluster gets another placement, or the balancer is paused',
+  ambush: 'a fault strikes at a chosen moment of a split, a merge or the release of a replica',
+} as const;
+
+/** Faults that are planned: each one begins at a moment and, where it lasts, ends by itself. */
+export const faultKinds = {
+  crash: 'a process is killed, or its machine loses power',
+  crashInWrite: 'a process dies before a write, between write and sync, or after the sync',
+  restart: 'a node is closed in good order and opened again',
+  isolate: 'a node is cut off, in one direction or both',
+  split: 'the nodes fall into two groups that do not hear each other',
+  alternate: 'leaders are cut off in turn: each comes back when the next one has just been elected',
+  slowLink: 'links are slow and narrow for a while',
+  noise: 'links lose, copy and reorder frames for a while',
+  pause: 'a process stands still (SIGSTOP, a blocked event loop)',
+  wallJump: 'a wall clock jumps',
+  slowDisk: 'syncs take long for a while',
+  fullDisk: 'a disk is full for a while, and has room again',
+  failedSync: 'a disk fails to sync',
+  damage: 'a record on a disk rots while its node is down',
+  wipe: 'a disk is emptied while its node is down',
+  rollBack: 'the machine of a node is restored from an older image',
+  transfer: 'leadership is handed over on request',
+  forgetLeader: 'a follower is told to forget its leader',
+  membership:
+    'members of a partition change: learners, promotions, removals, replacements, several at once',
+  checkpoint:
+    'a partition is checkpointed and its log compacted, sometimes while there is a hold on it',
+  crashInMachine: 'a process dies while a state machine applies, restores or gives its state',
+  machineFault: "a state machine's own store fails once",
+  rot: 'a bit of a stored snapshot flips',
+  blackout:
+    'all machines lose power at once when one has been away, and some of the others come back late',
+  duel: 'two leaders are cut off in turn, each with entries that nobody else has (Figure 8)',
+  comeback:
+    'a leader is replaced while it takes writes, finds a snapshot when it is back, and leads again',
+  divide: 'most voters are removed, and cut off from the others before they know it',
+  lostWord: 'the one message that a leader waits for is lost, and the connection stays',
+  lull: 'all clients pause, so that partitions fall asleep',
+} as const;
+
+export type FaultKind = keyof typeof faultKinds | FleetFaultKind | keyof typeof rangeFaultKinds;
+
+/** Faults that count quorums among the first nodes, so that a fleet cannot have them. */
+export const fixedNodeFaults: readonly FaultKind[] = [
+  'damage',
+  'wipe',
+  'rollBack',
+  'rot',
+  'membership',
+  'divide',
+];
+
+/** Faults that lose a node for good, or count on nobody else changing the members. Partitions that change cannot have them. */
+export const fixedPartitionFaults: readonly FaultKind[] = ['damage', 'rot', 'membership', 'divide'];

@@ -1,0 +1,145 @@
+// The end of a simulated run: all faults end, and the cluster must come to rest and serve again, on every member.
+
+import { inspect } from 'node:util';
+import type { KommanderNode } from '../../node/api.ts';
+import type { Clients } from './clients.ts';
+import { beginLife } from './lives.ts';
+import { healthyLink } from './network.ts';
+import { oneOf } from './options.ts';
+import { checkEqualStates, checkStoredLog, membersOfPartition, recover } from './outcome-checks.ts';
+import { asViolation, ViolationError } from './violation.ts';
+import { type Life, openLives, partitionIds, type World } from './world.ts';
+
+/** Timeout of a new write or read at the end, in virtual milliseconds. */
+const serviceMs = 60_000;
+
+/** Ends all faults: stopped nodes restart, and pending operations complete. */
+export async function heal(world: World, clients: Clients): Promise<void> {
+  world.isOver = true;
+  world.log.note('heal');
+  // Faults that end later find links as they should be.
+  world.baseQuality = healthyLink;
+  world.machineTroubles = [];
+  world.network.heal(healthyLink);
+  for (const seat of world.seats.values()) {
+    seat.disk.heal();
+    seat.life?.clock.resume();
+    if (seat.life !== undefined) world.touched.add(seat.life);
+    beginLife(world, seat);
+  }
+  // Clients give up after a while.
+  for (let i = 0; clients.busyCount > 0; i++) {
+    if (i > 1_000) throw new ViolationError('Every caller gets an answer', 'a client still waits');
+    await run(world, 100);
+  }
+  await recover(world);
+  if (world.ranges?.isPlaced) await checkBalancer(world);
+  await checkService(world);
+  await recover(world);
+  await checkEqualStates(world);
+  await checkLogs(world);
+}
+
+/** Lets time pass. @throws ViolationError */
+export async function run(world: World, ms: number): Promise<void> {
+  await world.time.run(ms);
+  if (world.violation !== undefined) throw world.violation;
+}
+
+/** The balancer finishes, and says so. Then it is paused: the last checks need members that stay. */
+async function checkBalancer(world: World): Promise<void> {
+  const calls = [
+    (node: KommanderNode) => node.setBalance({ paused: false }),
+    async (node: KommanderNode) => {
+      const report = await node.explainBalance({ timeoutMs: serviceMs });
+      if (report.state !== 'balanced') throw new Error(JSON.stringify(report));
+    },
+    (node: KommanderNode) => node.setBalance({ paused: true }),
+  ];
+  for (const call of calls) {
+    const problem = await tried(world, oneOf(world.random, openLives(world)), call);
+    if (problem !== undefined)
+      throw new ViolationError('Liveness: the balancer of a healed cluster comes to rest', problem);
+    await recover(world);
+  }
+}
+
+/** Every member of every partition serves: a checkpoint is a write that every state machine understands. */
+async function checkService(world: World): Promise<void> {
+  for (const partitionId of [0, ...partitionIds(world)]) {
+    for (const life of membersOfPartition(world, partitionId)) {
+      const calls = {
+        'takes new writes': (node: KommanderNode) =>
+          node.checkpoint(partitionId, { timeoutMs: serviceMs }),
+        'answers linearizable reads': (node: KommanderNode) =>
+          node.read(partitionId, { timeoutMs: serviceMs }),
+      };
+      for (const [what, call] of Object.entries(calls)) {
+        const problem = await tried(world, life, call);
+        if (problem === undefined) continue;
+        throw new ViolationError(
+          `Liveness: a healed cluster ${what}, on every member`,
+          `${life.seat.nodeId} did not within ${serviceMs} ms: ${problem}`,
+          partitionId,
+        );
+      }
+    }
+  }
+}
+
+/** What every member has stored is read, as a restart would. */
+async function checkLogs(world: World): Promise<void> {
+  for (const partitionId of partitionIds(world)) {
+    for (const life of membersOfPartition(world, partitionId)) {
+      let isRead = false;
+      life.clock.input(() => {
+        checkStoredLog(world, life, partitionId).then(
+          () => {
+            isRead = true;
+          },
+          (error: unknown) => {
+            world.violation ??= asViolation(error);
+          },
+        );
+      });
+      const endMs = world.time.monotonicMs() + serviceMs;
+      while (!isRead && world.time.monotonicMs() < endMs) await run(world, 5);
+      if (isRead) continue;
+      throw new ViolationError(
+        'Liveness: a healed node reads its log',
+        `${life.seat.nodeId} did not within ${serviceMs} ms`,
+        partitionId,
+      );
+    }
+  }
+}
+
+/** Calls until it succeeds. @returns why it did not within its time */
+async function tried(
+  world: World,
+  { node, clock }: Life,
+  call: (node: KommanderNode) => Promise<unknown>,
+): Promise<string | undefined> {
+  const endMs = world.time.monotonicMs() + serviceMs;
+  let problem = 'no answer';
+  while (world.time.monotonicMs() < endMs && node !== undefined) {
+    let outcome: { readonly error: unknown } | undefined;
+    clock.input(() => {
+      call(node).then(
+        () => {
+          outcome = { error: undefined };
+        },
+        (error: unknown) => {
+          outcome = { error };
+        },
+      );
+    });
+    while (outcome === undefined && world.time.monotonicMs() < endMs) await run(world, 5);
+    if (outcome === undefined) break;
+    if (outcome.error === undefined) return undefined;
+    // A snapshot may have taken the place of the entry on a replica that was behind: then it is not known.
+    problem = outcome.error instanceof Error ? outcome.error.message : inspect(outcome.error);
+    await run(world, 100);
+  }
+  return problem;
+}
