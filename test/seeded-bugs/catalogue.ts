@@ -482,4 +482,20 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'isStray', change: { returns: 'false' } }],
   },
+
+  // Sleep
+  {
+    id: 'sleep-without-leader',
+    says: 'A follower sleeps on when the node of its leader falls silent.',
+    profile: 'idle',
+    seed: 1,
+    places: [{ function: 'reviewLink', change: { without: 'wakeDependents' } }],
+  },
+  {
+    id: 'wake-without-notice',
+    says: 'A replica that wakes does not tell its partners.',
+    profile: 'idle',
+    seed: 1,
+    places: [{ function: 'wake', beside: 'reviewSleep', change: { without: 'notify' } }],
+  },
 ];

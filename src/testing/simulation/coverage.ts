@@ -86,6 +86,8 @@ const clusterStates = {
   rotSent: 'a sender found its snapshot to be damaged',
   rotServed: 'a member that was asked for its snapshot found it to be damaged',
   rotRestored: 'a snapshot that was to be restored was damaged, and the node stopped',
+  replicaWoken: 'a sleeping replica woke up',
+  crashAsleep: 'a node crashed while replicas of it slept',
   founded: 'nodes without a list of members formed a cluster',
   founderJoined: 'a node that was ready to form the cluster joined it instead',
   joinedAsVoter: 'a node was admitted to become a voter',

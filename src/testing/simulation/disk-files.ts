@@ -33,6 +33,8 @@ export interface DiskFilesOptions {
   readonly syncMsMax: () => number;
   /** What a power loss does to what was not synced: what chance wants, or the worst that is allowed. */
   readonly unsynced: 'chance' | 'lost';
+  /** Called when a write or a sync fails because of the state. */
+  readonly failed?: () => void;
 }
 
 /** Makes an empty disk. */
@@ -81,7 +83,7 @@ export function diskFiles(options: DiskFilesOptions): DiskFiles {
 }
 
 function ownerOf(
-  { random, state, syncMsMax }: DiskFilesOptions,
+  { random, state, syncMsMax, failed }: DiskFilesOptions,
   clock: Pick<ProcessClock, 'setTimer' | 'defer'>,
 ): FilesOwner {
   const isTimed = syncMsMax() > 0;
@@ -95,9 +97,11 @@ function ownerOf(
         else clock.defer(resolve);
       });
       if (state() === 'full' && growthBytes > 0) {
+        failed?.();
         throw Object.assign(new Error('no space left on the simulated disk'), { code: 'ENOSPC' });
       }
       if (state() === 'failing' && step === 'sync') {
+        failed?.();
         throw Object.assign(new Error('the simulated disk could not sync'), { code: 'EIO' });
       }
     },

@@ -159,6 +159,9 @@ export function simulatedDisk(options: {
     state: () => face.state,
     syncMsMax: () => face.syncMsMax,
     unsynced: 'chance',
+    failed() {
+      disk[face.state === 'full' ? 'refusedCount' : 'failureCount'] += 1;
+    },
   });
   const face: RocksDbDisk = {
     syncMsMax: syncMsHealthy,

@@ -221,7 +221,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     const seat = seatToLose(world, random);
     if (seat === undefined) return;
     if (seat.life !== undefined) endLife(world, seat.life, 'power');
-    emptySeat(seat, random);
+    emptySeat(world, seat, random);
     beginLater(world, seat, downMs(world, random));
   },
 

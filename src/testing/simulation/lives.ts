@@ -44,6 +44,7 @@ export function beginLife(world: World, seat: Seat): void {
     logs: new Map(),
     failedMachines: new Set(),
     watches: new Map(),
+    sleepers: new Set(),
     restoredIndexes: new Map(),
     end,
     ended,
@@ -151,6 +152,7 @@ export function endLife(world: World, life: Life, kind: CrashKind): void {
   const partitions = [...(life.host?.partitions.values() ?? [])];
   if (partitions.some(({ raft }) => isJoint(raft.confState))) world.coverage.jointAtCrash += 1;
   if (partitions.some(({ ranging }) => ranging.isChanging)) world.coverage.crashInStep += 1;
+  if (life.sleepers.size > 0) world.coverage.crashAsleep += 1;
   clock.kill();
   seat.life = undefined;
   world.network.died(nodeId, kind);
@@ -191,10 +193,10 @@ function retireSeat(world: World, seat: Seat): void {
 }
 
 /** Empties the disk of a seat without a process. */
-export function emptySeat(seat: Seat, random: Random): void {
+export function emptySeat(world: World, seat: Seat, random: Random): void {
   seat.disk.wipe();
   // Its operator may have kept what machines have there.
-  if (random.below(2) === 0) seat.machineStores.clear();
+  if (random.below(2) === 0 || world.ranges !== undefined) seat.machineStores.clear();
   // An older image has acknowledged nothing. What was there before it has.
   if (seat.expected !== 'outdated') {
     seat.durableBefore = { replicaId: seat.replicaId, view: seat.durable };
@@ -234,7 +236,7 @@ export function replaceFailed(world: World, life: Life): void {
   if (failure?.code === 'NODE_OUTDATED' && seat.expected === 'outdated') {
     world.coverage.outdatedFailed += 1;
     const random = streamOf(world.settings.seed, `outdated ${seat.nodeId} ${life.number}`);
-    emptySeat(seat, random);
+    emptySeat(world, seat, random);
     beginLater(world, seat, random.below(2_000));
     return;
   }

@@ -95,10 +95,10 @@ export function machineOnDisk(options: {
       if (habits.syncsWhenAsked && !options.isDead()) syncStates(store);
       return store.synced.index;
     },
-    async restoreRange(range, data) {
+    async restoreRange(range, data, sourceIndex) {
       await open();
       await pass('restore');
-      await inner.restoreRange?.(range, data);
+      await inner.restoreRange?.(range, data, sourceIndex);
       await write(presentState(store).index);
     },
     async restore(read) {

@@ -1,6 +1,7 @@
 // What is checked when a run is over: what callers were told against what took effect, the history against the model,
 // and that a healed cluster comes to rest: one leader per partition, equal replicas, new writes (liveness).
 
+import { isSleepless } from './sleep-checks.ts';
 import { isSystemType } from '../../node/apply/system-types.ts';
 import { crashReportOf } from '../../node/crash-reports/crash-report.ts';
 import { replayCrashReport } from '../../node/crash-reports/crash-report-replay.ts';
@@ -84,6 +85,7 @@ function partitionUnrest(world: World, partitionId: PartitionId): string | undef
     if (raft.log.appliedIndex !== log.lastIndex) return position;
     const applying = life.host?.partitions.get(partitionId)?.applying;
     if (applying?.lastApplied !== log.lastIndex || applying.isBusy) return position;
+    if (isSleepless(world, life, partitionId)) return `${nodeId} does not fall asleep`;
   }
   return undefined;
 }

@@ -403,7 +403,11 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     ],
   }),
   /** Clients often pause, so that faults meet partitions that sleep, fall asleep or wake up. */
-  idle: profile({ weights: { ...everything, lull: 40 }, gapMs: [150, 400, 1_000] }),
+  idle: profile({
+    weights: { ...everything, lull: 40 },
+    gapMs: [150, 400, 1_000],
+    promises: [...alwaysPromised, 'replicaWoken', 'crashAsleep'],
+  }),
   /** Everything but older images and changes of the nodes or partitions, and it must reach everything. */
   long: profile({
     weights: { ...everything, ...atMoments },

@@ -1,6 +1,7 @@
 // What is checked after every step of a simulated run: the replicas of the processes in which something happened, and
 // whether a process or a replica has failed that should not.
 
+import { checkSleep } from './sleep-checks.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Partition } from '../../node/partition.ts';
 import { hasLeft } from '../../node/roster/adoption.ts';
@@ -61,6 +62,7 @@ function checkLife(world: World, life: Life): void {
       noteStopped(world, life, id, stopped);
       return;
     }
+    checkSleep(world, life, partition);
     let watch = life.watches.get(id);
     if (watch === undefined) {
       watch = newReplicaWatch(life.seat.nodeId, life.number, raft);

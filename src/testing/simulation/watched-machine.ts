@@ -225,12 +225,16 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   /** In two steps, between which the keys are missing. */
-  async function restoreRange(range: KeyRange, data: SnapshotData | undefined): Promise<void> {
+  async function restoreRange(
+    range: KeyRange,
+    data: SnapshotData | undefined,
+    sourceIndex?: LogIndex,
+  ): Promise<void> {
     await (onDisk ?? inner).restoreRange?.(range, undefined);
     await pass('restore');
     if (data !== undefined) {
       const { bytes } = stateIn(await data.bytes(), order.partitionId);
-      await (onDisk ?? inner).restoreRange?.(range, snapshotDataOf(bytes));
+      await (onDisk ?? inner).restoreRange?.(range, snapshotDataOf(bytes), sourceIndex);
     }
     checkInvariant();
   }

@@ -78,6 +78,8 @@ export interface Life {
   /** Partitions whose machine's store failed. */
   readonly failedMachines: Set<PartitionId>;
   readonly watches: Map<PartitionId, ReplicaWatch>;
+  /** Partitions whose replicas slept after the last step. */
+  readonly sleepers: Set<PartitionId>;
   /** Where the last snapshot of a leader made a log begin. */
   readonly restoredIndexes: Map<PartitionId, LogIndex>;
   /** Resolved when the process is gone. */

@@ -23,7 +23,7 @@ export const fleetChanges: Readonly<
   join(world, random) {
     const seat = anyOf(random, spareSeats(world));
     if (seat === undefined) return;
-    emptySeat(seat, random);
+    emptySeat(world, seat, random);
     seat.expected = undefined;
     seat.isLost = false;
     if (random.below(2) === 0) moveSeat(world, random, seat);
@@ -85,7 +85,7 @@ export const fleetChanges: Readonly<
     );
     if (seat === undefined) return;
     if (seat.life !== undefined) endLife(world, seat.life, 'power');
-    emptySeat(seat, random);
+    emptySeat(world, seat, random);
     seat.expected = 'readmission';
     // With its first options, a lone first member or a founder could form another cluster.
     const mayStayListed = entrances.get(seat.nodeId) === 'listed' && firstNodes.length > 1;

@@ -79,11 +79,11 @@ export function newLedger(ranges: Ranges, inner: StateMachine, listeners: Ledger
       counts.clear();
       await inner.restore?.(await take(data));
     },
-    async restoreRange(range, data) {
+    async restoreRange(range, data, sourceIndex) {
       if (hasGivenRange) listeners.forgets();
       hasGivenRange = false;
       for (const { hash } of countsIn(counts, range)) counts.delete(hash);
-      await inner.restoreRange?.(range, data && (await take(data)));
+      await inner.restoreRange?.(range, data && (await take(data)), sourceIndex);
     },
     query(request) {
       const query = must(ranges.queries[decode(whole, request)], 'a client asked it');
