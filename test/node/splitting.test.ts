@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { hashOfKey } from '../../src/cluster/hash-ranges.ts';
 import { receivedPlace, storedName } from '../../src/node/snapshots/snapshot-descriptor.ts';
 import { type CounterCluster, type Counters, counterCluster } from '../support/counter-cluster.ts';
-import { codeOf, electionMs } from '../support/node-cluster.ts';
+import { codeOf, electionMs, text } from '../support/node-cluster.ts';
 
 /** Snapshots that came over the network, on all nodes. */
 function receivedCount(cluster: CounterCluster): number {
@@ -260,4 +260,28 @@ test('the target of a merge gets another leader if its own cannot store the sour
   await cluster.drive(cluster.node('a').mergePartitions(1, 2));
   cluster.seat('c').disk.snapshotState = 'good';
   await cluster.check(20 * electionMs);
+});
+
+test('the store of a machine with ranges is refused beside an emptied log', async () => {
+  const kept = onDisk();
+  let isFirstDeleted = false;
+  await using cluster = await counterCluster({}, (machine, nodeId, id) =>
+    isFirstDeleted && id === 1 ? machine : kept(machine, nodeId, id),
+  );
+  const node = cluster.node('a');
+  await cluster.drive(node.createPartition());
+  for (const id of [1, 2]) await cluster.drive(cluster.node('c').replicate(id, 'count', text('x')));
+  await cluster.crash('c');
+  await cluster.seat('c').disk.wipe();
+  await assert.rejects(cluster.open('c'), {
+    code: 'APPLY_FAILED',
+    message: /delete that store too/,
+  });
+  isFirstDeleted = true;
+  await cluster.open('c');
+  await cluster.run(5 * electionMs);
+  await cluster.drive(node.readmit('c'));
+  await cluster.run(10 * electionMs);
+  assert.match(cluster.node('c').status().partitions[2]?.stopped ?? '', /delete that store too/);
+  assert.equal(cluster.machine('c', 2).counts.get('x'), 1);
 });

@@ -10,6 +10,7 @@ import { type Host, isLeading, nowMs, partitionOf } from '../host.ts';
 import { metaKeys } from '../meta.ts';
 import { newStoredPartition, type Partition } from '../partition.ts';
 import { campaignEagerly } from '../ranges/first-leader.ts';
+import { restoreBase } from '../snapshots/restoring.ts';
 import { enqueueBase } from '../storage/storage-queue.ts';
 import { scheduleTurn } from '../turns.ts';
 import { type WaitLimits, waited } from '../wait.ts';
@@ -49,7 +50,19 @@ export function addPartition(
   const stored = newStoredPartition(partitionId, members);
   const partition = host.loop.addPartition(stored);
   enqueueBase(host, partition, { hardState: stored.hardState, base: stored.base });
+  if (partition.machine?.appliedIndex !== undefined) void openOwnStore(host, partition);
   return partition;
+}
+
+/** The machine's store may have outlived an earlier data directory. Nothing is applied before its index is known. Never rejects. */
+async function openOwnStore(host: Host, partition: Partition): Promise<void> {
+  partition.applying.isBusy = true;
+  await restoreBase(host, partition, undefined).catch((error: unknown) =>
+    host.loop.stopPartition(partition, error),
+  );
+  partition.applying.isBusy = false;
+  host.toApply.add(partition);
+  scheduleTurn(host);
 }
 
 /** Finds the partitions that have left the map; `ranges/releasing.ts` drops them. */

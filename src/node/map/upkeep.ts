@@ -3,10 +3,9 @@
 
 import { sendGenesis } from '../formation/genesis-message.ts';
 import { type Host, partitionOf } from '../host.ts';
-import { hasReplica } from '../partition.ts';
 import { repeatCampaigns } from '../ranges/first-leader.ts';
 import { repeatMergeSnapshots } from '../ranges/merging.ts';
-import { dropRetired, releaseStrays } from '../ranges/releasing.ts';
+import { dropRetired, isLed, releaseStrays } from '../ranges/releasing.ts';
 import { fetchMap } from './committing.ts';
 import { driveChanges } from './driving.ts';
 
@@ -14,8 +13,8 @@ import { driveChanges } from './driving.ts';
 export function tickMap(host: Host): void {
   if (host.state !== 'running') return;
   const isRound = host.tickCount % host.settings.electionTicks === 0;
-  // A replica of partition 0 usually gets the same from its log, in far fewer bytes.
-  if (isRound || !hasReplica(partitionOf(host, 0))) void fetchMap(host);
+  // A replica of partition 0 that has a leader gets the same from its log, in far fewer bytes.
+  if (isRound || !isLed(host, partitionOf(host, 0))) void fetchMap(host);
   repeatCampaigns(host);
   driveChanges(host);
   dropRetired(host);

@@ -61,10 +61,17 @@ export function releaseStrays(host: Host): void {
   for (const partition of due.slice(0, doubtedMax - doubted.size)) void examine(host, partition);
 }
 
+/** Whether this node has a replica that leads, or hears from a leader. */
+export function isLed(host: Host, partition: Partition): boolean {
+  const { leader, electionElapsed } = partition.raft;
+  return (
+    hasReplica(partition) && leader !== undefined && electionElapsed < host.settings.electionTicks
+  );
+}
+
 function isStray(host: Host, partition: Partition): boolean {
   const { id, raft, machine, ranging } = partition;
-  const isLed = raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks;
-  if (isLed && hasReplica(partition)) return false;
+  if (isLed(host, partition)) return false;
   // Without snapshots, nothing could bring it back.
   if (machine?.snapshot === undefined || !host.map.entries.has(id)) return false;
   if (ranging.applied.isReleased || partition.stopped !== undefined) return false;

@@ -91,7 +91,11 @@ export async function restoreBase(
     if (machine?.appliedIndex !== undefined) await emptyMachine(host, partition);
     return;
   }
+  const isBlank = partition.raft.log.lastIndex === 0;
   const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
+  // Its index does not show the ranges that it has given or taken; only the lost log did.
+  if (isBlank && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
+    throw storeWithoutLog(partition);
   const neededIndex = descriptor?.machineIndex ?? 0;
   // A store that was emptied when its replica moved away has kept its index, and may not have restored this snapshot yet.
   const isReceived = receivedPlace(descriptor?.stored?.name ?? '') !== undefined;
@@ -106,5 +110,12 @@ export async function restoreBase(
   throw new KommanderError(
     `the log of partition ${partition.id} starts after entry ${neededIndex}, but ${durableIndex === undefined ? 'its state machine has no store of its own' : `the state machine's store ends at entry ${durableIndex}`}: the store was lost or replaced; restore it, or replace the node`,
     { code: 'APPLY_FAILED', details: { partitionId: partition.id, index: neededIndex } },
+  );
+}
+
+function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
+  return new KommanderError(
+    `the log of partition ${partitionId} is empty, but the store of its state machine is not; if the data directory was emptied, delete that store too, then restart the node`,
+    { code: 'APPLY_FAILED', details: { partitionId } },
   );
 }
