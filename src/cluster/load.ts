@@ -66,7 +66,7 @@ export interface Health {
 
 export const goodHealth: Health = { strikes: 0, slowUntil: -Infinity, probation: 0 };
 
-export const healthLimits = {
+const healthLimits = {
   /** A node lags if its delay exceeds this multiple of the others' median, plus `delayMin`. */
   lagFactor: 3,
   delayMin: 0.02,

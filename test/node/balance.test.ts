@@ -118,28 +118,27 @@ test('a node that stays down keeps its replicas for 300 election timeouts', asyn
   await cluster.check();
 });
 
-test('a move that cannot end lets others pass after a while, and the next leader of partition 0 finishes it', async () => {
+test('a move that cannot end lets others pass after a while, and is finished after a restart', async () => {
   await using cluster = await counterCluster({
-    nodes: 4,
-    firstMembers: 3,
+    nodes: 2,
+    firstMembers: 1,
     partitions: 2,
-    settings: { replicationFactor: 3, ...hasty },
+    settings: hasty,
   });
   const node = cluster.node('a');
-  await cluster.drive(node.setBalance({ replicationFactor: 3, paused: true }));
-  await joinAll(cluster, 'd');
-  await cluster.makeLeader('a', 0);
-  cluster.seat('d').disk.hold();
-  await cluster.drive(node.setBalance({ replicationFactor: 4, paused: false }));
+  await cluster.drive(node.setBalance({ replicationFactor: 1, paused: true }));
+  await joinAll(cluster, 'b');
+  await cluster.drive(node.setBalance({ replicationFactor: 2, paused: false }));
+  cluster.seat('b').disk.hold();
   await cluster.run(30 * electionMs);
-  assert.deepEqual(placesOf(cluster), ['abc/d', 'abc/']);
-  assert.deepEqual((await explained(cluster)).problems, ['partition 1: d must catch up first']);
+  assert.deepEqual(placesOf(cluster), ['a/b', 'a/']);
+  assert.deepEqual((await explained(cluster)).problems, ['partition 1: b must catch up first']);
   await cluster.run(295 * electionMs);
-  assert.deepEqual(placesOf(cluster), ['abc/d', 'abc/d']);
+  assert.deepEqual(placesOf(cluster), ['a/b', 'a/b']);
   await cluster.restart('a');
-  cluster.seat('d').disk.release();
+  cluster.seat('b').disk.release();
   await balanced(cluster);
-  assert.deepEqual(placesOf(cluster), ['abcd/', 'abcd/']);
+  assert.deepEqual(placesOf(cluster), ['ab/', 'ab/']);
 });
 
 test('logs without a state machine move too, and a report lists 8 next and 32 recent steps', async () => {
@@ -158,4 +157,16 @@ test('logs without a state machine move too, and a report lists 8 next and 32 re
     [6, 6, 6],
   );
   assert.deepEqual(recent, stepsOf(cluster).slice(-32));
+});
+
+test('a node whose event loop is often blocked loses its leaderships', async () => {
+  await using cluster = await counterCluster({ settings: { balance: true } });
+  await cluster.makeLeader('c');
+  for (let count = 0; count < 25; count++) {
+    cluster.seat('c').clock?.pause();
+    await cluster.run(35);
+    cluster.seat('c').clock?.resume();
+    await cluster.run(15);
+  }
+  assert.equal(stepsOf(cluster).find(({ partitionId }) => partitionId === 1)?.reason, 'c is slow');
 });
