@@ -183,7 +183,9 @@ async function runLoad(run: Run, directory: string): Promise<number> {
     ...summaryOf(load, { loadMs: endedMs, leaderChanges, lostAtEnd: problems.length }),
     ...(options.split && { pausesMs: run.pauses }),
   };
-  for (const problem of [...load.problems, ...problems.slice(0, 20)]) {
+  // In other runs, nodes end, and failed writes are expected.
+  const failures = options.split ? load.failures : [];
+  for (const problem of [...failures, ...load.problems, ...problems.slice(0, 20)]) {
     process.stderr.write(`${problem}\n`);
   }
   if (run.failure !== undefined) process.stderr.write(`${run.failure}\n`);

@@ -46,6 +46,8 @@ export interface Load {
   /** Milliseconds on the monotonic clock. */
   readonly startMs: number;
   readonly problems: string[];
+  /** Why the first writes that were not acknowledged failed. */
+  readonly failures: string[];
   /** Writes each key without a pause, from before `change` until after it. @returns the longest time between two acknowledgements of one */
   longestGapMs(keys: readonly string[], change: () => Promise<unknown>): Promise<number>;
   /** Ends the load; resolves when every writer has its last answer. */
@@ -104,6 +106,7 @@ export function startLoad(options: {
     availability: new Availability(partitions, startMs),
     startMs,
     problems: [],
+    failures: [],
     async longestGapMs(keys, change) {
       const probes = keys.map(newProbe);
       await Promise.all(probes.map(insist));
@@ -155,6 +158,8 @@ export function startLoad(options: {
       acknowledgeWrite(ledger, { sequence, index });
       return true;
     }
+    if (load.failures.length < problemsKeptMax)
+      load.failures.push(`a write of ${ledger.key} was not acknowledged: ${outcome.reason}`);
     if (outcome.kind === 'indeterminate') {
       counts.indeterminate += 1;
       leaveOpen(ledger, sequence);
@@ -247,7 +252,7 @@ function connectionOf(
 
 type WriteOutcome =
   | { readonly kind: 'acknowledged'; readonly partition: number; readonly index: number }
-  | { readonly kind: 'indeterminate' | 'failed' };
+  | { readonly kind: 'indeterminate' | 'failed'; readonly reason: string };
 
 async function outcomeOf(
   connection: HttpConnection,
@@ -262,11 +267,11 @@ async function outcomeOf(
       const { partition, index } = JSON.parse(reply.body) as { partition: number; index: number };
       return { kind: 'acknowledged', partition, index };
     }
-    const { mayHaveCommitted } = JSON.parse(reply.body) as HttpErrorBody;
-    return { kind: mayHaveCommitted ? 'indeterminate' : 'failed' };
+    const { mayHaveCommitted, message } = JSON.parse(reply.body) as HttpErrorBody;
+    return { kind: mayHaveCommitted ? 'indeterminate' : 'failed', reason: message };
   } catch (error) {
     if (!(error instanceof ConnectionFailure)) throw error;
-    return { kind: error.wasSent ? 'indeterminate' : 'failed' };
+    return { kind: error.wasSent ? 'indeterminate' : 'failed', reason: error.message };
   }
 }
 
