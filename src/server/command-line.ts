@@ -68,7 +68,13 @@ function buildProgram(entryFile: string): Command {
       command.registeredArguments.length === 0
         ? ''
         : '; put arguments that begin with - last, after --';
-    command.exitOverride().showHelpAfterError(`valid options: ${flags}${dashes}; see: ${help}`);
+    const names = command.commands.map((each) => each.name()).join(', ');
+    const below = names === '' ? '' : `valid commands: ${names}; `;
+    // A command of a group also takes the group's options, such as --http.
+    command.configureHelp({ showGlobalOptions: group !== '' });
+    command
+      .exitOverride()
+      .showHelpAfterError(`${below}valid options: ${flags}${dashes}; see: ${help}`);
   }
   return program;
 }
