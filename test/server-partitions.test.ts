@@ -77,6 +77,7 @@ test('a node without a replica of a partition', async (t) => {
     );
     assert.match(await run(`${place} --plan`), /on 1 of the nodes b\nthe balancer is off/);
     assert.doesNotMatch(await run('partitions'), /ssd/);
+    assert.match(await run('partitions place 1 --labels tape --plan', 1), /too few .* tape/);
     await run(place);
     await run('balance pause');
     assert.match(await run('balance set --replication-factor 2'), /paused; .* factor: 2/);

@@ -8,10 +8,16 @@ import { listAllKeys, listingRoundsMax } from '../src/server/key-listing.ts';
 import { KeyValueMachine } from '../src/server/key-value.ts';
 import { commandEntryType, encodeCommand } from '../src/server/key-value-command.ts';
 import { answeredKeysMax } from '../src/server/key-value-requests.ts';
-import { askEach, askedPartitionsMax } from '../src/server/partition-survey.ts';
+import {
+  askEach,
+  askedPartitionsMax,
+  surveyMsMax,
+  surveySizes,
+} from '../src/server/partition-survey.ts';
 import { calmPeriods, type ResizeLimits } from '../src/server/resize-plan.ts';
 import { lookMs, looksPerSurvey, resizesMax, startResizing } from '../src/server/resizing.ts';
 import { virtualClock } from '../src/testing/virtual-clock.ts';
+import { systemClock } from '../src/time/system-clock.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { fakeError, fakeService } from './server-fake-node.ts';
@@ -189,6 +195,12 @@ test('a listing fails when the map never rests, or a partition does not answer',
   assert.equal(calls.length, listingRoundsMax);
   fail(fakeError('NO_LEADER'));
   await assert.rejects(listAllKeys(node, selection, t.signal), { code: 'NO_LEADER' });
+});
+
+test('a survey ends with what it has when its time is over', async (t) => {
+  const { node, calls } = fakeService(3);
+  t.mock.method(systemClock, 'monotonicMs', () => (calls.length * surveyMsMax) / 2);
+  assert.deepEqual([...(await surveySizes(node, [1, 2, 3], t.signal)).keys()], [1, 2]);
 });
 
 test('a bounded number of partitions is asked at a time', async () => {

@@ -2,9 +2,7 @@
 
 import * as v from 'valibot';
 import { badArgument } from '../base/http-errors.ts';
-import { partitionRefused } from '../cluster/map-commands.ts';
 import type { BalanceStep, PartitionChange, PartitionInfo } from '../index.ts';
-import { checkedPlacement } from '../node/balance/placing.ts';
 import { type Answer, jsonAnswer } from '../transport/http/answers.ts';
 import { jsonOf } from '../transport/http/request-body.ts';
 import { parseQuery } from '../transport/http/request-target.ts';
@@ -111,15 +109,11 @@ export async function placePartition(
   context: RouteContext,
 ): Promise<Answer> {
   const partition = Number(context.captured);
-  const { plan, signal, timeoutMs, ...placement } = await optionsOf(context, placementFields);
-  const limits = { signal, ...(timeoutMs !== undefined && { timeoutMs }) };
-  const { replicationFactor, labels } = checkedPlacement(placement);
-  if (partition === 0) throw partitionRefused(0, 'it is the system partition');
+  const { replicationFactor, labels = [], ...options } = await optionsOf(context, placementFields);
   // Asked first, so that its failure cannot hide a committed change.
-  const report = await node.explainBalance({ signal });
-  // A plan fails for an unknown partition too.
-  if (plan) node.leaderOf(partition);
-  else await node.setPlacement(partition, placement, limits);
+  const report = await node.explainBalance({ signal: context.signal });
+  const placement = { labels, ...(replicationFactor !== undefined && { replicationFactor }) };
+  await node.setPlacement(partition, placement, options);
   return jsonAnswer(200, {
     partition,
     replicationFactor: replicationFactor ?? report.replicationFactor,

@@ -199,11 +199,12 @@ class StateReader {
     const bodyBytes = Math.max(0, Math.min(piece.byteLength, this.#bodyBytes - this.#pushedBytes));
     this.#checksum = crc32(piece.subarray(0, bodyBytes), this.#checksum);
     this.#pushedBytes += piece.byteLength;
-    // The next piece may overwrite this one.
-    this.#rest.push(new Uint8Array(piece));
     this.#restBytes += piece.byteLength;
     const isLast = this.#pushedBytes >= this.#bodyBytes;
-    if (isLast || this.#restBytes >= this.#wantedBytes) this.#readRest();
+    const isReadNow = isLast || this.#restBytes >= this.#wantedBytes;
+    // The next piece may overwrite this one.
+    this.#rest.push(isReadNow ? piece : new Uint8Array(piece));
+    if (isReadNow) this.#readRest();
   }
 
   #readRest(): void {

@@ -13,7 +13,8 @@ import { requestCodec, type StateSize, sizeCodec } from './key-value-requests.ts
 /** Partitions that one request asks at a time. */
 export const askedPartitionsMax = 32;
 const answerMsMax = 1_000;
-const surveyMsMax = 10_000;
+/** After this time, no further partition is asked. */
+export const surveyMsMax = 10_000;
 
 export type Members = Pick<PartitionMembers, 'voters' | 'learners'>;
 

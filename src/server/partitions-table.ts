@@ -75,13 +75,8 @@ export function placementText({
   candidates,
   balancer,
 }: PlacementJson): string {
-  const lines = [
-    candidates.length === 0
-      ? `no node has these labels, so partition ${partition} stays where it is`
-      : `partition ${partition} belongs on ${replicationFactor || 'all'} of the nodes ${listText(candidates)}`,
-  ];
-  if (candidates.length < Math.max(1, replicationFactor))
-    lines.push('too few nodes fit: `kommander balance` shows the nodes and their labels');
+  const count = Math.min(replicationFactor, candidates.length) || 'all';
+  const lines = [`partition ${partition} belongs on ${count} of the nodes ${listText(candidates)}`];
   if (balancer === 'off' || balancer === 'paused')
     lines.push(`the balancer is ${balancer}: nothing moves until \`kommander balance resume\``);
   return textOf(lines);
