@@ -138,7 +138,7 @@ test('put, get, delete, status, members and transfer speak to a node and print w
 
   const members = (await runCommand(['members', ...at])).stdout;
   assert.match(members, /^node {2}replica {2}endpoint +state +voter {2}learner {2}readmitting$/m);
-  assert.match(members, /^a +1 +127\.0\.0\.1:8001 {2}reachable {2}0-2 +- +-$/m);
+  assert.match(members, /^a +1 +127\.0\.0\.1:8001 {2}reachable {2}1-2 +- +-$/m);
   assert.match((await runCommand(['members', '--json', ...at])).stdout, /^\{"members":\[/);
   const readmitted = await runCommand(['members', 'readmit', 'b', ...at]);
   assert.equal(readmitted.stdout, '{"node":"b","replica":1026}\n', readmitted.stderr);

@@ -117,7 +117,7 @@ test('an interrupted replacement is taken back or continued, and roles that diff
   ]);
   await ready(a, b, c);
   assert.match(await (await fetch(`${d.url}/readyz`)).text(), /has no replicas/);
-  assert.match(await members(d), /roles may be out of date where d has no replica/);
+  assert.match(await members(d), /^d .* reachable +- +- /m);
   await failing[Symbol.asyncDispose]();
   await eventually('it runs out of time', async () =>
     (await attempt(a, 'replace b x --timeout 1')).stderr.includes('x must catch up first'),

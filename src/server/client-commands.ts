@@ -10,8 +10,7 @@ import {
   KommanderError,
 } from '../base/errors.ts';
 import type { HttpErrorBody } from '../base/http-errors.ts';
-import { partitionCountMax } from '../cluster/hash-ranges.ts';
-import { partitionIn, valueIn } from './command-arguments.ts';
+import { partitionCountMax, partitionIn, valueIn } from './command-arguments.ts';
 import {
   addCredentialOptions,
   bytesOf,
@@ -65,7 +64,7 @@ interface PageFlags {
 /** Empty without the flags: earlier versions refuse the parameters. */
 function pageQuery({ from, limit }: PageFlags): string {
   const query = new URLSearchParams();
-  const count = integer('N', 0, partitionCountMax + 1);
+  const count = integer('N', 0, partitionCountMax);
   if (from !== undefined) query.set('from', `${partitionIn(from, '--from')}`);
   if (limit !== undefined) query.set('limit', `${valueIn('--limit', limit, count)}`);
   return query.size === 0 ? '' : `?${query}`;

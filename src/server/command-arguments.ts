@@ -4,6 +4,9 @@ import * as v from 'valibot';
 import { KommanderError } from '../base/errors.ts';
 import type { OptionValue } from './option-table.ts';
 
+/** Of a cluster, with partition 0. */
+export const partitionCountMax = 65_536;
+
 /** @throws INVALID_OPTION */
 export function valueIn<Value>(option: string, text: string, kind: OptionValue<Value>): Value {
   const parsed = v.safeParse(kind.schema, text);

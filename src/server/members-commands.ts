@@ -4,11 +4,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { isNodeId } from '../base/endpoint.ts';
 import { isKommanderError } from '../base/errors.ts';
-import { partitionCountMax } from '../cluster/hash-ranges.ts';
 import type { WantedRole } from '../index.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { addCommand, type Target, textOf } from './client-commands.ts';
-import { badOption, secondsIn } from './command-arguments.ts';
+import { badOption, partitionCountMax, secondsIn } from './command-arguments.ts';
 import {
   type Change,
   type Roles,
@@ -170,7 +169,7 @@ function idsIn(text: string): number[] {
   const ids = text.split(',').flatMap((part) => {
     const [, first, last = first] = /^(\d{1,10})(?:-(\d{1,10}))?$/.exec(part) ?? [];
     const count = Number(last) - Number(first) + 1;
-    if (count >= 1 && count <= partitionCountMax + 1)
+    if (count >= 1 && count <= partitionCountMax)
       return Array.from({ length: count }, (_, at) => Number(first) + at);
     throw badOption('--partitions', part, 'expected partitions, for example 1-3,7');
   });

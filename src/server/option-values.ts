@@ -3,7 +3,6 @@
 
 import * as v from 'valibot';
 import { endpointProblem, isNodeId, nodeIdRule } from '../base/endpoint.ts';
-import { mapLimits } from '../cluster/partition-map.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import {
   discoveryForms,
@@ -102,7 +101,8 @@ export const nodeId: OptionValue<NodeId> = {
 
 export const replicationFactor: OptionValue<number> = integer('N', 0, 1_024);
 
-const labelsExpected = `expected up to ${mapLimits.labelsMax} labels, such as ssd,eu, each of ${nodeIdRule}`;
+const labelsMax = 16;
+const labelsExpected = `expected up to ${labelsMax} labels, such as ssd,eu, each of ${nodeIdRule}`;
 
 export const labels: OptionValue<readonly string[]> = {
   placeholder: 'LIST',
@@ -117,7 +117,7 @@ export const labels: OptionValue<readonly string[]> = {
       ],
       labelsExpected,
     ),
-    v.check((list) => list.length <= mapLimits.labelsMax && list.every(isNodeId), labelsExpected),
+    v.check((list) => list.length <= labelsMax && list.every(isNodeId), labelsExpected),
   ),
 };
 

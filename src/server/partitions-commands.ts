@@ -1,13 +1,13 @@
 // The commands `partitions` and `balance`, and those below them. Each change is one request: the cluster finishes what has begun.
 
 import { type Command, Option } from 'commander';
-import { hashEnd } from '../cluster/hash-ranges.ts';
 import type { BalanceSettings, PlacementOptions } from '../index.ts';
 import { addCommand, callRoute, type Target } from './client-commands.ts';
 import { partitionIn, secondsIn, valueIn } from './command-arguments.ts';
 import { integer, labels, replicationFactor } from './option-values.ts';
 import { print } from './output.ts';
 import type { BalanceJson, ChangeJson, PartitionsJson, PlacementJson } from './partitions-json.ts';
+import { hashEnd } from './partitions-json.ts';
 import {
   balancerLine,
   balanceText,

@@ -11,6 +11,9 @@ import type {
 } from '../index.ts';
 import type { StepsJson } from './members-table.ts';
 
+/** Hashes of keys are below this. */
+export const hashEnd = 4_294_967_296;
+
 /** What is undefined is sent as null. */
 type Absent = null | undefined;
 

@@ -1,6 +1,5 @@
 // Partitions, their changes and the balancer on a terminal. In a table, `-` is nothing and `?` is not known now.
 
-import { hashEnd } from '../cluster/hash-ranges.ts';
 import { stepsTable } from './members-table.ts';
 import type {
   BalanceJson,
@@ -10,6 +9,7 @@ import type {
   PartitionsJson,
   PlacementJson,
 } from './partitions-json.ts';
+import { hashEnd } from './partitions-json.ts';
 import { alignedLines } from './table.ts';
 
 /** In the order of the hashes, so that neighbours stand together. */

@@ -5,7 +5,6 @@
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
 import { KommanderError } from '../base/errors.ts';
-import { keyRoutings } from '../cluster/hash-ranges.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import { protocolVersionMax, protocolVersionMin } from '../transport/handshake/handshake.ts';
 import { isIdList } from './discovery-option.ts';
@@ -146,7 +145,7 @@ export const serveOptionTable = {
     otherwise: `${usualPartitionCount}; a node that joins takes the number of its cluster`,
   },
   keyRouting: {
-    value: choice('HOW', keyRoutings),
+    value: choice('HOW', ['key', 'prefix']),
     help: 'which part of a key decides its partition',
     note: 'prefix is the text before the last /; the same on every first member, and for ever',
     otherwise: 'key, or that of its cluster',

@@ -5,7 +5,8 @@ import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { HttpErrorBody } from '../../base/http-errors.ts';
 import type { Random } from '../../base/random.ts';
-import { evenRanges, partitionOfKey } from '../../cluster/hash-ranges.ts';
+import { hashOfKey } from '../../index.ts';
+import { hashEnd } from '../partitions-json.ts';
 import { Availability } from './availability.ts';
 import type { Cluster } from './cluster.ts';
 import { ConnectionFailure, HttpConnection, type HttpReply } from './http-connection.ts';
@@ -91,8 +92,9 @@ export function startLoad(options: {
   );
   const startMs = performance.now();
   const partitions = Array.from({ length: partitionCount }, (_, at) => at + 1);
-  // Gaps are measured by these, which stay when partitions are split.
-  const ranges = evenRanges(partitionCount);
+  // Gaps are measured by equal shares of the hashes, which stay when partitions are split.
+  const shareOf = (key: string): number =>
+    Math.ceil(((hashOfKey(key) + 1) * partitionCount) / hashEnd);
   const ledgers = writers.flatMap((writer) => writer.ledgers);
   const order = new LogOrder();
   const partitionsOf = new Map<KeyLedger, number>();
@@ -149,7 +151,7 @@ export function startLoad(options: {
       counts.acknowledged += 1;
       load.latency.record(latencyUs);
       load.recentLatency.record(latencyUs);
-      load.availability.acknowledged(partitionOfKey(ranges, ledger.key), nowMs);
+      load.availability.acknowledged(shareOf(ledger.key), nowMs);
       partitionsOf.set(ledger, partition);
       // In another partition, only the key's own version must grow.
       const lastIndexBefore =

@@ -4,7 +4,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { type Hashes, keyRange } from '../../cluster/hash-ranges.ts';
+import { type Hashes, hashOfKey } from '../../index.ts';
 import { callRoute, type Target } from '../client-commands.ts';
 import { fetchPartitions } from '../partitions-commands.ts';
 import type { BalanceJson, PartitionsJson } from '../partitions-json.ts';
@@ -103,11 +103,12 @@ async function measure(
 }
 
 /** Ranges are wide enough for one key in a few thousand. */
-function keyIn(hashes: Hashes): string {
-  const range = keyRange(hashes, 'key');
-  let count = 0;
-  while (!range.has(`probe-${count}`)) count += 1;
-  return `probe-${count}`;
+function keyIn({ fromHash, endHash }: Hashes): string {
+  for (let count = 0; ; count++) {
+    const key = `probe-${count}`;
+    const hash = hashOfKey(key);
+    if (fromHash <= hash && hash < endHash) return key;
+  }
 }
 
 async function awaitBalance(run: Splitting): Promise<void> {
