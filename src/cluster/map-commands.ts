@@ -212,7 +212,7 @@ function freeId({ entries, nextPartitionId: partitionId }: PartitionMap): Partit
 function entryOf(map: PartitionMap, partitionId: PartitionId): MapEntry {
   const entry = map.entries.get(partitionId);
   if (entry !== undefined) return entry;
-  if (partitionId === 0) throw partitionRefused(0, 'it is the system partition');
+  if (partitionId === 0) throw partitionRefused(0, 'partition 0 is the system partition');
   throw unknownPartition(map, partitionId);
 }
 
@@ -252,7 +252,7 @@ export function unknownPartition(map: PartitionMap, partitionId: PartitionId): K
 }
 
 export function partitionRefused(partitionId: PartitionId, reason: string): KommanderError {
-  return new KommanderError(`partition ${partitionId} was not changed: ${reason}`, {
+  return new KommanderError(`${subjectOf(partitionId)} was not changed: ${reason}`, {
     code: 'PARTITION_REFUSED',
     details: { partitionId, reason },
   });
@@ -260,10 +260,14 @@ export function partitionRefused(partitionId: PartitionId, reason: string): Komm
 
 export function partitionBusy(partitionId: PartitionId, reason: string): KommanderError {
   return new KommanderError(
-    `partition ${partitionId} cannot be changed now: ${reason}; try again`,
+    `${subjectOf(partitionId)} cannot be changed now: ${reason}; try again`,
     {
       code: 'PARTITION_BUSY',
       details: { partitionId, reason },
     },
   );
+}
+
+function subjectOf(partitionId: PartitionId): string {
+  return partitionId === 0 ? 'the partition map' : `partition ${partitionId}`;
 }
