@@ -167,8 +167,8 @@ test('a demo grows from one node to five and shrinks to three others without a l
 });
 
 test('a demo splits, merges and spreads its partitions over five nodes without a loss', async (t) => {
-  const load = sized(['--partitions', '2', '--clients', '1', '--think-ms', '100'], []);
-  const demo = startDemo(t, '--split', '--fill-mib', '1', ...load);
+  const small = ['--partitions', '2', '--clients', '1', '--think-ms', '200', '--wal', 'memory'];
+  const demo = startDemo(t, '--split', ...sized(small, ['--fill-mib', '1']));
   assert.equal(await exitCode(demo), 0, demo.stderr);
   assert.match(demo.stdout, /^ {2}lost +0$/m);
   assert.match(demo.stdout, /^balanced .* d [1-9]\d*\/\d+, e [1-9]/m);

@@ -8,7 +8,7 @@ import { KommanderError } from '../base/errors.ts';
 import { hashEnd, keyRange } from '../cluster/hash-ranges.ts';
 import type { CommittedEntry } from '../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
-import { KeyValueMachine, type KeyValueResult } from './key-value.ts';
+import { KeyValueMachine, type KeyValueResult, keysPerTurn } from './key-value.ts';
 import {
   commandEntryType,
   commandOverheadBytesMax,
@@ -229,7 +229,7 @@ test('versions stay above those of a merged log, over snapshots, splits and furt
   assert.equal(Buffer.from(bytes).toString('hex'), '02000000' + '00' + 'ae02' + '1c3e79d4');
   const [restored, split] = [new KeyValueMachine(), new KeyValueMachine()];
   await restored.restore(snapshotDataOf(bytes));
-  await split.restore(snapshotDataOf(await bytesOfSnapshot(first.snapshotRange(allKeys))));
+  await split.restore(snapshotDataOf(await bytesOfSnapshot(await first.snapshotRange(allKeys))));
   for (const machine of [restored, split, await mergedFrom(first, 3), first])
     assert.deepEqual(applyAll(machine, put('a', 'v')), [{ outcome: 'applied', index: 303 }]);
   first.apply([entryOf(encodeCommand(put('a', 'v')), 400)]);
@@ -248,6 +248,15 @@ test('a snapshot after a merge has the merged keys, and nothing that happens whi
   await machine.restoreRange(allKeys, undefined);
   assert.deepEqual(await bytesOfSnapshot(view), before);
   assert.deepEqual([machine.keyCount, machine.stateBytes], [0, 0]);
+});
+
+test('other work goes on while a large range is forgotten', async () => {
+  const machine = new KeyValueMachine();
+  applyAll(machine, ...Array.from({ length: keysPerTurn + 1 }, (_, at) => put(`${at}`, '')));
+  const counts: number[] = [];
+  setImmediate(() => counts.push(machine.keyCount));
+  await machine.restoreRange(allKeys, undefined);
+  assert.deepEqual([...counts, machine.keyCount], [1, 0]);
 });
 
 test('what is encoded is decoded again, for any key, value and condition', () => {

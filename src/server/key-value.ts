@@ -2,6 +2,7 @@
 // answers reads from memory. The index of a key's last write is its version: conditions compare it. Whether a read is
 // linearizable is decided by the caller (`node.read` first), not here.
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { must } from '../base/assert.ts';
 import { decode, encode } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -39,6 +40,8 @@ export type KeyValueResult =
 
 /** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
 const recordOverheadBytes = 32;
+/** Keys that a split or merge handles before the node may answer its peers again. */
+export const keysPerTurn = 8_192;
 
 export class KeyValueMachine implements StateMachine {
   readonly concurrentSnapshots = true;
@@ -144,8 +147,12 @@ export class KeyValueMachine implements StateMachine {
     return this.#view(this.#keys);
   }
 
-  snapshotRange(range: KeyRange): Iterable<Uint8Array> {
-    return this.#view(sortedKeys([...this.#keys.from('')].filter((key) => range.has(key))));
+  async snapshotRange(range: KeyRange): Promise<Iterable<Uint8Array>> {
+    const keys: string[] = [];
+    await visitInTurns(this.#keys.from(''), (key) => {
+      if (range.has(key)) keys.push(key);
+    });
+    return this.#view(sortedKeys(keys));
   }
 
   /**
@@ -175,21 +182,21 @@ export class KeyValueMachine implements StateMachine {
     if (this.#views.size > 0) this.#values = new Map(this.#values);
     this.#views.clear();
     const keys: string[] = [];
-    for (const key of this.#keys.from('')) {
+    await visitInTurns(this.#keys.from(''), (key) => {
       if (range.has(key)) this.#forget(key);
       else keys.push(key);
-    }
+    });
     if (taken !== undefined) {
       // Deleted keys have left no version, but none was above the source's index and floor.
       this.#versionFloor = Math.max(this.#versionFloor, taken.versionFloor, sourceIndex);
-      for (const [key, stored] of taken) {
+      await visitInTurns(taken, ([key, stored]) => {
         // A program that names partitions itself may have written a key to the wrong one.
-        if (!range.has(key)) continue;
+        if (!range.has(key)) return;
         keys.push(key);
         this.#values.set(key, stored);
         this.#count(key, stored);
         this.#versionFloor = Math.max(this.#versionFloor, stored.index);
-      }
+      });
       // Two ascending runs, which are sorted in one pass.
       keys.sort();
     }
@@ -259,6 +266,18 @@ export class KeyValueMachine implements StateMachine {
 
   #noteChange(key: string, present: StoredValue, isRemoved: boolean): void {
     for (const view of this.#views) view.noteChange(key, present, isRemoved);
+  }
+}
+
+async function visitInTurns<Item>(
+  items: Iterable<Item>,
+  visit: (item: Item) => void,
+): Promise<void> {
+  let count = 0;
+  for (const item of items) {
+    visit(item);
+    count += 1;
+    if (count % keysPerTurn === 0) await nextTurn();
   }
 }
 
