@@ -22,6 +22,8 @@ export interface Case {
   readonly operation: 'write' | 'read';
   readonly caller: Caller;
   readonly partitions: number;
+  /** Further partitions, which get no calls. */
+  readonly quietPartitions?: number;
   /** Bytes of an entry's data; 0 for reads. */
   readonly bytes: number;
   /** Calls under way at any time, in the whole cluster. */
@@ -65,6 +67,8 @@ export interface CaseResult extends Case {
 const rawSyncMeasureMs = 250;
 /** Calls under way while the code warms up, at least: one call at a time would leave it cold. */
 const warmInFlightMin = 64;
+/** Leaders that are moved, one by one. Elections spread a larger number well enough. */
+const placedMax = 256;
 const settleMsMax = 20_000;
 
 /** What a case is called in filters and tables. */
@@ -80,12 +84,13 @@ export async function measureCase(asked: Case, measuring: Measuring): Promise<Ca
   try {
     const rawSyncMs = measureRawSync(directory, rawSyncMeasureMs);
     await using cluster = await startCluster({
-      partitions: asked.partitions,
+      partitions: asked.partitions + (asked.quietPartitions ?? 0),
+      placedCount: Math.min(asked.partitions, placedMax),
       placement,
       wal,
       directory,
     });
-    const drivers = driversOf(cluster, asked.caller);
+    const drivers = driversOf(cluster, asked);
     const warm = { ...asked, inFlight: Math.max(asked.inFlight, warmInFlightMin) };
     await startLoads(drivers, warm);
     await pause(measuring.warmUpMs);
@@ -123,10 +128,13 @@ export async function measureCase(asked: Case, measuring: Measuring): Promise<Ca
 }
 
 /** Which node calls for which partitions. */
-function driversOf(cluster: Cluster, caller: Caller): ReadonlyMap<NodeProcess, PartitionId[]> {
+function driversOf(
+  cluster: Cluster,
+  { caller, partitions }: Case,
+): ReadonlyMap<NodeProcess, PartitionId[]> {
   const { nodes, leaders } = cluster;
   const drivers = new Map<NodeProcess, PartitionId[]>();
-  for (const [at, leader] of leaders.entries()) {
+  for (const [at, leader] of leaders.slice(0, partitions).entries()) {
     const next = nodes[(nodes.indexOf(leader) + 1) % nodes.length] as NodeProcess;
     const driver = caller === 'leader' ? leader : next;
     drivers.set(driver, [...(drivers.get(driver) ?? []), at + 1]);

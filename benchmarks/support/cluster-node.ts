@@ -37,7 +37,6 @@ import { TableMachine, tableEntry } from './table-machine.ts';
 
 /** Microseconds between two looks at what the processor does. */
 const profileMicros = 500;
-const leaderWaitMs = 20_000;
 /** Entries of one write while the table is filled, and writes under way. */
 const fillBatchEntries = 500;
 const fillInFlight = 16;
@@ -157,15 +156,11 @@ function noteEvent({ level, name }: ObservedEvent): void {
   if (level === 'warn' || level === 'error') warnings.set(name, (warnings.get(name) ?? 0) + 1);
 }
 
-async function leaders(): Promise<readonly NodeId[]> {
-  const partitionIds = opened()
+function leaders(): readonly NodeId[] {
+  return opened()
     .partitionIds()
-    .filter((partitionId: PartitionId) => partitionId > 0);
-  return Promise.all(
-    partitionIds.map((partitionId: PartitionId) =>
-      opened().waitForLeader(partitionId, { timeoutMs: leaderWaitMs }),
-    ),
-  );
+    .filter((partitionId: PartitionId) => partitionId > 0)
+    .map((partitionId: PartitionId) => opened().leaderOf(partitionId) ?? '');
 }
 
 function mark(): Mark {
@@ -173,7 +168,9 @@ function mark(): Mark {
   const figures: Mark = {
     atMs: performance.now(),
     cpuMicros: user + system,
-    wal: opened().status().wal,
+    residentBytes: process.memoryUsage.rss(),
+    heapBytes: process.memoryUsage().heapUsed,
+    wal: opened().status({ limit: 0 }).wal,
     completedCount: loop?.record.completedCount ?? 0,
     failures: Object.fromEntries(loop?.record.failures ?? []),
     warnings: Object.fromEntries(warnings),

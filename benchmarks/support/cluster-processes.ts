@@ -1,7 +1,7 @@
 // Three node processes on loopback, and the questions to them. A process that ends before it was asked to, or an answer
 // that does not come, fails the benchmark.
 
-import { type ChildProcess, fork } from 'node:child_process';
+import { type ChildProcess, execFileSync, fork } from 'node:child_process';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.ts';
@@ -14,6 +14,19 @@ const nodeIds: readonly NodeId[] = ['a', 'b', 'c'];
 const answerMsMax = 60_000;
 const startAttemptsMax = 3;
 
+const sourceEntry = join(import.meta.dirname, 'cluster-node.ts');
+
+/** Compiles the program of the nodes. Run as TypeScript, it takes time and memory that users do not pay. */
+export function compiledEntry(directory: string): string {
+  const root = join(import.meta.dirname, '../..');
+  const options =
+    '--ignoreConfig --noCheck --target es2024 --module nodenext --rewriteRelativeImportExtensions';
+  const files = [sourceEntry, join(root, 'src/wal/sqlite-worker.ts')];
+  const places = ['--rootDir', root, '--outDir', directory];
+  execFileSync(join(root, 'node_modules/.bin/tsc'), [...options.split(' '), ...places, ...files]);
+  return join(directory, 'benchmarks/support/cluster-node.js');
+}
+
 export class NodeProcess {
   readonly nodeId: NodeId;
   readonly #child: ChildProcess;
@@ -23,9 +36,8 @@ export class NodeProcess {
   #exit = '';
 
   /** @param isYielding it runs only when no other process wants the core (Linux: `chrt --idle`) */
-  constructor(nodeId: NodeId, isYielding = false) {
+  constructor(nodeId: NodeId, isYielding = false, entry: string = sourceEntry) {
     this.nodeId = nodeId;
-    const entry = new URL('./cluster-node.ts', import.meta.url);
     const { execPath, execArgv } = process;
     const command = isYielding ? ['chrt', '--idle', '0', execPath] : [execPath];
     this.#child = fork(entry, {
@@ -71,6 +83,11 @@ export class NodeProcess {
     });
   }
 
+  /** Lets the process stand still, with its connections open. */
+  freeze(): void {
+    this.#child.kill('SIGSTOP');
+  }
+
   /** Ends the process at once. */
   async kill(): Promise<void> {
     this.#child.kill('SIGKILL');
@@ -84,6 +101,10 @@ export type LeaderPlacement = 'spread' | 'one';
 export interface ClusterOptions {
   readonly partitions: number;
   readonly placement: LeaderPlacement;
+  /** Only the leaders of so many partitions are placed (default: all). */
+  readonly placedCount?: number;
+  /** The result of `compiledEntry`; by default the nodes run from the sources. */
+  readonly entry?: string;
   readonly wal: WalEngine;
   /** Each node has its store in a directory below. */
   readonly directory: string;
@@ -124,10 +145,10 @@ export async function startCluster(options: ClusterOptions): Promise<Cluster> {
 async function tryStart(options: ClusterOptions): Promise<Cluster> {
   const endpoints = await freeEndpoints(nodeIds.length);
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
-  const { partitions, placement, wal, directory, tableBytes = 0 } = options;
+  const { partitions, wal, directory, tableBytes = 0 } = options;
   const { snapshotsFrom = 'leader', transport = 'grpc' } = options;
   const security = await securityOf(options.security ?? 'none', { directory, nodes: nodeIds });
-  const nodes = nodeIds.map((nodeId) => new NodeProcess(nodeId));
+  const nodes = nodeIds.map((nodeId) => new NodeProcess(nodeId, false, options.entry));
   const open = async (node: NodeProcess): Promise<void> => {
     const { nodeId } = node;
     const path = join(directory, nodeId);
@@ -136,7 +157,7 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
     await node.ask('open', request);
   };
   const restart = (ended: NodeProcess, isYielding: boolean): NodeProcess => {
-    const node = new NodeProcess(ended.nodeId, isYielding);
+    const node = new NodeProcess(ended.nodeId, isYielding, options.entry);
     nodes[nodes.indexOf(ended)] = node;
     return node;
   };
@@ -145,7 +166,7 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
   };
   try {
     await Promise.all(nodes.map(open));
-    const leaders = await settleLeaders(nodes, placement);
+    const leaders = await settleLeaders(nodes, options);
     return { nodes, leaders, restart, open, [Symbol.asyncDispose]: end };
   } catch (error) {
     await end();
@@ -155,12 +176,12 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
 
 async function settleLeaders(
   nodes: readonly NodeProcess[],
-  placement: LeaderPlacement,
+  { placement, placedCount }: ClusterOptions,
 ): Promise<readonly NodeProcess[]> {
   const elected = await agreedLeaders(nodes);
   // A single partition keeps the leader that was elected.
   const offset = nodes.findIndex((node) => node.nodeId === elected[0]);
-  for (const [at, leader] of elected.entries()) {
+  for (const [at, leader] of elected.slice(0, placedCount).entries()) {
     const turn = placement === 'spread' ? at : 0;
     const { nodeId: to } = nodes[(offset + turn) % nodes.length] as NodeProcess;
     if (to !== leader) await nodeOf(nodes, leader).ask('transfer', { partitionId: at + 1, to });
@@ -168,12 +189,14 @@ async function settleLeaders(
   return (await agreedLeaders(nodes)).map((nodeId) => nodeOf(nodes, nodeId));
 }
 
-/** The leaders once all nodes name the same ones. */
-async function agreedLeaders(nodes: readonly NodeProcess[]): Promise<readonly NodeId[]> {
+/** The leaders once all nodes name the same ones, among themselves. */
+export async function agreedLeaders(nodes: readonly NodeProcess[]): Promise<readonly NodeId[]> {
+  const isAmong = (leader: NodeId): boolean => nodes.some(({ nodeId }) => nodeId === leader);
   for (const deadlineMs = performance.now() + answerMsMax; performance.now() < deadlineMs; ) {
     const [first = [], ...others] = await Promise.all(nodes.map((node) => node.ask('leaders')));
-    if (others.every((other) => other.join() === first.join())) return first;
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    if (first.every(isAmong) && others.every((other) => other.join() === first.join()))
+      return first;
+    await new Promise((resolve) => setTimeout(resolve, 100));
   }
   throw new Error('the nodes do not agree on their leaders');
 }

@@ -39,6 +39,8 @@ export interface Mark {
   readonly atMs: number;
   /** Of all threads of the process, user and system. */
   readonly cpuMicros: number;
+  readonly residentBytes: number;
+  readonly heapBytes: number;
   readonly wal: WalStats;
   /** Calls of its load that were answered. */
   readonly completedCount: number;
@@ -81,7 +83,7 @@ export interface TableProgress {
 export interface NodeRequests {
   /** Resolves when the node is open. */
   open: { readonly request: OpenRequest; readonly reply: undefined };
-  /** Leaders of partitions 1 … n as the node knows them, waiting for those that it does not know. */
+  /** Leaders of partitions 1 … n as the node knows them; empty for those that it does not know. */
   leaders: { readonly request: undefined; readonly reply: readonly NodeId[] };
   transfer: {
     readonly request: { readonly partitionId: PartitionId; readonly to: NodeId };

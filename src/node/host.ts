@@ -61,6 +61,8 @@ export interface Host {
   readonly transport: Transport;
   readonly discovery: Discovery;
   readonly observe: Observer;
+  /** How often each was logged in this election timeout (`mass-events.ts`). */
+  readonly massEvents: Map<string, number>;
   readonly events: EventHub;
   readonly genesis: Genesis;
   readonly incarnation: number;
@@ -174,6 +176,13 @@ export function partitionOf(host: Host, partitionId: PartitionId): Partition {
   const partition = host.partitions.get(partitionId);
   if (partition !== undefined && !isRetired(host.map, partitionId)) return partition;
   throw unknownPartition(host.map, partitionId);
+}
+
+export const uncrowdedPartitionsMax = 256;
+
+/** Whether the node has so many partitions that each must save memory, heartbeats and lines of the log. */
+export function isCrowded(host: Host): boolean {
+  return host.partitions.size > uncrowdedPartitionsMax;
 }
 
 export function nowMs(host: Host): number {

@@ -1,12 +1,16 @@
 // Opens the partitions of a node with their state machines: those of its store at the start, and new ones while it runs.
 
 import { invalidOption, isKommanderError } from '../base/errors.ts';
+import { seededRandom } from '../base/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import type { PartitionId, StoredPartition } from '../ports/wal.ts';
-import { storageReady } from '../raft/raft.ts';
+import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
+import type { LogStorage } from '../raft/log.ts';
+import { shrink, storageReady } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
+import type { Entry, LogIndex, Snapshot } from '../raft/types.ts';
+import { LogPages, type PageSource } from './apply/log-pages.ts';
 import { systemMachine } from './apply/system-entries.ts';
-import { type Host, ownReplicaId } from './host.ts';
+import { type Host, isCrowded, ownReplicaId } from './host.ts';
 import { openPartition, type Partition } from './partition.ts';
 import { machineFailed } from './ranges/range-machine.ts';
 import { restoreBase } from './snapshots/restoring.ts';
@@ -26,6 +30,7 @@ export function openStored(
   const partition = openOne(host, stored, { machine: machineFor(host, stored.partitionId), trace });
   host.partitions.set(partition.id, partition);
   watch(host, partition);
+  if (isCrowded(host)) shrink(partition.raft);
   return partition;
 }
 
@@ -65,19 +70,47 @@ function openOne(
     descriptor: baseDescriptor(partitionId, stored.base),
     replicaId: ownReplicaId(host),
     settings: host.settings,
-    wal: host.wal,
+    log: new StoredLog(host, partitionId),
     machine,
     partitionCount: host.map.entries.size + 1,
     firstReadContext: host.nextRequestId,
-    seed: host.random.below(0x7fff_ffff),
+    random: seededRandom(host.random.below(0x7fff_ffff)),
     trace: trace === undefined ? undefined : (event) => trace(partitionId, event),
-    pageLoaded: () => withPartition(host, partitionId, (partition) => storageReady(partition.raft)),
-    snapshotMissed: () => {
-      const partition = host.partitions.get(partitionId);
-      if (partition !== undefined) wantSnapshot(host, partition, 'peer');
-    },
-    pageFailed: (error) => stopReplica(host, partitionId, error),
   });
+}
+
+/** A partition's stored log, as its core sees it. A class, because closures would take ten times the memory. */
+class StoredLog implements LogStorage, PageSource {
+  readonly #host: Host;
+  readonly #partitionId: PartitionId;
+  readonly wal: Wal;
+  readonly pages: LogPages;
+
+  constructor(host: Host, partitionId: PartitionId) {
+    this.#host = host;
+    this.#partitionId = partitionId;
+    this.wal = host.wal;
+    this.pages = new LogPages(this, partitionId);
+  }
+
+  entries(fromIndex: LogIndex, endIndex: LogIndex, bytesMax: number): readonly Entry[] | undefined {
+    return this.pages.entries(fromIndex, endIndex, bytesMax);
+  }
+
+  snapshot(): Snapshot | undefined {
+    const partition = this.#host.partitions.get(this.#partitionId);
+    if (partition === undefined) return undefined;
+    if (partition.snapshots.latest === undefined) wantSnapshot(this.#host, partition, 'peer');
+    return partition.snapshots.latest;
+  }
+
+  loaded(): void {
+    withPartition(this.#host, this.#partitionId, ({ raft }) => storageReady(raft));
+  }
+
+  failed(error: unknown): void {
+    stopReplica(this.#host, this.#partitionId, error);
+  }
 }
 
 /** Stops a replica whose stored log cannot be read. */
@@ -121,13 +154,18 @@ function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefi
   return machine;
 }
 
+/** Partitions whose first entries are read together: one after the other, most of the time would be waiting. */
+const readAheadCount = 64;
+
 /** Restores every state machine from its snapshot and the committed entries after it. */
 export async function restoreAll(host: Host): Promise<void> {
   await openSnapshots(host);
   const bases = [...host.partitions.values()].map(
     (each) => [each, each.storage.durableBase] as const,
   );
-  for (const [partition, descriptor] of bases) {
+  for (const [at, [partition, descriptor]] of bases.entries()) {
+    if (isCrowded(host) && at % readAheadCount === 0)
+      await Promise.all(bases.slice(at, at + readAheadCount).map(([each]) => readAhead(each)));
     host.events.emit('restoreStarted', { partitionId: partition.id });
     // A split that was applied again has just given it a state, which it restores by itself.
     const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
@@ -138,7 +176,12 @@ export async function restoreAll(host: Host): Promise<void> {
     } else {
       await restored(host, partition);
     }
+    if (isCrowded(host)) partition.pages.clear();
   }
+}
+
+function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
+  return pages.readAhead(log.appliedIndex + 1, Math.min(log.commitIndex + 1, log.tailFirstIndex));
 }
 
 /**

@@ -206,6 +206,7 @@ async function buildHost(
     transport,
     discovery,
     observe: settings.logger,
+    massEvents: new Map(),
     events,
     genesis,
     incarnation,

@@ -1,14 +1,15 @@
 // One partition on this node: its core, and the state that each component keeps for it.
 
 import type { KommanderError } from '../base/errors.ts';
-import { seededRandom } from '../base/random.ts';
+import type { Random } from '../base/random.ts';
 import type { FirstReplicas } from '../cluster/partition-map.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
-import type { LogBase, PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
+import type { LogBase, PartitionId, StoredPartition } from '../ports/wal.ts';
+import type { LogStorage } from '../raft/log.ts';
 import { openRaft, type Raft } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
 import { emptyConfState, emptyHardState, type ReplicaId, type Snapshot } from '../raft/types.ts';
-import { type LogPages, logPages } from './apply/log-pages.ts';
+import type { LogPages } from './apply/log-pages.ts';
 import { type Applying, newApplying } from './apply/state.ts';
 import type { Leadership, Membership } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
@@ -34,8 +35,6 @@ export interface Partition {
    * Replaced only when a node that lost its disk is readmitted: it becomes a new replica before it has done anything.
    */
   raft: Raft;
-  /** Opens a core with the state that was stored at the start. */
-  readonly openCore: (replicaId: ReplicaId) => Raft;
   readonly pages: LogPages;
   readonly machine: StateMachine | undefined;
   readonly proposals: Proposals;
@@ -70,75 +69,57 @@ export function openPartition(options: {
   readonly descriptor: SnapshotDescriptor | undefined;
   readonly replicaId: ReplicaId;
   readonly settings: NodeSettings;
-  readonly wal: Wal;
   readonly machine: StateMachine | undefined;
-  readonly pageLoaded: () => void;
-  readonly pageFailed: (error: unknown) => void;
-  /** Called when a peer needs a snapshot and none is stored. */
-  readonly snapshotMissed: () => void;
+  readonly log: LogStorage & { readonly pages: LogPages };
   readonly firstReadContext: number;
-  readonly seed: number;
+  readonly random: Random;
   /** Of the node, which they share its memory with. */
   readonly partitionCount: number;
   readonly trace: ((event: TraceEvent) => void) | undefined;
 }): Partition {
   const { stored, descriptor, replicaId, settings } = options;
   const { base } = stored;
-  const pages = logPages({
-    partitionId: stored.partitionId,
-    wal: options.wal,
-    loaded: options.pageLoaded,
-    failed: options.pageFailed,
-  });
   const commitIndex = Math.min(
     Math.max(stored.hardState.commitIndex, base.index),
     stored.lastIndex,
   );
-  const openCore = (id: ReplicaId): Raft =>
-    openRaft({
-      id,
-      initial: {
-        hardState: { ...stored.hardState, commitIndex },
-        confState: base.confState,
-        compacted: { index: stored.compactedIndex, term: stored.compactedTerm },
-        lastIndex: stored.lastIndex,
-        termRuns: stored.termRuns,
-        appliedIndex: base.index,
-      },
-      storage: {
-        entries: pages.entries,
-        snapshot() {
-          if (partition.snapshots.latest === undefined) options.snapshotMissed();
-          return partition.snapshots.latest;
-        },
-      },
-      random: seededRandom(options.seed),
-      electionTicks: settings.electionTicks,
-      heartbeatTicks: settings.heartbeatTicks,
-      snapshotTicks: settings.electionTicks * snapshotElectionTimeouts,
-      asyncStorageWrites: true,
-      appendBytesMax: settings.appendBytesMax,
-      applyingBytesMax,
-      uncommittedBytesMax: settings.uncommittedBytesMax,
-      inflightMessagesMax: settings.inflightMessagesMax,
-      inflightBytesMax: settings.inflightBytesMax,
-      pendingReadsMax,
-      checkQuorum: true,
-      preVote: true,
-      reads: 'safe',
-      clockDriftBound: 0,
-      confChangeValidation: true,
-      stepDownOnRemoval: true,
-      priority: settings.electionPriority,
-      trace: options.trace,
-      recordingBytesMax: recordingBytesFor(options.partitionCount),
-    });
+  const raft = openRaft({
+    id: replicaId,
+    initial: {
+      hardState: { ...stored.hardState, commitIndex },
+      confState: base.confState,
+      compacted: { index: stored.compactedIndex, term: stored.compactedTerm },
+      lastIndex: stored.lastIndex,
+      termRuns: stored.termRuns,
+      appliedIndex: base.index,
+    },
+    storage: options.log,
+    random: options.random,
+    electionTicks: settings.electionTicks,
+    heartbeatTicks: settings.heartbeatTicks,
+    snapshotTicks: settings.electionTicks * snapshotElectionTimeouts,
+    asyncStorageWrites: true,
+    appendBytesMax: settings.appendBytesMax,
+    applyingBytesMax,
+    uncommittedBytesMax: settings.uncommittedBytesMax,
+    inflightMessagesMax: settings.inflightMessagesMax,
+    inflightBytesMax: settings.inflightBytesMax,
+    pendingReadsMax,
+    checkQuorum: true,
+    preVote: true,
+    reads: 'safe',
+    clockDriftBound: 0,
+    confChangeValidation: true,
+    stepDownOnRemoval: true,
+    priority: settings.electionPriority,
+    trace: options.trace,
+    recordingBytesMax: recordingBytesFor(options.partitionCount),
+  });
   const range = descriptor?.range ?? firstRangeState;
-  const partition: Partition = {
+  return {
     id: stored.partitionId,
-    raft: openCore(replicaId),
-    openCore,
-    pages,
+    raft,
+    pages: options.log.pages,
     machine: options.machine,
     proposals: newProposals(),
     reads: newReads(options.firstReadContext),
@@ -161,7 +142,6 @@ export function openPartition(options: {
     quiet: newQuiet(),
     stopped: undefined,
   };
-  return partition;
 }
 
 /** A partition whose log is empty. */

@@ -16,13 +16,16 @@ export interface Inflights {
   bytes: number;
 }
 
+/** Shared: a ring without room is replaced before it is written to. */
+const noRing: number[] = [];
+
 export function newInflights(limits: {
   readonly messagesMax: number;
   readonly bytesMax: number;
 }): Inflights {
   assert(limits.messagesMax > 0, 'a window has room for a message');
   const { messagesMax, bytesMax } = limits;
-  return { messagesMax, bytesMax, indexes: [], sizes: [], head: 0, count: 0, bytes: 0 };
+  return { messagesMax, bytesMax, indexes: noRing, sizes: noRing, head: 0, count: 0, bytes: 0 };
 }
 
 /** Whether nothing more may be sent until something is acknowledged. */
@@ -55,6 +58,13 @@ export function clearInflights(inflights: Inflights): void {
   inflights.head = 0;
   inflights.count = 0;
   inflights.bytes = 0;
+}
+
+/** Frees the ring of an empty window. */
+export function shrinkInflights(inflights: Inflights): void {
+  if (inflights.count > 0) return;
+  inflights.indexes = inflights.sizes = noRing;
+  inflights.head = 0;
 }
 
 function grow(inflights: Inflights): void {

@@ -27,6 +27,7 @@ import {
   tryRestore,
 } from './follower.ts';
 import { hexOf, hollowInstallSnapshot, hollowSnapshot } from './hollow.ts';
+import { shrinkInflights } from './inflights.ts';
 import { abortTransfer, startTransfer } from './leader-transfer.ts';
 import {
   compactTo,
@@ -45,14 +46,15 @@ import {
 } from './read-index.ts';
 import { endLease } from './read-index-state.ts';
 import type { Ready } from './ready.ts';
+import { recordedConfig, unrecordedConfig } from './recorded-config.ts';
 import {
   beginSegment,
   Code,
+  forgetInputs,
   newRecording,
   type Raft,
   recordAcknowledgement,
   recordAppend,
-  recordedConfig,
   recordHeartbeat,
   recordHeartbeatResponse,
   recordInput,
@@ -112,6 +114,11 @@ export function openRaft(config: RaftConfig): Raft {
   const raft: Raft = { ...state, recording };
   if (recording !== undefined) beginSegment(raft, recording);
   return raft;
+}
+
+/** Opens another replica with the options and the stored state that `raft` was opened with. */
+export function reopenRaft(raft: Raft, id: ReplicaId): Raft {
+  return openRaft({ ...unrecordedConfig(raft.config), id });
 }
 
 /** Advances the core's time by one tick. */
@@ -437,7 +444,7 @@ export function reportUnreachable(raft: Raft, peer: ReplicaId): void {
   else handleUnreachable(raft, peer);
 }
 
-/** Nothing was heard from `peer` for an election timeout, during which this core got no ticks. */
+/** For a core that got no ticks: it treats `peer` as if it had not heard from it for an election timeout. */
 export function reportSilent(raft: Raft, peer: ReplicaId): void {
   recordInput(raft, { kind: 'reportSilent', peer });
   const progress = raft.progress.get(peer);
@@ -538,6 +545,17 @@ export function compactLog(raft: Raft, index: LogIndex): void {
 export function trimLog(raft: Raft, throughIndex: LogIndex): void {
   recordInput(raft, { kind: 'trimLog', index: throughIndex });
   trimTail(raft.log, throughIndex);
+}
+
+/** Frees what an idle core can do without: applied entries, spare room, and the recording, which begins anew after this. */
+export function shrink(raft: Raft): void {
+  const { log, progress, recording } = raft;
+  trimTail(log, log.appliedIndex);
+  // A copy has no spare room.
+  log.tail = log.tail.slice();
+  log.termRuns = log.termRuns.slice();
+  for (const { inflights } of progress.values()) shrinkInflights(inflights);
+  if (recording !== undefined) forgetInputs(recording);
 }
 
 export { checkInvariants } from './invariants.ts';

@@ -6,6 +6,7 @@ import type { CoreAnswer, CoreInput } from './core-input.ts';
 import { type CoreConfig, type CoreState, coreConfigOf, coreStateOf } from './core-state.ts';
 import type { EntryRun, HollowMessage, ProposedRun } from './hollow.ts';
 import {
+  beginSegment,
   Code,
   codeBits,
   codeMask,
@@ -45,6 +46,7 @@ export interface CoreRecord {
 export function recordOf(raft: Raft): CoreRecord | undefined {
   const { recording } = raft;
   if (recording === undefined) return undefined;
+  if (recording.begin === undefined) beginSegment(raft, recording);
   const segments = segmentsOf(recording).map((segment) => readSegment(segment, raft.id));
   const first = must(segments[0], 'there is a segment');
   return {

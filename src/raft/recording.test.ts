@@ -200,6 +200,8 @@ const noVerbs = [
   'confChangeRefusal',
   'hasRoomFor',
   'isCampaignDue',
+  'reopenRaft',
+  'shrink',
 ];
 
 describe('a core records its inputs', () => {

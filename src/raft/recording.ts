@@ -8,7 +8,7 @@ import { must } from '../base/assert.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';
 import { type CoreCopy, copyCore } from './core-state.ts';
 import { hexOf, hollowMessage, hollowSnapshot, runsOf } from './hollow.ts';
-import type { RaftConfig, RaftState } from './state.ts';
+import type { RaftState } from './state.ts';
 import {
   type AppendEntries,
   type AppendEntriesResponse,
@@ -94,7 +94,7 @@ export interface Recording {
   baseTerm: Term;
   /** The end of the segment. Every object moves it closer. */
   endAt: number;
-  /** Absent until the core is open. */
+  /** Absent until the core is open, and from `forgetInputs` until the next input. */
   begin: CoreCopy | undefined;
   objects: RecordedObject[];
   /** Where the current cycle and the previous one begin. */
@@ -164,30 +164,14 @@ export function beginSegment(raft: Raft, recording: Recording): void {
   updateCheckAt(recording);
 }
 
-/** The same options, except that the random numbers and the store's answers are recorded after the current input. */
-export function recordedConfig(recording: Recording, config: RaftConfig): RaftConfig {
-  const { random, storage } = config;
-  const drawn = (value: number): number => {
-    recordDrawn(recording, value);
-    return value;
-  };
-  return {
-    ...config,
-    random: { below: (bound) => drawn(random.below(bound)), unit: () => drawn(random.unit()) },
-    storage: {
-      entries(fromIndex, endIndex, bytesMax) {
-        const entries = storage.entries(fromIndex, endIndex, bytesMax);
-        if (entries === undefined) put(recording, Code.noEntries);
-        else recordEntries(recording, entries);
-        return entries;
-      },
-      snapshot() {
-        const snapshot = storage.snapshot();
-        recordSnapshot(recording, snapshot);
-        return snapshot;
-      },
-    },
-  };
+const noWords = new Int32Array(0);
+
+/** Frees both segments. The next input begins a new one. */
+export function forgetInputs(recording: Recording): void {
+  recording.begin = recording.older = undefined;
+  recording.words = noWords;
+  recording.objects = [];
+  recording.at = recording.checkAt = recording.endAt = 0;
 }
 
 /** Records any input. Frequent ones have their own functions. */
@@ -448,7 +432,9 @@ function putProposed(recording: Recording, entries: readonly ProposedEntry[]): v
   if (count > 0) putPair(recording, bytes, count);
 }
 
-function recordEntries(recording: Recording, entries: readonly Entry[]): void {
+/** Records an answer of the store; undefined if it has to load the entries. */
+export function recordEntries(recording: Recording, entries: readonly Entry[] | undefined): void {
+  if (entries === undefined) return put(recording, Code.noEntries);
   const { at } = recording;
   const firstIndex = entries[0]?.index ?? recording.baseIndex;
   const offset = firstIndex - recording.baseIndex;
@@ -501,12 +487,14 @@ function putConfChange(recording: Recording, { bytes, start, end }: ProposedEntr
   noteObject(recording, hexOf(bytes.subarray(start, end)));
 }
 
-function recordDrawn(recording: Recording, value: number): void {
+/** @returns `value` */
+export function recordDrawn(recording: Recording, value: number): number {
   if ((value & numberMax) === value) put(recording, Code.drawn | (value << codeBits));
   else putObject(recording, { kind: 'drawn', value });
+  return value;
 }
 
-function recordSnapshot(recording: Recording, snapshot: Snapshot | undefined): void {
+export function recordSnapshot(recording: Recording, snapshot: Snapshot | undefined): void {
   if (snapshot === undefined) put(recording, Code.noSnapshot);
   else putObject(recording, { kind: 'snapshot', snapshot: hollowSnapshot(snapshot) });
 }
@@ -524,7 +512,7 @@ function updateCheckAt(recording: Recording): void {
 
 function beginNextSegment(raft: Raft, recording: Recording): void {
   const spare = recording.older?.words;
-  recording.older = newerSegment(recording);
+  if (recording.begin !== undefined) recording.older = newerSegment(recording);
   const isSpare = spare !== undefined && spare.length <= 2 * recording.segmentWordsMax;
   recording.words = isSpare ? spare : new Int32Array(firstWords);
   beginSegment(raft, recording);
@@ -570,7 +558,7 @@ function bytesOfObject(object: RecordedObject): number {
 function grow(recording: Recording): void {
   const { words, endAt } = recording;
   const full = endAt + inputWordsMax;
-  const larger = words.length * growthFactor;
+  const larger = Math.max(firstWords, words.length * growthFactor);
   const grown = new Int32Array(full > words.length ? Math.min(larger, full) : larger);
   grown.set(words);
   recording.words = grown;

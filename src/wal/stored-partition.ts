@@ -167,7 +167,8 @@ function termRunsAfter(stored: StoredPartition, entries: readonly Entry[]): read
     // The first stored entry starts a run, even if the removed entry before it had the same term.
     if (runs.at(-1)?.term !== entry.term) runs.push({ firstIndex: entry.index, term: entry.term });
   }
-  return runs;
+  // A copy has no spare room, which adds up over thousands of partitions.
+  return runs.slice();
 }
 
 function checkContiguous(entries: readonly Entry[]): void {

@@ -282,7 +282,10 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
     if (other.type === 'heartbeat' && other.readRound === undefined) return true;
   }
   // Nodes of that time skip fields that they do not know.
-  const known = said.kind === 'genesis' ? { ...said, starts: undefined, roster: undefined } : said;
+  const known =
+    said.kind === 'genesis'
+      ? { ...said, starts: undefined, roster: undefined, mapVersion: undefined }
+      : said;
   return isDeepStrictEqual(shownItems([known]), shownItems([recorded]));
 }
 

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { ReadRange, Wal } from '../../ports/wal.ts';
 import { type Entry, EntryKind } from '../../raft/types.ts';
 import { memoryWal } from '../../wal/memory.ts';
-import { type LogPages, logPages } from './log-pages.ts';
+import { LogPages } from './log-pages.ts';
 
 interface Reader {
   readonly pages: LogPages;
@@ -29,14 +29,16 @@ function reader(): Reader {
     },
   };
   const made: Reader = {
-    pages: logPages({
-      partitionId: 1,
-      wal,
-      loaded: () => {
-        made.loadedCount += 1;
+    pages: new LogPages(
+      {
+        wal,
+        loaded: () => {
+          made.loadedCount += 1;
+        },
+        failed: (error) => made.failures.push(error),
       },
-      failed: (error) => made.failures.push(error),
-    }),
+      1,
+    ),
     asked: [],
     loadedCount: 0,
     failures: [],

@@ -3,6 +3,7 @@
 import { assert } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../ports/transport.ts';
+import { reopenRaft } from '../../raft/raft.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import { type Host, ownReplicaId } from '../host.ts';
 import type { Partition } from '../partition.ts';
@@ -92,7 +93,7 @@ function replaceReplicaId(partition: Partition, replicaId: ReplicaId): void {
     log.lastIndex === 0 && currentTerm === 0,
     'the former replica has neither voted nor stored entries',
   );
-  partition.raft = partition.openCore(replicaId);
+  partition.raft = reopenRaft(partition.raft, replicaId);
 }
 
 /**

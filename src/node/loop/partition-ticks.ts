@@ -1,10 +1,9 @@
 // What a tick does for the partitions. It visits only the watched ones: whatever touches a partition makes it watched, and
-// it stays so while its core needs ticks or a caller has a deadline. Campaigns are paced, so that thousands of elections
-// do not block the node until its peers give up on it.
+// it stays so while its core needs ticks or a caller has a deadline.
 
-import { hasReady, isCampaignDue, tick } from '../../raft/raft.ts';
+import { hasReady, isCampaignDue, shrink, tick } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
-import { type Host, nowMs } from '../host.ts';
+import { type Host, isCrowded, nowMs } from '../host.ts';
 import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
 import { hasReplica, type Partition } from '../partition.ts';
@@ -14,9 +13,7 @@ import { reviewSleep } from '../quiet/sleeping.ts';
 import { sweepReads } from '../reads/reads.ts';
 import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
 import { guard, markDirty } from '../turns.ts';
-
-/** Campaigns that the timers of the application's partitions start in one tick. */
-export const campaignsMax = 128;
+import { nextCampaigns } from './campaigns.ts';
 
 /** Gives a tick to the cores that are awake. */
 export function tickPartitions(host: Host): void {
@@ -28,9 +25,7 @@ export function tickPartitions(host: Host): void {
     if (partition.id === 0 || !isCampaignDue(partition.raft)) tickCore(host, partition);
     else (hasCallers(partition) ? wanted : others).push(partition);
   }
-  const first = drawn(host, wanted, campaignsMax);
-  for (const partition of [...first, ...drawn(host, others, campaignsMax - first.length)])
-    tickCore(host, partition);
+  for (const partition of nextCampaigns(host, { wanted, others })) tickCore(host, partition);
   if (host.tickCount % host.settings.electionTicks !== 0) return;
   for (const partition of host.watched) {
     guard(host, partition, () => advanceReadmissions(host, partition));
@@ -49,6 +44,7 @@ export function sweepPartitions(host: Host): void {
     } else if (!needsTimer(host, partition)) {
       partition.quiet.isWatched = false;
       host.watched.delete(partition);
+      if (isCrowded(host) && partition.stopped === undefined) shrink(partition.raft);
     }
   }
 }
@@ -66,13 +62,6 @@ function tickCore(host: Host, partition: Partition): void {
     repeatHandOver(host, partition);
     if (hasReady(partition.raft)) markDirty(host, partition);
   });
-}
-
-/** Takes up to `count` out of `partitions`. At random, or all nodes would campaign in the same ones and split the votes. */
-function drawn({ random }: Host, partitions: Partition[], count: number): Partition[] {
-  if (partitions.length <= count) return partitions;
-  const draw = (): Partition[] => partitions.splice(random.below(partitions.length), 1);
-  return Array.from({ length: count }, draw).flat();
 }
 
 function hasCallers({ proposals, reads, leadership, membership }: Partition): boolean {

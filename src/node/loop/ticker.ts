@@ -9,6 +9,7 @@ import { tickBalance } from '../balance/balancer.ts';
 import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
 import { tickMap } from '../map/upkeep.ts';
+import { observeMassEvent, sumUpMassEvents } from '../mass-events.ts';
 import type { Partition } from '../partition.ts';
 import { expireCalls } from '../peer-calls/calling.ts';
 import { reviewLinks, sendPulses } from '../quiet/pulses.ts';
@@ -49,7 +50,7 @@ export function startTimer(host: Host): void {
     const latenessMs = nowMs(host) - host.timerDueMs;
     host.timerLatenessMsMax = Math.max(host.timerLatenessMsMax, latenessMs);
     if (latenessMs < lateTicks * tickMs) {
-      beat();
+      beat(Math.max(0, latenessMs));
       return;
     }
     // While this process was blocked, messages from peers have accumulated in its sockets. Let the event loop read
@@ -57,7 +58,7 @@ export function startTimer(host: Host): void {
     host.observe({ level: 'warn', name: 'timer-late', fields: { latenessMs } });
     clock.defer(() => clock.defer(() => beat(latenessMs)));
   };
-  const beat = (latenessMs = 0): void => {
+  const beat = (latenessMs: number): void => {
     if (isStopped) return;
     tickAll(host, stall, latenessMs);
     if (!isStopped) arm();
@@ -81,7 +82,10 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
     reviewLinks(host);
     tickPartitions(host);
     sendPulses(host);
-    if (host.tickCount % host.settings.electionTicks === 0) tellSynced(host);
+    if (host.tickCount % host.settings.electionTicks === 0) {
+      tellSynced(host);
+      sumUpMassEvents(host);
+    }
     tickSnapshotSends(host);
     tickSnapshotServes(host);
     tickSnapshotReceives(host);
@@ -114,7 +118,7 @@ function yieldIfStalled(host: Host, stall: DiskStall, latenessMs: number): void 
     // A stall of the disk is seen at every tick but logged once. Every late timer is a new stall.
     if (latenessMs >= electionMs || !stall.reported.has(partition)) {
       stall.reported.add(partition);
-      host.observe({
+      observeMassEvent(host, {
         level: 'warn',
         name: 'leadership-given-away',
         fields: { partitionId: partition.id, latenessMs, stalledMs },
@@ -152,7 +156,7 @@ function transferWhileFull(host: Host, offers: Map<Partition, number>): void {
     const successor = candidates[offerCount % candidates.length];
     if (successor === undefined) continue;
     if (offerCount === 0) {
-      host.observe({
+      observeMassEvent(host, {
         level: 'warn',
         name: 'leadership-given-away',
         fields: { partitionId: partition.id, fullMs },

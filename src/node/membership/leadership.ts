@@ -7,6 +7,7 @@ import { transferLeadership as startTransfer, successors } from '../../raft/raft
 import type { SoftState } from '../../raft/ready.ts';
 import { type ReplicaId, Role } from '../../raft/types.ts';
 import { type Host, isLeading, leaderNode, nowMs } from '../host.ts';
+import { observeMassEvent } from '../mass-events.ts';
 import type { Partition } from '../partition.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
 import { markDirty, sendMessage, watch } from '../turns.ts';
@@ -34,7 +35,7 @@ export function handOverAll(host: Host): void {
     // Send this behind the entries in the bulk lane: a successor without them could lose the election to a voter that
     // has more.
     host.outbox.queue(peer, Lane.bulk, { kind: 'raft', partitionId: partition.id, message });
-    host.observe({
+    observeMassEvent(host, {
       level: 'warn',
       name: 'leadership-given-away',
       fields: { partitionId: partition.id, isDiskBroken: true },
@@ -66,7 +67,7 @@ export function noteSoftState(host: Host, partition: Partition, { role }: SoftSt
     host.observe({ level: 'debug', name: 'role-changed', fields });
   } else {
     partition.leadership.reported = leader;
-    host.observe({ level: 'info', name: 'leader-changed', fields });
+    observeMassEvent(host, { level: 'info', name: 'leader-changed', fields });
     host.events.emit('leaderChanged', { partitionId: partition.id, leader, term });
   }
   if (leader === undefined) return;

@@ -97,8 +97,8 @@ function sendPulse(host: Host, link: Link, notices: readonly Notice[]): void {
 function reviewLink(host: Host, link: Link): void {
   const state = stateOf(host, link);
   if (state === link.state) return;
-  wakeDependents(host, link);
   link.state = state;
+  wakeDependents(host, link);
 }
 
 function stateOf(host: Host, link: Link): LinkState {
@@ -122,6 +122,8 @@ function wakeDependents(host: Host, link: Link): void {
     const leader = quiet.sleep?.leader;
     if (leader === raft.id ? !raft.progress.has(replicaId) : leader !== replicaId) continue;
     wake(host, partition);
-    if (isSilent) guard(host, partition, () => reportSilent(raft, replicaId));
+    // A leader need not wait for its quorum check to sleep without a follower that is down.
+    if (leader === raft.id ? link.state === 'down' : isSilent)
+      guard(host, partition, () => reportSilent(raft, replicaId));
   }
 }

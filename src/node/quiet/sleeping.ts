@@ -6,7 +6,7 @@ import type { LogPosition } from '../../raft/log.ts';
 import { voteResult } from '../../raft/quorum.ts';
 import { hasReady, type Raft, restartElectionTimer } from '../../raft/raft.ts';
 import { type ReplicaId, Role } from '../../raft/types.ts';
-import type { Host } from '../host.ts';
+import { type Host, isCrowded } from '../host.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { guard, watch } from '../turns.ts';
 import type { Link, Notice, Sleep } from './state.ts';
@@ -22,12 +22,16 @@ export function reviewSleep(host: Host, partition: Partition): void {
   if (raft.role !== Role.leader || partition.id === 0) return;
   quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
   quiet.idleIndex = raft.log.lastIndex;
-  if (2 * quiet.idleTicks < host.settings.electionTicks || hasReady(raft)) return;
+  const { heartbeatTicks, electionTicks } = host.settings;
+  const idleTicksMin = isCrowded(host) ? 2 * heartbeatTicks : electionTicks / 2;
+  if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return;
   const partners = sleepingFollowers(host, raft);
   if (partners === undefined) return;
   const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };
   if (!isAt(partition, sleep)) return;
   quiet.sleep = sleep;
+  // What the next round of the timer would note, for `hasCaughtUp`.
+  partition.membership.readmissionCommitIndex = sleep.index;
   for (const link of partners) notify(link, partition.id, sleep);
 }
 

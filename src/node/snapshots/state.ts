@@ -39,6 +39,8 @@ export interface Snapshots {
   receiving: Promise<void>;
 }
 
+const resolved = Promise.resolve();
+
 export function newSnapshots(latest: Snapshot | undefined): Snapshots {
   return {
     latest,
@@ -51,7 +53,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     receive: undefined,
     receiveNotBeforeMs: 0,
     draft: undefined,
-    receiving: Promise.resolve(),
+    receiving: resolved,
   };
 }
 

@@ -207,6 +207,30 @@ function readMessage(field: number, fields: FieldReader): PeerMessage | undefine
         hintIndex: fields.number(6),
         hintTerm: fields.number(7),
       };
+    case itemField.requestVote:
+      return {
+        type: 'requestVote',
+        from,
+        to,
+        term,
+        preVote: fields.flag(4),
+        lastLogIndex: fields.number(5),
+        lastLogTerm: fields.number(6),
+        leadershipTransfer: fields.flag(7),
+      };
+    case itemField.requestVoteResponse:
+      return {
+        type: 'requestVoteResponse',
+        from,
+        to,
+        term,
+        preVote: fields.flag(4),
+        rejected: fields.flag(5),
+        lastLogIndex: fields.number(6),
+        lastLogTerm: fields.number(7),
+        commitIndex: fields.number(8),
+        commitTerm: fields.number(9),
+      };
     case itemField.heartbeat: {
       const leaderCommit = fields.number(4);
       return { type: 'heartbeat', from, to, term, leaderCommit, readRound: fields.optional(5) };

@@ -1,8 +1,8 @@
 // Writes frames in the format of `proto/kommander/v1/raft.proto`, canonically: fields ascending, zeros left out. The
 // result is a list of chunks for a gather write, so that runs of entries go to the socket without being copied.
 // Small things are carved out of a slab that is never written again. Large frames are split between items. Appends,
-// heartbeats, forwarded proposals, requests for a read index and the responses to all of them are written by hand, since every
-// write, read or tick may need one. The generated code writes other items and refusals of proposals (generated-items.ts).
+// heartbeats, votes, forwarded proposals, requests for a read index and the responses to all of them are written by hand, since every
+// write, read, tick or election may need one. The generated code writes other items and refusals of proposals (generated-items.ts).
 
 import { assert, unreachable } from '../../base/assert.ts';
 import { varintBytes, writeVarint } from '../../base/bytes.ts';
@@ -23,6 +23,8 @@ import type {
   PeerMessage,
   ReadIndex,
   ReadIndexResponse,
+  RequestVote,
+  RequestVoteResponse,
 } from '../../raft/types.ts';
 import { encodeItem } from './generated-items.ts';
 import { encodeHeartbeatRun, heartbeatRunAt, runRowsIn } from './heartbeat-runs.ts';
@@ -197,8 +199,8 @@ export class FrameEncoder {
   }
 
   #tryLong(item: LongItem, frames: EncodedFrame[]): boolean {
-    const { partitionId, head, parts } = item;
-    let bodyBytes = head.byteLength;
+    const { partitionId, head, parts, tail } = item;
+    let bodyBytes = head.byteLength + (tail?.byteLength ?? 0);
     for (const part of parts) bodyBytes += 1 + varintBytes(part.byteLength) + part.byteLength;
     const partitionBytes = partitionId === 0 ? 0 : 1 + varintBytes(partitionId);
     const itemBytes = partitionBytes + 1 + varintBytes(bodyBytes) + bodyBytes;
@@ -211,6 +213,7 @@ export class FrameEncoder {
       this.#putLength(bytesTag(item.partField), part.byteLength);
       this.#write(part);
     }
+    if (tail !== undefined) this.#write(tail);
     return true;
   }
 
@@ -248,7 +251,7 @@ export class FrameEncoder {
   }
 }
 
-/** A message that ends in a repeated field of bytes, which are written without copying if they are large. */
+/** A message with a repeated field of bytes, which are written without copying if they are large. */
 interface LongItem {
   readonly partitionId: PartitionId;
   readonly field: number;
@@ -256,6 +259,8 @@ interface LongItem {
   readonly head: Uint8Array;
   readonly partField: number;
   readonly parts: readonly Uint8Array[];
+  /** The encoded fields after it. */
+  readonly tail: Uint8Array | undefined;
 }
 
 function appendParts(
@@ -268,14 +273,25 @@ function appendParts(
   at = putNumber(scratch, at, 5, message.prevLogTerm);
   const head = scratch.subarray(0, putNumber(scratch, at, 6, message.leaderCommit));
   const parts = encodeRuns(message.entries);
-  return { partitionId, field: itemField.appendEntries, head, partField: 7, parts };
+  return {
+    partitionId,
+    field: itemField.appendEntries,
+    head,
+    partField: 7,
+    parts,
+    tail: undefined,
+  };
 }
 
 function proposeParts(item: ProposeItem, scratch: Uint8Array): LongItem {
   const { partitionId, requestId, payloads: parts, rangeVersion = 0 } = item;
-  const end = putNumber(scratch, putNumber(scratch, 0, 1, requestId), 3, rangeVersion);
+  const end = putNumber(scratch, 0, 1, requestId);
   const head = scratch.subarray(0, end);
-  return { partitionId, field: itemField.propose, head, partField: 2, parts };
+  const tail =
+    rangeVersion === 0
+      ? undefined
+      : scratch.subarray(end, putNumber(scratch, end, 3, rangeVersion));
+  return { partitionId, field: itemField.propose, head, partField: 2, parts, tail };
 }
 
 type ShortMessage =
@@ -283,7 +299,9 @@ type ShortMessage =
   | Heartbeat
   | HeartbeatResponse
   | ReadIndex
-  | ReadIndexResponse;
+  | ReadIndexResponse
+  | RequestVote
+  | RequestVoteResponse;
 
 /** Items written by hand whose encoded size has a small bound. */
 type ShortItem = (RaftItem & { readonly message: ShortMessage }) | ProposeResponseItem;
@@ -297,6 +315,8 @@ function isShort(item: FrameItem): item is ShortItem {
     case 'heartbeatResponse':
     case 'readIndex':
     case 'readIndexResponse':
+    case 'requestVote':
+    case 'requestVoteResponse':
       return true;
     default:
       return false;
@@ -321,6 +341,18 @@ function putMessage(bytes: Uint8Array, offset: number, message: ShortMessage): n
     case 'readIndexResponse':
       at = putNumber(bytes, at, 4, message.context);
       return putNumber(bytes, at, 5, message.index);
+    case 'requestVote':
+      at = putNumber(bytes, at, 4, Number(message.preVote));
+      at = putNumber(bytes, at, 5, message.lastLogIndex);
+      at = putNumber(bytes, at, 6, message.lastLogTerm);
+      return putNumber(bytes, at, 7, Number(message.leadershipTransfer));
+    case 'requestVoteResponse':
+      at = putNumber(bytes, at, 4, Number(message.preVote));
+      at = putNumber(bytes, at, 5, Number(message.rejected));
+      at = putNumber(bytes, at, 6, message.lastLogIndex);
+      at = putNumber(bytes, at, 7, message.lastLogTerm);
+      at = putNumber(bytes, at, 8, message.commitIndex);
+      return putNumber(bytes, at, 9, message.commitTerm);
     default:
       return unreachable(message);
   }

@@ -47,10 +47,6 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
   const { partitionId, item } = parse(bytes);
   const raft = (message: PeerMessage): FrameItem => ({ kind: 'raft', partitionId, message });
   switch (item.case) {
-    case 'requestVote':
-      return raft({ type: item.case, ...plain(item.value) });
-    case 'requestVoteResponse':
-      return raft({ type: item.case, ...plain(item.value) });
     case 'timeoutNow':
       return raft({ type: item.case, ...plain(item.value) });
     case 'transferLeadership':

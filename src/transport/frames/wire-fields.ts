@@ -10,6 +10,8 @@ export const itemField = {
   partitionId: 1,
   appendEntries: 2,
   appendEntriesResponse: 3,
+  requestVote: 4,
+  requestVoteResponse: 5,
   heartbeat: 6,
   heartbeatResponse: 7,
   readIndex: 11,

@@ -321,7 +321,13 @@ test('every payload is restored byte for byte', () => {
         sent,
       );
       const passedOn: FrameItem[] = [
-        { kind: 'propose', partitionId: 1, requestId: 1, payloads: list.map(([, bytes]) => bytes) },
+        {
+          kind: 'propose',
+          partitionId: 1,
+          requestId: 1,
+          payloads: list.map(([, bytes]) => bytes),
+          rangeVersion: 3,
+        },
       ];
       assertArrives(
         decodeItems(itemRoutes.propose, bytesOf(encodeItems(timestamp, passedOn))),

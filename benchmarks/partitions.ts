@@ -1,0 +1,145 @@
+// What do many partitions cost? Three processes with the default timeouts, gRPC on loopback.
+//
+//   npm run bench -- partitions idle    the first start, CPU time and memory at rest, a start from the stores
+//   npm run bench -- partitions loss    until all have a leader again, after a node is killed, frozen or closed
+//   npm run bench -- partitions busy    100 busy partitions, alone and among the quiet ones, in turn
+//   npm run bench -- partitions curve   writes per second over 1, 10, 100, … partitions
+//
+//   [--partitions 10000] [--wal rocksdb] [--seconds 5] [--rest-seconds 30] [--in-flight 4096] [--repeat 1] [--profile DIR]
+
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { must } from '../src/base/assert.ts';
+import { choiceOf, numberOf } from './support/arguments.ts';
+import { measureCase } from './support/cluster-case.ts';
+import {
+  agreedLeaders,
+  type Cluster,
+  type ClusterOptions,
+  compiledEntry,
+  type NodeProcess,
+  startCluster,
+} from './support/cluster-processes.ts';
+import { withStoreRoot } from './support/store-root.ts';
+
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    partitions: { type: 'string', default: '10000' },
+    wal: { type: 'string', default: 'rocksdb' },
+    seconds: { type: 'string', default: '5' },
+    'rest-seconds': { type: 'string', default: '30' },
+    'in-flight': { type: 'string', default: '4096' },
+    repeat: { type: 'string', default: '1' },
+    profile: { type: 'string' },
+  },
+});
+const partitions = numberOf('partitions', values.partitions, { min: 1, max: 65_535 });
+const wal = choiceOf('wal', values.wal, ['rocksdb', 'segment', 'sqlite']);
+const measureMs = 1_000 * numberOf('seconds', values.seconds, { min: 1, max: 600 });
+const restMs = 1_000 * numberOf('rest-seconds', values['rest-seconds'], { min: 0, max: 600 });
+const inFlight = numberOf('in-flight', values['in-flight'], { min: 1, max: 65_536 });
+const repeat = numberOf('repeat', values.repeat, { min: 1, max: 100 });
+const busyCount = Math.min(100, partitions);
+/** Enough for all partitions to fall asleep. */
+const settleMs = 3_000;
+
+const parts = { idle, loss, busy, curve };
+const names = Object.keys(parts) as (keyof typeof parts)[];
+for (const name of positionals.length > 0 ? positionals : names) {
+  const part = parts[choiceOf('part', name, names)];
+  for (let round = 0; round < repeat; round++) await withStoreRoot('partitions', part);
+}
+
+async function idle(directory: string): Promise<void> {
+  const options = optionsFor(directory);
+  const startMs = performance.now();
+  await using cluster = await startCluster(options);
+  await reportLeaders('first start', cluster.nodes, startMs);
+  await reportRest(cluster);
+  await Promise.all(cluster.nodes.map((node) => node.kill()));
+  const restartMs = performance.now();
+  await Promise.all(cluster.nodes.map((node) => cluster.open(cluster.restart(node, false))));
+  await reportLeaders('start from the stores', cluster.nodes, restartMs);
+  await reportRest(cluster);
+}
+
+async function loss(directory: string): Promise<void> {
+  const losses: Record<string, (node: NodeProcess) => unknown> = {
+    killed: (node) => node.kill(),
+    frozen: (node) => node.freeze(),
+    closed: (node) => node.ask('close'),
+  };
+  for (const [name, lose] of Object.entries(losses)) {
+    await using cluster = await startCluster(optionsFor(join(directory, name)));
+    await pause(settleMs);
+    const ledBy = (node: NodeProcess): number =>
+      cluster.leaders.filter((leader) => leader === node).length;
+    const [first, ...others] = cluster.nodes.toSorted((a, b) => ledBy(b) - ledBy(a));
+    const lost = must(first, 'a cluster has nodes');
+    const lostMs = performance.now();
+    await lose(lost);
+    await reportLeaders(`the leader of ${ledBy(lost)} is ${name}`, others, lostMs);
+  }
+}
+
+async function busy(directory: string): Promise<void> {
+  await reportWrites(directory, { partitions: busyCount, quietPartitions: 0 });
+  await reportWrites(directory, { partitions: busyCount, quietPartitions: partitions - busyCount });
+}
+
+async function curve(directory: string): Promise<void> {
+  for (let count = 1; count <= partitions; count *= 10)
+    await reportWrites(directory, { partitions: count, quietPartitions: 0 });
+}
+
+function optionsFor(directory: string): ClusterOptions {
+  const entry = compiledEntry(join(directory, 'program'));
+  return { partitions, placement: 'spread', placedCount: 0, wal, directory, entry };
+}
+
+async function reportLeaders(
+  what: string,
+  nodes: readonly NodeProcess[],
+  sinceMs: number,
+): Promise<void> {
+  await agreedLeaders(nodes);
+  const seconds = ((performance.now() - sinceMs) / 1_000).toFixed(1);
+  const marks = await Promise.all(nodes.map((node) => node.ask('mark')));
+  const cpu = marks.map(({ cpuMicros }) => (cpuMicros / 1e6).toFixed(1)).join(' + ');
+  console.log(`${what}: all have a leader after ${seconds} s (CPU time since the start: ${cpu} s)`);
+}
+
+async function reportRest({ nodes }: Cluster): Promise<void> {
+  await pause(restMs);
+  const megabytes = (bytes: number): string => `${Math.round(bytes / 1e6)} MB`;
+  const lines = nodes.map(async (node) => {
+    const before = await node.ask('mark');
+    await pause(measureMs);
+    const { cpuMicros, atMs, residentBytes, heapBytes } = await node.ask('mark');
+    const cores = (cpuMicros - before.cpuMicros) / (atMs - before.atMs) / 1_000;
+    return `  ${node.nodeId} at rest: ${cores.toFixed(3)} cores, ${megabytes(residentBytes)} resident, ${megabytes(heapBytes)} of heap`;
+  });
+  console.log((await Promise.all(lines)).join('\n'));
+}
+
+async function reportWrites(
+  directory: string,
+  counts: { readonly partitions: number; readonly quietPartitions: number },
+): Promise<void> {
+  const { perSecond, p99Ms, cpuMicrosPerEntry, leaderChanges, failures } = await measureCase(
+    { operation: 'write', caller: 'leader', bytes: 16, inFlight, ...counts },
+    {
+      wal,
+      placement: 'spread',
+      directory,
+      warmUpMs: settleMs,
+      measureMs,
+      profileDirectory: values.profile,
+    },
+  );
+  console.log(
+    `${counts.partitions} busy, ${counts.quietPartitions} quiet: ${perSecond} writes/s, p99 ${p99Ms} ms, ${cpuMicrosPerEntry} µs of CPU time each, ${leaderChanges} leader changes, failures ${JSON.stringify(failures)}`,
+  );
+}

@@ -1,0 +1,52 @@
+// Puts what a core gets from its random numbers and its store into its recording.
+
+import type { Random } from '../base/random.ts';
+import type { LogStorage } from './log.ts';
+import { type Recording, recordDrawn, recordEntries, recordSnapshot } from './recording.ts';
+import type { RaftConfig } from './state.ts';
+import type { Entry, LogIndex, Snapshot } from './types.ts';
+
+/** The same options, except that the random numbers and the store's answers are recorded after the current input. */
+export function recordedConfig(recording: Recording, config: RaftConfig): RaftConfig {
+  const sources = new RecordedSources(recording, config);
+  return { ...config, random: sources, storage: sources };
+}
+
+/** The options that `recordedConfig` was given. */
+export function unrecordedConfig(config: RaftConfig): RaftConfig {
+  if (!(config.storage instanceof RecordedSources)) return config;
+  return { ...config, random: config.storage.random, storage: config.storage.storage };
+}
+
+/** A class, because closures would take ten times the memory in each of thousands of cores. */
+class RecordedSources implements Random, LogStorage {
+  readonly #recording: Recording;
+  readonly random: Random;
+  readonly storage: LogStorage;
+
+  constructor(recording: Recording, { random, storage }: RaftConfig) {
+    this.#recording = recording;
+    this.random = random;
+    this.storage = storage;
+  }
+
+  below(bound: number): number {
+    return recordDrawn(this.#recording, this.random.below(bound));
+  }
+
+  unit(): number {
+    return recordDrawn(this.#recording, this.random.unit());
+  }
+
+  entries(fromIndex: LogIndex, endIndex: LogIndex, bytesMax: number): readonly Entry[] | undefined {
+    const entries = this.storage.entries(fromIndex, endIndex, bytesMax);
+    recordEntries(this.#recording, entries);
+    return entries;
+  }
+
+  snapshot(): Snapshot | undefined {
+    const snapshot = this.storage.snapshot();
+    recordSnapshot(this.#recording, snapshot);
+    return snapshot;
+  }
+}

@@ -1,0 +1,78 @@
+// A node with hundreds of partitions: elections are paced, the log stays short, and idle cores give memory back.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { must } from '../../src/base/assert.ts';
+import { uncrowdedPartitionsMax } from '../../src/node/host.ts';
+import { campaignsMax } from '../../src/node/loop/campaigns.ts';
+import { massEventsMax } from '../../src/node/mass-events.ts';
+import { electionMs, nodeCluster, type Seat, testSettings, text } from '../support/node-cluster.ts';
+import { assertSettles } from '../support/quiet-cluster.ts';
+
+const partitions = uncrowdedPartitionsMax;
+
+/** What the node sends waits until the result is called. */
+function holdFrames(seat: Seat): () => void {
+  const transport = must(seat.transport, 'the node runs');
+  const { send } = transport;
+  const held: Parameters<typeof send>[] = [];
+  transport.send = (...call) => held.push(call) > 0;
+  return () => {
+    transport.send = send;
+    for (const call of held) send(...call);
+  };
+}
+
+test('campaigns are paced, a waiting caller goes first, and the log sums the elections up', async () => {
+  const count = 6 * campaignsMax;
+  await using cluster = nodeCluster({
+    nodes: 1,
+    partitions: count,
+    settings: { electionTicks: 3 },
+  });
+  await cluster.openAll();
+  const node = cluster.node('a');
+  const wanted = [1, 200, 400, 600, count];
+  const waits = Promise.all(wanted.map((id) => node.waitForLeader(id)));
+  const ledCount = (): number =>
+    node.partitionIds().filter((id) => id > 0 && node.isLeader(id)).length;
+  await cluster.until(() => ledCount() > 0, 'the first campaigns are over');
+  for (let tick = 1; tick <= 6; tick++) {
+    assert.equal(ledCount(), tick * campaignsMax);
+    if (tick === 3) assert.ok(wanted.every((id) => node.isLeader(id)));
+    await cluster.run(testSettings.tickMs);
+  }
+  await waits;
+  await cluster.run(electionMs);
+  const logged = cluster.seat('a').observed.filter(({ level }) => level === 'info');
+  const shownCount = logged.filter(({ name }) => name === 'leader-changed').length;
+  const sums = logged.filter(({ name }) => name === 'events-omitted');
+  assert.equal(shownCount, sums.length * massEventsMax);
+  assert.equal(
+    sums.reduce((sum, { fields }) => sum + Number(fields.count), shownCount),
+    count + 1,
+  );
+});
+
+test('campaigns that cross split no vote, and a node that returns gets entries that the leader has freed', async () => {
+  await using cluster = nodeCluster({ partitions });
+  await cluster.openAll();
+  await cluster.drive(cluster.node('a').replicate(7, 'put', text('before')));
+  await assertSettles(cluster);
+  const releases = [holdFrames(cluster.seat('a')), holdFrames(cluster.seat('b'))];
+  await cluster.crash('c');
+  await cluster.run(3 * testSettings.tickMs);
+  const leaderless = (): number =>
+    cluster
+      .node('a')
+      .status()
+      .partitions.filter(({ leader }) => leader === undefined).length;
+  assert.ok(leaderless() > 0);
+  for (const release of releases) release();
+  await cluster.run(testSettings.tickMs);
+  assert.equal(leaderless(), 0);
+  await cluster.drive(cluster.node('a').replicate(7, 'put', text('after')));
+  await assertSettles(cluster, 'ab');
+  await cluster.open('c');
+  await assertSettles(cluster);
+});
