@@ -2,31 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { addCoverage, type Coverage, newCoverage } from '../../src/testing/simulation/coverage.ts';
-import {
-  type KeyValueSimulation,
-  keyValueProof,
-} from '../../src/testing/simulation/key-value-proof.ts';
 import { profiles } from '../../src/testing/simulation/profiles.ts';
-import { simulate } from '../../src/testing/simulation/simulate.ts';
+import { reached } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
-
-async function reached(
-  seeds: readonly number[],
-  over: Partial<KeyValueSimulation>,
-): Promise<Coverage> {
-  const sum = newCoverage();
-  for (const seed of seeds) {
-    const { report, coverage } = await simulate(keyValueProof(seed, 'fleet', over));
-    assert.equal(report, undefined);
-    addCoverage(sum, coverage);
-  }
-  return sum;
-}
 
 test('nodes join, leave and move among faults, and the cluster comes to rest', async () => {
   const faults = { ...profiles.fleet, offPercent: 0, gapMs: [150] };
-  const sum = await reached(seedsOf(3, 200), { faults, nodes: 5, durationMs: 6_000 });
+  const sum = await reached('fleet', seedsOf(3, 200), { faults, nodes: 5, durationMs: 6_000 });
   for (const state of ['joinedAsVoter', 'removedStopped', 'moveCommitted', 'callRepeated'] as const)
     assert.ok(sum[state] > 0, state);
 });
@@ -42,15 +24,20 @@ test('nodes that crash and are cut off while they form a cluster form only one',
     move: 1,
   };
   const faults = { ...profiles.fleet, weights, gapMs: [50, 150] };
-  const sum = await reached(seedsOf(4, 1_000), { faults, nodes: 5, clients: 1, durationMs: 3_000 });
+  const sum = await reached('fleet', seedsOf(4, 1_000), {
+    faults,
+    nodes: 5,
+    clients: 1,
+    durationMs: 3_000,
+  });
   assert.ok(sum.founded > 0);
 });
 
 test('a write that a lone replica stored while it died is part of the history', async () => {
-  await reached([1_441], { durationMs: 20_000 });
+  await reached('fleet', [1_441], { durationMs: 20_000 });
 });
 
 test('a fleet cannot have faults that count on the first nodes', async () => {
   const faults = { ...profiles.fleet, weights: { join: 1, wipe: 1 } };
-  await assert.rejects(reached([1], { faults }), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(reached('fleet', [1], { faults }), { code: 'INVALID_ARGUMENT' });
 });

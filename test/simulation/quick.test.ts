@@ -17,6 +17,9 @@ const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
   snapshots: seedsOf(0, 100),
   pauses: seedsOf(0, 100),
   fleet: seedsOf(0, 100),
+  ranges: seedsOf(0, 100),
+  elastic: seedsOf(0, 100),
+  idle: seedsOf(0, 100),
   images: seedsOf(0, 100),
 };
 

@@ -195,7 +195,7 @@ function retireSeat(world: World, seat: Seat): void {
 /** Empties the disk of a seat without a process. */
 export function emptySeat(world: World, seat: Seat, random: Random): void {
   seat.disk.wipe();
-  // Its operator may have kept what machines have there.
+  // Its operator may have kept what machines have there. A node refuses that where the partitions change.
   if (random.below(2) === 0 || world.ranges !== undefined) seat.machineStores.clear();
   // An older image has acknowledged nothing. What was there before it has.
   if (seat.expected !== 'outdated') {

@@ -49,6 +49,9 @@ export function segmentDisk(options: {
     state: () => face.state,
     syncMsMax: () => face.syncMsMax,
     unsynced: 'chance',
+    failed() {
+      counts[face.state === 'full' ? 'refusals' : 'failures'] += 1;
+    },
   });
   const takeDeadly = (phase: WritePhase): Deadly | undefined => {
     if (deadly?.phase !== phase) return undefined;
