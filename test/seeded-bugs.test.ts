@@ -15,7 +15,7 @@ test('every seeded bug changes the sources and leaves a program that parses', ()
     const files = seeded(bug, sources);
     assert.ok(files.size > 0, bug.id);
     for (const [file, text] of files) {
-      assert.notEqual(text, sources.get(file)?.text, bug.id);
+      assert.notEqual(text, sources.get(file), bug.id);
       assert.doesNotThrow(() => stripTypeScriptTypes(text), `${bug.id}: ${file}`);
     }
   }

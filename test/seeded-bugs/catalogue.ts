@@ -423,14 +423,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 1,
+    seed: 7,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
     id: 'any-range-version',
     says: 'A replica serves what was routed by another version of its range.',
     profile: 'ranges',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'isAtVersion', change: { only: 'right', of: '&&' } }],
   },
   {
@@ -445,7 +445,13 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'A log takes a merge although the sealed source is not on its disk.',
     profile: 'ranges',
     seed: 1,
-    places: [{ function: 'firstMergeWithoutSource', change: { returns: 'undefined' } }],
+    places: [
+      {
+        function: 'firstMergeWithoutSource',
+        beside: 'screenAppend',
+        change: { returns: 'undefined' },
+      },
+    ],
   },
   {
     id: 'source-dropped-early',

@@ -6,23 +6,13 @@ import { must } from '../../src/base/assert.ts';
 import type { Place, SeededBug } from './catalogue.ts';
 import { changed, type FunctionIndex, functionsOf } from './change.ts';
 
-interface Source {
-  readonly text: string;
-  readonly functions: FunctionIndex;
-}
-
 /** Every source file of the library but tests and what serves them, by its path from the project's root. */
-export type Sources = ReadonlyMap<string, Source>;
+export type Sources = ReadonlyMap<string, string>;
 
 export function readSources(root: string): Sources {
   const exclude = ['src/**/*.test.ts', 'src/testing/**', 'src/transport/generated/**'];
   const files = globSync('src/**/*.ts', { cwd: root, exclude });
-  return new Map(
-    files.map((file) => {
-      const text = readFileSync(path.join(root, file), 'utf8');
-      return [file, { text, functions: functionsOf(text) }];
-    }),
-  );
+  return new Map(files.map((file) => [file, readFileSync(path.join(root, file), 'utf8')]));
 }
 
 /**
@@ -34,16 +24,25 @@ export function seeded(bug: SeededBug, sources: Sources): Map<string, string> {
   const results = new Map<string, string>();
   for (const place of bug.places) {
     const file = fileOf(place, sources);
-    const source = results.get(file) ?? must(sources.get(file), 'the file was found').text;
+    const source = results.get(file) ?? must(sources.get(file), 'the file was found');
     results.set(file, changed(source, place.function, place.change));
   }
   return results;
 }
 
+/** Parsing takes longer than a seed, so a text is parsed only if it is needed, and once. */
+const indexes = new Map<string, FunctionIndex>();
+
+function indexOf(text: string): FunctionIndex {
+  const index = indexes.get(text) ?? functionsOf(text);
+  indexes.set(text, index);
+  return index;
+}
+
 function fileOf(place: Place, sources: Sources): string {
   const names = [place.function, ...(place.beside === undefined ? [] : [place.beside])];
   const files = [...sources]
-    .filter(([, { functions }]) => names.every((name) => functions.has(name)))
+    .filter(([, text]) => names.every((name) => text.includes(name) && indexOf(text).has(name)))
     .map(([file]) => file);
   const [file, ...others] = files;
   const wanted = names.join(' beside ');

@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
 import { profiles } from '../../src/testing/simulation/profiles.ts';
+import { simulate } from '../../src/testing/simulation/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
 
@@ -39,5 +41,7 @@ test('a write that a lone replica stored while it died is part of the history', 
 
 test('a fleet cannot have faults that count on the first nodes', async () => {
   const faults = { ...profiles.fleet, weights: { join: 1, wipe: 1 } };
-  await assert.rejects(reached('fleet', [1], { faults }), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(simulate(keyValueProof(1, 'fleet', { faults })), {
+    code: 'INVALID_ARGUMENT',
+  });
 });

@@ -2,11 +2,9 @@
 // other profiles too. A failing seed prints the command that repeats it.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { after, test } from 'node:test';
-import { Worker } from 'node:worker_threads';
+import { test } from 'node:test';
 import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
-import type { SeedResult } from '../fixtures/simulated-seed.ts';
+import { runSeed } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
 
 const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
@@ -23,9 +21,6 @@ const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
   images: seedsOf(0, 100),
 };
 
-const worker = new Worker(new URL('../fixtures/simulated-seed.ts', import.meta.url));
-after(() => worker.terminate());
-
 let seedCount = 0;
 let operationCount = 0;
 /** Histories that were compared to their end, and others: that has a limit in real time, which a busy machine may meet. */
@@ -35,8 +30,7 @@ let undecidedCount = 0;
 for (const [profile, chosen] of Object.entries(seeds)) {
   for (const seed of chosen) {
     test(`no rule is broken and everybody is told the truth whatever happens (${profile}, seed ${seed})`, async () => {
-      worker.postMessage({ profile, seed });
-      const [result] = (await once(worker, 'message')) as [SeedResult];
+      const result = await runSeed({ profile: profile as ProfileName, seed });
       const again = `npm run sim -- --profile ${profile} --seed ${seed}`;
       assert.ok(result.report === undefined, `${result.report}\nrepeat it: ${again}`);
       if (result.isHistoryChecked === true) checkedCount += 1;

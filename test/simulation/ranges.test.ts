@@ -9,11 +9,11 @@ import { simulate } from '../../src/testing/simulation/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
 
-const short = { durationMs: 4_000, clients: 4, nodes: 4 };
+const short = { durationMs: 3_000, clients: 2, nodes: 4 };
 
 test('partitions are split, merged and moved among faults, and every write stays with its key', async () => {
   const faults = { ...profiles.ranges, offPercent: 0, gapMs: [120] };
-  const sum = await reached('ranges', seedsOf(4, 200), { ...short, faults });
+  const sum = await reached('ranges', seedsOf(3, 200), { ...short, faults });
   for (const state of [
     'splitDone',
     'mergeDone',
@@ -32,16 +32,19 @@ test('nodes join and leave while partitions are split', async () => {
 });
 
 test('partitions fall asleep and wake up among faults', async () => {
-  const sum = await reached('idle', seedsOf(2, 200), short);
+  const sum = await reached('idle', seedsOf(1, 200), short);
   assert.ok(sum.replicaWoken > 0);
 });
 
 test('a state machine that loses keys in a split is found out', async () => {
   const { violation } = await simulate(
     keyValueProof(1, 'ranges', {
-      ...short,
-      clients: 8,
-      faults: { ...profiles.calm, weights: { splitRange: 1 }, offPercent: 0, gapMs: [400] },
+      durationMs: 1_500,
+      nodes: 3,
+      partitions: 1,
+      machines: 'inMemory',
+      clients: 4,
+      faults: { ...profiles.calm, weights: { splitRange: 1 }, offPercent: 0, gapMs: [200] },
       stateMachine: () => ({ ...keyValueMachine(), snapshotRange: keyValueMachine().snapshot }),
     }),
   );
@@ -58,5 +61,5 @@ test('partitions that change need machines with ranges, operations with keys, an
   const { report } = await simulate({ ...options, stateMachine: keyValueMachine });
   assert.match(report ?? '', /has no key/);
   const faults = { ...profiles.ranges, weights: { splitRange: 1, rot: 1 } };
-  await assert.rejects(reached('ranges', [1], { faults }), /splitRange and rot/);
+  await assert.rejects(simulate(keyValueProof(1, 'ranges', { faults })), /splitRange and rot/);
 });

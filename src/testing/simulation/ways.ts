@@ -22,6 +22,8 @@ export interface Way {
   readonly key: string;
   /** Operations on one object are one history: a partition, or a hash wherever it goes. */
   readonly object: string;
+  /** How long the reader of a route takes. The range may change meanwhile. */
+  readonly readerMs?: number;
 }
 
 interface Visit<Options> {
@@ -50,7 +52,14 @@ export function drawWay(world: World, random: Random, address: SimulatedAddress)
   if (ranges === undefined || keylessId !== undefined)
     return { kind: 'id', partitionId, key, object: `partition ${partitionId}` };
   const kind = oneOf(random, ['partitionOf', 'guess', 'route', 'query', 'query'] as const);
-  return { kind, partitionId, key, object: `hash ${hashOfKey(key, ranges.map.keyRouting)}` };
+  const readerMs = oneOf(random, [0, 1, 8]) * (world.settings.nodeSettings.tickMs ?? 0);
+  return {
+    kind,
+    partitionId,
+    key,
+    readerMs,
+    object: `hash ${hashOfKey(key, ranges.map.keyRouting)}`,
+  };
 }
 
 export async function writeBy(
@@ -101,10 +110,8 @@ export async function readBy(
     return { partitionId, output: answers[decode(whole, answer)] };
   }
   if (way.kind === 'route') {
-    // The range may change while a reader takes its time.
-    const delayMs = Math.min(world.settings.applyMsMax, world.settings.nodeSettings.tickMs ?? 0);
     return node.route(way.key).read(async (partitionId) => {
-      await new Promise<void>((resolve) => life.clock.setTimer(delayMs, resolve));
+      await new Promise<void>((resolve) => life.clock.setTimer(way.readerMs ?? 0, resolve));
       return readHere(partitionId);
     }, options);
   }
