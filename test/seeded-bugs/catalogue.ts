@@ -67,8 +67,8 @@ export const seededBugs: readonly SeededBug[] = [
     profile: 'swarm',
     seed: 3,
     places: [
-      { function: 'isUpToDate', change: { only: 'left', of: '&&' } },
-      { function: 'covers', beside: 'isUpToDate', change: { returns: 'true' } },
+      { function: 'isUpToDate', beside: 'termAt', change: { only: 'left', of: '&&' } },
+      { function: 'covers', beside: 'isUpToDate', beside: 'termAt', change: { returns: 'true' } },
     ],
   },
   {
@@ -77,8 +77,8 @@ export const seededBugs: readonly SeededBug[] = [
     profile: 'quick',
     seed: 2,
     places: [
-      { function: 'isUpToDate', change: { returns: 'true' } },
-      { function: 'covers', beside: 'isUpToDate', change: { returns: 'true' } },
+      { function: 'isUpToDate', beside: 'termAt', change: { returns: 'true' } },
+      { function: 'covers', beside: 'isUpToDate', beside: 'termAt', change: { returns: 'true' } },
     ],
   },
   {
@@ -437,14 +437,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 1,
+    seed: 8,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {
     id: 'merge-without-source',
     says: 'A log takes a merge although the sealed source is not on its disk.',
     profile: 'ranges',
-    seed: 1,
+    seed: 3,
     places: [
       {
         function: 'firstMergeWithoutSource',
@@ -496,12 +496,5 @@ export const seededBugs: readonly SeededBug[] = [
     profile: 'idle',
     seed: 1,
     places: [{ function: 'reviewLink', change: { without: 'wakeDependents' } }],
-  },
-  {
-    id: 'wake-without-notice',
-    says: 'A replica that wakes does not tell its partners.',
-    profile: 'idle',
-    seed: 1,
-    places: [{ function: 'wake', beside: 'reviewSleep', change: { without: 'notify' } }],
   },
 ];

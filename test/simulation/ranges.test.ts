@@ -3,7 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
-import { keyValueMachine } from '../../src/testing/simulation/key-value-workload.ts';
+import {
+  keyValueMachine,
+  keyValueWorkload,
+} from '../../src/testing/simulation/key-value-workload.ts';
 import { profiles } from '../../src/testing/simulation/profiles.ts';
 import { simulate } from '../../src/testing/simulation/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
@@ -39,11 +42,12 @@ test('partitions fall asleep and wake up among faults', async () => {
 test('a state machine that loses keys in a split is found out', async () => {
   const { violation } = await simulate(
     keyValueProof(1, 'ranges', {
-      durationMs: 1_500,
+      durationMs: 1_200,
       nodes: 3,
       partitions: 1,
       machines: 'inMemory',
-      clients: 4,
+      clients: 12,
+      workload: keyValueWorkload({ partitions: 32, keys: 1, readPercent: 70, largePercent: 0 }),
       faults: { ...profiles.calm, weights: { splitRange: 1 }, offPercent: 0, gapMs: [200] },
       stateMachine: () => ({ ...keyValueMachine(), snapshotRange: keyValueMachine().snapshot }),
     }),

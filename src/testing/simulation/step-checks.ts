@@ -1,7 +1,6 @@
 // What is checked after every step of a simulated run: the replicas of the processes in which something happened, and
 // whether a process or a replica has failed that should not.
 
-import { checkSleep } from './sleep-checks.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Partition } from '../../node/partition.ts';
 import { hasLeft } from '../../node/roster/adoption.ts';
@@ -20,9 +19,10 @@ import {
 } from './lives.ts';
 import { noteLogOnly } from './machines.ts';
 import { noteRefused } from './operator.ts';
-import { checkMaps } from './ranges/rules.ts';
+import { checkMaps, checkSourceKept } from './ranges/rules.ts';
 import { noteStage } from './ranges/stages.ts';
 import { checkReplica, newReplicaWatch, partitionRecord, type ReplicaWatch } from './safety.ts';
+import { checkSleep } from './sleep-checks.ts';
 import { checkStandstill } from './standstill.ts';
 import { ViolationError } from './violation.ts';
 import { type Life, openLives, tellMoment, type World } from './world.ts';
@@ -57,7 +57,10 @@ function checkLife(world: World, life: Life): void {
     const { id, raft, stopped } = partition;
     if (partition.retention.holds.size > 0) checkHolds(life, partition);
     noteLogOnly(world, life, partition);
-    if (world.ranges !== undefined) noteStage(world, life, partition);
+    if (world.ranges !== undefined) {
+      noteStage(world, life, partition);
+      checkSourceKept(world, life, partition);
+    }
     if (stopped !== undefined) {
       noteStopped(world, life, id, stopped);
       return;

@@ -4,6 +4,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { brokenRuleOf, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import { changeAt, isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
+import type { Partition } from '../../../node/partition.ts';
+import { storedVersion } from '../../../node/ranges/fence.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { ViolationError } from '../violation.ts';
@@ -124,5 +126,20 @@ export function checkForgetting(world: World, { host, seat }: Life, sourceId: Pa
     'The target of a split is on disk before its source forgets the range',
     `${seat.nodeId} has stored no state of partition ${split.targetId}`,
     sourceId,
+  );
+}
+
+/** A restart would apply a merge again until the state after it is stored. @throws ViolationError */
+export function checkSourceKept(world: World, { seat }: Life, target: Partition): void {
+  const { version } = target.ranging.applied;
+  if (storedVersion(target) >= version) return;
+  const change = rangesOf(world).changes.get(version);
+  if (change?.kind !== 'merge' || change.targetId !== target.id) return;
+  // What remains of a deleted partition is a base without members.
+  if (seat.durable.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
+  throw new ViolationError(
+    'The source of a merge is kept until the target beside it has stored the merged state',
+    `${seat.nodeId} has deleted partition ${change.sourceId}`,
+    target.id,
   );
 }
