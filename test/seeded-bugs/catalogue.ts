@@ -68,7 +68,7 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 3,
     places: [
       { function: 'isUpToDate', beside: 'termAt', change: { only: 'left', of: '&&' } },
-      { function: 'covers', beside: 'isUpToDate', beside: 'termAt', change: { returns: 'true' } },
+      { function: 'covers', beside: 'termAt', change: { returns: 'true' } },
     ],
   },
   {
@@ -78,7 +78,7 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 2,
     places: [
       { function: 'isUpToDate', beside: 'termAt', change: { returns: 'true' } },
-      { function: 'covers', beside: 'isUpToDate', beside: 'termAt', change: { returns: 'true' } },
+      { function: 'covers', beside: 'termAt', change: { returns: 'true' } },
     ],
   },
   {

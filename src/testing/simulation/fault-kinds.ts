@@ -58,6 +58,7 @@ export const faultKinds = {
     'a leader is replaced while it takes writes, finds a snapshot when it is back, and leads again',
   divide: 'most voters are removed, and cut off from the others before they know it',
   lostWord: 'the one message that a leader waits for is lost, and the connection stays',
+  stall: 'one state machine does not answer for a while',
   lull: 'all clients pause, so that partitions fall asleep',
 } as const;
 

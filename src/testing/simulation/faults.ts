@@ -20,6 +20,7 @@ import {
   setAllLinks,
   someMs,
   somePartition,
+  stall,
   transfer,
 } from './interventions.ts';
 import { beginLater, emptySeat, endLife } from './lives.ts';
@@ -69,6 +70,8 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   moveReplicas: (world, random) => moveReplicas(world, random, somePartition(world, random)),
   place: (world, random) => place(world, random, somePartition(world, random)),
   ambush,
+  stall: (world, random) =>
+    stall(world, random, someSeat(world, random), somePartition(world, random)),
 
   lull(world, random) {
     const nowMs = world.time.monotonicMs();

@@ -70,6 +70,16 @@ export function fillDisk(world: World, random: Random, { disk }: Seat): void {
   });
 }
 
+/** One replica falls behind the others of its node. */
+export function stall(
+  world: World,
+  random: Random,
+  { life }: Seat,
+  partitionId: PartitionId,
+): void {
+  life?.stalls.set(partitionId, world.time.monotonicMs() + someMs(world, random));
+}
+
 export function someMs(world: World, random: Random): number {
   return 1 + random.below(oneOf(random, [1, 3, 8]) * world.settings.electionMs);
 }

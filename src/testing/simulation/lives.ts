@@ -44,6 +44,7 @@ export function beginLife(world: World, seat: Seat): void {
     logs: new Map(),
     failedMachines: new Set(),
     watches: new Map(),
+    stalls: new Map(),
     sleepers: new Set(),
     restoredIndexes: new Map(),
     end,

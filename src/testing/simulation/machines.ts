@@ -39,7 +39,11 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
       }),
     order,
     clock: life.clock,
-    delayMs: () => (settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1)),
+    delayMs() {
+      const stallMs = (life.stalls.get(partitionId) ?? 0) - world.time.monotonicMs();
+      if (stallMs > 0) return Math.ceil(stallMs);
+      return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
+    },
     giving: oneOf(streamOf(settings.seed, `giving ${of}`), ['whole', 'inPieces', 'concurrently']),
     store,
     random: streamOf(settings.seed, `store ${of}`),

@@ -80,6 +80,8 @@ export interface Life {
   readonly watches: Map<PartitionId, ReplicaWatch>;
   /** Partitions whose replicas slept after the last step. */
   readonly sleepers: Set<PartitionId>;
+  /** Until when the state machines of some partitions do not answer. */
+  readonly stalls: Map<PartitionId, number>;
   /** Where the last snapshot of a leader made a log begin. */
   readonly restoredIndexes: Map<PartitionId, LogIndex>;
   /** Resolved when the process is gone. */

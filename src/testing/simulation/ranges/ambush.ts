@@ -11,10 +11,12 @@ import {
   separate,
   someMs,
   somePartition,
+  stall,
   transfer,
 } from '../interventions.ts';
-import { beginLater, endLife } from '../lives.ts';
+import { beginLater, emptySeat, endLife } from '../lives.ts';
 import { oneOf } from '../options.ts';
+import { isExpendable } from '../rot.ts';
 import { type MomentListener, rangeMoments, type Seat, seatOf, type World } from '../world.ts';
 import { mergeRanges, moveReplicas, splitRange } from './changes.ts';
 
@@ -56,6 +58,12 @@ const strikes: Readonly<Record<string, (world: World, scene: Scene) => void>> = 
   blackout(world, scene) {
     for (const seat of world.seats.values()) crash(world, { ...scene, seat }, 'power');
   },
+  wipe(world, scene) {
+    if (world.fleet !== undefined || !isExpendable(world, scene.seat)) return;
+    crash(world, scene, 'power');
+    emptySeat(world, scene.seat, scene.random);
+  },
+  stall: (world, { random, seat, partitionId }) => stall(world, random, seat, partitionId),
   isolate: (world, { random, seat }) => separate(world, random, [seat.nodeId]),
   fullDisk: (world, { random, seat }) => fillDisk(world, random, seat),
   move: (world, { random, partitionId }) => moveReplicas(world, random, partitionId),

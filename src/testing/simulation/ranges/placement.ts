@@ -39,8 +39,9 @@ export function drawFactor(world: World, random: Random): number {
 
 export function drawPlacement(world: World, random: Random): PlacementOptions {
   const { isPlaced, votersMin } = rangesOf(world);
-  // Among the voters of partition 0, too few may have the label to survive an emptied disk.
-  const hasLabel = votersMin < 3 && random.below(3) === 0;
+  // Among the voters of partition 0, too few may have the label to survive an emptied disk. A fleet could not remove
+  // the last node that has it.
+  const hasLabel = votersMin < 3 && world.fleet === undefined && random.below(3) === 0;
   if (!isPlaced || random.below(3) === 0) return {};
   return { replicationFactor: drawFactor(world, random), labels: hasLabel ? [label] : [] };
 }
