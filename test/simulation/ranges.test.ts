@@ -2,42 +2,37 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { CoverageState } from '../../src/testing/simulation/coverage.ts';
 import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
 import {
   keyValueMachine,
   keyValueWorkload,
 } from '../../src/testing/simulation/key-value-workload.ts';
-import { profiles } from '../../src/testing/simulation/profiles.ts';
+import { type ProfileName, profiles } from '../../src/testing/simulation/profiles.ts';
 import { simulate } from '../../src/testing/simulation/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
-import { seedsOf } from '../support/test-size.ts';
 
-const short = { durationMs: 3_000, clients: 2, nodes: 4 };
+const seedsMax = 30;
 
-test('partitions are split, merged and moved among faults, and every write stays with its key', async () => {
-  const faults = { ...profiles.ranges, offPercent: 0, gapMs: [120] };
-  const sum = await reached('ranges', seedsOf(3, 200), { ...short, faults });
-  for (const state of [
-    'splitDone',
-    'mergeDone',
-    'ambushed',
-    'replicaReleased',
-    'replicaBalanced',
-  ] as const)
-    assert.ok(sum[state] > 0, state);
-});
+/** Runs short seeds until they have reached all states. Which seed reaches which changes with the sources. */
+async function reach(profile: ProfileName, states: readonly CoverageState[]): Promise<void> {
+  const faults = { ...profiles[profile], offPercent: 0, gapMs: [120] };
+  let missing = states;
+  for (let seed = 1; seed <= seedsMax && missing.length > 0; seed++) {
+    const sum = await reached(profile, [seed], { faults, durationMs: 3_000, clients: 2, nodes: 4 });
+    missing = missing.filter((state) => sum[state] === 0);
+  }
+  assert.deepEqual(missing, []);
+}
 
-test('nodes join and leave while partitions are split', async () => {
-  const faults = { ...profiles.elastic, offPercent: 0, gapMs: [120] };
-  const sum = await reached('elastic', seedsOf(2, 200), { ...short, faults });
-  assert.ok(sum.splitDone > 0);
-  assert.ok(sum.learnerPromoted > 0);
-});
+test('partitions are split, merged and moved among faults, and every write stays with its key', () =>
+  reach('ranges', ['splitDone', 'mergeDone', 'ambushed', 'replicaReleased', 'replicaBalanced']));
 
-test('partitions fall asleep and wake up among faults', async () => {
-  const sum = await reached('idle', seedsOf(1, 200), short);
-  assert.ok(sum.replicaWoken > 0);
-});
+test('nodes join while partitions are split', () =>
+  reach('elastic', ['splitDone', 'learnerPromoted']));
+
+test('partitions fall asleep and wake up among faults', () =>
+  reach('idle', ['replicaWoken', 'crashAsleep']));
 
 test('a state machine that loses keys in a split is found out', async () => {
   const { violation } = await simulate(
