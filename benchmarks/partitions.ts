@@ -5,7 +5,7 @@
 //   npm run bench -- partitions busy    100 busy partitions, alone and among the quiet ones, in turn
 //   npm run bench -- partitions curve   writes per second over 1, 10, 100, … partitions
 //
-//   [--partitions 10000] [--wal rocksdb] [--seconds 5] [--rest-seconds 30] [--in-flight 4096] [--repeat 1] [--profile DIR]
+//   [--partitions 10000] [--wal rocksdb] [--seconds 5] [--rest-seconds 120] [--in-flight 4096] [--repeat 1] [--profile DIR]
 
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -29,7 +29,7 @@ const { values, positionals } = parseArgs({
     partitions: { type: 'string', default: '10000' },
     wal: { type: 'string', default: 'rocksdb' },
     seconds: { type: 'string', default: '5' },
-    'rest-seconds': { type: 'string', default: '30' },
+    'rest-seconds': { type: 'string', default: '120' },
     'in-flight': { type: 'string', default: '4096' },
     repeat: { type: 'string', default: '1' },
     profile: { type: 'string' },
@@ -112,14 +112,16 @@ async function reportLeaders(
 }
 
 async function reportRest({ nodes }: Cluster): Promise<void> {
-  await pause(restMs);
   const megabytes = (bytes: number): string => `${Math.round(bytes / 1e6)} MB`;
   const lines = nodes.map(async (node) => {
+    const early = await node.ask('mark');
+    // V8 returns what the start has left behind about 100 s after its last full collection.
+    await pause(restMs);
     const before = await node.ask('mark');
     await pause(measureMs);
     const { cpuMicros, atMs, residentBytes, heapBytes } = await node.ask('mark');
     const cores = (cpuMicros - before.cpuMicros) / (atMs - before.atMs) / 1_000;
-    return `  ${node.nodeId} at rest: ${cores.toFixed(3)} cores, ${megabytes(residentBytes)} resident, ${megabytes(heapBytes)} of heap`;
+    return `  ${node.nodeId} at rest: ${cores.toFixed(3)} cores, ${megabytes(residentBytes)} resident (${megabytes(early.residentBytes)} at first), ${megabytes(heapBytes)} of heap`;
   });
   console.log((await Promise.all(lines)).join('\n'));
 }

@@ -196,7 +196,7 @@ export async function agreedLeaders(nodes: readonly NodeProcess[]): Promise<read
     const [first = [], ...others] = await Promise.all(nodes.map((node) => node.ask('leaders')));
     if (first.every(isAmong) && others.every((other) => other.join() === first.join()))
       return first;
-    await new Promise((resolve) => setTimeout(resolve, 100));
+    await new Promise((resolve) => setTimeout(resolve, 50 + first.length / 50));
   }
   throw new Error('the nodes do not agree on their leaders');
 }

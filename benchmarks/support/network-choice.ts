@@ -3,7 +3,6 @@
 
 import { join } from 'node:path';
 import type { NodeId } from '../../src/index.ts';
-import { writeCertificates } from '../../src/server/certificates.ts';
 import { grpcTransport } from '../../src/transport/grpc.ts';
 import type { NetworkTransport } from '../../src/transport/network-transport.ts';
 import { restTransport } from '../../src/transport/rest.ts';
@@ -41,6 +40,8 @@ export async function securityOf(
   if (kind === 'none') return () => undefined;
   if (kind === 'shared-secret') return () => ({ mode: 'shared-secret', secrets });
   const certificates = join(directory, 'certificates');
+  // Loaded here, so that it does not count in the memory of the nodes.
+  const { writeCertificates } = await import('../../src/server/certificates.ts');
   await writeCertificates({ directory: certificates, nodes, hosts: [] });
   return (nodeId) => {
     const files = {

@@ -107,8 +107,10 @@ export interface Host {
   readonly dirty: Set<Partition>;
   /** Partitions that have committed entries to apply. */
   readonly toApply: Set<Partition>;
-  /** Partitions that the timer visits. The others sleep, have stopped or have no replica, and no caller waits in them. */
+  /** Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have stopped or have no replica. */
   readonly watched: Set<Partition>;
+  /** Partitions that wait for their turn to campaign (`loop/campaigns.ts`), each at most once. */
+  readonly campaigners: Partition[];
   /** By the peer's current replica id. */
   readonly links: Map<ReplicaId, Link>;
   isTurnScheduled: boolean;

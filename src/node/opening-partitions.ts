@@ -5,7 +5,7 @@ import { seededRandom } from '../base/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import type { LogStorage } from '../raft/log.ts';
-import { shrink, storageReady } from '../raft/raft.ts';
+import { shrink, skipElectionTimeout, storageReady } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
 import type { Entry, LogIndex, Snapshot } from '../raft/types.ts';
 import { LogPages, type PageSource } from './apply/log-pages.ts';
@@ -30,7 +30,10 @@ export function openStored(
   const partition = openOne(host, stored, { machine: machineFor(host, stored.partitionId), trace });
   host.partitions.set(partition.id, partition);
   watch(host, partition);
-  if (isCrowded(host)) shrink(partition.raft);
+  if (!isCrowded(host)) return partition;
+  // The queue of campaigns spreads the first elections, at a fraction of the cost of thousands of timers.
+  if (host.tickCount === 0) skipElectionTimeout(partition.raft);
+  shrink(partition.raft);
   return partition;
 }
 
@@ -176,7 +179,9 @@ export async function restoreAll(host: Host): Promise<void> {
     } else {
       await restored(host, partition);
     }
-    if (isCrowded(host)) partition.pages.clear();
+    if (!isCrowded(host)) continue;
+    partition.pages.clear();
+    shrink(partition.raft);
   }
 }
 

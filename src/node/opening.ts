@@ -235,6 +235,7 @@ async function buildHost(
     dirty: new Set(),
     toApply: new Set(),
     watched: new Set(),
+    campaigners: [],
     links: new Map(),
     isTurnScheduled: false,
     loop: {

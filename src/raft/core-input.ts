@@ -42,6 +42,7 @@ export type PlainVerb =
   | 'stepDown'
   | 'leaveGroup'
   | 'restartElectionTimer'
+  | 'skipElectionTimeout'
   | 'expireLease'
   | 'storageReady';
 

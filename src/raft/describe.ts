@@ -63,6 +63,7 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
     case 'stepDown':
     case 'leaveGroup':
     case 'restartElectionTimer':
+    case 'skipElectionTimeout':
     case 'expireLease':
     case 'storageReady':
       return input.kind;

@@ -184,7 +184,10 @@ export function sendVote(
   send(state, {
     type: 'requestVoteResponse',
     from: state.id,
-    ...vote,
+    to: vote.to,
+    term: vote.term,
+    preVote: vote.preVote,
+    rejected: vote.rejected,
     lastLogIndex: log.lastIndex,
     lastLogTerm: lastTerm(log),
     commitIndex: log.commitIndex,
@@ -309,7 +312,8 @@ function reset(state: RaftState, term: Term): void {
   state.heartbeatElapsed = 0;
   drawElectionTicks(state);
   abortTransfer(state);
-  state.votes.clear();
+  // Clearing allocates, even for an empty map.
+  if (state.votes.size > 0) state.votes.clear();
   for (const [id, progress] of state.progress) {
     resetProgress(progress, state.log.lastIndex + 1);
     if (id === state.id) progress.matchIndex = state.log.lastIndex;

@@ -29,6 +29,7 @@ import {
   reportUnreachable,
   restartElectionTimer,
   seedLog,
+  skipElectionTimeout,
   step,
   stepDown,
   storageReady,
@@ -47,6 +48,7 @@ const plainVerbs: Readonly<Record<PlainVerb, (raft: Raft) => unknown>> = {
   stepDown,
   leaveGroup,
   restartElectionTimer,
+  skipElectionTimeout,
   expireLease,
   storageReady,
 };

@@ -81,7 +81,13 @@ import {
   tryAutoLeave,
 } from './replication.ts';
 import { send, sendAppends, sendMissingEntries, trySendSnapshot } from './send.ts';
-import { adoptMembers, newRaftState, type RaftConfig, type RaftState } from './state.ts';
+import {
+  adoptMembers,
+  newRaftState,
+  priorityMax,
+  type RaftConfig,
+  type RaftState,
+} from './state.ts';
 import { newReady } from './take-ready.ts';
 import {
   type ConfState,
@@ -414,6 +420,13 @@ export function stepDown(raft: Raft): void {
 export function restartElectionTimer(raft: Raft): void {
   recordInput(raft, { kind: 'restartElectionTimer' });
   if (raft.role !== Role.leader) raft.electionElapsed = 0;
+}
+
+/** A replica of the highest priority that knows no leader campaigns at its next tick. */
+export function skipElectionTimeout(raft: Raft): void {
+  recordInput(raft, { kind: 'skipElectionTimeout' });
+  if (raft.leader === undefined && raft.config.priority === priorityMax)
+    raft.electionElapsed = raft.randomizedElectionTicks;
 }
 
 /**

@@ -56,10 +56,10 @@ export function newReadIndexState(): ReadIndexState {
 
 /** Drops all pending reads: only the leader of the term in which they were asked could confirm them. */
 export function resetReads(reads: ReadIndexState): void {
-  reads.rounds = [];
-  reads.ackedRounds.clear();
+  reads.rounds.length = 0;
+  if (reads.ackedRounds.size > 0) reads.ackedRounds.clear();
   reads.waitingCount = 0;
-  reads.postponed = [];
+  reads.postponed.length = 0;
   reads.leaderTicks = 0;
   reads.leaseFromTick = undefined;
   reads.isLeaseForfeited = false;

@@ -181,6 +181,7 @@ const examples: Readonly<Record<CoreInput['kind'], readonly CoreInput[]>> = {
   refuseSnapshot: [
     { kind: 'refuseSnapshot', message: { type: 'installSnapshot', ...peer, snapshot } },
   ],
+  skipElectionTimeout: [{ kind: 'skipElectionTimeout' }],
   reportSilent: [{ kind: 'reportSilent', peer: 2 }],
   offerSnapshot: [{ kind: 'offerSnapshot', peer: 2 }],
   seedLog: [{ kind: 'seedLog', snapshot }],

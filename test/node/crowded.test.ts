@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { uncrowdedPartitionsMax } from '../../src/node/host.ts';
-import { campaignsMax } from '../../src/node/loop/campaigns.ts';
+import { campaignsMax, lonelyCampaignsMax } from '../../src/node/loop/campaigns.ts';
 import { massEventsMax } from '../../src/node/mass-events.ts';
 import { electionMs, nodeCluster, type Seat, testSettings, text } from '../support/node-cluster.ts';
 import { assertSettles } from '../support/quiet-cluster.ts';
@@ -75,4 +75,15 @@ test('campaigns that cross split no vote, and a node that returns gets entries t
   await assertSettles(cluster, 'ab');
   await cluster.open('c');
   await assertSettles(cluster);
+});
+
+test('a crowded node campaigns from its first tick on, and slowly while it hears no peer', async () => {
+  await using cluster = nodeCluster({ nodes: 2, partitions: partitions + 5 * lonelyCampaignsMax });
+  await cluster.openAll();
+  await cluster.run(testSettings.tickMs);
+  await cluster.crash('b');
+  const node = await cluster.restart('a');
+  await cluster.run(3.5 * testSettings.tickMs);
+  const campaigning = node.status().partitions.filter(({ role }) => role === 'preCandidate');
+  assert.equal(campaigning.length, 3 * lonelyCampaignsMax);
 });

@@ -2,28 +2,57 @@
 // split votes are avoided: among so many, some partition would have several in a row.
 
 import { lastTerm } from '../../raft/log.ts';
+import { campaign, isCampaignDue } from '../../raft/raft.ts';
 import { type RequestVote, Role } from '../../raft/types.ts';
 import { type Host, isCrowded } from '../host.ts';
 import type { Partition } from '../partition.ts';
+import { guard, markDirty } from '../turns.ts';
 
 /** Campaigns that the timers of the application's partitions start in one tick. */
 export const campaignsMax = 128;
+/** The same on a crowded node that hears no peer, where only a sole voter can win. */
+export const lonelyCampaignsMax = 8;
 
-/** Which of the partitions whose timeouts are over campaign in this tick. Those in which callers wait (`wanted`) go first. */
-export function nextCampaigns(
-  host: Host,
-  { wanted, others }: { readonly wanted: Partition[]; readonly others: Partition[] },
-): Partition[] {
-  const first = drawn(host, wanted, campaignsMax);
-  return [...first, ...drawn(host, others, campaignsMax - first.length)];
+/** Lets a partition whose election timeout is over wait for its turn. It needs no timer until then. */
+export function queueCampaign(host: Host, partition: Partition): void {
+  if (partition.quiet.isQueued) return;
+  partition.quiet.isQueued = true;
+  host.campaigners.push(partition);
+}
+
+/** The partitions that campaign in this tick: first of `wanted`, in which callers wait, then of the queue. */
+export function nextCampaigns(host: Host, wanted: Partition[]): Set<Partition> {
+  const links = [...host.links.values()];
+  const isLonely = links.length > 0 && links.every(({ state }) => state === 'down');
+  const countMax = isLonely && isCrowded(host) ? lonelyCampaignsMax : campaignsMax;
+  const next = new Set<Partition>();
+  for (const waiting of [wanted, host.campaigners]) {
+    while (waiting.length > 0 && next.size < countMax) {
+      const isRoom = next.size + waiting.length <= countMax;
+      for (const partition of isRoom ? waiting.splice(0) : [draw(host, waiting)]) {
+        if (waiting !== wanted) partition.quiet.isQueued = false;
+        // Another replica may have campaigned meanwhile.
+        if (isCampaignDue(partition.raft)) next.add(partition);
+      }
+    }
+  }
+  return next;
 }
 
 /**
- * Whether to drop a request for a pre-vote that has crossed this replica's own. Of two with equal logs, only one does, and
- * wins. The time limit keeps a replica that cannot win from blocking the other.
+ * Answers a request for a pre-vote that has crossed this replica's own by repeating the own one. Of two with equal logs, only
+ * one does, and wins. @returns whether it did, and the request is to be dropped
  */
-export function outranks(host: Host, { id, raft }: Partition, request: RequestVote): boolean {
+export function tryOutbid(host: Host, partition: Partition, request: RequestVote): boolean {
+  if (!outranks(host, partition, request)) return false;
+  guard(host, partition, () => campaign(partition.raft));
+  markDirty(host, partition);
+  return true;
+}
+
+function outranks(host: Host, { id, raft }: Partition, request: RequestVote): boolean {
   if (!isCrowded(host) || !request.preVote || raft.role !== Role.preCandidate) return false;
+  // A replica that cannot win must not block the other for ever.
   if (2 * raft.electionElapsed >= host.settings.electionTicks) return false;
   const { term, lastLogIndex, lastLogTerm, from } = request;
   const isEqual = lastLogIndex === raft.log.lastIndex && lastLogTerm === lastTerm(raft.log);
@@ -32,9 +61,11 @@ export function outranks(host: Host, { id, raft }: Partition, request: RequestVo
   );
 }
 
-/** Takes up to `count` out of `partitions`. At random, or all nodes would campaign in the same ones. */
-function drawn({ random }: Host, partitions: Partition[], count: number): Partition[] {
-  if (partitions.length <= count) return partitions;
-  const draw = (): Partition[] => partitions.splice(random.below(partitions.length), 1);
-  return Array.from({ length: count }, draw).flat();
+/** Takes one out. At random, or all nodes would campaign in the same partitions. */
+function draw({ random }: Host, partitions: Partition[]): Partition {
+  const at = random.below(partitions.length);
+  const drawn = partitions[at] as Partition;
+  partitions[at] = partitions.at(-1) as Partition;
+  partitions.pop();
+  return drawn;
 }

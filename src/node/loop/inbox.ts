@@ -27,7 +27,7 @@ import { handleSnapshotProgress } from '../snapshots/snapshot-sending.ts';
 import { handleSnapshotPieceRequest } from '../snapshots/snapshot-serving.ts';
 import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
 import { markDirty, stepPartition } from '../turns.ts';
-import { outranks } from './campaigns.ts';
+import { tryOutbid } from './campaigns.ts';
 
 /** Processes a frame. */
 export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
@@ -129,7 +129,7 @@ function receiveMessage(
   }
   if (message.type === 'requestVote') {
     noteCandidate(host, partition, message.from);
-    if (outranks(host, partition, message)) return;
+    if (tryOutbid(host, partition, message)) return;
   }
   noteDenial(host, partition, from, message);
   const taken =

@@ -12,20 +12,23 @@ import { expireProposals } from '../proposals/proposals.ts';
 import { reviewSleep } from '../quiet/sleeping.ts';
 import { sweepReads } from '../reads/reads.ts';
 import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
-import { guard, markDirty } from '../turns.ts';
-import { nextCampaigns } from './campaigns.ts';
+import { guard, markDirty, watch } from '../turns.ts';
+import { nextCampaigns, queueCampaign } from './campaigns.ts';
 
 /** Gives a tick to the cores that are awake. */
 export function tickPartitions(host: Host): void {
   const wanted: Partition[] = [];
-  const others: Partition[] = [];
   for (const partition of host.watched) {
     reviewSleep(host, partition);
     if (!takesTick(host, partition)) continue;
     if (partition.id === 0 || !isCampaignDue(partition.raft)) tickCore(host, partition);
-    else (hasCallers(partition) ? wanted : others).push(partition);
+    else if (hasCallers(partition)) wanted.push(partition);
+    else queueCampaign(host, partition);
   }
-  for (const partition of nextCampaigns(host, { wanted, others })) tickCore(host, partition);
+  for (const partition of nextCampaigns(host, wanted)) {
+    watch(host, partition);
+    if (takesTick(host, partition)) tickCore(host, partition);
+  }
   if (host.tickCount % host.settings.electionTicks !== 0) return;
   for (const partition of host.watched) {
     guard(host, partition, () => advanceReadmissions(host, partition));
@@ -73,9 +76,10 @@ function needsTimer(host: Host, partition: Partition): boolean {
   const { raft, quiet, machine, ranging } = partition;
   // Its partners have yet to be told.
   if (partition.stopped !== undefined) return quiet.sleep !== undefined;
-  if (quiet.sleep === undefined && hasReplica(partition)) return true;
+  const isWaiting = quiet.sleep !== undefined || (quiet.isQueued && isCampaignDue(raft));
+  if (!isWaiting && hasReplica(partition)) return true;
   if (host.dirty.has(partition) || !partition.pages.isEmpty()) return true;
-  if (quiet.sleep !== undefined) return false;
+  if (isWaiting) return false;
   // Without a replica: it must stop looking led, and `ranges/releasing.ts` must find what it can free.
   if (raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks) return true;
   return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isReleased;

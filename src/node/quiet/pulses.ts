@@ -3,8 +3,9 @@
 
 import { type Codec, decode, encode, list, optional, record, whole } from '../../base/codec.ts';
 import { Lane, type NodeId, type PulseItem } from '../../ports/transport.ts';
-import { reportSilent } from '../../raft/raft.ts';
-import type { Host } from '../host.ts';
+import { type Raft, reportSilent, reportUnreachable } from '../../raft/raft.ts';
+import type { ReplicaId } from '../../raft/types.ts';
+import { type Host, isCrowded } from '../host.ts';
 import { takesCalls } from '../peer-calls/calling.ts';
 import { guard, scheduleTurn } from '../turns.ts';
 import { handleNotice, wake } from './sleeping.ts';
@@ -113,17 +114,26 @@ function isHeard(host: Host, { heardAtTick }: Link): boolean {
   return heardAtTick !== undefined && host.tickCount - heardAtTick < host.settings.electionTicks;
 }
 
-/** Wakes the replicas that follow the peer or lead it. */
+/** Tells the sleeping replicas that follow the peer or lead it. */
 function wakeDependents(host: Host, link: Link): void {
   const { replicaId } = link;
   const isSilent = !isHeard(host, link);
   for (const partition of host.partitions.values()) {
     const { raft, quiet } = partition;
     const leader = quiet.sleep?.leader;
-    if (leader === raft.id ? !raft.progress.has(replicaId) : leader !== replicaId) continue;
-    wake(host, partition);
-    // A leader need not wait for its quorum check to sleep without a follower that is down.
-    if (leader === raft.id ? link.state === 'down' : isSilent)
-      guard(host, partition, () => reportSilent(raft, replicaId));
+    if (leader === raft.id && raft.progress.has(replicaId)) {
+      // Its next review lets it sleep on if the others are a quorum.
+      if (link.state === 'down') guard(host, partition, () => reportSilent(raft, replicaId));
+      else wake(host, partition);
+    } else if (leader === replicaId) {
+      wake(host, partition);
+      if (isSilent) guard(host, partition, () => giveUpLeader(host, raft, replicaId));
+    }
   }
+}
+
+function giveUpLeader(host: Host, raft: Raft, leader: ReplicaId): void {
+  reportSilent(raft, leader);
+  // The queue of campaigns spreads them, so the random part of the timeout would only add to the outage.
+  if (isCrowded(host)) reportUnreachable(raft, leader);
 }

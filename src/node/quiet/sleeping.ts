@@ -18,8 +18,7 @@ export function reviewSleep(host: Host, partition: Partition): void {
     if (!canSleepOn(host, partition, quiet.sleep)) wake(host, partition);
     return;
   }
-  // The roster and the map rely on the timer of partition 0.
-  if (raft.role !== Role.leader || partition.id === 0) return;
+  if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(host))) return;
   quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
   quiet.idleIndex = raft.log.lastIndex;
   const { heartbeatTicks, electionTicks } = host.settings;

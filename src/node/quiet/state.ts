@@ -12,6 +12,8 @@ export interface Quiet {
   sleep: Sleep | undefined;
   /** Whether it is in `host.watched`. Every message asks, and this is cheaper than the set. */
   isWatched: boolean;
+  /** Whether it is in `host.campaigners`. */
+  isQueued: boolean;
   /** As a leader: the ticks for which it has been awake with a log that ends at `idleIndex`. */
   idleTicks: number;
   idleIndex: LogIndex;
@@ -39,7 +41,7 @@ export type LinkState = 'up' | 'down' | 'unsupported';
 export interface Link {
   readonly peer: NodeId;
   readonly replicaId: ReplicaId;
-  /** Invariant: the partners of sleeping replicas are `up`. */
+  /** Invariant: `up` while a replica sleeps as this peer's follower. */
   state: LinkState;
   /** Of the peer's last pulse: the start that sent it, when it came, and whether the peer heard this start. */
   startedAt: Timestamp;
@@ -53,7 +55,7 @@ export interface Link {
 }
 
 export function newQuiet(): Quiet {
-  return { sleep: undefined, isWatched: false, idleTicks: 0, idleIndex: 0 };
+  return { sleep: undefined, isWatched: false, isQueued: false, idleTicks: 0, idleIndex: 0 };
 }
 
 export function newLink(peer: NodeId, replicaId: ReplicaId): Link {
