@@ -5,7 +5,7 @@
 //   npm run bench -- partitions busy    100 busy partitions, alone and among the quiet ones, in turn
 //   npm run bench -- partitions curve   writes per second over 1, 10, 100, … partitions
 //
-//   [--partitions 10000] [--wal rocksdb] [--seconds 5] [--rest-seconds 120] [--in-flight 4096] [--repeat 1] [--profile DIR]
+//   [--partitions 10000] [--wal rocksdb] [--seconds 5] [--rest-seconds 130] [--in-flight 4096] [--repeat 1] [--profile DIR]
 
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -29,7 +29,7 @@ const { values, positionals } = parseArgs({
     partitions: { type: 'string', default: '10000' },
     wal: { type: 'string', default: 'rocksdb' },
     seconds: { type: 'string', default: '5' },
-    'rest-seconds': { type: 'string', default: '120' },
+    'rest-seconds': { type: 'string', default: '130' },
     'in-flight': { type: 'string', default: '4096' },
     repeat: { type: 'string', default: '1' },
     profile: { type: 'string' },

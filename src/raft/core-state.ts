@@ -3,6 +3,7 @@
 // does not compile until it is copied and restored here.
 
 import { assert } from '../base/assert.ts';
+import { LazyMap } from '../base/lazy-collections.ts';
 import {
   type EntryRun,
   entriesOf,
@@ -204,7 +205,7 @@ export function restoreCore(config: RaftConfig, copy: CoreState): RaftState {
     confState: copy.confState,
     confIndex: copy.confIndex,
     progress: new Map(copy.progress.map(([id, each]) => [id, restoreProgress(config, each)])),
-    votes: new Map(copy.votes),
+    votes: new LazyMap(copy.votes),
     electionElapsed: copy.electionElapsed,
     heartbeatElapsed: copy.heartbeatElapsed,
     randomizedElectionTicks: copy.randomizedElectionTicks,
@@ -253,7 +254,7 @@ function restoreReads(copy: ReadsCopy): ReadIndexState {
   return {
     ...rest,
     rounds: [...rounds],
-    ackedRounds: new Map(ackedRounds),
+    ackedRounds: new LazyMap(ackedRounds),
     postponed: [...postponed],
   };
 }

@@ -312,8 +312,7 @@ function reset(state: RaftState, term: Term): void {
   state.heartbeatElapsed = 0;
   drawElectionTicks(state);
   abortTransfer(state);
-  // Clearing allocates, even for an empty map.
-  if (state.votes.size > 0) state.votes.clear();
+  state.votes.clear();
   for (const [id, progress] of state.progress) {
     resetProgress(progress, state.log.lastIndex + 1);
     if (id === state.id) progress.matchIndex = state.log.lastIndex;

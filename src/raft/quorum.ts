@@ -6,6 +6,8 @@ import type { LogIndex, ReplicaId } from './types.ts';
 
 export type VoteResult = 'won' | 'lost' | 'pending';
 
+type Votes = Pick<ReadonlyMap<ReplicaId, boolean>, 'get'>;
+
 /** The voters of a configuration; `votersOutgoing` is empty unless it is joint. */
 export interface VoterSets {
   readonly voters: readonly ReplicaId[];
@@ -31,7 +33,7 @@ export function quorumIndex(sets: VoterSets, matchIndexOf: (id: ReplicaId) => Lo
 }
 
 /** The outcome of a vote: in a joint configuration both halves must agree. */
-export function voteResult(sets: VoterSets, votes: ReadonlyMap<ReplicaId, boolean>): VoteResult {
+export function voteResult(sets: VoterSets, votes: Votes): VoteResult {
   const incoming = majorityVote(sets.voters, votes);
   const outgoing = majorityVote(sets.votersOutgoing, votes);
   if (incoming === outgoing) return incoming;
@@ -58,10 +60,7 @@ function majorityIndex(
   return sorted[voters.length - quorumSize(voters.length)] as LogIndex;
 }
 
-function majorityVote(
-  voters: readonly ReplicaId[],
-  votes: ReadonlyMap<ReplicaId, boolean>,
-): VoteResult {
+function majorityVote(voters: readonly ReplicaId[], votes: Votes): VoteResult {
   if (voters.length === 0) return 'won';
   let granted = 0;
   let missing = 0;

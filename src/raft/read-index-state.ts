@@ -1,6 +1,7 @@
 // The reads that a leader has yet to confirm, and its lease: data only. `read-index.ts` says how they are confirmed
 // (dissertation 6.4).
 
+import { LazyMap } from '../base/lazy-collections.ts';
 import type { LogIndex, ReplicaId } from './types.ts';
 
 export interface ReadRequest {
@@ -25,7 +26,7 @@ export interface ReadIndexState {
   /** Never decreases, not even when the term changes: a response from an earlier term must confirm nothing. */
   lastRound: number;
   /** The latest round that each member acknowledged in this term. It confirms the earlier rounds too. */
-  readonly ackedRounds: Map<ReplicaId, number>;
+  readonly ackedRounds: LazyMap<ReplicaId, number>;
   /** Requests in `rounds`. */
   waitingCount: number;
   /** Requests that arrived before the leader had committed an entry of its term. */
@@ -44,7 +45,7 @@ export function newReadIndexState(): ReadIndexState {
   return {
     rounds: [],
     lastRound: 0,
-    ackedRounds: new Map(),
+    ackedRounds: new LazyMap(),
     waitingCount: 0,
     postponed: [],
     leaderTicks: 0,
@@ -57,7 +58,7 @@ export function newReadIndexState(): ReadIndexState {
 /** Drops all pending reads: only the leader of the term in which they were asked could confirm them. */
 export function resetReads(reads: ReadIndexState): void {
   reads.rounds.length = 0;
-  if (reads.ackedRounds.size > 0) reads.ackedRounds.clear();
+  reads.ackedRounds.clear();
   reads.waitingCount = 0;
   reads.postponed.length = 0;
   reads.leaderTicks = 0;

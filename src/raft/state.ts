@@ -2,6 +2,7 @@
 // one struct; the other files of this folder are functions over it, and only they change it.
 
 import { assert } from '../base/assert.ts';
+import { LazyMap } from '../base/lazy-collections.ts';
 import type { Random } from '../base/random.ts';
 import { type LogStorage, openLog, type RaftLog } from './log.ts';
 import { checkConfState, membersOf } from './membership.ts';
@@ -112,7 +113,7 @@ export interface RaftState {
   /** Includes this replica. Invariant: its keys are the members of `confState`, ascending. */
   progress: Map<ReplicaId, Progress>;
   /** Votes of the current campaign. */
-  readonly votes: Map<ReplicaId, boolean>;
+  readonly votes: LazyMap<ReplicaId, boolean>;
 
   /** Ticks since a leader's message, a granted vote or a campaign last restarted the timer. */
   electionElapsed: number;
@@ -172,7 +173,7 @@ export function newRaftState(config: RaftConfig): RaftState {
     confState: initial.confState,
     confIndex: initial.appliedIndex,
     progress: new Map(),
-    votes: new Map(),
+    votes: new LazyMap(),
     electionElapsed: 0,
     heartbeatElapsed: 0,
     randomizedElectionTicks: config.electionTicks,

@@ -1,5 +1,6 @@
 // The state that a partition keeps for its leader and its members.
 
+import { LazyMap } from '../../base/lazy-collections.ts';
 import type { MembershipResult } from '../../ports/calls.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
@@ -26,7 +27,7 @@ export interface Membership {
     | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
     | undefined;
   /** How often in a row each peer denied what it had acknowledged to this leader, and when last. */
-  readonly denials: Map<NodeId, { readonly count: number; readonly tick: number }>;
+  readonly denials: LazyMap<NodeId, { readonly count: number; readonly tick: number }>;
 }
 
 export function newLeadership(): Leadership {
@@ -38,6 +39,6 @@ export function newMembership(): Membership {
     waits: new Waits(),
     readmissionCommitIndex: undefined,
     settling: undefined,
-    denials: new Map(),
+    denials: new LazyMap(),
   };
 }

@@ -2,6 +2,7 @@
 // `forwarded` (sent to the leader), or `pending` (appended at a known index and term).
 
 import { utf8Text } from '../../base/bytes.ts';
+import { LazyMap } from '../../base/lazy-collections.ts';
 import type { MembershipResult } from '../../ports/calls.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
@@ -96,7 +97,7 @@ export interface Proposals {
   /** Appended but not applied yet, ascending by first index. */
   pending: Proposal[];
   /** Forwarded to the leader and not answered yet, by request id. */
-  readonly forwarded: Map<number, Proposal>;
+  readonly forwarded: LazyMap<number, Proposal>;
   /** Number of entries in the three places. */
   entries: number;
   bytes: number;
@@ -105,7 +106,7 @@ export interface Proposals {
 }
 
 export function newProposals(): Proposals {
-  return { queue: [], pending: [], forwarded: new Map(), entries: 0, bytes: 0, systemCount: 0 };
+  return { queue: [], pending: [], forwarded: new LazyMap(), entries: 0, bytes: 0, systemCount: 0 };
 }
 
 const noData = new Uint8Array(0);

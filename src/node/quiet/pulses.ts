@@ -8,7 +8,7 @@ import type { ReplicaId } from '../../raft/types.ts';
 import { type Host, isCrowded } from '../host.ts';
 import { takesCalls } from '../peer-calls/calling.ts';
 import { guard, scheduleTurn } from '../turns.ts';
-import { handleNotice, wake } from './sleeping.ts';
+import { dismissFollower, handleNotice, wake } from './sleeping.ts';
 import { type Link, type LinkState, type Notice, newLink } from './state.ts';
 
 /** Pulses per election timeout while there are no notices. */
@@ -122,8 +122,8 @@ function wakeDependents(host: Host, link: Link): void {
     const { raft, quiet } = partition;
     const leader = quiet.sleep?.leader;
     if (leader === raft.id && raft.progress.has(replicaId)) {
-      // Its next review lets it sleep on if the others are a quorum.
       if (link.state === 'down') guard(host, partition, () => reportSilent(raft, replicaId));
+      if (link.state === 'down' && isCrowded(host)) dismissFollower(partition, link);
       else wake(host, partition);
     } else if (leader === replicaId) {
       wake(host, partition);

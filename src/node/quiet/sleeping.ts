@@ -44,6 +44,13 @@ export function wake(host: Host, partition: Partition): void {
   watch(host, partition);
 }
 
+/** Ends the sleep of one follower. The leader's next review lets it sleep on if the others are a quorum. */
+export function dismissFollower({ id, quiet }: Partition, link: Link): void {
+  if (quiet.sleep === undefined) return;
+  notify(link, id, undefined);
+  quiet.sleep = { ...quiet.sleep, partners: quiet.sleep.partners.filter((each) => each !== link) };
+}
+
 /** A partner that campaigns is awake, even if its notice has not arrived. Other candidates wake nobody. */
 export function noteCandidate(host: Host, partition: Partition, candidate: ReplicaId): void {
   const partners = partition.quiet.sleep?.partners ?? [];

@@ -41,7 +41,7 @@ export type LinkState = 'up' | 'down' | 'unsupported';
 export interface Link {
   readonly peer: NodeId;
   readonly replicaId: ReplicaId;
-  /** Invariant: `up` while a replica sleeps as this peer's follower. */
+  /** Invariant: the partners of sleeping replicas are `up`. */
   state: LinkState;
   /** Of the peer's last pulse: the start that sent it, when it came, and whether the peer heard this start. */
   startedAt: Timestamp;

@@ -1,5 +1,6 @@
 // The state that a partition keeps for snapshots, checkpoints and log retention.
 
+import { LazySet } from '../../base/lazy-collections.ts';
 import type { SnapshotWriter } from '../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../ports/transport.ts';
 import type { InstallSnapshot, LogIndex, Snapshot } from '../../raft/types.ts';
@@ -17,7 +18,7 @@ export interface Snapshots {
   /** The newest stored snapshot; followers that need compacted entries get it. */
   latest: Snapshot | undefined;
   /** Names of this partition's complete snapshots in the store. */
-  readonly names: Set<string>;
+  readonly names: LazySet<string>;
   /** Names of snapshots that are being sent or restored, one element per user. */
   readonly holds: string[];
   /** Settles when the snapshot in progress is stored or abandoned. */
@@ -44,7 +45,7 @@ const resolved = Promise.resolve();
 export function newSnapshots(latest: Snapshot | undefined): Snapshots {
   return {
     latest,
-    names: new Set(),
+    names: new LazySet(),
     holds: [],
     taking: undefined,
     isCheckpointDue: false,
@@ -123,7 +124,7 @@ export interface Mark {
 
 /** How much of the log is kept, and why. */
 export interface Retention {
-  readonly holds: Set<Hold>;
+  readonly holds: LazySet<Hold>;
   /** Size of the entries applied since the start, as `entryBytes` computes it. */
   appliedBytes: number;
   /**
@@ -138,7 +139,7 @@ export interface Retention {
 
 export function newRetention(compactedIndex: LogIndex): Retention {
   return {
-    holds: new Set(),
+    holds: new LazySet(),
     appliedBytes: 0,
     marks: [{ index: compactedIndex, bytes: 0 }],
     allowedIndex: compactedIndex,
