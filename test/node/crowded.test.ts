@@ -7,7 +7,7 @@ import { uncrowdedPartitionsMax } from '../../src/node/host.ts';
 import { campaignsMax, lonelyCampaignsMax } from '../../src/node/loop/campaigns.ts';
 import { massEventsMax } from '../../src/node/mass-events.ts';
 import { electionMs, nodeCluster, type Seat, testSettings, text } from '../support/node-cluster.ts';
-import { assertSettles } from '../support/quiet-cluster.ts';
+import { assertSettles, talking } from '../support/quiet-cluster.ts';
 
 const partitions = uncrowdedPartitionsMax;
 
@@ -86,4 +86,18 @@ test('a crowded node campaigns from its first tick on, and slowly while it hears
   await cluster.run(3.5 * testSettings.tickMs);
   const campaigning = node.status().partitions.filter(({ role }) => role === 'preCandidate');
   assert.equal(campaigning.length, 3 * lonelyCampaignsMax);
+});
+
+test('a silent node is replaced soon after one election timeout, and the partitions that it followed sleep on', async () => {
+  await using cluster = nodeCluster({ partitions });
+  await cluster.openAll();
+  await assertSettles(cluster);
+  const node = cluster.node('a');
+  const lost = node.partitionIds().filter((id) => id > 0 && node.leaderOf(id) === 'c');
+  assert.ok(lost.length > 0);
+  cluster.seat('c').clock?.pause();
+  assert.deepEqual(await talking(cluster, 1.5 * electionMs), lost);
+  for (const id of lost) assert.match(node.leaderOf(id) ?? '', /[ab]/);
+  cluster.seat('c').clock?.resume();
+  await assertSettles(cluster);
 });
