@@ -6,7 +6,7 @@ import type { Timer } from '../ports/clock.ts';
 import { successors, transferLeadership } from '../raft/raft.ts';
 import { Role } from '../raft/types.ts';
 import { failCallers } from './failure.ts';
-import { type Host, nowMs } from './host.ts';
+import { type Host, isCrowded, nowMs } from './host.ts';
 import { flushLazyHardStates, writerIdle } from './loop/storage-writer.ts';
 import type { Partition } from './partition.ts';
 import { failCalls } from './peer-calls/calling.ts';
@@ -16,6 +16,8 @@ import { endSnapshotServes } from './snapshots/snapshot-serving.ts';
 import { guard, markDirty } from './turns.ts';
 
 const pollMs = 5;
+/** Transfers at a time. Thousands of elections at once would block the peers until they lose their own leaderships. */
+export const transfersMax = 256;
 /**
  * Time limit of each step: accepted writes, running state machines, the disk, and closing the store.
  */
@@ -113,13 +115,17 @@ async function handLeadershipOver(host: Host, partitions: readonly Partition[]):
         isVoterReachable(host, partition),
     );
   await until(host, 2 * tickMs * electionTicks, () => {
-    for (const partition of led()) {
+    const rest = led();
+    let transferCount = rest.filter(({ raft }) => raft.transferee !== undefined).length;
+    for (const partition of rest) {
+      if (transferCount >= transfersMax) break;
       const [successor] = successors(partition.raft);
       if (successor === undefined || partition.raft.transferee !== undefined) continue;
       guard(host, partition, () => transferLeadership(partition.raft, successor));
+      transferCount += 1;
       markDirty(host, partition);
     }
-    return led().length === 0 || host.failure !== undefined;
+    return rest.length === 0 || host.failure !== undefined;
   });
 }
 
@@ -136,7 +142,8 @@ async function until(host: Host, timeoutMs: number, isDone: () => boolean): Prom
   const deadlineMs = nowMs(host) + timeoutMs;
   while (!isDone() && nowMs(host) < deadlineMs) {
     await new Promise<void>((resolve) => {
-      host.settings.clock.setTimer(pollMs, resolve);
+      // Each look goes over all partitions.
+      host.settings.clock.setTimer(isCrowded(host) ? 5 * pollMs : pollMs, resolve);
     });
   }
 }

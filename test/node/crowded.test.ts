@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import { transfersMax } from '../../src/node/closing.ts';
 import { uncrowdedPartitionsMax } from '../../src/node/host.ts';
 import { campaignsMax, lonelyCampaignsMax } from '../../src/node/loop/campaigns.ts';
 import { massEventsMax } from '../../src/node/mass-events.ts';
@@ -100,4 +101,19 @@ test('a silent node is replaced soon after one election timeout, and the partiti
   for (const id of lost) assert.match(node.leaderOf(id) ?? '', /[ab]/);
   cluster.seat('c').clock?.resume();
   await assertSettles(cluster);
+});
+
+test('a node that closes hands its leaderships over in portions', async () => {
+  await using cluster = nodeCluster({ nodes: 2, partitions: transfersMax + 10 });
+  await cluster.drive(
+    Promise.all([cluster.begin('a'), cluster.begin('b', { electionPriority: 0 })]),
+  );
+  await assertSettles(cluster, 'ab');
+  const node = cluster.node('b');
+  const ledCount = (): number => node.partitionIds().filter((id) => node.isLeader(id)).length;
+  const closed = cluster.node('a').close();
+  await cluster.run(1);
+  assert.equal(ledCount(), transfersMax);
+  await cluster.drive(closed);
+  assert.equal(ledCount(), node.partitionIds().length);
 });
