@@ -4,6 +4,7 @@
 import { type ChildProcess, execFileSync, fork } from 'node:child_process';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.ts';
 import type { Endpoint, NodeId } from '../../src/index.ts';
 import { type SecurityKind, securityOf, type TransportKind } from './network-choice.ts';
@@ -14,7 +15,7 @@ const nodeIds: readonly NodeId[] = ['a', 'b', 'c'];
 const answerMsMax = 60_000;
 const startAttemptsMax = 3;
 
-const sourceEntry = join(import.meta.dirname, 'cluster-node.ts');
+const sourceEntry = fileURLToPath(new URL('./cluster-node.ts', import.meta.url));
 
 /** Compiles the program of the nodes. Run as TypeScript, it takes time and memory that users do not pay. */
 export function compiledEntry(directory: string): string {
