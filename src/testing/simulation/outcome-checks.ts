@@ -1,7 +1,6 @@
 // What is checked when a run is over: what callers were told against what took effect, the history against the model,
 // and that a healed cluster comes to rest: one leader per partition, equal replicas, new writes (liveness).
 
-import { isSleepless } from './sleep-checks.ts';
 import { isSystemType } from '../../node/apply/system-types.ts';
 import { crashReportOf } from '../../node/crash-reports/crash-report.ts';
 import { replayCrashReport } from '../../node/crash-reports/crash-report-replay.ts';
@@ -17,6 +16,7 @@ import { type Clients, checkAcknowledged, writeName } from './clients.ts';
 import { fleetUnrest } from './fleet/rest.ts';
 import { rangesUnrest } from './ranges/rest.ts';
 import { partitionRecord } from './safety.ts';
+import { isSleepless } from './sleep-checks.ts';
 import { ViolationError } from './violation.ts';
 import { type Life, openLives, partitionIds, type Unrest, type World } from './world.ts';
 
