@@ -320,7 +320,7 @@ export interface KommanderNode extends AsyncDisposable, PartitionMethods, Balanc
    * that stay, and the others are removed.
    *
    * A new voter is a learner until it has caught up; in the step that
-   * gives it its vote, the voter that it replaces is removed. The system partition is changed last. Any node of the
+   * gives it its vote, the voter that it replaces is removed. A call for all partitions keeps their placements. Any node of the
    * cluster takes the call, with or without replicas. After an interruption, the same call continues where the partitions
    * are then; a change that somebody else has begun is waited for.
    *

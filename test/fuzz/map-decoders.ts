@@ -5,6 +5,7 @@ import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
 import { writeTopic } from '../../src/node/routing/remote.ts';
+import { requestCodec } from '../../src/server/key-value-requests.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 function described<Value>(
@@ -38,6 +39,10 @@ const data = Uint8Array.of(1, 2, 3);
 
 export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map]),
+  described('key-value-request', requestCodec, [
+    { kind: 'value', key: 'a/b' },
+    { kind: 'keys', prefix: 'a', after: 'a/b', before: undefined, limit: 9 },
+  ]),
   described('map-command', mapCommandCodec, commands),
   described(
     'range-step',

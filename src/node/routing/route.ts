@@ -2,6 +2,7 @@
 // leader.
 
 import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
+import { isEverywhere } from '../../cluster/partition-map.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkedKey, checkedRead, checkedWrite, type WriteArguments } from '../arguments.ts';
 import { badArgument } from '../bad-argument.ts';
@@ -86,5 +87,8 @@ export async function query(
 /** A replica that is on its way out takes no more: it might never learn the outcome. */
 export function isServedHere(host: Host, partition: Partition): boolean {
   if (isStaying(partition.raft, partition.raft.id)) return true;
-  return awaitedParent(host, partition) !== undefined || earlierMember(host) !== undefined;
+  // A node that has got the parent after its split would wait in vain for a placed partition.
+  const isComing =
+    isEverywhere(host.map, partition.id) && awaitedParent(host, partition) !== undefined;
+  return isComing || earlierMember(host) !== undefined;
 }
