@@ -4,6 +4,7 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { noticesCodec } from '../../src/node/quiet/pulses.ts';
 import { writeTopic } from '../../src/node/routing/remote.ts';
 import { requestCodec } from '../../src/server/key-value-requests.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
@@ -42,6 +43,12 @@ export const mapDecoders: readonly Decoder[] = [
   described('key-value-request', requestCodec, [
     { kind: 'value', key: 'a/b' },
     { kind: 'keys', prefix: 'a', after: 'a/b', before: undefined, limit: 9 },
+  ]),
+  described('sleep-notices', noticesCodec, [
+    [
+      { number: 1, partitionId: 7, asleepAt: { term: 2, index: 9 } },
+      { number: 2, partitionId: 8, asleepAt: undefined },
+    ],
   ]),
   described('map-command', mapCommandCodec, commands),
   described(

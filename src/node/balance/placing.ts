@@ -132,13 +132,22 @@ export async function placedGoal(call: Call, goal: Goal): Promise<Goal> {
   const { host } = call;
   if (goal.roles.size === 0 || policyOf(host).isBalancing === undefined) return goal;
   const { nodes, votes } = await findNodes(call);
+  const { raft } = partitionOf(host, 0);
+  const firstVoters = nodesOf(host, raft.confState.voters);
+  // Another call may take a node's vote meanwhile. That node must not replace anybody then.
+  const isDemoted = ({ nodeId }: PlacedNode): boolean =>
+    !goal.roles.has(nodeId) &&
+    firstVoters.includes(nodeId) &&
+    !nodesOf(host, raft.confState.voters).includes(nodeId);
   // A choice stands while its facts do, so that the steps are those of the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const rolesIn = ({ partitionId, voters, learners }: Found): Goal['roles'] => {
     const placement = host.map.entries.get(partitionId)?.placement;
     if (placement === undefined || isEverywhere(host.map, partitionId)) return goal.roles;
-    const present = nodes.map((node) => asOfNow(host, node, goal.roles));
-    const facts = `${voters} ${learners} ${present.map(({ state }) => state)}`;
+    const present = nodes.map((node) =>
+      asOfNow(host, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
+    );
+    const facts = `${voters} ${learners} ${present.map(({ state, role }) => state + role)}`;
     const before = choices.get(partitionId);
     if (before?.facts === facts) return before.roles;
     const partition = { ...demandOf(host.map.policy, placement), partitionId, voters, learners };

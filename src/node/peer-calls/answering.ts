@@ -13,7 +13,7 @@ import { queryTopic, transferTopic, writeTopic } from '../routing/remote.ts';
 import { scheduleTurn } from '../turns.ts';
 import { type Topic, unavailable } from './calling.ts';
 
-export const topics: readonly Topic<unknown, unknown>[] = [
+const topics: readonly Topic<unknown, unknown>[] = [
   ...[writeTopic, queryTopic, transferTopic],
   ...[commitTopic, mapTopic, mapVersionTopic],
   ...[stepTopic, replicaTopic, snapshotTopic],
