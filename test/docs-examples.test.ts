@@ -28,6 +28,7 @@ declare global {
   type CommittedEntry = kommander.CommittedEntry;
   type LogIndex = number;
   type SnapshotBytes = kommander.SnapshotBytes;
+  type KeyRange = kommander.KeyRange;
   type SnapshotData = kommander.SnapshotData;
   const options: kommander.NodeOptions;
   const node: kommander.KommanderNode;

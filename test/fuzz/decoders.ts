@@ -34,6 +34,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'server/written-file.ts#readWrittenText':
     'reads a file in one of three encodings; src/base/written-text.test.ts',
   'testing/simulation/disk-rows.ts#decodeLog': 'of the simulated disk, which nobody else writes',
+  'testing/simulation/ways.ts#readBy': 'not from bytes: a read of a simulated client',
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
   'wal/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',

@@ -88,7 +88,7 @@ function sourcesOf(pattern: string, checking: readonly string[]): string {
 
 /** Options that no source reads: neither `settings.name` nor `{ name, … } = settings`. */
 function unread(names: readonly string[], source: string): string[] {
-  const holder = '(?:[sS]ettings|[oO]ptions|[cC]onfig)';
+  const holder = '(?:[sS]ettings|[oO]ptions|[cC]onfig|limits)';
   return names.filter((name) => {
     const isRead = new RegExp(`${holder}\\.${name}\\b`).test(source);
     const taking = `\\{[^{}]*\\b${name}\\b[^{}]*\\}(?: = |: )[\\w.]*${holder}\\b`;

@@ -38,6 +38,7 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
       ) => asked.push({ peer, lane, to: message.to }),
       flush: () => {},
     },
+    massEvents: new Map(),
     observe: () => {},
   } as unknown as Host;
   handOverAll(host);
