@@ -20,7 +20,7 @@ export interface FakeService extends KeyValueService {
   /** What the node was asked, in order. */
   readonly calls: FakeCall[];
   /** Makes every call fail until `heal`. */
-  fail(error: Error): void;
+  readonly fail: (error: Error) => void;
   heal(): void;
   /** Makes calls wait until the returned function is called. */
   hold(): () => void;

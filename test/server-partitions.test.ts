@@ -35,7 +35,8 @@ test('a node without a replica of a partition', async (t) => {
     servers.open('a', flags),
   ]);
   const run = (line: string, exitCode = 0): Promise<string> => printed(url, line, exitCode);
-  const versionAfter = async (line: string): Promise<number> => JSON.parse(await run(line)).index;
+  const versionAfter = async (line: string): Promise<number> =>
+    (JSON.parse(await run(line)) as { index: number }).index;
   await eventually('b is ready', () => isReady(url));
   await run('members remove b --partitions 1');
 
@@ -133,7 +134,7 @@ test('tables say which partitions did not answer, and a node with no replica can
 });
 
 function holdOnly({ node }: FakeService, partitionId: number | undefined): void {
-  const { status } = node;
+  const status = node.status.bind(node);
   node.status = (page) => {
     const { partitions, ...rest } = status(page);
     return {

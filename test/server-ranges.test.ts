@@ -27,10 +27,10 @@ interface Store {
   readonly machines: ReadonlyMap<number, KeyValueMachine>;
   /** Name and reason. */
   readonly events: string[];
-  put(keys: readonly string[], bytes?: number): Promise<unknown>;
+  readonly put: (keys: readonly string[], bytes?: number) => Promise<unknown>;
   /** Lets this many looks happen, each to its end. */
-  look(count?: number): Promise<void>;
-  finish<Result>(work: Promise<Result>): Promise<Result>;
+  readonly look: (count?: number) => Promise<void>;
+  readonly finish: <Result>(work: Promise<Result>) => Promise<Result>;
 }
 
 async function openStore(
@@ -68,7 +68,7 @@ async function openStore(
   const looks = { nowMs: 0, next: (): unknown => undefined };
   startResizing({
     ...{ node, machines, signal: t.signal, limits: { partitionsMin: 1, ...limits } },
-    observer: ({ name, fields }) => void events.push(`${name}: ${fields.reason}`),
+    observer: ({ name, fields }) => void events.push(`${name}: ${String(fields.reason)}`),
     clock: {
       monotonicMs: () => looks.nowMs,
       setTimer(_delayMs, next) {

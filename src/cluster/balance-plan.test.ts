@@ -21,7 +21,7 @@ function layoutOf(
   count: number,
   changesOf: (at: number) => Partial<LedPartition> = () => ({}),
 ): Layout {
-  const members = { voters: [...'abc'], learners: [], leader: 'a' };
+  const members = { voters: 'abc'.split(''), learners: [], leader: 'a' };
   const usual = { ...members, factor: 3, labels: [], heat: 0, isFixed: false, left: [] };
   return {
     nodes: [...nodes].map((each) => (typeof each === 'string' ? node(each) : each)),
@@ -34,9 +34,10 @@ function layoutOf(
 }
 
 function randomLayout(seed: number, hasTrouble: boolean): Layout {
-  const { below } = seededRandom(seed);
+  const random = seededRandom(seed);
+  const below = (end: number): number => random.below(end);
   const isOdd = (): boolean => hasTrouble && below(4) === 0;
-  const nodeIds = [...'abcdefg'].slice(0, 1 + below(7));
+  const nodeIds = 'abcdefg'.split('').slice(0, 1 + below(7));
   const zoneCount = below(5);
   const nodes = nodeIds.map((nodeId) => {
     const state = nodeStates[isOdd() ? below(5) : 0] ?? 'healthy';
@@ -136,7 +137,10 @@ test('two new nodes get their share of 64 partitions with the fewest copies, bus
   for (const heat of [0, 1]) {
     const end = settle(layoutOf('abcde', 64, () => ({ heat })));
     assert.equal(end.moves.filter(({ kind }) => kind === 'replica').length, 2 * 38);
-    assert.deepEqual(leaderCounts(end).sort(), [12, 13, 13, 13, 13]);
+    assert.deepEqual(
+      leaderCounts(end).sort((a, b) => a - b),
+      [12, 13, 13, 13, 13],
+    );
   }
 });
 
@@ -149,7 +153,8 @@ test('busy partitions go to different nodes, and quiet ones even out the numbers
 });
 
 test('a load that varies by half in every sample soon moves nothing any more', () => {
-  const { unit } = seededRandom(1);
+  const random = seededRandom(1);
+  const unit = (): number => random.unit();
   let layout = layoutOf('abcde', 20);
   let loads: Heated[] = layout.partitions.map(() => ({ rates: undefined, heat: 0 }));
   const moveCounts = Array.from({ length: 300 }, () => {
@@ -193,7 +198,7 @@ test('an unfinished move is continued if it helps, and given up otherwise', () =
 });
 
 test('with factor 0, a partition gets the members of partition 0, and keeps other learners', () => {
-  const nodes = [...'abcd', node('e', { role: 'learner' }), node('f', { role: 'none' })];
+  const nodes = [...'abcd'.split(''), node('e', { role: 'learner' }), node('f', { role: 'none' })];
   assert.deepEqual(shown(layoutOf(nodes, 1, () => ({ factor: 0, learners: ['f'] }))), [
     '>d the number of its voters is 3 and should be 4',
     '>e e is a learner of the cluster',

@@ -35,7 +35,7 @@ test('a node lags only if it is much slower than most others, and noticeably so'
 
 test('three bad samples in a row begin a probation, which doubles with each relapse up to its limit', () => {
   const after = (health: Health, samples: string, now: number): Health =>
-    [...samples].reduce((each, sample) => nextHealth(each, sample === 'x', now), health);
+    samples.split('').reduce((each, sample) => nextHealth(each, sample === 'x', now), health);
   assert.deepEqual(after(goodHealth, 'xx.xx.', 0), goodHealth);
   let health = goodHealth;
   for (const probation of [60, 120, 240, 480, 960, 1_920, 3_840, 3_840]) {

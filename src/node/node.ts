@@ -226,7 +226,7 @@ function rejecting<Result>(call: () => Promise<Result>): Promise<Result> {
   try {
     return call();
   } catch (error) {
-    return Promise.reject(error);
+    return Promise.reject(error as Error);
   }
 }
 

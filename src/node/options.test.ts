@@ -251,7 +251,7 @@ test('an adapter is there, and neither a promise of one nor another object', () 
 });
 
 test('a zone and up to 16 labels are written like node ids, and balance is a boolean', () => {
-  const most = [...'abcdefghijklmnop'];
+  const most = 'abcdefghijklmnop'.split('');
   const given = options({ zone: 'eu-1', labels: most.toReversed(), balance: false });
   const { zone, labels, balance } = checkOptions(given);
   assert.deepEqual([zone, labels, balance], ['eu-1', most, false]);

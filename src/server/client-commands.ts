@@ -67,7 +67,7 @@ function pageQuery({ from, limit }: PageFlags): string {
   const count = integer('N', 0, partitionCountMax);
   if (from !== undefined) query.set('from', `${partitionIn(from, '--from')}`);
   if (limit !== undefined) query.set('limit', `${valueIn('--limit', limit, count)}`);
-  return query.size === 0 ? '' : `?${query}`;
+  return query.size === 0 ? '' : `?${query.toString()}`;
 }
 
 export function addCommand(program: Command, name: string, description: string): Command {

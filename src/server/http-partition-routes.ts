@@ -168,7 +168,7 @@ async function optionsOf<Fields extends v.ObjectEntries>(
     'body',
     type === 'strict_object'
       ? `the body must be a JSON object with no other fields than ${Object.keys(fields).join(', ')}`
-      : `"${path?.[0].key}" must be ${message}`,
+      : `"${String(path?.[0].key)}" must be ${message}`,
   );
 }
 

@@ -74,9 +74,9 @@ export function startResizing(context: ResizeContext): void {
   };
   const run = async (): Promise<void> => {
     await look(state).catch((error: unknown) => reportFailure(state, { error }));
-    if (!signal.aborted) timer = clock.setTimer(lookMs, run);
+    if (!signal.aborted) timer = clock.setTimer(lookMs, () => void run());
   };
-  let timer = clock.setTimer(lookMs, run);
+  let timer = clock.setTimer(lookMs, () => void run());
   signal.addEventListener('abort', () => timer.cancel());
 }
 

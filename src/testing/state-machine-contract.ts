@@ -292,7 +292,10 @@ function defineRanges(rule: Rule): void {
     async (bench) => {
       const source = await applied(bench, [bench.entries()]);
       const { machine } = source;
-      assert.ok(machine.snapshotRange && machine.restoreRange, 'it has both methods');
+      assert.ok(
+        machine.snapshotRange !== undefined && machine.restoreRange !== undefined,
+        'it has both methods',
+      );
       const whole = await source.state();
       const target = bench.trial();
       await restoreOf(target.machine, await bytesOfSnapshot(await machine.snapshotRange(upper)));

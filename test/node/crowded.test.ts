@@ -15,7 +15,7 @@ const partitions = uncrowdedPartitionsMax;
 /** What the node sends waits until the result is called. */
 function holdFrames(seat: Seat): () => void {
   const transport = must(seat.transport, 'the node runs');
-  const { send } = transport;
+  const send = transport.send.bind(transport);
   const held: Parameters<typeof send>[] = [];
   transport.send = (...call) => held.push(call) > 0;
   return () => {

@@ -43,7 +43,10 @@ test('callers on different nodes get different partitions, and the status has th
   const made = await cluster.drive(
     Promise.all(cluster.nodeIds.map((id) => cluster.node(id).createPartition())),
   );
-  assert.deepEqual(made.map(({ partitionId }) => partitionId).sort(), [2, 3, 4]);
+  assert.deepEqual(
+    made.map(({ partitionId }) => partitionId).sort((a, b) => a - b),
+    [2, 3, 4],
+  );
   const node = cluster.node('a');
   await cluster.drive(node.removePartition(2));
   const pages = [0, 3].map((fromPartition) => node.status({ fromPartition, limit: 2 }));

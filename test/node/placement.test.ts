@@ -26,7 +26,7 @@ async function zonedCluster(): Promise<CounterCluster> {
 
 test('a node that goes is replaced in its zone first, as planned, while the balancer is paused', async () => {
   await using cluster = await zonedCluster();
-  const staying = [...'abde'];
+  const staying = 'abde'.split('');
   const plan = await cluster.drive(cluster.node('d').setMembers(staying, { plan: true }));
   assert.deepEqual(
     plan.steps.map((step) => `${step.partitionId} ${step.voters.join('')}/${step.learners}`),

@@ -119,7 +119,7 @@ test('a wait in a sleeping partition ends at its deadline', async () => {
   ];
   const outcomes = await cluster.drive(Promise.allSettled(calls), 3 * electionMs);
   assert.deepEqual(
-    outcomes.map((outcome) => 'reason' in outcome && outcome.reason.code),
+    outcomes.map((outcome) => 'reason' in outcome && (outcome.reason as { code: string }).code),
     ['READ_TIMEOUT', 'TRANSFER_TIMEOUT'],
   );
 });

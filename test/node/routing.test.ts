@@ -36,7 +36,7 @@ test('writes and reads that are under way during a split are refused, on the lea
   const split = cluster.node('a').splitPartition(1, { at: key });
   await cluster.until(() => isGiving, 'the split is applied');
   const calls = cluster.nodeIds
-    .map(cluster.node)
+    .map((nodeId) => cluster.node(nodeId))
     .flatMap((node) => [
       assert.rejects(node.replicate(node.partitionOf(key), 'count', text(key)), moved),
       assert.rejects(node.read(1), moved),

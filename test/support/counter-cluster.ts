@@ -26,8 +26,8 @@ export function counters(): Counters {
     range: Pick<KeyRange, 'has'>,
     data: SnapshotData | undefined,
   ): Promise<void> => {
-    const given: [string, number][] =
-      data === undefined ? [] : JSON.parse(utf8Text(await data.bytes()));
+    const given =
+      data === undefined ? [] : (JSON.parse(utf8Text(await data.bytes())) as [string, number][]);
     for (const key of counts.keys()) if (range.has(key)) counts.delete(key);
     for (const [key, count] of given) counts.set(key, count);
   };
@@ -95,7 +95,7 @@ export async function counterCluster(
       let isOver = false;
       const writers = keys.map(async (key, at) => {
         while (!isOver) {
-          await count(nodeIds[at % nodeIds.length] ?? '', key).catch((error) =>
+          await count(nodeIds[at % nodeIds.length] ?? '', key).catch((error: unknown) =>
             failures.push(codeOf(error)),
           );
           await new Promise<void>((resolve) => cluster.time.setTimer(3 + (at % 5), resolve));

@@ -23,7 +23,7 @@ export async function talking(
 export async function assertSettles(cluster: NodeCluster, names = 'abc'): Promise<void> {
   await cluster.run(7 * electionMs);
   assert.deepEqual(await talking(cluster), []);
-  const [first = [], ...others] = [...names].map((name) =>
+  const [first = [], ...others] = names.split('').map((name) =>
     cluster
       .node(name)
       .status()

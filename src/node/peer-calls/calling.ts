@@ -84,7 +84,7 @@ function callSelf<Request, Response>(
       .finally(() => timer.cancel())
       .then(
         (response) => wait.succeed(response),
-        (error: Error) => wait.fail(error),
+        (error: unknown) => wait.fail(error as Error),
       );
   });
 }

@@ -38,11 +38,11 @@ function follower() {
       partitionId,
       asleepAt: { term: raft.currentTerm, index: raft.log.lastIndex },
     }),
-    hear(notices: readonly Notice[], fields: Partial<PulseItem> = {}) {
+    hear: (notices: readonly Notice[], fields: Partial<PulseItem> = {}) => {
       const pulse = { startedAt: 20, heardStartedAt: 50, receivedNumber: 0, ...fields };
       handlePulse(host, 'a', { kind: 'pulse', bytes: encode(noticesCodec, notices), ...pulse });
     },
-    told() {
+    told: () => {
       sendPulses(host);
       return sent.splice(0).flatMap(({ bytes }) => decode(noticesCodec, bytes));
     },

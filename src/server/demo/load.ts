@@ -114,10 +114,12 @@ export function startLoad(options: {
       await Promise.all(probes.map(insist));
       let isOver = false;
       const gaps = Promise.all(probes.map((probe) => watchGaps(probe, () => isOver)));
-      await change().finally(() => {
+      try {
+        await change();
+      } finally {
         isOver = true;
-        return gaps;
-      });
+        await gaps;
+      }
       return Math.max(...(await gaps));
     },
     async stop() {

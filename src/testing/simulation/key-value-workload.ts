@@ -58,7 +58,7 @@ function bytesOf(pairs: [string, string][]): Uint8Array {
 }
 
 async function pairsIn(data: SnapshotData): Promise<[string, string][]> {
-  return JSON.parse(utf8Text(await data.bytes()));
+  return JSON.parse(utf8Text(await data.bytes())) as [string, string][];
 }
 
 export interface KeyValueWorkloadOptions {

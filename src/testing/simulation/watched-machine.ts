@@ -247,7 +247,9 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       concurrentSnapshots: options.giving === 'concurrently',
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
-      ...(ledger?.query === undefined ? {} : { snapshotRange, restoreRange, query: ledger.query }),
+      ...(ledger?.query === undefined
+        ? {}
+        : { snapshotRange, restoreRange, query: ledger.query.bind(ledger) }),
     },
     inner: options.inner,
     ledger,
