@@ -226,7 +226,7 @@ function rejecting<Result>(call: () => Promise<Result>): Promise<Result> {
   try {
     return call();
   } catch (error) {
-    return Promise.reject(error as Error);
+    return Promise.reject(error instanceof Error ? error : new Error(String(error)));
   }
 }
 
