@@ -74,9 +74,11 @@ export function startResizing(context: ResizeContext): void {
   };
   const run = async (): Promise<void> => {
     await look(state).catch((error: unknown) => reportFailure(state, { error }));
-    if (!signal.aborted) timer = clock.setTimer(lookMs, () => void run());
+    if (!signal.aborted) timer = clock.setTimer(lookMs, onTimer);
   };
-  let timer = clock.setTimer(lookMs, () => void run());
+  // A look never rejects. Its promise lets the clock of a test wait for it.
+  const onTimer = (): unknown => run();
+  let timer = clock.setTimer(lookMs, onTimer);
   signal.addEventListener('abort', () => timer.cancel());
 }
 
