@@ -168,6 +168,11 @@ export function leaderNode(host: Host, partition: Partition): NodeId | undefined
   return leader === undefined ? undefined : host.nodeIds.get(leader);
 }
 
+/** Whether the replica leads, or has heard from its leader within an election timeout. */
+export function hearsLeader(host: Host, { raft }: Pick<Partition, 'raft'>): boolean {
+  return raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks;
+}
+
 function isTakingPart(host: Host, partition: Partition): boolean {
   if (partition.stopped !== undefined) return false;
   return host.state === 'running' || host.state === 'closing';

@@ -3,7 +3,7 @@
 
 import { hasReady, isCampaignDue, shrink, tick } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
-import { type Host, isCrowded, nowMs } from '../host.ts';
+import { type Host, hearsLeader, isCrowded, nowMs } from '../host.ts';
 import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
 import { hasReplica, type Partition } from '../partition.ts';
@@ -81,6 +81,6 @@ function needsTimer(host: Host, partition: Partition): boolean {
   if (host.dirty.has(partition) || !partition.pages.isEmpty()) return true;
   if (isWaiting) return false;
   // Without a replica: it must stop looking led, and `ranges/releasing.ts` must find what it can free.
-  if (raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks) return true;
+  if (hearsLeader(host, { raft })) return true;
   return raft.log.lastIndex > 0 && machine?.snapshot !== undefined && !ranging.applied.isReleased;
 }

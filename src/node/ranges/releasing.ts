@@ -10,7 +10,7 @@ import { lastTerm, termAt } from '../../raft/log.ts';
 import { compactLog, leaveGroup } from '../../raft/raft.ts';
 import { emptyConfState } from '../../raft/types.ts';
 import { failCallers, failCallersOfRemoved } from '../failure.ts';
-import type { Host } from '../host.ts';
+import { type Host, hearsLeader } from '../host.ts';
 import { refreshMap } from '../map/committing.ts';
 import {
   backgroundCall,
@@ -63,10 +63,7 @@ export function releaseStrays(host: Host): void {
 
 /** Whether this node has a replica that leads, or hears from a leader. */
 export function isLed(host: Host, partition: Partition): boolean {
-  const { leader, electionElapsed } = partition.raft;
-  return (
-    hasReplica(partition) && leader !== undefined && electionElapsed < host.settings.electionTicks
-  );
+  return hasReplica(partition) && hearsLeader(host, partition);
 }
 
 function isStray(host: Host, partition: Partition): boolean {

@@ -7,7 +7,7 @@ import type { Endpoint } from '../../ports/transport.ts';
 import { Role } from '../../raft/types.ts';
 import { noteEndpoint, ownEndpoint } from '../formation/endpoints.ts';
 import { clusterIdOf } from '../formation/genesis-record.ts';
-import { type Host, partitionOf } from '../host.ts';
+import { type Host, hearsLeader, partitionOf } from '../host.ts';
 import { askNode, type Heard, type MemberAnswer } from '../joining/questions.ts';
 import { isFoundedTogether } from '../joining/search.ts';
 import { hearRoster } from './adoption.ts';
@@ -36,7 +36,7 @@ function followHints(host: Host, { endpoints }: Heard): void {
 
 function worthAsking(host: Host): Endpoint[] {
   const { raft } = partitionOf(host, 0);
-  const isLed = raft.leader !== undefined && raft.electionElapsed < host.settings.electionTicks;
+  const isLed = hearsLeader(host, { raft });
   const isInformed = isLed || raft.role === Role.leader;
   const isIdle = isInformed && host.reachable.size === host.replicaIds.size - 1;
   const isDue = host.tickCount % (idleElections * host.settings.electionTicks) === 0;
