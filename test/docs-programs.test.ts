@@ -1,7 +1,7 @@
 // The programs of the documentation run. In `docs/guides` a fence ```ts run is code that runs: all of them on one page are
 // one program, in their order, and the page's ```text output fences are what it prints. A fence ```ts file=NAME is a file
-// that a test of its own runs. (```sh run is docs-commands.test.ts's matter.) They use the built package: `npm test` builds
-// first.
+// that a test of its own runs. (```sh run is docs-commands.test.ts's matter.) A guide has no other code. They use the built
+// package: `npm test` builds first.
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -24,7 +24,29 @@ import {
 } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 
-const pages = [...globSync('docs/guides/*.md', { cwd: root }).sort(), 'docs/reference/security.md'];
+const guides = globSync('docs/guides/**/*.md', { cwd: root }).sort();
+const pages = [...guides, 'docs/reference/security.md'];
+
+/** Guides with fragments that are compiled only. */
+const withFragments = /\/(?:backup|discovery|partitions|simulate-your-service|state-machines)\.md$/;
+/** Files of the guides that a test of their own runs. */
+const filesWithTest: readonly string[] = [
+  'docs/guides/first-service.md file=counter.ts',
+  'docs/guides/secure-a-cluster.md file=leader.mjs',
+];
+
+test('every example of the guides is run', () => {
+  const idle = guides
+    .filter((guide) => !withFragments.test(guide))
+    .flatMap((guide) =>
+      fencesOf(read(guide))
+        .filter(
+          ({ language, mark }) => /^(?:[jt]s|mjs|\w+script)$/.test(language) && mark !== 'run',
+        )
+        .map(({ mark }) => `${guide} ${mark}`),
+    );
+  assert.deepEqual(idle, filesWithTest);
+});
 
 for (const guide of pages) {
   const fences = fencesOf(read(guide));
@@ -38,7 +60,8 @@ for (const guide of pages) {
       const text = await withFreePorts(program.join('\n'));
       await writeFile(path.join(directory, 'program.ts'), text);
       const printed = await runProgram(directory, 'program.ts');
-      if (expected.length > 0) assert.equal(printed, expected.join(''));
+      // A program of tests prints a report with times; it has failed if one of them has.
+      if (!text.includes("'node:test'")) assert.equal(printed, expected.join(''));
     });
   });
 }
