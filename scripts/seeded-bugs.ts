@@ -5,6 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
+import type { SeededBug } from '../test/seeded-bugs/bug.ts';
 import { seededBugs } from '../test/seeded-bugs/catalogue.ts';
 import { findBug } from '../test/seeded-bugs/find.ts';
 import { fail } from './bootstrap.mjs';
@@ -37,7 +38,7 @@ for (const bug of seededBugs.filter(({ id }) => ids?.includes(id) ?? true)) {
   const known = await findBug(bug, bug.seed);
   const found = known ?? (await findBug(bug, 1, seedCount));
   if (found === undefined) missed.push(bug.id);
-  else if (values.write && known === undefined) writeSeed(bug.id, found.seed);
+  else if (values.write && known === undefined) writeSeed(bug, found.seed);
   const moved = known === undefined ? ` (no longer ${bug.seed})` : '';
   const outcome = found && `seed ${found.seed} of ${bug.profile}${moved}: ${found.rule}`;
   process.stdout.write(`${bug.id}: ${outcome ?? `not found in ${seedCount} seeds`}\n`);
@@ -45,8 +46,9 @@ for (const bug of seededBugs.filter(({ id }) => ids?.includes(id) ?? true)) {
 process.stdout.write(`${missed.length} not found${missed.length > 0 ? `: ${missed}` : ''}\n`);
 process.exitCode = missed.length > 0 ? 1 : 0;
 
-function writeSeed(id: string, seed: number): void {
-  const file = new URL('../test/seeded-bugs/catalogue.ts', import.meta.url);
+function writeSeed({ id, model }: SeededBug, seed: number): void {
+  const name = model === undefined ? 'catalogue' : 'model-bugs';
+  const file = new URL(`../test/seeded-bugs/${name}.ts`, import.meta.url);
   const place = new RegExp(`(?<before>id: '${id}',.*?seed: )[\\d_]+`, 's');
   writeFileSync(file, readFileSync(file, 'utf8').replace(place, `$<before>${seed}`));
 }

@@ -16,13 +16,17 @@ import {
   newCoverage,
 } from '../src/testing/simulation/coverage.ts';
 import { keyValueProof } from '../src/testing/simulation/key-value-proof.ts';
+import type { Model } from '../src/testing/simulation/model.ts';
+import { type ModelSimulation, modelProof } from '../src/testing/simulation/model-play.ts';
 import { type ProfileName, profiles } from '../src/testing/simulation/profiles.ts';
 import { shrink } from '../src/testing/simulation/shrink.ts';
 import { type SimulationResult, simulate } from '../src/testing/simulation/simulate.ts';
+import { loadModel, modelNames } from '../test/support/models.ts';
 import { fail, note } from './bootstrap.mjs';
 
 const usage = `npm run sim -- [options]
   --profile NAME   ${Object.keys(profiles).join(', ')} (default quick)
+  --model NAME     ${modelNames.join(', ')}: checks that feature, by default in its first profile
   --seed S         the first seed (default 1)
   --seeds N        how many (default 100; 1 when a seed is given)
   --minutes M      ends after so many minutes of real time; without --seeds, seeds go on until then
@@ -40,7 +44,8 @@ const args = parsed(
   () =>
     parseArgs({
       options: {
-        profile: { type: 'string', default: 'quick' },
+        profile: { type: 'string' },
+        model: { type: 'string' },
         seed: { type: 'string' },
         seeds: { type: 'string' },
         minutes: { type: 'string' },
@@ -64,10 +69,12 @@ interface SeedOutcome {
   readonly stepCount: number;
   readonly isHistoryChecked: boolean | undefined;
   readonly coverage: Coverage;
+  readonly counts: ModelSimulation['counts'];
   readonly report: string | undefined;
 }
 
-const profile = profileOf(args.profile);
+const model = args.model === undefined ? undefined : await modelOf(args.model);
+const profile = profileOf(args.profile ?? model?.profiles[0] ?? 'quick');
 const firstSeed = args.seed === undefined ? 1 : whole('seed', args.seed, 0);
 const seedCount = seedCountOf();
 const endMs =
@@ -114,6 +121,7 @@ function seedCountOf(): number {
 async function lead(): Promise<void> {
   const jobs = whole('jobs', args.jobs);
   const sum = newCoverage();
+  const counts = new Map<string, number>();
   let nextSeed = firstSeed;
   let doneCount = 0;
   let stepCount = 0;
@@ -132,6 +140,8 @@ async function lead(): Promise<void> {
     stepCount += outcome.stepCount;
     if (outcome.isHistoryChecked === false) undecidedCount += 1;
     addCoverage(sum, outcome.coverage);
+    for (const [name, count] of Object.entries(outcome.counts))
+      counts.set(name, (counts.get(name) ?? 0) + count);
     if (outcome.report === undefined) return;
     failed.push(outcome.seed);
     process.stdout.write(`${outcome.report}\nrepeat it: ${commandOf(outcome.seed)}\n`);
@@ -143,8 +153,12 @@ async function lead(): Promise<void> {
     ),
   );
 
-  const missed = isLong(doneCount) ? promisesMissed(sum) : [];
+  const missed = isLong(doneCount) && model === undefined ? promisesMissed(sum) : [];
   if (args.coverage) process.stdout.write(`${coverageText(sum, profiles[profile].promises)}\n`);
+  for (const [name, count] of counts)
+    process.stdout.write(
+      `${String(count).padStart(9)}   ${name.padEnd(25)} ${model?.counters[name]}\n`,
+    );
   if (undecidedCount > 0) note(`${undecidedCount} histories were too hard to check in time`);
   if (args.shrink && failed[0] !== undefined) await shrinkAndTell(Math.min(...failed));
   if (missed.length > 0) note(`the profile ${profile} never reached: ${missed.join(', ')}`);
@@ -209,8 +223,9 @@ function work(): void {
 async function runSeed(seed: number): Promise<SeedOutcome> {
   presentSeed = seed;
   const trace = args.trace === undefined ? undefined : createWriteStream(args.trace);
+  const proof = proofOf(seed, overrides());
   const result = await simulate({
-    ...keyValueProof(seed, profile, overrides()),
+    ...proof,
     ...(trace === undefined
       ? {}
       : { record: { write: (line: string) => void trace.write(`${line}\n`) } }),
@@ -219,7 +234,12 @@ async function runSeed(seed: number): Promise<SeedOutcome> {
   if (result.digest !== undefined) note(`digest ${result.digest}`);
   if (args.evidence !== undefined) keepCrashReport(args.evidence, result);
   const { stepCount, isHistoryChecked, coverage, report } = result;
-  return { seed, stepCount, isHistoryChecked, coverage, report };
+  return { seed, stepCount, isHistoryChecked, coverage, counts: proof.counts, report };
+}
+
+function proofOf(seed: number, over: ReturnType<typeof overrides>): ModelSimulation {
+  if (model !== undefined) return modelProof(model, seed, profile, over);
+  return { ...keyValueProof(seed, profile, over), counts: {} };
 }
 
 function keepCrashReport(directory: string, { seed, evidence }: SimulationResult): void {
@@ -243,10 +263,7 @@ function overrides(): Parameters<typeof keyValueProof>[2] {
 
 async function shrinkAndTell(seed: number): Promise<void> {
   note(`making the run of seed ${seed} smaller`);
-  const smaller = await shrink(
-    (over) => keyValueProof(seed, profile, { ...overrides(), ...over }),
-    note,
-  );
+  const smaller = await shrink((over) => proofOf(seed, { ...overrides(), ...over }), note);
   process.stdout.write(`${smaller.report}\nrepeat it: ${commandOf(seed, smaller)}\n`);
 }
 
@@ -263,6 +280,7 @@ function commandOf(
   const operations = smaller.operationsMax ?? args.operations;
   return [
     `npm run sim -- --profile ${profile} --seed ${seed}`,
+    ...(args.model === undefined ? [] : [`--model ${args.model}`]),
     ...(durationMs === undefined ? [] : [`--duration ${durationMs}`]),
     ...(faults === undefined ? [] : [`--faults ${faults === '' ? 'none' : faults}`]),
     ...(operations === undefined ? [] : [`--operations ${operations}`]),
@@ -272,6 +290,11 @@ function commandOf(
 function profileOf(name: string): ProfileName {
   if (Object.hasOwn(profiles, name)) return name as ProfileName;
   return fail(`there is no profile "${name}": choose ${Object.keys(profiles).join(', ')}`);
+}
+
+function modelOf(name: string): Promise<Model> {
+  if (modelNames.includes(name)) return loadModel(name);
+  return fail(`there is no model "${name}": choose ${modelNames.join(', ')}`);
 }
 
 function listOf(text: string): number[] {

@@ -1,28 +1,8 @@
 // Known bugs that prove the simulator: each breaks one rule of Raft, of storage, membership, reads or ranges, and is found within
 // a few seeds of its profile. `npm run seeded-bugs` applies them to a copy of the sources, one at a time.
 
-import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
-import type { Change } from './change.ts';
-
-export interface SeededBug {
-  /** Kebab-case, unique. */
-  readonly id: string;
-  /** What is wrong then, in one sentence. */
-  readonly says: string;
-  /** The profile of the simulator that finds it. */
-  readonly profile: ProfileName;
-  /** A seed of it that finds the bug. A change of the sources may move it: `npm run seeded-bugs -- --write` finds another. */
-  readonly seed: number;
-  readonly places: readonly Place[];
-}
-
-/** Where something changes. Files may be moved: the function is looked for in all sources. */
-export interface Place {
-  readonly function: string;
-  /** Another function of the same file, where several files have a function of that name. */
-  readonly beside?: string;
-  readonly change: Change;
-}
+import type { SeededBug } from './bug.ts';
+import { modelBugs } from './model-bugs.ts';
 
 export const seededBugs: readonly SeededBug[] = [
   // Elections
@@ -497,4 +477,5 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'reviewLink', change: { without: 'wakeDependents' } }],
   },
+  ...modelBugs,
 ];

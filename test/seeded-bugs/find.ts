@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import path from 'node:path';
 import process from 'node:process';
 import { text } from 'node:stream/consumers';
-import type { SeededBug } from './catalogue.ts';
+import type { SeededBug } from './bug.ts';
 
 const root = path.dirname(path.dirname(import.meta.dirname));
 
@@ -19,13 +19,14 @@ export interface Finding {
 
 /** The first violation among `count` seeds from `firstSeed` on; undefined when there is none. */
 export async function findBug(
-  { id, profile }: SeededBug,
+  { id, profile, model }: SeededBug,
   firstSeed: number,
   count = 1,
 ): Promise<Finding | undefined> {
   const hook = path.join(import.meta.dirname, 'apply.ts');
   const seeds = ['--seed', `${firstSeed}`, '--seeds', `${count}`, '--duration', `${durationMs}`];
   const args = [`--import=${hook}`, 'scripts/sim.ts', '--profile', profile, ...seeds];
+  if (model !== undefined) args.push('--model', model);
   const child = spawn(process.execPath, args, {
     cwd: root,
     env: { ...process.env, KOMMANDER_SEEDED_BUG: id },

@@ -3,7 +3,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { must } from '../../src/base/assert.ts';
-import type { Place, SeededBug } from './catalogue.ts';
+import type { Place, SeededBug } from './bug.ts';
 import { changed, type FunctionIndex, functionsOf } from './change.ts';
 
 /** Every source file of the library but tests and what serves them, by its path from the project's root. */

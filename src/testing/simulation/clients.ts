@@ -90,9 +90,7 @@ export async function runClient(
   const thinkMs = oneOf(random, [20, 200, 1_000]);
   const home = oneOf(random, world.settings.nodeIds);
   for (let count = 0; count < world.settings.operationsMax && !world.isOver; count++) {
-    await pause(world, 1 + random.below(thinkMs));
-    const lullMs = world.lullUntilMs - world.time.monotonicMs();
-    if (lullMs > 0) await pause(world, lullMs);
+    await think(world, 1 + random.below(thinkMs));
     if (world.isOver) break;
     const operation = callUsers('workload.next', () => workload.next(random, client));
     checkOperation(world, operation);
@@ -390,6 +388,13 @@ function watchAnswer(
   return watch;
 }
 
-function pause(world: World, ms: number): Promise<void> {
+/** Waits before a client's next operation, and longer in a lull. */
+export async function think(world: World, ms: number): Promise<void> {
+  await pause(world, ms);
+  const lullMs = world.lullUntilMs - world.time.monotonicMs();
+  if (lullMs > 0) await pause(world, lullMs);
+}
+
+export function pause(world: World, ms: number): Promise<void> {
   return new Promise((resolve) => world.time.setTimer(ms, resolve));
 }

@@ -28,12 +28,10 @@ export async function heal(world: World, clients: Clients): Promise<void> {
     beginLife(world, seat);
   }
   // Clients give up after a while.
-  for (let i = 0; clients.busyCount > 0; i++) {
-    if (i > 1_000) throw new ViolationError('Every caller gets an answer', 'a client still waits');
-    await run(world, 100);
-  }
+  await waitFor(world, clients, 'a client');
   await recover(world);
   if (world.ranges?.isPlaced) await checkBalancer(world);
+  await world.play?.finish();
   await checkService(world);
   await recover(world);
   await checkEqualStates(world);
@@ -44,6 +42,18 @@ export async function heal(world: World, clients: Clients): Promise<void> {
 export async function run(world: World, ms: number): Promise<void> {
   await world.time.run(ms);
   if (world.violation !== undefined) throw world.violation;
+}
+
+/** Lets up to 100 seconds pass, until nobody of `group` is busy. @throws ViolationError */
+export async function waitFor(
+  world: World,
+  group: { readonly busyCount: number },
+  who: string,
+): Promise<void> {
+  for (let i = 0; group.busyCount > 0; i++) {
+    if (i > 1_000) throw new ViolationError('Every caller gets an answer', `${who} still waits`);
+    await run(world, 100);
+  }
 }
 
 /** The balancer finishes, and says so. Then it is paused: the last checks need members that stay. */

@@ -91,6 +91,7 @@ async function openLife(world: World, life: Life): Promise<void> {
   if (disk.takeTornFound()) world.coverage.tornTail += 1;
   life.host = host;
   life.node = nodeOf(host);
+  world.play?.opened(life);
 }
 
 function noteOpenFailed(world: World, life: Life, error: unknown): void {

@@ -28,12 +28,12 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
   const random = streamOf(settings.seed, `machine ${of}`);
   const { order } = partitionRecord(world.safety, partitionId);
   const store = storeOf(world, life, partitionId);
-  const inner = world.makeMachine(partitionId);
+  const inner = world.play?.machine(partitionId) ?? world.makeMachine(partitionId);
   const watched = watchedMachine({
     inner,
     ledger:
       world.ranges &&
-      newLedger(world.ranges, inner, {
+      newLedger(world, inner, {
         counted: (entry, count) => checkCounted(world, life, entry, count),
         forgets: () => checkForgetting(world, life, partitionId),
       }),

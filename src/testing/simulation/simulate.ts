@@ -46,7 +46,15 @@ import { checkSent, newSafety } from './safety.ts';
 import { segmentDisk } from './segment-disk.ts';
 import { checkTouched } from './step-checks.ts';
 import { asViolation, type ViolationError } from './violation.ts';
-import { endpointAt, newSeat, openLives, type Seat, seatOf, type World } from './world.ts';
+import {
+  endpointAt,
+  newSeat,
+  openLives,
+  type Play,
+  type Seat,
+  seatOf,
+  type World,
+} from './world.ts';
 
 export interface SimulationResult {
   readonly seed: number;
@@ -69,6 +77,11 @@ export interface SimulationResult {
   readonly digest: string | undefined;
 }
 
+/** What `modelProof` adds to the options. */
+export interface Played {
+  readonly play?: (world: World, clients: Clients) => Play;
+}
+
 /**
  * Runs one seed. Equal options give equal runs, whatever the machine, the Node.js version or the time of day.
  *
@@ -81,13 +94,14 @@ export async function simulate<Input, Output, Machine extends StateMachine>(
   return simulateAny(options as unknown as AnySimulationOptions);
 }
 
-async function simulateAny(options: AnySimulationOptions): Promise<SimulationResult> {
+async function simulateAny(options: AnySimulationOptions & Played): Promise<SimulationResult> {
   const settings = settingsOf(options);
   checkNodeSettings(settings);
   checkMachines(options, settings);
   const faults = planFaults(settings, options.onlyFaults);
   const clients = newClients();
   const world = newWorld(settings, options, clients);
+  world.play = options.play?.(world, clients);
   const { workload } = options;
   let isHistoryChecked: boolean | undefined;
   try {
@@ -95,7 +109,7 @@ async function simulateAny(options: AnySimulationOptions): Promise<SimulationRes
     await heal(world, clients);
     checkRecording(world);
     const { model } = options;
-    const isUnique = workload.isUnique === true;
+    const isUnique = workload.isUnique === true && !world.play?.hasMachine;
     checkOutcomes(world, clients, isUnique);
     if (model !== undefined) isHistoryChecked = checkHistory(world, clients, { model, isUnique });
   } catch (error) {
@@ -177,7 +191,9 @@ async function trouble(
       if (!world.isOver) happen(world, fault);
     });
   }
-  for (let client = 0; client < settings.clients; client++) {
+  world.play?.start();
+  const clientCount = world.play?.hasMachine ? 0 : settings.clients;
+  for (let client = 0; client < clientCount; client++) {
     runClient(world, clients, parts.workload, client).catch((error: unknown) => {
       world.violation ??= asViolation(error);
     });
@@ -282,6 +298,7 @@ function newWorld(
     members,
     fleet,
     ranges: settings.hasRanges ? newRanges(settings) : undefined,
+    play: undefined,
     random: streamOf(seed, 'world'),
     makeMachine: options.stateMachine,
     invariant: options.invariant,
@@ -292,7 +309,10 @@ function newWorld(
     disturb: (apart) => {
       if (!world.isOver) powerLossBehindSplit(world, disturbance, apart);
     },
-    rush: (many) => rush(world, clients, options.workload, many),
+    rush(many) {
+      world.play?.rush(many);
+      if (!world.play?.hasMachine) rush(world, clients, options.workload, many);
+    },
     momentListeners: new Set(),
     touched: new Set(),
     nextMoment: 1,

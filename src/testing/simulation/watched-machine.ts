@@ -29,7 +29,7 @@ import {
 import { type MachineWork, machineOnDisk } from './machine-on-disk.ts';
 import type { MachineStore } from './machine-store.ts';
 import type { ProcessClock } from './process-clock.ts';
-import type { Ledger } from './ranges/ledger.ts';
+import type { Ledger } from './ranges/state.ts';
 import { callUsers, ViolationError } from './violation.ts';
 
 export interface WatchedMachine {
@@ -247,9 +247,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       concurrentSnapshots: options.giving === 'concurrently',
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
-      ...(ledger?.query === undefined
-        ? {}
-        : { snapshotRange, restoreRange, query: ledger.query.bind(ledger) }),
+      ...(ledger === undefined ? {} : { snapshotRange, restoreRange }),
+      ...(inner.query === undefined ? {} : { query: inner.query.bind(inner) }),
     },
     inner: options.inner,
     ledger,

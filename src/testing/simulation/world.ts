@@ -7,7 +7,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { KommanderNode } from '../../node/api.ts';
 import type { Host } from '../../node/host.ts';
-import type { StateMachine } from '../../ports/state-machine.ts';
+import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../raft/types.ts';
@@ -138,6 +138,18 @@ export interface Rush {
   readonly countMax: number;
 }
 
+/** The part of a model in a run (`model-play.ts`). */
+export interface Play {
+  /** The model has a state machine of its own, so the workload is left out. */
+  readonly hasMachine: boolean;
+  machine(partitionId: PartitionId): StateMachine;
+  keyOf(entry: CommittedEntry): string;
+  start(): void;
+  opened(life: Life): void;
+  rush(rush: Rush): void;
+  finish(): Promise<void>;
+}
+
 export interface World {
   readonly settings: SimulationSettings;
   readonly time: VirtualClock;
@@ -152,6 +164,8 @@ export interface World {
   readonly fleet: Fleet | undefined;
   /** Undefined unless the partitions change in this run. */
   readonly ranges: Ranges | undefined;
+  /** Undefined without a model. */
+  play: Play | undefined;
   readonly random: Random;
   readonly makeMachine: (partitionId: PartitionId) => StateMachine;
   readonly invariant:

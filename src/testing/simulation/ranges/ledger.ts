@@ -3,7 +3,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { block, decode, encode, list, record, whole } from '../../../base/codec.ts';
-import { type Hashes, hashEnd } from '../../../cluster/hash-ranges.ts';
+import { type Hashes, hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
 import type {
   CommittedEntry,
   SnapshotBytes,
@@ -12,11 +12,8 @@ import type {
 } from '../../../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { contentOf } from '../applied-order.ts';
-import type { Counts, Ranges } from './state.ts';
-
-export interface Ledger extends StateMachine {
-  readonly counts: Counts;
-}
+import { rangesOf, type World } from '../world.ts';
+import type { Counts, Ledger } from './state.ts';
 
 export interface Count {
   readonly hash: number;
@@ -36,7 +33,9 @@ const stateCodec = record<{ readonly rows: readonly Count[]; readonly state: Uin
   state: block,
 });
 
-export function newLedger(ranges: Ranges, inner: StateMachine, listeners: LedgerListeners): Ledger {
+export function newLedger(world: World, inner: StateMachine, listeners: LedgerListeners): Ledger {
+  const ranges = rangesOf(world);
+  const play = world.play?.hasMachine ? world.play : undefined;
   const counts: Counts = new Map();
   let hasGivenRange = false;
 
@@ -60,10 +59,9 @@ export function newLedger(ranges: Ranges, inner: StateMachine, listeners: Ledger
     counts,
     apply(entries) {
       for (const entry of entries) {
-        const hash = must(
-          ranges.hashes.get(contentOf(entry.type, entry.data)),
-          'a client wrote it',
-        );
+        const hash = play
+          ? hashOfKey(play.keyOf(entry), ranges.map.keyRouting)
+          : must(ranges.hashes.get(contentOf(entry.type, entry.data)), 'a client wrote it');
         const count = (counts.get(hash) ?? 0) + 1;
         counts.set(hash, count);
         listeners.counted(entry, { hash, count });
@@ -86,6 +84,7 @@ export function newLedger(ranges: Ranges, inner: StateMachine, listeners: Ledger
       await inner.restoreRange?.(range, data && (await take(data)), sourceIndex);
     },
     query(request) {
+      if (play) return must(inner.query?.(request), 'the machine of the model answers queries');
       const query = must(ranges.queries[decode(whole, request)], 'a client asked it');
       return encode(whole, ranges.answers.push(query(inner)) - 1);
     },

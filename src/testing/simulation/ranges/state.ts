@@ -10,6 +10,11 @@ import { oneOf, type SimulationSettings, streamOf } from '../options.ts';
 /** How many writes each hash has had. */
 export type Counts = Map<number, number>;
 
+/** A state machine that counts the writes of each hash (`ledger.ts`). */
+export interface Ledger extends StateMachine {
+  readonly counts: Counts;
+}
+
 export interface Ranges {
   /** The newest one that any node has had. */
   map: PartitionMap;

@@ -1,0 +1,26 @@
+// What a seeded bug is: a change of the sources, and the run of the simulator that finds it.
+
+import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
+import type { Change } from './change.ts';
+
+export interface SeededBug {
+  /** Kebab-case, unique. */
+  readonly id: string;
+  /** What is wrong then, in one sentence. */
+  readonly says: string;
+  /** The profile of the simulator that finds it. */
+  readonly profile: ProfileName;
+  /** The model that runs in it, if any. */
+  readonly model?: string;
+  /** A seed of it that finds the bug. A change of the sources may move it: `npm run seeded-bugs -- --write` finds another. */
+  readonly seed: number;
+  readonly places: readonly Place[];
+}
+
+/** Where something changes. Files may be moved: the function is looked for in all sources. */
+export interface Place {
+  readonly function: string;
+  /** Another function of the same file, where several files have a function of that name. */
+  readonly beside?: string;
+  readonly change: Change;
+}
