@@ -42,6 +42,7 @@ export interface RouteContext {
   /** The text of the path's parameter, still percent-encoded. */
   readonly captured: string;
   readonly query: URLSearchParams | undefined;
+  readonly headers: HttpRequest['headers'];
   /** @throws BODY_TOO_LARGE, QUEUE_FULL or ABORTED */
   readonly readBody: ReadBody;
   /** Fires when the client is gone. */
@@ -158,14 +159,14 @@ export class RouteServer<Route extends BoundedRoute> {
     const { router, limits, authorize, answer } = this.#options;
     await authorize(request, readBody);
     const { path, query } = parseTarget(request.url);
-    const { method = '' } = request;
+    const { method = '', headers } = request;
     const { route, captured } = router(method, path);
     if (this.#requestCount > limits.requestsMax && !route.isForOperators) {
       const { requestsMax } = limits;
       const message = `more than ${requestsMax} requests are being worked on; nothing was written`;
       throw new KommanderError(message, { code: 'QUEUE_FULL', details: { requestsMax } });
     }
-    return await answer(route, { method, captured, query, readBody, signal });
+    return await answer(route, { method, captured, query, headers, readBody, signal });
   }
 
   #readBody(request: HttpRequest, bytesMax: number): Promise<Uint8Array> {
