@@ -74,7 +74,7 @@ function stepsOf(present: PartitionMembers, wishes: MemberWishes): MemberStep[] 
     step = nextMemberStep(members, wishes);
   }
   const problem = steps.length === 0 ? undefined : missingMajority(members.voters, wishes);
-  if (problem !== undefined) throw refused(present.partitionId, problem);
+  if (problem !== undefined) throw membersRefused(present.partitionId, problem);
   return steps;
 }
 
@@ -147,7 +147,7 @@ function wantedMembers(
   };
   const members = { voters: having('voter', voters), learners: having('learner', learners) };
   if (members.voters.length > 0) return members;
-  throw refused(
+  throw membersRefused(
     partitionId,
     `no voter would remain: its voters are ${voters.join(', ')}; make another node a voter in the same call`,
   );
@@ -185,7 +185,7 @@ function change(kind: MembershipChange['kind'], nodeId: NodeId): MembershipChang
   return { kind, nodeId };
 }
 
-function refused(partitionId: PartitionId, reason: string): KommanderError {
+export function membersRefused(partitionId: PartitionId, reason: string): KommanderError {
   return new KommanderError(`the members of partition ${partitionId} were not changed: ${reason}`, {
     code: 'MEMBERSHIP_REFUSED',
     details: { partitionId, reason },

@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { type Frame, Lane } from '../../src/ports/transport.ts';
 import { balanced, explained, hasty, placesOf, stepsOf } from '../support/balanced-cluster.ts';
-import { joinAll } from '../support/changing-cluster.ts';
+import { joinAll, rosterOf } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
 import { electionMs } from '../support/node-cluster.ts';
 
@@ -49,6 +50,51 @@ test('a removal waits for a node that is down rather than leave fewer voters', a
   assert.deepEqual(placesOf(cluster), ['abc/e', 'abc/e']);
 });
 
+test('a node that is demoted during a removal does not keep the place of the removed one', async () => {
+  await using cluster = await zonedCluster();
+  // Without a replica of partition 0, f does not see the demotion.
+  await joinAll(cluster, 'f');
+  await cluster.drive(cluster.node('a').setMembers({ f: 'none' }));
+  const isPlanned = (): boolean => rosterOf(cluster, 'f').includes('leaving');
+  cluster.network.dropWhen(
+    ({ from, frame }) =>
+      from === 'f' && isPlanned() && frame.items.some(({ kind }) => kind === 'propose'),
+  );
+  const removal = cluster.node('f').setMembers({ c: 'removed' });
+  await cluster.until(isPlanned, 'the removal has chosen e');
+  await cluster.drive(cluster.node('a').setMembers({ e: 'learner' }));
+  cluster.network.dropWhen(undefined);
+  const { partitions } = await cluster.drive(removal);
+  assert.deepEqual(placesOf(cluster), ['abd/e', 'abd/e']);
+  assert.deepEqual(
+    partitions.map(({ voters }) => voters.join('')),
+    ['abd', 'abd', 'abd'],
+  );
+});
+
+test('a partition that is created while a node joins gets that node too', async () => {
+  await using cluster = await counterCluster({
+    nodes: 4,
+    firstMembers: 3,
+    settings: { proposalTimeoutMs: 20_000 },
+  });
+  await cluster.makeLeader('a', 0);
+  const transport = cluster.seat('b').transport ?? assert.fail();
+  let late: Frame | undefined;
+  cluster.network.dropWhen(({ frame }) => {
+    const items = frame.items.filter((item) => item.kind === 'call' && item.topic === 'commit-map');
+    if (items.length > 0) late = { ...frame, items };
+    return items.length > 0;
+  });
+  const creation = cluster.node('b').createPartition();
+  await cluster.until(() => late !== undefined, 'the members are chosen');
+  cluster.network.dropWhen(undefined);
+  await joinAll(cluster, 'd');
+  transport.send('a', Lane.bulk, late ?? assert.fail());
+  assert.deepEqual((await cluster.drive(creation)).voters, ['a', 'b', 'c']);
+  assert.deepEqual(placesOf(cluster), ['abcd/', 'abcd/']);
+});
+
 test('new partitions go to the emptiest nodes that fit, and a read replica gets all that it may hold', async () => {
   await using cluster = await zonedCluster();
   const node = cluster.node('b');
@@ -73,7 +119,10 @@ test('a placement switches balancing on, which follows it and the roles in parti
   await cluster.drive(node.setPlacement(1, { labels: ['ssd'] }));
   await balanced(cluster);
   assert.deepEqual(placesOf(cluster), ['d/']);
-  assert.equal((await cluster.driveFailure(cluster.node('d').leave())).code, 'MEMBERSHIP_REFUSED');
+  await assert.rejects(cluster.drive(cluster.node('d').leave()), {
+    code: 'MEMBERSHIP_REFUSED',
+    message: /partition 1 .* with the labels ssd/,
+  });
   await cluster.drive(node.setMembers({ b: 'learner', c: 'none' }));
   await cluster.drive(node.setPlacement(1, {}));
   await balanced(cluster);

@@ -2,6 +2,7 @@
 // goes. This does not need the balancer, so it also works while that is paused.
 
 import { partitionBusy, partitionRefused } from '../../cluster/map-commands.ts';
+import { membersRefused } from '../../cluster/member-plan.ts';
 import { type FirstReplicas, isEverywhere, type Placement } from '../../cluster/partition-map.ts';
 import {
   addTo,
@@ -12,6 +13,7 @@ import {
   mayVote,
   type Nodes,
   type PlacedNode,
+  type PlacedPartition,
   placedRoles,
   roleIn,
   shouldLearn,
@@ -22,7 +24,13 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { badArgument } from '../bad-argument.ts';
 import { type Host, nodesOf, partitionOf } from '../host.ts';
 import { type Call, type Found, findMembers } from '../membership/leader-calls.ts';
-import { changePartitions, type Goal } from '../membership/partition-steps.ts';
+import {
+  changePartitions,
+  changeWithNewPartitions,
+  type Goal,
+  joinedSteps,
+  type PartitionSteps,
+} from '../membership/partition-steps.ts';
 import { areLabels, labelsRule } from '../options.ts';
 import { takesCalls } from '../peer-calls/calling.ts';
 import type { PlacementOptions } from './api.ts';
@@ -127,20 +135,26 @@ export async function addLatecomers(call: Call, partitionId: PartitionId): Promi
     await changePartitions(call, { partitions, roles, replicaIds: host.replicaIds });
 }
 
+interface PlacedGoal extends Goal {
+  /** The nodes that `rolesIn` has chosen as voters so far, although `roles` does not name them. */
+  readonly substitutes?: ReadonlySet<NodeId>;
+}
+
 /** Makes a goal for all partitions keep their placements. @throws NO_LEADER */
-export async function placedGoal(call: Call, goal: Goal): Promise<Goal> {
+export async function placedGoal(call: Call, goal: Goal): Promise<PlacedGoal> {
   const { host } = call;
   if (goal.roles.size === 0 || policyOf(host).isBalancing === undefined) return goal;
   const { nodes, votes } = await findNodes(call);
   const { raft } = partitionOf(host, 0);
   const firstVoters = nodesOf(host, raft.confState.voters);
-  // Another call may take a node's vote meanwhile. That node must not replace anybody then.
+  // Another call may take a node's vote meanwhile. What this node does not see in time, `changePlaced` corrects.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
     firstVoters.includes(nodeId) &&
     !nodesOf(host, raft.confState.voters).includes(nodeId);
   // A choice stands while its facts do, so that the steps are those of the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
+  const substitutes = new Set<NodeId>();
   const rolesIn = ({ partitionId, voters, learners }: Found): Goal['roles'] => {
     const placement = host.map.entries.get(partitionId)?.placement;
     if (placement === undefined || isEverywhere(host.map, partitionId)) return goal.roles;
@@ -152,14 +166,59 @@ export async function placedGoal(call: Call, goal: Goal): Promise<Goal> {
     if (before?.facts === facts) return before.roles;
     const partition = { ...demandOf(host.map.policy, placement), partitionId, voters, learners };
     const roles = placedRoles({ nodes: present, votes }, partition, goal.roles);
+    checkVoterRemains(partition, roles);
     const isNew = (nodeId: NodeId): boolean =>
       roles.get(nodeId) === 'voter' && !voters.includes(nodeId);
-    if (before === undefined) addTo(votes, [...roles.keys()].filter(isNew), 1);
+    const added = [...roles.keys()].filter(isNew);
+    if (before === undefined) addTo(votes, added, 1);
+    for (const nodeId of added) if (!goal.roles.has(nodeId)) substitutes.add(nodeId);
     choices.set(partitionId, { facts, roles });
     return roles;
   };
   const successors = nodes.filter((node) => canElect([node])).map(({ nodeId }) => nodeId);
-  return { ...goal, rolesIn, successors, isSystemFirst: true };
+  return { ...goal, rolesIn, successors, substitutes, isSystemFirst: true };
+}
+
+/** @throws MEMBERSHIP_REFUSED the last voters with the partition's labels would go */
+function checkVoterRemains(
+  { partitionId, voters, labels }: PlacedPartition,
+  roles: Goal['roles'],
+): void {
+  const remains =
+    voters.some((nodeId) => !roles.has(nodeId)) || [...roles.values()].includes('voter');
+  if (remains || labels.length === 0) return;
+  throw membersRefused(
+    partitionId,
+    `it needs a voting node with the labels ${labels.join(', ')} to replace ${voters.join(', ')}; add such a node, or change the partition's placement`,
+  );
+}
+
+/**
+ * Makes the steps to a goal for all partitions, then replaces the substitutes that another call has demoted meanwhile. That
+ * call changes partition 0 first: either that shows here afterwards, or it finds their new votes itself. Every round names
+ * more nodes, so there is at most one per node.
+ *
+ * @throws as `changePartitions`
+ */
+export async function changePlaced(call: Call, first: PlacedGoal): Promise<PartitionSteps> {
+  const { host } = call;
+  const isPlaced = (id: PartitionId): boolean =>
+    host.map.entries.has(id) && !isEverywhere(host.map, id);
+  const rounds = [await changeWithNewPartitions(call, first)];
+  for (let goal = first; (goal.substitutes?.size ?? 0) > 0; ) {
+    const demoted = (await findNodes(call)).nodes
+      .filter(({ nodeId, role }) => role !== 'voter' && goal.substitutes?.has(nodeId))
+      .map(({ nodeId, role }) => [nodeId, role] as const);
+    if (demoted.length === 0) break;
+    const partitions = [...host.partitions.values()].filter(({ id }) => isPlaced(id));
+    goal = await placedGoal(call, {
+      ...goal,
+      partitions,
+      roles: new Map([...goal.roles, ...demoted]),
+    });
+    rounds.push(await changeWithNewPartitions(call, goal, isPlaced));
+  }
+  return joinedSteps(rounds);
 }
 
 /** Nodes may fail or begin to leave during a long call. The call itself waits for those that it names to join. */

@@ -114,9 +114,15 @@ export async function changeWithNewPartitions(
     const rest = partitionIdsOf(host.map).filter((id) => !done.has(id) && isMeant(id));
     partitions = rest.map((id) => partitionOf(host, id));
   }
+  return joinedSteps(rounds);
+}
+
+/** The steps of all rounds, and the last members of each partition. */
+export function joinedSteps(rounds: readonly PartitionSteps[]): PartitionSteps {
+  const members = rounds.flatMap((each) => each.partitions);
   return {
     steps: rounds.flatMap((each) => each.steps),
-    partitions: rounds.flatMap((each) => each.partitions),
+    partitions: [...new Map(members.map((each) => [each.partitionId, each])).values()],
   };
 }
 

@@ -16,18 +16,13 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { SetMembersResult } from '../api.ts';
 import { badArgument } from '../bad-argument.ts';
-import { placedGoal } from '../balance/placing.ts';
+import { changePlaced, placedGoal } from '../balance/placing.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { refreshMap } from '../map/committing.ts';
 import { checkUpgraded, commitRoster, refreshRoster } from '../roster/committing.ts';
 import type { WaitLimits } from '../wait.ts';
 import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
-import {
-  changePartitions,
-  changeWithNewPartitions,
-  type Goal,
-  planPartitions,
-} from './partition-steps.ts';
+import { changePartitions, type Goal, planPartitions } from './partition-steps.ts';
 
 export interface SetMembersCall extends WaitLimits {
   readonly wanted: unknown;
@@ -80,7 +75,7 @@ export async function setMembers(host: Host, request: SetMembersCall): Promise<S
     await awaitJoins(call, roles);
     const marked = await markLeaving(call, roles, leaving);
     const leavingVersion = marked.length === 0 ? undefined : host.roster.version;
-    const change = isForAll ? changeWithNewPartitions : changePartitions;
+    const change = isForAll ? changePlaced : changePartitions;
     const made = await change(call, { ...goal, leavingVersion });
     await dropLeaving(call, marked);
     return { ...made, removed };
