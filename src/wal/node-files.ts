@@ -16,7 +16,7 @@ import { lockStore, type StoreLock } from './store-lock.ts';
 
 /** Buffers in one system call. */
 const partsMax = 512;
-/** Longer writes run in the thread pool. */
+/** Bytes that are written to a file in a row on the calling thread. The next write runs in the thread pool, so others get a turn. */
 const inlineBytesMax = 1_048_576;
 
 /** If recent syncs take longer than this on average, they run in the thread pool. */
@@ -95,7 +95,12 @@ function filesIn(
       return openStoredFile(join(path, name), flags, sync);
     },
     rename: (from, to) => rename(join(path, from), join(path, to)),
-    remove: (name) => rm(join(path, name), { force: true }),
+    async remove(name) {
+      const file = join(path, name);
+      // On a busy node, every call of the thread pool waits for a whole turn of the event loop.
+      if (fs.lstatSync(file, { throwIfNoEntry: false }) !== undefined)
+        await rm(file, { force: true });
+    },
     syncNames: () => syncDirectory(path),
   };
 }
@@ -133,34 +138,43 @@ async function openStoredFile(
 ): Promise<StoredFile> {
   const fd = await openFile(path, flags, 0o600);
   const { size } = fs.fstatSync(fd);
+  let inlineBytes = 0;
+  const writeSome: WriteSome = async (parts, position) => {
+    inlineBytes += parts.reduce((sum, part) => sum + part.byteLength, 0);
+    if (inlineBytes <= inlineBytesMax) return fs.writevSync(fd, parts, position);
+    inlineBytes = 0;
+    return (await writev(fd, parts, position)).bytesWritten;
+  };
   return {
     byteLength: size,
     async write(parts, position) {
       let at = position;
       for (let from = 0; from < parts.length; from += partsMax) {
-        at = await writeAll(fd, parts.slice(from, from + partsMax), at);
+        at = await writeAll(writeSome, parts.slice(from, from + partsMax), at);
       }
     },
-    sync: () => sync(fd),
+    sync() {
+      inlineBytes = 0;
+      return sync(fd);
+    },
     read: (range, buffer) => readAll(fd, range, buffer),
     close: () => closeFile(fd),
   };
 }
 
+/** @returns how many bytes were written */
+type WriteSome = (parts: readonly Uint8Array[], position: number) => Promise<number>;
+
 /** @returns the position after the last byte */
 async function writeAll(
-  fd: number,
+  writeSome: WriteSome,
   parts: readonly Uint8Array[],
   position: number,
 ): Promise<number> {
   let at = position;
   let left = parts.filter((part) => part.byteLength > 0);
   while (left.length > 0) {
-    const byteLength = left.reduce((sum, part) => sum + part.byteLength, 0);
-    const written =
-      byteLength <= inlineBytesMax
-        ? fs.writevSync(fd, left, at)
-        : (await writev(fd, left, at)).bytesWritten;
+    const written = await writeSome(left, at);
     at += written;
     left = withoutFirst(left, written);
   }

@@ -1,8 +1,10 @@
 // The directory of a durable log store. Only its owner has access to it. The file `KOMMANDER` names the engine and the
 // version that wrote it, so that no engine mistakes the files of another one for an empty store.
 
+import { closeSync, fsync, openSync } from 'node:fs';
 import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import { promisify } from 'node:util';
 import { KommanderError } from '../base/errors.ts';
 import { isMissing, isOutOfSpace } from './files.ts';
 import { dataNamesIn } from './ignored-names.ts';
@@ -222,10 +224,11 @@ async function syncParents(path: string, firstMade: string): Promise<void> {
 export async function syncDirectory(path: string): Promise<void> {
   // Windows cannot open directories. NTFS journals their changes.
   if (process.platform === 'win32') return;
-  const directory = await open(path, 'r');
+  // Only the sync waits for the disk.
+  const fd = openSync(path, 'r');
   try {
-    await directory.sync();
+    await promisify(fsync)(fd);
   } finally {
-    await directory.close();
+    closeSync(fd);
   }
 }
