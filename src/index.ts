@@ -19,7 +19,6 @@ export type {
   MemberStep,
   NodeEvents,
   NodeListeners,
-  NodeOptions,
   NodeStatus,
   PartitionMembers,
   PartitionStatus,
@@ -55,6 +54,7 @@ export type {
   NodeLoad,
   PlacementOptions,
 } from './node/balance/api.ts';
+export type { TicketOptions, TicketResult, WriteOptions } from './node/call-types.ts';
 export {
   type CrashReport as EvidenceBundle,
   type CrashReportFailure as EvidenceFailure,
@@ -74,6 +74,7 @@ export {
   type EntryFacts,
   type NodeFacts,
 } from './node/inspection.ts';
+export type { OpenTicket } from './node/ledger/api.ts';
 export type {
   Hashes,
   KeyRouting,
@@ -85,6 +86,7 @@ export type {
   SplitOptions,
 } from './node/map/api.ts';
 export { openNode } from './node/node.ts';
+export type { NodeOptions } from './node/option-types.ts';
 export type { Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
 export { hashOfKey } from './node/routing/route.ts';
 export type {
@@ -110,6 +112,7 @@ export type {
   StoredSnapshot,
 } from './ports/snapshot-store.ts';
 export type {
+  Codec,
   CommittedEntry,
   KeyRange,
   SnapshotBytes,

@@ -132,7 +132,10 @@ export function fakeService(partitionCount = 2): FakeService {
 
   const node: KommanderNode = {
     nodeId: 'a',
-    replicate,
+    replicate: replicate as KommanderNode['replicate'],
+    commit: needsRealNode,
+    rollback: needsRealNode,
+    tickets: needsRealNode,
     checkpoint: async () => ({ index: 0, term: 0, timestamp: 0, result: undefined }),
     retain: (partitionId, fromIndex, owner) => ({
       ...{ partitionId, fromIndex, owner },
@@ -185,10 +188,14 @@ export function fakeService(partitionCount = 2): FakeService {
     partitionOf: (key) => 1 + (key.length % partitionCount),
     route: (key) => ({
       partitionId: node.partitionOf(key),
-      async replicate(type: string | readonly ProposalInput[], data?: unknown, options?: object) {
+      replicate: (async (
+        type: string | readonly ProposalInput[],
+        data?: unknown,
+        options?: object,
+      ) => {
         const partitionId = node.partitionOf(key);
         return { partitionId, ...(await replicate(partitionId, type, data, options)) };
-      },
+      }) as ReturnType<KommanderNode['route']>['replicate'],
       read: needsRealNode,
       query: (request, options) => node.query(node.partitionOf(key), request, options),
     }),

@@ -96,7 +96,10 @@ export function variant<Value extends { readonly kind: string }>(
   kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> },
 ): Codec<Value> {
   const tag = choice(Object.keys(kinds));
-  const fieldsOf = (kind: string): Codec<object> => record(kinds[kind as never] as object);
+  const codecs = new Map(
+    Object.entries(kinds).map(([kind, fields]) => [kind, record(fields as object)]),
+  );
+  const fieldsOf = (kind: string): Codec<object> => codecs.get(kind) as Codec<object>;
   return {
     write(writer, value) {
       tag.write(writer, value.kind);

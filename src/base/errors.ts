@@ -86,6 +86,46 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     true,
     'The connection or the leader was lost after the write was handed over. It may have committed.',
   ),
+  SESSION_EXPIRED: entry(
+    false,
+    true,
+    'The partition no longer knows whether this write took effect, and did not repeat it. Read the state to find out.',
+  ),
+  IDEMPOTENCY_KEY_REUSED: entry(
+    false,
+    false,
+    'The idempotency key was used for a write with other data. Nothing was written; use a new key or a higher sequence.',
+  ),
+  TOO_MANY_SESSIONS: entry(
+    true,
+    false,
+    'The partition remembers the maximum number of sessions. Nothing was written; wait until some expire, use fewer keys with sequences, or raise `sessionsMax`.',
+  ),
+  RESULT_UNAVAILABLE: entry(
+    false,
+    true,
+    'The write took effect once, at `details.index`, but this node does not have its result. Read the state instead.',
+  ),
+  TICKET_DECIDED: entry(
+    false,
+    false,
+    'The ticket was decided the other way; `details.decision` says how. A decision is final.',
+  ),
+  UNKNOWN_TICKET: entry(
+    false,
+    true,
+    'The ticket is not open, and no decision is remembered. Read the state to see whether it took effect.',
+  ),
+  TOO_MANY_TICKETS: entry(
+    true,
+    false,
+    'The partition has no room for another open ticket. Nothing was written; commit or roll back some.',
+  ),
+  UPGRADE_NEEDED: entry(
+    true,
+    false,
+    'The member `details.peer` runs, or may run, a version without this feature. Nothing was written; upgrade, start or remove that node.',
+  ),
   READ_TIMEOUT: entry(
     true,
     false,

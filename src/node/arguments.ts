@@ -5,7 +5,10 @@ import { listOf } from '../base/plain-object.ts';
 import type { ProposalInput, ReadOptions, ReplicateOptions, WaitOptions } from './api.ts';
 import { reservedPrefix } from './apply/system-types.ts';
 import { badArgument } from './bad-argument.ts';
+import type { WriteOptions } from './call-types.ts';
 import { type Host, nowMs } from './host.ts';
+import { commandsMax } from './ledger/entries.ts';
+import { checkedOnce, type Once } from './ledger/write-options.ts';
 import {
   copiedPayload,
   type OutgoingPayload,
@@ -21,13 +24,14 @@ export interface Write extends WaitLimits {
   readonly isBatch: boolean;
   readonly mayForward: boolean;
   readonly key: string | Uint8Array | undefined;
+  readonly once: Once | undefined;
 }
 
 /** A type and data, or a list of entries; then the options. */
 export type WriteArguments = [
   first: string | readonly ProposalInput[],
-  second?: Uint8Array | ReplicateOptions | undefined,
-  third?: ReplicateOptions | undefined,
+  second?: Uint8Array | WriteOptions | undefined,
+  third?: WriteOptions | undefined,
 ];
 
 /** @throws INVALID_ARGUMENT, RESERVED_TYPE, ENTRY_TOO_LARGE, NODE_CLOSED */
@@ -38,18 +42,22 @@ export function checkedWrite(
   third?: WriteArguments[2],
 ): Write {
   const isBatch = typeof first !== 'string';
-  const options = checkedOptions(isBatch ? (second as ReplicateOptions | undefined) : third);
+  const options = checkedOptions(isBatch ? (second as WriteOptions | undefined) : third);
   checkOpen(host);
-  const { deadlineMs, signal } = limitsOf(host, options);
+  const once = options === noOptions ? undefined : checkedOnce(options);
+  const { deadlineMs, signal } = limitsOf(host, options, once && retryingMs(host));
   const payloads = isBatch
     ? checkedBatch(host, first)
     : listOf(checkedPayload(host, first, second as Uint8Array));
   if (payloads.length > 1) checkBatchBytes(host, payloads);
+  if (once !== undefined && payloads.length > commandsMax)
+    throw badArgument('entries', `a write with a session has at most ${commandsMax}; split it`);
   return {
     payloads,
     isBatch,
     mayForward: options.forward ?? true,
     key: options.key,
+    once,
     deadlineMs,
     signal,
   };
@@ -128,6 +136,11 @@ export function limitsOf(
   const isTime = typeof timeoutMs === 'number' && timeoutMs >= 1 && timeoutMs <= 2_147_483_647;
   if (!isTime) throw badArgument('timeoutMs', timeoutMs);
   return { deadlineMs: nowMs(host) + timeoutMs, signal: signal ?? undefined };
+}
+
+/** The default time for all attempts of a request that may be repeated. */
+export function retryingMs({ settings }: Host): number {
+  return Math.min(6 * settings.proposalTimeoutMs, 2_147_483_647);
 }
 
 const noOptions = {};

@@ -22,6 +22,14 @@ export interface CommitResult {
    * What `apply` returned for the entry on this node. For a list of entries: an array with one result per entry.
    */
   readonly result: unknown;
+  /** For a write with a session: an earlier attempt took effect, and these are its position and its result. */
+  readonly repeated?: boolean;
+  /** With `autoCommit: false`: what `commit` and `rollback` take, on any node. There is no result yet. */
+  readonly ticket?: string;
+}
+
+export interface TicketResult extends CommitResult {
+  readonly ticket: string;
 }
 
 export interface WaitOptions {
@@ -41,6 +49,29 @@ export interface ReplicateOptions extends WaitOptions {
    * present map, which is right only if `partitionOf` was asked just before, with no `await` between.
    */
   readonly key?: string | Uint8Array;
+}
+
+export interface WriteOptions extends ReplicateOptions {
+  /**
+   * Repeats the write until its outcome is known. It takes effect at most once, and a list of entries as a whole. `timeoutMs`
+   * is then for all attempts, and six times `proposalTimeoutMs` by default. Concurrent writes may change their order.
+   */
+  readonly retry?: boolean;
+  /**
+   * 1 to 255 bytes that name this write. As `retry`, and other calls with this key, on any node, get the first result for
+   * at least `sessionMs`.
+   */
+  readonly idempotencyKey?: string;
+  /** Lets one key serve many writes, one after the other: each has a higher number (default 0). */
+  readonly sequence?: number;
+  /** With false, the entries are replicated as with `retry`, but take effect only when their ticket is committed. */
+  readonly autoCommit?: boolean;
+  /** Milliseconds until an open ticket is rolled back, 1 … 604_800_000 (default 60_000). */
+  readonly ticketMs?: number;
+}
+
+export interface TicketOptions extends WriteOptions {
+  readonly autoCommit: false;
 }
 
 export interface ReadOptions extends WaitOptions {

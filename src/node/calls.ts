@@ -12,7 +12,8 @@ import type { NodeSettings } from './options.ts';
 import type { Partition } from './partition.ts';
 import { noLeader } from './proposals/proposal-errors.ts';
 import { routedVersion } from './ranges/fence.ts';
-import { jsonOf, notOffered, queryHere, refused } from './requests.ts';
+import { notOffered, queryHere, refused } from './requests.ts';
+import { jsonOf } from './results.ts';
 
 /** @param node the public interface of `host` */
 export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {

@@ -24,6 +24,7 @@ import type { Backups } from './backup/state.ts';
 import type { BalanceWork } from './balance/state.ts';
 import type { EventHub } from './events.ts';
 import type { Genesis } from './formation/genesis-record.ts';
+import type { LedgerWork } from './ledger/state.ts';
 import type { MapWork } from './map/state.ts';
 import type { NodeSettings } from './options.ts';
 import type { Outbox } from './outbox.ts';
@@ -84,6 +85,10 @@ export interface Host {
   readonly mapWork: MapWork;
   readonly balance: BalanceWork;
   readonly peerCalls: PeerCalls;
+  readonly ledgerWork: LedgerWork;
+  /** The levels of the peers' releases, and the one that all members are known to have (`features.ts`). */
+  readonly peerLevels: Map<NodeId, number>;
+  clusterLevel: number;
   state: NodeState;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;

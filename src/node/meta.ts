@@ -22,6 +22,8 @@ export const metaKeys = {
   starts: 'member-starts',
   /** The last starts with this directory. */
   ownStarts: 'own-starts',
+  /** The level of release that all members are known to have (`features.ts`). */
+  clusterLevel: 'cluster-level',
   /** Not below any timestamp that this node has assigned to a stored entry. */
   clockFloor: 'clock-floor',
 } as const;

@@ -1,7 +1,7 @@
 // The public interface of a node. `opening.ts` opens it, and `closing.ts` closes it.
 
 import { withoutEffect } from '../base/errors.ts';
-import { partitionOfKey } from '../cluster/hash-ranges.ts';
+import { hashOfKey, partitionOfKey } from '../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
@@ -10,7 +10,6 @@ import { forgetLeader } from '../raft/raft.ts';
 import type {
   CommitResult,
   KommanderNode,
-  NodeOptions,
   ReadmissionResult,
   ReplicateOptions,
   SetMembersOptions,
@@ -31,20 +30,23 @@ import { badArgument } from './bad-argument.ts';
 import { balanceMethods } from './balance/balancer.ts';
 import { closeHost } from './closing.ts';
 import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
+import { writeOnce } from './ledger/sessions.ts';
+import { ticketMethods } from './ledger/tickets.ts';
 import { partitionMethods } from './map/changing.ts';
 import { submitLeaderWait, submitTransfer } from './membership/leadership.ts';
 import { membershipProposal } from './membership/membership.ts';
 import { readmissionOf, readmissionPayload, readmissionResult } from './membership/readmission.ts';
 import { setMembers } from './membership/set-members.ts';
 import { openHost } from './opening.ts';
+import type { NodeOptions } from './option-types.ts';
 import { hasReplica, type Partition } from './partition.ts';
 import { checkpointProposal, LocalOrigin, Proposal } from './proposals/proposal.ts';
 import { submitProposal } from './proposals/proposals.ts';
 import { partitionMoved, routedVersion } from './ranges/fence.ts';
 import { checkServing, readHere, writeHere } from './requests.ts';
 import { hasLeft } from './roster/adoption.ts';
-import { transferThere } from './routing/remote.ts';
-import { isServedHere, query, routeOf } from './routing/route.ts';
+import { isServedHere, transferThere } from './routing/remote.ts';
+import { query, routeOf } from './routing/route.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
 import { guard, markDirty } from './turns.ts';
@@ -73,7 +75,8 @@ export function nodeOf(host: Host): KommanderNode {
     nodeId: host.settings.nodeId,
     ...partitionMethods(host),
     ...balanceMethods(host),
-    replicate: (
+    ...ticketMethods(host),
+    replicate: ((
       partitionId: PartitionId,
       first: WriteArguments[0],
       second?: WriteArguments[1],
@@ -82,8 +85,12 @@ export function nodeOf(host: Host): KommanderNode {
       rejecting(() => {
         const write = checkedWrite(host, first, second, third);
         const partition = namedPartition(host, partitionId, write.key);
-        return writeHere(host, partition, write, routedVersion(host, partitionId));
-      }),
+        if (write.once === undefined)
+          return writeHere(host, partition, write, routedVersion(host, partitionId));
+        const hash =
+          write.key === undefined ? undefined : hashOfKey(write.key, host.map.keyRouting);
+        return writeOnce(host, write, { partitionId, hash });
+      })) as KommanderNode['replicate'],
     checkpoint: (partitionId, options) =>
       waiting<CommitResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
         submitProposal(host, partition, checkpointProposal(wait, forward)),

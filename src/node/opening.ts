@@ -11,7 +11,7 @@ import type { Discovery } from '../ports/discovery.ts';
 import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
 import { hybridClock } from '../time/hybrid-clock.ts';
 import { guardedTransport, guardedWal } from './adapters.ts';
-import type { KommanderNode, NodeListeners, NodeOptions } from './api.ts';
+import type { KommanderNode, NodeListeners } from './api.ts';
 import { newBackups } from './backup/state.ts';
 import { newBalanceWork } from './balance/state.ts';
 import { nodeCalls } from './calls.ts';
@@ -26,6 +26,7 @@ import {
 } from './formation/genesis-record.ts';
 import { encodeStarts, nextStart, storedStarts } from './formation/starts.ts';
 import { type Host, ownReplicaId } from './host.ts';
+import { newLedgerWork } from './ledger/state.ts';
 import { runTurn } from './loop/ready-loop.ts';
 import { startTimer } from './loop/ticker.ts';
 import { noteRetired } from './map/adoption.ts';
@@ -38,6 +39,7 @@ import {
   restoreAll,
   stopReplica,
 } from './opening-partitions.ts';
+import type { NodeOptions } from './option-types.ts';
 import { checkFixedNodes, checkOptions, type NodeSettings } from './options.ts';
 import { Outbox } from './outbox.ts';
 import { failUnsentCalls } from './peer-calls/calling.ts';
@@ -223,6 +225,9 @@ async function buildHost(
     mapWork: newMapWork(),
     balance: newBalanceWork(),
     peerCalls: new Map(),
+    ledgerWork: newLedgerWork(),
+    peerLevels: new Map(),
+    clusterLevel: decodeNumber(contents.meta.get(metaKeys.clusterLevel)),
     state: 'forming',
     isDrained: false,
     failure: undefined,

@@ -6,7 +6,7 @@ import { isKommanderError } from '../base/errors.ts';
 import { staticDiscovery } from '../discovery/static.ts';
 import { memoryNetwork } from '../transport/memory.ts';
 import { memoryWal } from '../wal/memory.ts';
-import type { NodeOptions } from './api.ts';
+import type { NodeOptions } from './option-types.ts';
 import { checkOptions, type NodeSettings } from './options.ts';
 
 const members = { a: '127.0.0.1:1', b: '127.0.0.1:2' };

@@ -17,8 +17,9 @@ import { priorityMax } from '../raft/state.ts';
 import { drawSeed } from '../time/seed.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { guardedClock } from './adapters.ts';
-import type { NodeListeners, NodeOptions } from './api.ts';
+import type { NodeListeners } from './api.ts';
 import { eventNames } from './events.ts';
+import type { NodeOptions } from './option-types.ts';
 
 interface Bounds {
   readonly min: number;
@@ -46,6 +47,8 @@ type NumericOption =
   | 'queuedEntriesMax'
   | 'queuedBytesMax'
   | 'proposalTimeoutMs'
+  | 'sessionMs'
+  | 'sessionsMax'
   | 'trailingEntries'
   | 'trailingBytes'
   | 'snapshotSendsMax'
@@ -71,6 +74,8 @@ const numericOptions: Readonly<Record<NumericOption, Bounds>> = {
   queuedEntriesMax: { min: 1, max: 10_000_000, byDefault: 65_536 },
   queuedBytesMax: { min: kib, max: 4_096 * mib, byDefault: 64 * mib },
   proposalTimeoutMs: { min: 1, max: 2_147_483_647, byDefault: 5_000 },
+  sessionMs: { min: 100, max: 2_147_483_647, byDefault: 300_000 },
+  sessionsMax: { min: 1, max: 1_000_000, byDefault: 100_000 },
   trailingEntries: { min: 0, max: 1_000_000_000, byDefault: 4_096 },
   trailingBytes: { min: 0, max: 1_048_576 * mib, byDefault: 64 * mib },
   snapshotSendsMax: { min: 1, max: 1_000, byDefault: 4 },

@@ -11,6 +11,7 @@ import type { TraceEvent } from '../raft/trace.ts';
 import { emptyConfState, emptyHardState, type ReplicaId, type Snapshot } from '../raft/types.ts';
 import type { LogPages } from './apply/log-pages.ts';
 import { type Applying, newApplying } from './apply/state.ts';
+import type { Ledger } from './ledger/state.ts';
 import type { Leadership, Membership } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
 import type { NodeSettings } from './options.ts';
@@ -18,7 +19,7 @@ import { newProposals, type Proposals } from './proposals/proposal.ts';
 import { newQuiet, type Quiet } from './quiet/state.ts';
 import { firstRangeState, newRanging, type Ranging } from './ranges/state.ts';
 import { newReads, type Reads } from './reads/state.ts';
-import type { SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
+import { machinePart, partOf, type SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
 import {
   type CheckpointCounts,
   newCheckpointCounts,
@@ -48,6 +49,7 @@ export interface Partition {
   readonly retention: Retention;
   readonly ranging: Ranging;
   readonly quiet: Quiet;
+  ledger: Ledger | undefined;
   /** Why this replica stopped; undefined while it runs. */
   stopped: KommanderError | undefined;
 }
@@ -140,6 +142,7 @@ export function openPartition(options: {
     retention: newRetention(stored.compactedIndex),
     ranging: newRanging(range, base.index),
     quiet: newQuiet(),
+    ledger: undefined,
     stopped: undefined,
   };
 }
@@ -185,7 +188,8 @@ function baseSnapshot(
   descriptor: SnapshotDescriptor | undefined,
   machine: StateMachine | undefined,
 ): Snapshot | undefined {
-  if (descriptor?.stored !== undefined) return snapshotOf(base);
+  const isWhole = machine === undefined || partOf(descriptor, machinePart) !== undefined;
+  if (descriptor?.stored !== undefined && isWhole) return snapshotOf(base);
   if (machine !== undefined || base.index === 0) return undefined;
   return snapshotOf({ ...base, data: undefined });
 }

@@ -118,20 +118,6 @@ async function answerOf(
   });
 }
 
-/**
- * The result as JSON, or undefined. An error in `toJSON` is ignored: the write is committed, and the caller must
- * learn that.
- */
-export function jsonOf(result: unknown): string | undefined {
-  // JSON.stringify would turn bytes into an object with one field per byte.
-  if (ArrayBuffer.isView(result)) return undefined;
-  try {
-    return JSON.stringify(result);
-  } catch {
-    return undefined;
-  }
-}
-
 export function notOffered(partitionId: number, what: string, method: string): KommanderError {
   return new KommanderError(
     `partition ${partitionId} does not support ${what} from clients: its state machine has no ${method}()`,

@@ -43,6 +43,12 @@ export interface KeyRange {
   has(key: string | Uint8Array): boolean;
 }
 
+/** Turns values into bytes and back. */
+export interface Codec<Value> {
+  encode(value: Value): Uint8Array;
+  decode(bytes: Uint8Array): Value;
+}
+
 export interface StateMachine {
   /**
    * Applies entries in order.
@@ -54,6 +60,11 @@ export interface StateMachine {
   apply(
     entries: readonly CommittedEntry[],
   ): readonly unknown[] | void | Promise<readonly unknown[] | void>;
+  /**
+   * How results other than `undefined` are kept for retries and sent to nodes without a replica. Default: a `Uint8Array` as it
+   * is, anything else as JSON.
+   */
+  readonly resultCodec?: Codec<unknown>;
   /**
    * The whole state after the last applied entry. Without this method the log cannot be compacted. No entries are applied
    * until the last piece is read, unless there is a single buffer or `concurrentSnapshots` is set. When the rest is not

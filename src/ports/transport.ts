@@ -149,6 +149,9 @@ export interface GenesisItem {
   readonly wantsAnswer?: boolean | undefined;
   /** The version of the sender's partition map. Versions that do not send it take no calls either. */
   readonly mapVersion?: number | undefined;
+  /** The level of the sender's release, and the one that it knows all members to have. Absent: 0. */
+  readonly level?: number | undefined;
+  readonly clusterLevel?: number | undefined;
 }
 
 /** A request that concerns the receiver as a node (node/peer-calls). */

@@ -162,6 +162,8 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     roster: Uint8Array.of(1, 3, 0, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
     wantsAnswer: true,
     mapVersion: 0,
+    level: 1,
+    clusterLevel: 0,
   },
   call: { kind: 'call', requestId: 10, topic: 'snapshot', bytes: Uint8Array.of(4) },
   callResponse: {

@@ -60,6 +60,6 @@ export const mapDecoders: readonly Decoder[] = [
     { partitionId: 1, rangeVersion: 2, timeoutMs: 5_000, entries: [{ type: 'put', data }] },
   ]),
   described('remote-result', writeTopic.response, [
-    { index: 9, term: 2, timestamp: 7, result: [data, { sold: [1] }, undefined] },
+    { index: 9, term: 2, timestamp: 7, result: [data, '{"sold":[1]}', ''] },
   ]),
 ];

@@ -7,7 +7,7 @@ import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import type { NodeOptions } from '../../src/node/api.ts';
+import type { NodeOptions } from '../../src/node/option-types.ts';
 import { checkOptions } from '../../src/node/options.ts';
 import { serveOptionTable } from '../../src/server/serve-options.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeOptions } from '../../src/node/api.ts';
+import type { NodeOptions } from '../../src/node/option-types.ts';
 import { encodeDescriptor } from '../../src/node/snapshots/snapshot-descriptor.ts';
 import type { Frame, Transport, TransportContext } from '../../src/ports/transport.ts';
 import { emptyConfState } from '../../src/raft/types.ts';

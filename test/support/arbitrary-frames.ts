@@ -207,6 +207,8 @@ export const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameIt
     complete: fc.boolean(),
     roster: fc.option(fc.uint8Array({ minLength: 1 }), { nil: undefined }),
     mapVersion: fc.option(number, { nil: undefined }),
+    level: fc.option(number, { nil: undefined }),
+    clusterLevel: fc.option(number, { nil: undefined }),
     wantsAnswer: fc.constantFrom(true, undefined),
     acceptances: fc.array(fc.record({ nodeId: text, nonce: text, replicaId: replica }), {
       maxLength: 3,

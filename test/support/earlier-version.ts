@@ -71,3 +71,16 @@ export function withoutMap(transport: Transport): Transport {
     },
   };
 }
+
+/** Sends what releases send that have no sessions. */
+export function withoutLevel(transport: Transport): Transport {
+  return {
+    ...transport,
+    send(peer, lane, { timestamp, items }, sent) {
+      const earlier = items.map((item) =>
+        item.kind === 'genesis' ? { ...item, level: undefined, clusterLevel: undefined } : item,
+      );
+      return transport.send(peer, lane, { timestamp, items: earlier }, sent);
+    },
+  };
+}

@@ -284,7 +284,14 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
   // Nodes of that time skip fields that they do not know.
   const known =
     said.kind === 'genesis'
-      ? { ...said, starts: undefined, roster: undefined, mapVersion: undefined }
+      ? {
+          ...said,
+          starts: undefined,
+          roster: undefined,
+          mapVersion: undefined,
+          level: undefined,
+          clusterLevel: undefined,
+        }
       : said;
   return isDeepStrictEqual(shownItems([known]), shownItems([recorded]));
 }

@@ -2,12 +2,6 @@
 // The entries of each `Ready` become a list of units; an asynchronous state machine delays the units after it. An
 // exception stops the replica (hazard 32), because skipping an entry would make it diverge silently.
 
-import { KommanderError } from '../../base/errors.ts';
-import { plainConstructor, type Unfinished } from '../../base/plain-object.ts';
-import { isThenable } from '../../base/thenables.ts';
-import type { Timestamp } from '../../ports/clock.ts';
-import type { CommittedEntry } from '../../ports/state-machine.ts';
-import type { PartitionId } from '../../ports/wal.ts';
 import { decodeConfChange } from '../../raft/conf-change.ts';
 import { applyConfChange, trimLog } from '../../raft/raft.ts';
 import type { StorageApply } from '../../raft/ready.ts';
@@ -17,24 +11,26 @@ import {
   type LogIndex,
   payloadOf,
   type Snapshot,
-  type Term,
 } from '../../raft/types.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import type { Host } from '../host.ts';
+import { restoreLedger } from '../ledger/replica.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
 import { hasReplica, type Partition } from '../partition.ts';
-import { decodePayload } from '../proposals/payload.ts';
+import { payloadType } from '../proposals/payload.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { firstRangeState } from '../ranges/state.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { releaseReads } from '../reads/reads.ts';
+import { takeCheckpoint } from '../snapshots/bases.ts';
 import { beginCheckpoint, countApplied, noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { restoreMachine } from '../snapshots/restoring.ts';
 import { descriptorOf, storedName } from '../snapshots/snapshot-descriptor.ts';
-import { takeCheckpoint, takeDueSnapshot } from '../snapshots/snapshots.ts';
+import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { releaseSnapshot } from '../snapshots/stored-snapshots.ts';
 import { markDirty, stepPartition } from '../turns.ts';
+import { deliverPlain, deliverWithLedger } from './delivery.ts';
 import type { ApplyUnit } from './state.ts';
 import { applySystemEntry, proposeGenesis } from './system-entries.ts';
 import { isSystemType, systemTypes } from './system-types.ts';
@@ -80,7 +76,8 @@ function specialUnit(entry: Entry): ApplyUnit | undefined {
   if (entry.kind === EntryKind.confChange) return { kind: 'confChange', entry };
   if (entry.start === entry.end) return { kind: 'empty', entry };
   if (!isSystemType(entry)) return undefined;
-  return { kind: 'system', entry, type: decodePayload(entry).type };
+  const type = payloadType(entry);
+  return type === systemTypes.ledger ? undefined : { kind: 'system', entry, type };
 }
 
 /** Executes the queued units until the queue is empty or a unit is asynchronous. */
@@ -142,37 +139,12 @@ function applyEntries(
   partition: Partition,
   committedEntries: readonly Entry[],
 ): Promise<void> | undefined {
-  const { machine } = partition;
-  const entries = skipAlreadyApplied(host, partition, committedEntries);
-  const last = entries.at(-1);
-  if (last === undefined) return undefined;
-  const hasListeners = host.events.has('entryReplicated') || host.events.has('entryRestored');
-  if (machine === undefined && !hasListeners) {
-    finish(host, partition, entries, undefined);
-    return undefined;
-  }
-  const committed = entries.map((entry) => committedEntry(partition, entry));
-  const settle = (results: readonly unknown[] | void): void => {
-    if (host.state === 'closed') return;
-    const checked = checkResults(partition, entries, results ?? undefined);
-    // Emit the entries before `finish`, which may emit `restoreFinished`.
-    if (hasListeners) emitEntries(host, committed);
-    partition.applying.machineIndex = last.index;
-    finish(host, partition, entries, checked);
-  };
-  let outcome: ReturnType<NonNullable<Partition['machine']>['apply']>;
-  try {
-    outcome = machine?.apply(committed);
-  } catch (error) {
-    throw applyFailed(partition, entries, error);
-  }
-  if (!isThenable(outcome)) {
-    settle(outcome);
-    return undefined;
-  }
-  return Promise.resolve(outcome).then(settle, (error: unknown) => {
-    throw applyFailed(partition, entries, error);
-  });
+  const hasLedger = committedEntries.some(isSystemType);
+  const entries = hasLedger
+    ? committedEntries
+    : skipAlreadyApplied(host, partition, committedEntries);
+  const deliver = hasLedger ? deliverWithLedger : deliverPlain;
+  return deliver(host, partition, entries, (results) => finish(host, partition, entries, results));
 }
 
 /** Skips the entries that a machine with its own store already has. */
@@ -187,48 +159,6 @@ function skipAlreadyApplied(
   const newer = entries.filter(({ index }) => index > machineIndex);
   finish(host, partition, entries.slice(0, entries.length - newer.length), undefined);
   return newer;
-}
-
-function committedEntry(partition: Partition, entry: Entry): CommittedEntry {
-  const { type, timestamp, data } = decodePayload(entry);
-  const { index, term } = entry;
-  const restored = index <= partition.applying.restoreThroughIndex;
-  return new PlainEntry(partition.id, index, term, timestamp, type, data, restored);
-}
-
-const PlainEntry = plainConstructor(function (
-  this: Unfinished<CommittedEntry>,
-  partitionId: PartitionId,
-  index: LogIndex,
-  term: Term,
-  timestamp: Timestamp,
-  type: string,
-  data: Uint8Array,
-  restored: boolean,
-) {
-  this.partitionId = partitionId;
-  this.index = index;
-  this.term = term;
-  this.timestamp = timestamp;
-  this.type = type;
-  this.data = data;
-  this.restored = restored;
-});
-
-function checkResults(
-  partition: Partition,
-  entries: readonly Entry[],
-  results: readonly unknown[] | undefined,
-): readonly unknown[] | undefined {
-  if (results === undefined || results.length === entries.length) return results;
-  const problem = `apply returned ${results.length} results for ${entries.length} entries; it must return one per entry, or nothing`;
-  throw applyFailed(partition, entries, new Error(problem));
-}
-
-function emitEntries(host: Host, committed: readonly CommittedEntry[]): void {
-  for (const entry of committed) {
-    host.events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
-  }
 }
 
 function applyMembership(host: Host, partition: Partition, entry: Entry): void {
@@ -279,6 +209,7 @@ async function restore(host: Host, partition: Partition, snapshot: Snapshot): Pr
   partition.applying.isRestoring = true;
   partition.ranging.applied = descriptorOf(snapshot.data)?.range ?? firstRangeState;
   partition.ranging.sinceIndex = snapshot.index;
+  await restoreLedger(host, partition, descriptorOf(snapshot.data));
   await restoreMachine(host, partition, snapshot);
   partition.applying.isRestoring = false;
   releaseSnapshot(host, partition, storedName(snapshot.data));
@@ -350,17 +281,4 @@ function shareOf(
   { min, max }: { readonly min: number; readonly max: number },
 ): number {
   return Math.min(max, Math.max(min, Math.floor(all / partitionCount)));
-}
-
-function applyFailed(
-  partition: Partition,
-  entries: readonly Entry[],
-  cause: unknown,
-): KommanderError {
-  const from = entries[0]?.index;
-  const to = entries.at(-1)?.index;
-  return new KommanderError(
-    `the state machine of partition ${partition.id} failed on entries ${from} to ${to}, and the replica stopped; fix the state machine, then restart the node`,
-    { code: 'APPLY_FAILED', details: { partitionId: partition.id, from, to }, cause },
-  );
 }

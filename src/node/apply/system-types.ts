@@ -19,6 +19,8 @@ export const systemTypes = {
   map: '_map',
   /** This partition's step in a split or merge: an encoded `RangeStep`. */
   range: '_range',
+  /** A step of a session or ticket: an encoded `LedgerEntry`. */
+  ledger: '_ledger',
   /**
    * A request to the leader for a membership change (`cluster/membership-changes.ts`). Never written to a log.
    */

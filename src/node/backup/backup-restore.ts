@@ -24,9 +24,9 @@ import {
   proposedEntry,
 } from '../../raft/types.ts';
 import { drawNonce } from '../../time/seed.ts';
-import type { NodeOptions } from '../api.ts';
 import { clusterIdOf, encodeGenesis, restoredGenesis } from '../formation/genesis-record.ts';
 import { encodeNumber, metaKeys } from '../meta.ts';
+import type { NodeOptions } from '../option-types.ts';
 import { checkMembers, type FirstMembers } from '../options.ts';
 import {
   decodeDescriptor,

@@ -3,6 +3,7 @@
 
 import { encodeRoster } from '../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../ports/transport.ts';
+import { ownLevel } from '../features.ts';
 import type { Host } from '../host.ts';
 import { scheduleTurn } from '../turns.ts';
 import { announcedAddresses } from './endpoints.ts';
@@ -28,6 +29,8 @@ export function sendGenesis(
     starts: knownStarts(host),
     roster: encodeRoster(host.roster),
     mapVersion: host.map.version,
+    level: ownLevel,
+    clusterLevel: host.clusterLevel,
     wantsAnswer: options?.wantsAnswer,
   });
   scheduleTurn(host);

@@ -8,6 +8,7 @@ import { Role } from '../../raft/types.ts';
 import { tickBalance } from '../balance/balancer.ts';
 import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
+import { tickLedgers } from '../ledger/expiry.ts';
 import { tickMap } from '../map/upkeep.ts';
 import { observeMassEvent, sumUpMassEvents } from '../mass-events.ts';
 import type { Partition } from '../partition.ts';
@@ -76,6 +77,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   tickRoster(host);
   tickMap(host);
   tickBalance(host, latenessMs);
+  tickLedgers(host);
   expireCalls(host);
   retryWrite(host);
   if (host.state === 'running' || host.state === 'closing') {

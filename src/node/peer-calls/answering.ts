@@ -6,6 +6,8 @@ import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
 import { backupTopics } from '../backup/remote-copies.ts';
 import { balanceTopics } from '../balance/balancer.ts';
 import type { Host } from '../host.ts';
+import { ledgerTopic } from '../ledger/asking.ts';
+import { ticketsTopic } from '../ledger/tickets.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from '../map/committing.ts';
 import { replicaTopic, stepTopic } from '../ranges/range-calls.ts';
 import { snapshotTopic } from '../ranges/screening.ts';
@@ -14,7 +16,7 @@ import { scheduleTurn } from '../turns.ts';
 import { type Topic, unavailable } from './calling.ts';
 
 const topics: readonly Topic<unknown, unknown>[] = [
-  ...[writeTopic, queryTopic, transferTopic],
+  ...[writeTopic, queryTopic, transferTopic, ledgerTopic, ticketsTopic],
   ...[commitTopic, mapTopic, mapVersionTopic],
   ...[stepTopic, replicaTopic, snapshotTopic],
   ...balanceTopics,

@@ -10,13 +10,14 @@ import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../port
 import type { PartitionId } from '../../ports/wal.ts';
 import { isReserved, systemTypes } from '../apply/system-types.ts';
 import type { Host } from '../host.ts';
+import { decodeLedgerRequest, type LedgerRequest } from '../ledger/entries.ts';
 import { answerMembers, decodeLeaderQuestion } from '../membership/members-answer.ts';
 import type { Partition } from '../partition.ts';
 import { partitionMoved } from '../ranges/fence.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
 import { scheduleTurn } from '../turns.ts';
 import { answerRefusal } from './forwarding.ts';
-import { outgoingPayloadFrom } from './payload.ts';
+import { type OutgoingPayload, outgoingPayloadFrom, typeText } from './payload.ts';
 import { Proposal } from './proposal.ts';
 import { diskFull, dropped, notLeader, outcomeUnknown } from './proposal-errors.ts';
 import { awaitApplied, refuse, release, submitProposal } from './proposals.ts';
@@ -32,13 +33,21 @@ export function handlePropose(
   const payloads = item.payloads.map(outgoingPayloadFrom);
   const isBatch = payloads.length > 1;
   const { rangeVersion } = item;
-  const proposal = new Proposal(payloads, { isBatch, mayForward: false, origin, rangeVersion });
+  const request = isBatch ? undefined : ledgerRequestIn(payloads[0]);
+  const proposal = new Proposal(payloads, {
+    isBatch,
+    mayForward: false,
+    origin,
+    rangeVersion,
+    request,
+  });
   try {
     if (partition.stopped !== undefined) throw partition.stopped;
     if (partition.raft.transferee !== undefined) {
       throw isDiskFull(host) ? diskFull(host, partition) : dropped(partition);
     }
-    checkForwarded(host, partition, proposal);
+    if (request === undefined) checkForwarded(host, partition, proposal);
+    else checkForwardedSizes(host, request.commands);
     if (proposal.systemType === systemTypes.members)
       answerMembers(
         host,
@@ -52,6 +61,15 @@ export function handlePropose(
     answerRefusal(host, partition, origin, error);
     scheduleTurn(host);
   }
+}
+
+/** @throws MalformedBytesError */
+function ledgerRequestIn(payload: OutgoingPayload | undefined): LedgerRequest | undefined {
+  if (payload === undefined || !isReserved(payload)) return undefined;
+  const { type, data } = payload;
+  return typeText(type, 0, type.byteLength) === systemTypes.ledger
+    ? decodeLedgerRequest(data)
+    : undefined;
 }
 
 /** Refuses a proposal for a partition that this node does not have yet, or no longer has. */
@@ -84,9 +102,17 @@ function checkForwarded(host: Host, partition: Partition, proposal: Proposal): v
       );
     }
   }
+  if (proposal.systemType === undefined) checkForwardedSizes(host, payloads);
+}
+
+/** @throws ENTRY_TOO_LARGE */
+export function checkForwardedSizes(
+  host: Host,
+  entries: readonly { readonly data: Uint8Array }[],
+): void {
   const { entryBytesMax } = host.settings;
-  const tooLong = payloads.find(({ data }) => data.byteLength > entryBytesMax);
-  if (tooLong === undefined || proposal.systemType !== undefined) return;
+  const tooLong = entries.find(({ data }) => data.byteLength > entryBytesMax);
+  if (tooLong === undefined) return;
   const bytes = tooLong.data.byteLength;
   throw new KommanderError(
     `the data has ${bytes} bytes, but the limit of the leader is ${entryBytesMax}; split it, or raise the limit on all nodes`,

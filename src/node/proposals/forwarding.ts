@@ -42,6 +42,9 @@ const forwardedErrors: ReadonlySet<ErrorCode> = new Set([
   'MEMBERSHIP_REFUSED',
   'PARTITION_MOVED',
   'PROPOSAL_DROPPED',
+  'TOO_MANY_SESSIONS',
+  'TOO_MANY_TICKETS',
+  'UPGRADE_NEEDED',
 ]);
 
 /**

@@ -132,6 +132,11 @@ export function decodePayload(entry: Entry): DecodedPayload {
   };
 }
 
+/** Decodes only the type. */
+export function payloadType(entry: Entry): string {
+  return typeText(entry.bytes, entry.start + 1, timestampPlace(entry));
+}
+
 /** Decodes only the timestamp. */
 export function payloadTimestamp(entry: Entry): Timestamp {
   return readUint53(entry.bytes, timestampPlace(entry));
@@ -160,7 +165,8 @@ export function typeBytes(type: string): Uint8Array {
   return bytes;
 }
 
-function typeText(bytes: Uint8Array, start: number, end: number): string {
+/** The type in `bytes[start, end)`, from the cache if possible. */
+export function typeText(bytes: Uint8Array, start: number, end: number): string {
   for (const known of knownTypes) if (matchesAt(known.bytes, bytes, start, end)) return known.text;
   const own = bytes.slice(start, end);
   const text = utf8Text(own);

@@ -8,6 +8,7 @@ import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
 import type { CommitResult } from '../api.ts';
 import { isReserved, systemTypes } from '../apply/system-types.ts';
+import type { Expiry, LedgerRequest } from '../ledger/entries.ts';
 import type { Wait } from '../wait.ts';
 import { OutgoingPayload, typeBytes } from './payload.ts';
 
@@ -45,6 +46,8 @@ interface Handling {
   readonly origin: ProposalOrigin;
   /** The version of the partition's range by which it was routed (default 0). */
   readonly rangeVersion?: number | undefined;
+  /** The decoded payload, if it is for the ledger. */
+  readonly request?: LedgerRequest | Expiry | undefined;
 }
 
 export class Proposal implements Handling {
@@ -58,6 +61,7 @@ export class Proposal implements Handling {
   readonly mayForward: boolean;
   readonly origin: ProposalOrigin;
   readonly rangeVersion: number;
+  readonly request: LedgerRequest | Expiry | undefined;
   /** The leader that it was forwarded to last. */
   forwardedTo: NodeId | undefined = undefined;
   /** Index of its first entry; 0 until it is appended. */
@@ -68,7 +72,7 @@ export class Proposal implements Handling {
 
   constructor(
     payloads: readonly OutgoingPayload[],
-    { isBatch, mayForward, origin, rangeVersion = 0 }: Handling,
+    { isBatch, mayForward, origin, rangeVersion = 0, request }: Handling,
   ) {
     let bytes = 0;
     for (const payload of payloads) bytes += payload.byteLength;
@@ -76,7 +80,13 @@ export class Proposal implements Handling {
     this.payloads = payloads;
     this.entryCount = payloads.length;
     this.bytes = bytes;
-    this.systemType = first !== undefined && isReserved(first) ? utf8Text(first.type) : undefined;
+    // The requests of sessions and tickets count as the application's writes.
+    const isOwn =
+      first !== undefined &&
+      isReserved(first) &&
+      (request === undefined || request.kind === 'expire');
+    this.request = request;
+    this.systemType = isOwn ? utf8Text(first.type) : undefined;
     this.isBatch = isBatch;
     this.mayForward = mayForward;
     this.origin = origin;

@@ -1,32 +1,25 @@
-// Writes, from the caller into the leader's log, and from the applied entry back to the caller. The entry that is applied at
+// Writes, from the caller into the leader's queue, and from the applied entry back to the caller. The entry that is applied at
 // a proposal's index decides its outcome: with the same term the write took effect, with another term it never will (§5.3,
 // log matching).
 
 import { must } from '../../base/assert.ts';
-import { KommanderError, withoutEffect } from '../../base/errors.ts';
+import { type KommanderError, withoutEffect } from '../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../base/plain-object.ts';
 import type { Timestamp } from '../../ports/clock.ts';
-import { layOutRun } from '../../ports/run.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { hasRoomFor, propose } from '../../raft/raft.ts';
-import type { ProposeOutcome } from '../../raft/replication.ts';
 import { type Entry, type LogIndex, Role, type Term } from '../../raft/types.ts';
 import type { CommitResult } from '../api.ts';
-import { systemTypes } from '../apply/system-types.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
-import { proposeMembershipChange } from '../membership/membership.ts';
 import type { Partition } from '../partition.ts';
-import { isFenced, partitionMoved, proposeStep } from '../ranges/fence.ts';
-import { stampedCheckpoint } from '../snapshots/retention.ts';
+import { partitionMoved } from '../ranges/fence.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
 import { markDirty } from '../turns.ts';
-import { answerAppended, answerRefusal, forward } from './forwarding.ts';
+import { answerRefusal, forward } from './forwarding.ts';
 import { type OutgoingPayload, payloadTimestamp } from './payload.ts';
 import type { Proposal } from './proposal.ts';
 import {
   cutShort,
   diskFull,
-  dropped,
   lost,
   neverTaken,
   notLeader,
@@ -34,7 +27,6 @@ import {
   queueFull,
   timedOut,
 } from './proposal-errors.ts';
-import { refusalOf } from './refusals.ts';
 
 /** Unfinished proposals of the library's own, in one partition, that need no room in its queue. */
 const systemProposalsMax = 16;
@@ -96,125 +88,9 @@ function count({ proposals }: Partition, proposal: Proposal): void {
   if (proposal.systemType !== undefined) proposals.systemCount += 1;
 }
 
-/** Appends what is queued to the leader's log, in runs of bounded size, as far as the uncommitted tail has room. */
-export function drainProposals(host: Host, partition: Partition): void {
-  const { raft, proposals } = partition;
-  if (proposals.queue.length === 0) return;
-  // During a transfer of leadership writes wait for the new leader.
-  if (raft.transferee !== undefined) return;
-  if (raft.role !== Role.leader) {
-    rerouteQueue(host, partition);
-    return;
-  }
-  if (isDiskFull(host)) {
-    refuseQueue(host, partition);
-    return;
-  }
-  while (proposals.queue.length > 0 && !isFenced(partition)) {
-    const { end, bytes } = firstBatch(host, partition);
-    if (!hasRoomFor(raft, bytes)) return;
-    appendBatch(host, partition, proposals.queue.slice(0, end));
-  }
-}
-
-function refuseQueue(host: Host, partition: Partition): void {
-  const refused = partition.proposals.queue;
-  partition.proposals.queue = [];
-  for (const proposal of refused) refuse(host, partition, proposal, diskFull(host, partition));
-}
-
-/** How many of the first proposals are encoded as one run. They are appended or refused together. */
-function firstBatch(
-  host: Host,
-  partition: Partition,
-): { readonly end: number; readonly bytes: number } {
-  let bytes = 0;
-  let end = 0;
-  const { queue } = partition.proposals;
-  const refusal = refusalOf(host, partition, queue[0] as Proposal);
-  for (const proposal of queue) {
-    if (refusalOf(host, partition, proposal) !== refusal) break;
-    const { systemType } = proposal;
-    const isAlone = systemType === systemTypes.membership || systemType === systemTypes.range;
-    if (end > 0 && (isAlone || bytes + proposal.bytes > host.settings.appendBytesMax)) break;
-    bytes += proposal.bytes;
-    end += 1;
-    if (isAlone) break;
-  }
-  return { end, bytes };
-}
-
-/**
- * Appends the first proposals of the queue. They stay in the queue until the core has taken them, so that each caller gets
- * exactly one answer even if this throws.
- */
-function appendBatch(host: Host, partition: Partition, batch: readonly Proposal[]): void {
-  const { raft, proposals } = partition;
-  const term = raft.currentTerm;
-  let index = raft.log.lastIndex + 1;
-  let refusal: KommanderError | undefined;
-  try {
-    if (append(host, partition, batch) === 'dropped') refusal = dropped(partition);
-  } catch (error) {
-    // The change was refused, and nothing was appended.
-    if (!(error instanceof KommanderError)) throw error;
-    refusal = error;
-  }
-  proposals.queue = proposals.queue.slice(batch.length);
-  for (const proposal of batch) {
-    if (isAbandoned(proposal)) {
-      release(partition, proposal);
-    } else if (refusal === undefined) {
-      notePosition(host, partition, proposal, index, term);
-      index += proposal.entryCount;
-    } else {
-      refuse(host, partition, proposal, refusal);
-    }
-  }
-}
-
-/** @throws MEMBERSHIP_REFUSED, INVALID_ARGUMENT, UNKNOWN_NODE, PARTITION_MOVED, PARTITION_BUSY */
-function append(host: Host, partition: Partition, batch: readonly Proposal[]): ProposeOutcome {
-  const payloads: OutgoingPayload[] = [];
-  for (const proposal of batch) {
-    if (isAbandoned(proposal)) continue;
-    const refusal = refusalOf(host, partition, proposal);
-    if (refusal !== undefined) throw refusal(partition.id);
-    if (proposal.systemType === systemTypes.range)
-      return proposeStep(host, partition, proposal.payloads);
-    if (proposal.systemType === systemTypes.membership) {
-      return proposeMembershipChange(host, partition, proposal.payloads);
-    }
-    for (const given of proposal.payloads) {
-      const payload =
-        proposal.systemType === systemTypes.checkpoint
-          ? stampedCheckpoint(partition, given.type)
-          : given;
-      payload.timestamp = host.hybridClock.now();
-      payloads.push(payload);
-    }
-  }
-  return payloads.length === 0 ? 'appended' : propose(partition.raft, layOutRun(payloads));
-}
-
 /** Whether the caller gave up while its write was still queued. It is then not written at all. */
-function isAbandoned({ origin }: Proposal): boolean {
+export function isAbandoned({ origin }: Proposal): boolean {
   return origin.kind !== 'peer' && origin.wait.isSettled;
-}
-
-function notePosition(
-  host: Host,
-  partition: Partition,
-  proposal: Proposal,
-  firstIndex: LogIndex,
-  term: Term,
-): void {
-  if (proposal.origin.kind !== 'peer') {
-    awaitApplied(partition, proposal, firstIndex, term);
-    return;
-  }
-  release(partition, proposal);
-  answerAppended(host, partition, proposal.origin, { firstIndex, term });
 }
 
 /** Forwards queued writes to the new leader, once it is known. */

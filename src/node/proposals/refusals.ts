@@ -5,28 +5,28 @@ import { ConfChangeKind, decodeConfChange } from '../../raft/conf-change.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { EntryKind, payloadOf, type ReplicaId } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
+import { hasReceipt } from '../ledger/judging.ts';
 import type { Partition } from '../partition.ts';
 import { isAtVersion, partitionMoved } from '../ranges/fence.ts';
 import type { Proposal } from './proposal.ts';
 
-/** Makes the error for a write that must not be appended. */
-type Refusal = (partitionId: number) => KommanderError;
-
-/** Writes that are refused for the same reason get the same function. */
-export function refusalOf(
-  host: Host,
-  partition: Partition,
-  proposal: Proposal,
-): Refusal | undefined {
-  const { systemType, rangeVersion, origin } = proposal;
-  if (systemType !== undefined) return undefined;
-  if (!isAtVersion(partition, rangeVersion)) return partitionMoved;
-  if (origin.kind !== 'peer') return undefined;
+/** @throws PARTITION_MOVED, PROPOSAL_DROPPED */
+export function checkAppendable(host: Host, partition: Partition, proposal: Proposal): void {
+  const { systemType, rangeVersion, origin, request } = proposal;
+  if (systemType !== undefined && request === undefined) return;
+  if (!isAtVersion(partition, rangeVersion) && !isRecallable(partition, proposal))
+    throw partitionMoved(partition.id);
+  if (origin.kind !== 'peer') return;
   // Its node would not get the entry, and so could never tell its caller the outcome.
   const replica = host.replicaIds.get(origin.peer) ?? 0;
-  return isStaying(partition.raft, replica) && !isBeingRemoved(partition.raft, replica)
-    ? undefined
-    : senderLeaves;
+  if (!isStaying(partition.raft, replica) || isBeingRemoved(partition.raft, replica))
+    throw senderLeaves(partition.id);
+}
+
+/** A write that took effect before the range changed still gets its result. */
+function isRecallable({ ledger, ranging }: Partition, { request }: Proposal): boolean {
+  if (request === undefined || ranging.applied.sealedFor !== undefined) return false;
+  return 'id' in request && hasReceipt(ledger, request.id);
 }
 
 /** Whether the replica is a member, also once a joint configuration is left. */

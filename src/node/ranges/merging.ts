@@ -3,8 +3,11 @@
 
 import { must } from '../../base/assert.ts';
 import type { RangeStep } from '../../cluster/map-format.ts';
+import type { LogIndex } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
+import { mergeLedger } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
+import { machinePart, partOf } from '../snapshots/snapshot-descriptor.ts';
 import { storedData } from '../snapshots/snapshot-stream.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { damagedBase, holdSnapshot, releaseSnapshot } from '../snapshots/stored-snapshots.ts';
@@ -15,7 +18,10 @@ import { replaceRange } from './range-machine.ts';
 export async function takeSource(
   host: Host,
   target: Partition,
-  step: Extract<RangeStep, { readonly kind: 'merge' }>,
+  {
+    step,
+    index,
+  }: { readonly step: Extract<RangeStep, { readonly kind: 'merge' }>; readonly index: LogIndex },
 ): Promise<void> {
   const source = must(
     sealedSource(host, step),
@@ -25,10 +31,16 @@ export async function takeSource(
     source.storage.durableBase?.stored,
     'a sealed state is a snapshot',
   );
+  const part = must(
+    partOf(source.storage.durableBase, machinePart),
+    'a sealed state has that of its machine',
+  );
   holdSnapshot(source, name);
   try {
+    await mergeLedger(host, { source, target }, index);
+    if (target.applying.machineIndex >= index) return;
     const reader = await host.wal.snapshots.open(name, metadata);
-    const data = storedData(reader, { offset: 0, byteLength: metadata.byteLength });
+    const data = storedData(reader, part);
     const [outcome] = await Promise.allSettled([replaceRange(host, target, { ...step, data })]);
     await reader.close();
     // The machine may have wrapped or swallowed an error of the disk.

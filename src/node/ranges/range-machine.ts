@@ -48,6 +48,7 @@ export function machineFailed(
 
 /** Empties the machine of a replica that this node has given up, and tells the application. @throws APPLY_FAILED */
 export async function emptyMachine(host: Host, partition: Partition): Promise<void> {
+  partition.ledger = undefined;
   await replaceRange(host, partition, { range: { fromHash: 0, endHash: hashEnd } });
   const fields = { partitionId: partition.id, isFinal: !host.partitions.has(partition.id) };
   host.observe({ level: 'info', name: 'replica-released', fields });

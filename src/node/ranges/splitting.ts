@@ -8,20 +8,18 @@ import { isMember } from '../../raft/membership.ts';
 import { seedLog } from '../../raft/raft.ts';
 import { type Entry, emptyConfState } from '../../raft/types.ts';
 import { type Host, isLeading, nowMs, retryAtMs } from '../host.ts';
+import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
 import { addPartition, backOff } from '../map/adoption.ts';
 import { hasReplica, type Partition } from '../partition.ts';
-import {
-  encodeDescriptor,
-  machinePart,
-  type NamedSnapshot,
-} from '../snapshots/snapshot-descriptor.ts';
+import { encodeDescriptor } from '../snapshots/snapshot-descriptor.ts';
 import {
   closeStateStream,
   openStateStream,
   type StateStream,
   StateStreamError,
 } from '../snapshots/snapshot-stream.ts';
-import { isHostStopped, writeState } from '../snapshots/snapshots.ts';
+import { type WrittenSnapshot, writeState } from '../snapshots/snapshot-writing.ts';
+import { isHostStopped } from '../snapshots/snapshots.ts';
 import { isStoreFailure, sweepSnapshots } from '../snapshots/stored-snapshots.ts';
 import { enqueueCommit } from '../storage/storage-queue.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
@@ -46,17 +44,16 @@ export async function seedTarget(host: Host, source: Partition, split: Split): P
     return;
   const target = host.partitions.get(targetId) ?? addPartition(host, targetId);
   if (target.storage.durableBase !== undefined) return;
-  const stored = await storeRange(host, { source, target }, split);
+  const written = await storeRange(host, { source, target }, split);
   if (isHostStopped(host)) return;
-  if (stored !== undefined) {
+  if (written !== undefined) {
     const data = encodeDescriptor({
-      stored,
+      ...written,
       clock: host.hybridClock.now(),
       machineIndex: index,
-      parts: [{ name: machinePart, byteLength: stored.byteLength }],
       range: { ...firstRangeState, version },
     });
-    target.snapshots.names.add(stored.name);
+    target.snapshots.names.add(written.stored.name);
     // The target's leader may have sent a snapshot in the meantime: this one is then ignored, and removed.
     guard(host, target, () => seedLog(target.raft, { index, term, confState, data }));
     sweepSnapshots(host, target);
@@ -96,16 +93,17 @@ async function storeRange(
   host: Host,
   { source, target }: { readonly source: Partition; readonly target: Partition },
   { entry, step }: Split,
-): Promise<NamedSnapshot | undefined> {
+): Promise<WrittenSnapshot | undefined> {
   const name = `p${target.id}-i${entry.index}-t${entry.term}-split`;
   const isOver = (): boolean =>
     isHostStopped(host) || target.stopped !== undefined || !isBlank(target);
+  const ledger = ledgerBytes(ledgerAfterSplit(source, 'target', { entry, step }));
   while (!isOver()) {
     let stream: StateStream | undefined;
     try {
       const range = keyRange(step.range, host.map.keyRouting);
       stream = await openStateStream(await source.machine?.snapshotRange?.(range));
-      return await writeState(host, stream, { name, isOver });
+      return await writeState(host, { ledger, stream }, { name, isOver });
     } catch (error) {
       const cause = error instanceof StateStreamError ? error.cause : error;
       if (stream === undefined || cause !== error)

@@ -4,6 +4,7 @@
 import { must } from '../../base/assert.ts';
 import type { Entry } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
+import { ledgerAfterSplit } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
 import { isHostStopped } from '../snapshots/snapshots.ts';
 import { enqueueCommit } from '../storage/storage-queue.ts';
@@ -36,9 +37,14 @@ export async function tryApplyStep(
     if (step.kind === 'split') await seedTarget(host, partition, { entry, step });
     if (isHostStopped(host) || partition.stopped !== undefined) return false;
     if (step.kind === 'split') await replaceRange(host, partition, step);
-    else await takeSource(host, partition, step);
+    else await takeSource(host, partition, { step, index: entry.index });
     applying.machineIndex = entry.index;
+  } else if (step.kind === 'merge') {
+    // The ledger is not in that store.
+    await takeSource(host, partition, { step, index: entry.index });
   }
+  if (step.kind === 'split')
+    partition.ledger = ledgerAfterSplit(partition, 'source', { entry, step });
   const sealedFor = step.kind === 'seal' ? step.targetId : undefined;
   ranging.applied = { version: step.version, sealedFor, isReleased: false };
   ranging.sinceIndex = entry.index;

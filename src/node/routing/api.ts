@@ -6,7 +6,9 @@ import type {
   ProposalInput,
   ReadOptions,
   ReadResult,
-  ReplicateOptions,
+  TicketOptions,
+  TicketResult,
+  WriteOptions,
 } from '../call-types.ts';
 
 export interface RoutedCommit extends CommitResult {
@@ -26,18 +28,28 @@ export interface RoutedAnswer extends ReadResult {
 export interface Route {
   /** The owner, by the newest map that this node knows. */
   readonly partitionId: PartitionId;
+  /** Opens a ticket, which follows the key through splits and merges. */
+  replicate(
+    type: string,
+    data: Uint8Array,
+    options: Omit<TicketOptions, 'key'>,
+  ): Promise<RoutedCommit & TicketResult>;
+  replicate(
+    entries: readonly ProposalInput[],
+    options: Omit<TicketOptions, 'key'>,
+  ): Promise<RoutedCommit & TicketResult>;
   /**
-   * As `replicate` of the node. A node without a replica has the leader do it: a result that is not a `Uint8Array` then
-   * travels as JSON.
+   * As `replicate` of the node. A node without a replica has the leader do it: the result then travels by the
+   * state machine's `resultCodec`.
    */
   replicate(
     type: string,
     data: Uint8Array,
-    options?: Omit<ReplicateOptions, 'key'>,
+    options?: Omit<WriteOptions, 'key'>,
   ): Promise<RoutedCommit>;
   replicate(
     entries: readonly ProposalInput[],
-    options?: Omit<ReplicateOptions, 'key'>,
+    options?: Omit<WriteOptions, 'key'>,
   ): Promise<RoutedCommit>;
   /**
    * Calls `reader` when the owner's state machine on this node may be read, and again if its range has changed meanwhile.

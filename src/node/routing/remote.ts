@@ -1,50 +1,52 @@
 // Writes, queries and transfers of leadership of a node without a replica. It cannot apply an entry itself, so the leader does all of the work and
 // sends the result.
 
-import { MalformedBytesError, utf8Text } from '../../base/bytes.ts';
-import { block, type Codec, flag, list, optional, record, text, whole } from '../../base/codec.ts';
+import { utf8Text } from '../../base/bytes.ts';
+import { block, type Codec, flag, list, record, text, whole } from '../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../base/errors.ts';
+import { isEverywhere } from '../../cluster/partition-map.ts';
 import type { ReadAnswer } from '../../ports/calls.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkedRead, checkedWrite, limitsOf, type Write } from '../arguments.ts';
 import type { CommitResult, ProposalInput } from '../call-types.ts';
 import { type Host, nowMs } from '../host.ts';
+import { earlierMember } from '../map/committing.ts';
 import { submitTransfer } from '../membership/leadership.ts';
 import type { Partition } from '../partition.ts';
 import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
-import { jsonOf, queryHere, type RoutedRead, writeHere } from '../requests.ts';
+import { isStaying } from '../proposals/refusals.ts';
+import { awaitedParent } from '../ranges/splitting.ts';
+import { queryHere, type RoutedRead, writeHere } from '../requests.ts';
+import { type PackedResult, packedResult, packResult, unpackResults } from '../results.ts';
 import { type WaitLimits, waited } from '../wait.ts';
 
-interface Addressed {
+export interface Addressed {
   readonly partitionId: PartitionId;
   readonly rangeVersion: number;
   readonly timeoutMs: number;
 }
 type RemoteWrite = Addressed & { readonly entries: readonly ProposalInput[] };
-type RemoteCommit = CommitResult & { readonly result: readonly unknown[] };
+type RemoteCommit = Pick<CommitResult, 'index' | 'term' | 'timestamp'> & {
+  readonly result: readonly PackedResult[];
+};
 type RemoteQuery = Addressed & { readonly isLocal: boolean; readonly query: Uint8Array };
 
-const addressed = { partitionId: whole, rangeVersion: whole, timeoutMs: whole };
+export const addressed: Readonly<Record<keyof Addressed, Codec<number>>> = {
+  partitionId: whole,
+  rangeVersion: whole,
+  timeoutMs: whole,
+};
 /** Above the entries of the largest batch. */
 const entriesMax = 2_097_152;
 
-const optionalBytes = optional(block);
-/** Bytes, or else JSON, which is empty for a value that has none. */
-const result: Codec<unknown> = {
-  write(writer, value) {
-    optionalBytes.write(writer, value instanceof Uint8Array ? value : undefined);
-    if (!(value instanceof Uint8Array)) writer.text(jsonOf(value) ?? '');
-  },
-  read: (reader) => optionalBytes.read(reader) ?? valueIn(reader.text()),
-};
-
-function valueIn(json: string): unknown {
-  try {
-    return json === '' ? undefined : JSON.parse(json);
-  } catch (error) {
-    throw new MalformedBytesError(`a result is not JSON: ${String(error)}`);
-  }
+/** A replica that is on its way out takes no more: it might never learn the outcome. */
+export function isServedHere(host: Host, partition: Partition): boolean {
+  if (isStaying(partition.raft, partition.raft.id)) return true;
+  // A node that has got the parent after its split would wait in vain for a placed partition.
+  const isComing =
+    isEverywhere(host.map, partition.id) && awaitedParent(host, partition) !== undefined;
+  return isComing || earlierMember(host) !== undefined;
 }
 
 export async function writeThere(
@@ -61,7 +63,8 @@ export async function writeThere(
     entries,
   };
   const commit = await callLeader(host, partition, { topic: writeTopic, request, limits: write });
-  return write.isBatch ? commit : { ...commit, result: commit.result[0] };
+  const results = unpackResults(partition.machine, commit.result, { ...request, ...commit });
+  return { ...commit, result: write.isBatch ? results : results[0] };
 }
 
 export const writeTopic: Topic<RemoteWrite, RemoteCommit> = {
@@ -74,12 +77,14 @@ export const writeTopic: Topic<RemoteWrite, RemoteCommit> = {
     index: whole,
     term: whole,
     timestamp: whole,
-    result: list(result, entriesMax),
+    result: list(packedResult, entriesMax),
   }),
-  answer(host, { partitionId, rangeVersion, timeoutMs, entries }) {
+  async answer(host, { partitionId, rangeVersion, timeoutMs, entries }) {
     const partition = ledPartition(host, partitionId);
     const write = checkedWrite(host, entries, { timeoutMs, forward: false });
-    return writeHere(host, partition, write, rangeVersion) as Promise<RemoteCommit>;
+    const commit = await writeHere(host, partition, write, rangeVersion);
+    const results = commit.result as readonly unknown[];
+    return { ...commit, result: results.map((each) => packResult(partition.machine, each) ?? '') };
   },
 };
 
@@ -144,6 +149,6 @@ export const transferTopic: Topic<RemoteTransfer, NodeId> = {
     ),
 };
 
-function restMs(host: Host, { deadlineMs }: WaitLimits): number {
+export function restMs(host: Host, { deadlineMs }: WaitLimits): number {
   return Math.max(1, Math.floor(deadlineMs - nowMs(host)));
 }

@@ -2,20 +2,17 @@
 // leader.
 
 import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
-import { isEverywhere } from '../../cluster/partition-map.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkedKey, checkedRead, checkedWrite, type WriteArguments } from '../arguments.ts';
 import { badArgument } from '../bad-argument.ts';
 import type { ReadOptions } from '../call-types.ts';
 import { type Host, partitionOf } from '../host.ts';
-import { earlierMember, persistently } from '../map/committing.ts';
-import type { Partition } from '../partition.ts';
-import { isStaying } from '../proposals/refusals.ts';
+import { writeOnce } from '../ledger/sessions.ts';
+import { persistently } from '../map/committing.ts';
 import { routedVersion } from '../ranges/fence.ts';
-import { awaitedParent } from '../ranges/splitting.ts';
 import { queryHere, readAndUse, writeHere } from '../requests.ts';
-import type { Route, RoutedAnswer } from './api.ts';
-import { queryThere, writeThere } from './remote.ts';
+import type { Route, RoutedAnswer, RoutedCommit } from './api.ts';
+import { isServedHere, queryThere, writeThere } from './remote.ts';
 
 export { hashOfKey };
 
@@ -29,21 +26,7 @@ export function routeOf(host: Host, key: unknown): Route {
     get partitionId() {
       return owner();
     },
-    async replicate(...given: WriteArguments) {
-      const write = checkedWrite(host, ...given);
-      const attempt = async (): ReturnType<Route['replicate']> => {
-        const partition = partitionOf(host, owner());
-        const submit = !write.mayForward || isServedHere(host, partition) ? writeHere : writeThere;
-        const { index, term, timestamp, result } = await submit(
-          host,
-          partition,
-          write,
-          routedVersion(host, partition.id),
-        );
-        return { partitionId: partition.id, index, term, timestamp, result };
-      };
-      return persistently(host, write, attempt, write.mayForward ? undefined : movedRange);
-    },
+    replicate: ((...given: WriteArguments) => replicate(host, hash, given)) as Route['replicate'],
     async read(reader, options) {
       if (typeof reader !== 'function') throw badArgument('reader', reader);
       const read = checkedRead(host, options);
@@ -60,6 +43,24 @@ export function routeOf(host: Host, key: unknown): Route {
     },
     query: (request, options) => query(host, owner, request, options),
   };
+}
+
+async function replicate(host: Host, hash: number, given: WriteArguments): Promise<RoutedCommit> {
+  const write = checkedWrite(host, ...given);
+  const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
+  if (write.once !== undefined) return writeOnce(host, write, { partitionId: owner(), hash });
+  const attempt = async (): Promise<RoutedCommit> => {
+    const partition = partitionOf(host, owner());
+    const submit = !write.mayForward || isServedHere(host, partition) ? writeHere : writeThere;
+    const { index, term, timestamp, result } = await submit(
+      host,
+      partition,
+      write,
+      routedVersion(host, partition.id),
+    );
+    return { partitionId: partition.id, index, term, timestamp, result };
+  };
+  return persistently(host, write, attempt, write.mayForward ? undefined : movedRange);
 }
 
 /** Queries the partition that `owner` names at each attempt, from any node. */
@@ -82,13 +83,4 @@ export async function query(
     };
   };
   return persistently(host, read, attempt, read.mayForward ? undefined : movedRange);
-}
-
-/** A replica that is on its way out takes no more: it might never learn the outcome. */
-export function isServedHere(host: Host, partition: Partition): boolean {
-  if (isStaying(partition.raft, partition.raft.id)) return true;
-  // A node that has got the parent after its split would wait in vain for a placed partition.
-  const isComing =
-    isEverywhere(host.map, partition.id) && awaitedParent(host, partition) !== undefined;
-  return isComing || earlierMember(host) !== undefined;
 }

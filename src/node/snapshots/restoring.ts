@@ -3,16 +3,20 @@
 import { KommanderError } from '../../base/errors.ts';
 import type { Snapshot } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
+import { restoreLedger } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
+import { durableIndexOf } from './bases.ts';
 import {
   descriptorOf,
+  machinePart,
+  partOf,
   receivedPlace,
   type SnapshotDescriptor,
   storedName,
 } from './snapshot-descriptor.ts';
 import { storedData } from './snapshot-stream.ts';
-import { durableIndexOf, settleSnapshotWait } from './snapshots.ts';
+import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot } from './stored-snapshots.ts';
 
 /**
@@ -46,14 +50,15 @@ export async function restoreMachine(
   try {
     // Without the state, this replica would silently diverge from the others.
     if (machine.restore === undefined) throw new Error('the state machine has no restore()');
-    if (descriptor?.stored === undefined)
+    const part = partOf(descriptor, machinePart);
+    if (descriptor?.stored === undefined || part === undefined)
       throw new Error('the log was written without a state machine');
     const { name, ...metadata } = descriptor.stored;
     const reader = await host.wal.snapshots.open(name, metadata).catch((error: unknown) => {
       failure = error;
       throw error;
     });
-    const data = storedData(reader, { offset: 0, byteLength: metadata.byteLength });
+    const data = storedData(reader, part);
     try {
       await machine.restore(data);
       // The machine may have swallowed the read error and restored only a part of the state.
@@ -91,6 +96,7 @@ export async function restoreBase(
     if (machine?.appliedIndex !== undefined) await emptyMachine(host, partition);
     return;
   }
+  if (descriptor !== undefined) await restoreLedger(host, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;
   const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
   // Its index does not show the ranges that it has given or taken; only the lost log did.

@@ -41,6 +41,21 @@ export interface SnapshotDescriptor {
 
 /** The part that the state machine's `snapshot()` produced. */
 export const machinePart = 'machine';
+/** The partition's sessions and tickets, once it has had any. */
+export const ledgerPart = 'ledger';
+
+/** Where a part is in the snapshot's bytes; undefined if there is no such part. */
+export function partOf(
+  descriptor: SnapshotDescriptor | undefined,
+  wanted: string,
+): { readonly offset: number; readonly byteLength: number } | undefined {
+  let offset = 0;
+  for (const { name, byteLength } of descriptor?.parts ?? []) {
+    if (name === wanted) return { offset, byteLength };
+    offset += byteLength;
+  }
+  return undefined;
+}
 
 const formatVersion = 1;
 /** The format with `range`. Other snapshots keep the first one, which all releases read. */
@@ -103,9 +118,10 @@ export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   const partBytes = parts.reduce((sum, part) => sum + part.byteLength, 0);
   if (partBytes !== metadata.byteLength)
     throw new MalformedBytesError('the sizes of the parts of a snapshot do not add up');
-  const unknown = parts.find((part) => part.name !== machinePart);
+  const unknown = parts.find((part) => part.name !== machinePart && part.name !== ledgerPart);
   if (unknown !== undefined) throw newerVersion(`part "${unknown.name}"`);
-  if (parts.length > 1) throw new MalformedBytesError('a snapshot has the same part twice');
+  if (new Set(parts.map((part) => part.name)).size < parts.length)
+    throw new MalformedBytesError('a snapshot has the same part twice');
   const stored = name === '' ? undefined : { name, ...metadata };
   return { stored, clock, machineIndex, parts, ...(range && { range }) };
 }

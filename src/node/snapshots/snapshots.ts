@@ -6,70 +6,39 @@
 
 import { must } from '../../base/assert.ts';
 import { KommanderError, withoutEffect } from '../../base/errors.ts';
-import type { StateMachine } from '../../ports/state-machine.ts';
 import type { LogBase } from '../../ports/wal.ts';
 import { termAt } from '../../raft/log.ts';
-import type { ConfState, Entry, LogIndex, Snapshot, Term } from '../../raft/types.ts';
+import type { ConfState, LogIndex, Snapshot, Term } from '../../raft/types.ts';
 import { type Host, nowMs, retryAtMs } from '../host.ts';
-import { type Partition, snapshotOf } from '../partition.ts';
+import { ledgerBytes } from '../ledger/replica.ts';
+import type { Partition } from '../partition.ts';
 import { enqueueBase } from '../storage/storage-queue.ts';
 import { markDirty } from '../turns.ts';
-import { allowCompaction, membersIndex } from './retention.ts';
+import { allowCompaction } from './retention.ts';
 import {
   encodeDescriptor,
-  machinePart,
-  type NamedSnapshot,
   ownName,
   type SnapshotDescriptor,
   storedName,
 } from './snapshot-descriptor.ts';
 import {
-  appendAll,
   closeStateStream,
   openStateStream,
   type StateStream,
   StateStreamError,
 } from './snapshot-stream.ts';
+import { leaveSlot, type SnapshotSource, takeSlot, writeState } from './snapshot-writing.ts';
 import type { SnapshotWait } from './state.ts';
-import { discarded, holdSnapshot, isStoreFailure, sweepSnapshots } from './stored-snapshots.ts';
-
-/** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
-const writesMax = 4;
+import { holdSnapshot, isStoreFailure, sweepSnapshots } from './stored-snapshots.ts';
 
 /** The log position of a snapshot, and what else describes the state there. */
-interface Place {
+export interface Place {
+  /** In the store of snapshots. */
+  readonly name: string;
   readonly index: LogIndex;
   readonly term: Term;
   readonly confState: ConfState;
   readonly descriptor: Pick<SnapshotDescriptor, 'clock' | 'machineIndex' | 'range'>;
-}
-
-/**
- * Applies a checkpoint entry.
- *
- * @returns a promise if the next entries have to wait for it
- */
-export function takeCheckpoint(
-  host: Host,
-  partition: Partition,
-  entry: Entry,
-): Promise<void> | undefined {
-  const { machine } = partition;
-  const position = { index: entry.index, term: entry.term };
-  // There is no state to store: a restart begins at the checkpoint.
-  if (machine === undefined) {
-    const { confState } = partition.raft;
-    const base = { ...position, confState, data: undefined };
-    if (base.index >= partition.storage.baseIndex) partition.snapshots.latest = snapshotOf(base);
-    storeBase(host, partition, base, membersIndex(host, entry));
-    return undefined;
-  }
-  // The base of a sealed partition must remain a snapshot: the target of its merge reads it.
-  if (machine.appliedIndex !== undefined && partition.ranging.applied.sealedFor === undefined)
-    return markDurable(host, partition, position, machine);
-  // Without `snapshot()`, a restart needs the whole log.
-  if (machine.snapshot === undefined) return undefined;
-  return takeSnapshot(host, partition, position);
 }
 
 /**
@@ -93,56 +62,8 @@ export function takeDueSnapshot(
   return takeSnapshot(host, partition, { index, term });
 }
 
-/**
- * For a state machine with its own store: moves the log's base up to what that store has made durable.
- */
-async function markDurable(
-  host: Host,
-  partition: Partition,
-  position: { readonly index: LogIndex; readonly term: Term },
-  machine: StateMachine,
-): Promise<void> {
-  const { confState, confIndex, log } = partition.raft;
-  const givenIndex = Math.min(partition.applying.machineIndex, position.index);
-  const clock = host.hybridClock.now();
-  const durableIndex = await durableIndexOf(partition, machine);
-  if (durableIndex === undefined) return;
-  // If the store has every entry given to the machine, the rest up to `position` does not concern the machine.
-  const index = durableIndex >= givenIndex ? position.index : durableIndex;
-  const term = termAt(log, index);
-  const { applied: range, sinceIndex } = partition.ranging;
-  // The members and the range at `index` are unknown if they changed later. Leave it to the next checkpoint.
-  if (index < Math.max(confIndex, sinceIndex) || term === undefined) return;
-  const machineIndex = Math.min(givenIndex, durableIndex);
-  const data = encodeDescriptor({ stored: undefined, clock, machineIndex, parts: [], range });
-  storeBase(host, partition, { index, term, confState, data });
-}
-
-/**
- * The last entry that the machine's own store has made durable; undefined for a machine without a store.
- *
- * @throws APPLY_FAILED `appliedIndex()` failed
- */
-export async function durableIndexOf(
-  partition: Partition,
-  machine: StateMachine,
-): Promise<LogIndex | undefined> {
-  if (machine.appliedIndex === undefined) return undefined;
-  try {
-    const index = await machine.appliedIndex();
-    if (Number.isSafeInteger(index) && index >= 0) return index;
-    throw new TypeError(
-      `appliedIndex() returned ${index}; it must be a log index, or 0 if nothing is stored`,
-    );
-  } catch (cause) {
-    throw new KommanderError(
-      `the state machine of partition ${partition.id} failed in appliedIndex(); fix the state machine, then restart the node`,
-      { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause },
-    );
-  }
-}
-
-function takeSnapshot(
+/** @returns a promise if the next entries have to wait for it */
+export function takeSnapshot(
   host: Host,
   partition: Partition,
   position: { readonly index: LogIndex; readonly term: Term },
@@ -159,6 +80,7 @@ function takeSnapshot(
   // has reached.
   const place = {
     ...position,
+    name: ownName(partition.id, position),
     confState: raft.confState,
     descriptor: { clock, machineIndex, range: partition.ranging.applied },
   };
@@ -193,6 +115,7 @@ async function produceState(
   done: (failure: KommanderError | undefined) => void,
 ): Promise<void> {
   const machine = must(partition.machine, 'only a partition with a state machine has a state');
+  const ledger = ledgerBytes(partition.ledger);
   let isFixed = machine.concurrentSnapshots === true;
   let stream: StateStream;
   try {
@@ -208,18 +131,25 @@ async function produceState(
     );
   }
   let failure: KommanderError | undefined;
-  const work = store(host, partition, place, stream)
+  const work = store(host, partition, place, {
+    ledger,
+    stream,
+    use: (snapshot) => useSnapshot(host, partition, snapshot),
+  })
     .then((reason) => {
       failure = reason;
     })
     .finally(() => done(failure));
-  host.snapshots.work.add(work);
-  work.then(
-    () => host.snapshots.work.delete(work),
-    () => host.snapshots.work.delete(work),
-  );
+  trackWork(host, work);
   if (!isFixed) return work;
   work.catch((error: unknown) => host.loop.stopPartition(partition, error));
+}
+
+/** Makes `close` wait for it. */
+export function trackWork({ snapshots }: Host, work: Promise<void>): void {
+  const forget = (): boolean => snapshots.work.delete(work);
+  snapshots.work.add(work);
+  work.then(forget, forget);
 }
 
 function snapshotFailed(partition: Partition, index: LogIndex, cause: unknown): KommanderError {
@@ -230,22 +160,22 @@ function snapshotFailed(partition: Partition, index: LogIndex, cause: unknown): 
 }
 
 /**
- * Stores the state and makes it the log's base.
+ * Stores a snapshot and passes it to `use`.
  *
  * @returns the disk error if it could not be stored; the log is unchanged then
  */
-async function store(
+export async function store(
   host: Host,
   partition: Partition,
   place: Place,
-  stream: StateStream,
+  source: SnapshotSource & { readonly use: (snapshot: Snapshot) => void },
 ): Promise<KommanderError | undefined> {
   await takeSlot(host);
   try {
-    const data = await write(host, partition, place, stream);
+    const data = await write(host, partition, place, source);
     if (data === undefined) return undefined;
     const { index, term, confState } = place;
-    useSnapshot(host, partition, { index, term, confState, data });
+    source.use({ index, term, confState, data });
     return undefined;
   } catch (error) {
     if (error instanceof StateStreamError)
@@ -256,7 +186,7 @@ async function store(
     return error;
   } finally {
     leaveSlot(host);
-    await closeStateStream(stream);
+    if (source.stream !== undefined) await closeStateStream(source.stream);
   }
 }
 
@@ -265,60 +195,22 @@ async function write(
   host: Host,
   partition: Partition,
   place: Place,
-  stream: StateStream,
+  source: SnapshotSource,
 ): Promise<Uint8Array | undefined> {
-  const name = ownName(partition.id, place);
+  const { name } = place;
   const { log } = partition.raft;
   // A snapshot from the leader may replace the log before this one is complete.
   const isOver = (): boolean =>
     isHostStopped(host) || partition.stopped !== undefined || place.index < log.compactedIndex;
-  const stored = await writeState(host, stream, { name, isOver });
-  if (stored === undefined) return undefined;
+  const written = await writeState(host, source, { name, isOver });
+  if (written === undefined) return undefined;
   partition.snapshots.names.add(name);
-  const parts = [{ name: machinePart, byteLength: stored.byteLength }];
-  return encodeDescriptor({ stored, ...place.descriptor, parts });
-}
-
-/**
- * Writes a state to the store of snapshots. @returns undefined if `isOver` ended it
- *
- * @throws StateStreamError, DISK_FULL, WAL_FAILED
- */
-export async function writeState(
-  host: Host,
-  stream: StateStream,
-  { name, isOver }: { readonly name: string; readonly isOver: () => boolean },
-): Promise<NamedSnapshot | undefined> {
-  const writer = await host.wal.snapshots.create(name);
-  try {
-    const byteLength = await appendAll(writer, stream, isOver);
-    if (byteLength !== undefined) return { name, ...(await writer.finish()) };
-  } catch (error) {
-    await discarded(host, writer.discard());
-    throw error;
-  }
-  await discarded(host, writer.discard());
-  return undefined;
+  return encodeDescriptor({ ...written, ...place.descriptor });
 }
 
 /** Whether the node has stopped or is past its last write. */
 export function isHostStopped(host: Host): boolean {
   return host.isDrained || host.state === 'failed' || host.state === 'closed';
-}
-
-async function takeSlot(host: Host): Promise<void> {
-  if (host.snapshots.writes.count < writesMax) {
-    host.snapshots.writes.count += 1;
-    return;
-  }
-  // `leaveSlot` passes its slot on to the first in the queue.
-  await new Promise<void>((resolve) => host.snapshots.writes.waiting.push(resolve));
-}
-
-function leaveSlot({ snapshots: { writes } }: Host): void {
-  const next = writes.waiting.shift();
-  if (next === undefined) writes.count -= 1;
-  else next();
 }
 
 /** Makes a stored snapshot the log's base, and the one that peers get. */
@@ -334,7 +226,8 @@ function useSnapshot(host: Host, partition: Partition, snapshot: Snapshot): void
   sweepSnapshots(host, partition);
 }
 
-function storeBase(
+/** Makes `base` the beginning of the stored log, unless that is further already. */
+export function storeBase(
   host: Host,
   partition: Partition,
   base: LogBase,

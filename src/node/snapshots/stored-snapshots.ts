@@ -77,15 +77,14 @@ export async function openSnapshots(host: Host): Promise<void> {
 }
 
 async function checkBase(host: Host, partition: Partition): Promise<void> {
-  const { latest: snapshot } = partition.snapshots;
-  if (snapshot === undefined) return;
-  const stored = descriptorOf(snapshot.data)?.stored;
+  const { durableBase, baseIndex } = partition.storage;
+  const stored = durableBase?.stored;
   if (stored === undefined) return;
   const { name, ...metadata } = stored;
   try {
     await (await host.wal.snapshots.open(name, metadata)).close();
   } catch (error) {
-    throw damagedBase(partition.id, snapshot.index, error);
+    throw damagedBase(partition.id, baseIndex, error);
   }
   partition.snapshots.names.add(name);
 }

@@ -3,7 +3,8 @@
 
 import type { KommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { KommanderNode, NodeOptions } from '../../node/api.ts';
+import type { KommanderNode } from '../../node/api.ts';
+import type { NodeOptions } from '../../node/option-types.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { SimulationSettings } from './options.ts';

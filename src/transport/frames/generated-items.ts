@@ -85,6 +85,8 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         roster: item.value.roster.byteLength === 0 ? undefined : ownedBytes(item.value.roster),
         wantsAnswer: item.value.wantsAnswer || undefined,
         mapVersion: plain(item.value.mapVersion),
+        level: plain(item.value.level),
+        clusterLevel: plain(item.value.clusterLevel),
       };
     case 'call':
       return { kind: item.case, ...plain(item.value), bytes: ownedBytes(item.value.bytes) };

@@ -165,6 +165,8 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
     roster: Uint8Array.of(1, 3, 0, 0, 1, 1, 0x61, 1, 1, 0, 0, 0, 0, 0),
     wantsAnswer: true,
     mapVersion: 4,
+    level: 1,
+    clusterLevel: 1,
   },
   call: { kind: 'call', requestId: 72, topic: 'snapshot', bytes: Uint8Array.of(1) },
   callResponse: {

@@ -210,6 +210,8 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
     roster: optional(base64),
     wantsAnswer: optional(flag),
     mapVersion: optional(number),
+    level: optional(number),
+    clusterLevel: optional(number),
   },
   call: { requestId: number, topic: shortText, bytes: base64 },
   callResponse: { requestId: number, bytes: base64, refused, mayHaveCommitted: flag },

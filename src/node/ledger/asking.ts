@@ -1,0 +1,87 @@
+// One attempt of a request: through this node's replica or, without one, by a call to the leader.
+
+import { block, flag, optional, record, whole } from '../../base/codec.ts';
+import { checkOpen, limitsOf } from '../arguments.ts';
+import type { CommitResult } from '../call-types.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
+import { checkForwardedSizes } from '../proposals/forwarded.ts';
+import type { OutgoingPayload } from '../proposals/payload.ts';
+import { LocalOrigin, Proposal } from '../proposals/proposal.ts';
+import { submitProposal } from '../proposals/proposals.ts';
+import { checkServing } from '../requests.ts';
+import { type Addressed, addressed, restMs } from '../routing/remote.ts';
+import { type WaitLimits, waited } from '../wait.ts';
+import { decodeLedgerRequest, type Expiry, type LedgerRequest, ledgerPayload } from './entries.ts';
+import { receiptCodec } from './ledger-format.ts';
+import type { Outcome } from './state.ts';
+
+interface Attempt {
+  readonly request: LedgerRequest | Expiry;
+  /** The request, encoded. */
+  readonly payload: OutgoingPayload;
+  readonly rangeVersion: number;
+  readonly mayForward: boolean;
+  readonly limits: WaitLimits;
+}
+
+export async function askHere(
+  host: Host,
+  partition: Partition,
+  attempt: Attempt,
+): Promise<Outcome> {
+  const { request, payload, rangeVersion, mayForward, limits } = attempt;
+  checkOpen(host);
+  checkServing(host, partition);
+  const { result } = await waited<CommitResult>(limits, (wait) => {
+    const handling = {
+      isBatch: false,
+      mayForward,
+      origin: new LocalOrigin(wait),
+      rangeVersion,
+      request,
+    };
+    submitProposal(host, partition, new Proposal([payload], handling));
+  });
+  return result as Outcome;
+}
+
+export function askThere(
+  host: Host,
+  partition: Partition,
+  { payload, rangeVersion, limits }: Attempt,
+): Promise<Outcome> {
+  const request = {
+    partitionId: partition.id,
+    rangeVersion,
+    timeoutMs: restMs(host, limits),
+    bytes: payload.data,
+  };
+  return callLeader(host, partition, { topic: ledgerTopic, request, limits });
+}
+
+type RemoteRequest = Addressed & { readonly bytes: Uint8Array };
+
+export const ledgerTopic: Topic<RemoteRequest, Outcome> = {
+  name: 'ledger',
+  request: record<RemoteRequest>({ ...addressed, bytes: block }),
+  response: record<Omit<Outcome, 'ownResults'>>({
+    receipt: optional(receiptCodec),
+    isRecalled: flag,
+    horizon: whole,
+  }),
+  answer(host, { partitionId, rangeVersion, timeoutMs, bytes }) {
+    const partition = ledPartition(host, partitionId);
+    const request = decodeLedgerRequest(bytes);
+    checkForwardedSizes(host, request.commands);
+    const limits = limitsOf(host, { timeoutMs });
+    return askHere(host, partition, {
+      request,
+      payload: ledgerPayload(request),
+      rangeVersion,
+      mayForward: false,
+      limits,
+    });
+  },
+};

@@ -1,0 +1,129 @@
+// The leader decides what a request becomes in the log: itself, or an entry without effect. It judges by the applied
+// ledger, so a request waits while the log may hold an entry about its session or ticket that is not applied yet.
+
+import { checkClusterLevel } from '../features.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import {
+  bytesOfCommands,
+  type Expiry,
+  type LedgerEntry,
+  type LedgerRequest,
+  noCommands,
+  type WriteId,
+} from './entries.ts';
+import { tooManySessions, tooManyTickets } from './ledger-errors.ts';
+import { isInUse, keyPrefix, type Ledger, newLedger } from './state.ts';
+
+/** Open tickets of a partition, and the bytes of their commands. */
+export const ticketLimits = { ticketsMax: 1_024, bytesMax: 33_554_432 } as const;
+
+/** An expiry may decide any ticket. */
+const allTickets = '*';
+
+/** Whether the leader must apply more of its log before it can judge the request. */
+export function mustWait(partition: Partition, request: LedgerRequest | Expiry): boolean {
+  const { raft, applying } = partition;
+  const ledger = ledgerOf(partition);
+  if (ledger.fenceTerm !== raft.currentTerm) {
+    ledger.fenceTerm = raft.currentTerm;
+    ledger.fenceIndex = raft.log.lastIndex;
+    ledger.claimed.clear();
+    ledger.opening.clear();
+  }
+  if (applying.lastApplied < ledger.fenceIndex) return true;
+  if (request.kind === 'decide' && ledger.claimed.has(allTickets)) return true;
+  return ledger.claimed.has(subjectOf(request));
+}
+
+/** The partition's ledger, which is made if there is none. */
+export function ledgerOf(partition: Partition): Ledger {
+  partition.ledger ??= newLedger();
+  return partition.ledger;
+}
+
+/**
+ * The entry to append for a request that need not wait.
+ *
+ * @throws TOO_MANY_SESSIONS, TOO_MANY_TICKETS, UPGRADE_NEEDED
+ */
+export function judge(
+  host: Host,
+  partition: Partition,
+  request: LedgerRequest | Expiry,
+): LedgerEntry {
+  if (!isInUse(partition.ledger)) checkClusterLevel(host);
+  const ledger = ledgerOf(partition);
+  if (request.kind === 'expire') return request;
+  if (request.kind === 'decide') return judgeDecision(host, ledger, request);
+  const { id } = request;
+  if (hasReceipt(ledger, id) || id.stamp <= ledger.horizon)
+    return { kind: 'recallWrite', session: id.session };
+  if (!ledger.writes.has(id.session)) checkSessionRoom(host, partition, id);
+  if (request.kind === 'prepare') checkTicketRoom(partition, bytesOfCommands(request));
+  return request;
+}
+
+/** Whether this write, or a later one of its session, has taken effect. */
+export function hasReceipt(ledger: Ledger | undefined, { session, sequence }: WriteId): boolean {
+  const last = ledger?.writes.get(session)?.id;
+  return last !== undefined && last.sequence >= sequence;
+}
+
+function judgeDecision(
+  host: Host,
+  ledger: Ledger,
+  { kind, ticket, decision }: Extract<LedgerRequest, { readonly kind: 'decide' }>,
+): LedgerEntry {
+  const open = ledger.open.get(ticket);
+  // Through the log, because a leader that was deposed may not have heard of the ticket.
+  if (open === undefined) return { kind: 'recallDecision', ticket };
+  if (open.deadline <= host.hybridClock.now())
+    return { kind, ticket, decision: 'expired', ...noCommands };
+  const { commands, isBatch } = decision === 'committed' ? open : noCommands;
+  return { kind, ticket, decision, commands, isBatch };
+}
+
+function checkSessionRoom(host: Host, partition: Partition, { session }: WriteId): void {
+  const { writes, claimed } = ledgerOf(partition);
+  const { sessionsMax, queuedEntriesMax } = host.settings;
+  // Clients that fill the table with keys must not stop the writes of the nodes themselves.
+  const reserve = session.startsWith(keyPrefix) ? 0 : queuedEntriesMax;
+  if (writes.size + claimed.size >= sessionsMax + reserve)
+    throw tooManySessions(partition.id, sessionsMax);
+}
+
+function checkTicketRoom(partition: Partition, addedBytes: number): void {
+  const { open, opening } = ledgerOf(partition);
+  let bytes = addedBytes;
+  for (const ticket of open.values()) bytes += ticket.bytes;
+  for (const openingBytes of opening.values()) bytes += openingBytes;
+  if (open.size + opening.size >= ticketLimits.ticketsMax || bytes > ticketLimits.bytesMax)
+    throw tooManyTickets(partition.id, ticketLimits);
+}
+
+/** Notes that the leader appends this entry. */
+export function claim(ledger: Ledger, entry: LedgerEntry): void {
+  if (isChange(entry)) ledger.claimed.add(subjectOf(entry));
+  if (entry.kind === 'prepare') ledger.opening.set(entry.id.session, bytesOfCommands(entry));
+}
+
+/** Notes that the entry is applied. */
+export function releaseClaim(ledger: Ledger, entry: LedgerEntry): void {
+  if (isChange(entry)) ledger.claimed.delete(subjectOf(entry));
+  if (entry.kind === 'prepare') ledger.opening.delete(entry.id.session);
+}
+
+/** Entries that were claimed have not been appended. The leader starts over, as in a new term. */
+export function dropClaims({ ledger }: Partition): void {
+  if (ledger !== undefined) ledger.fenceTerm = 0;
+}
+
+function isChange(entry: LedgerEntry): entry is LedgerRequest | Expiry {
+  return entry.kind === 'expire' || 'commands' in entry;
+}
+
+function subjectOf(entry: LedgerRequest | Expiry): string {
+  if (entry.kind === 'expire') return allTickets;
+  return entry.kind === 'decide' ? entry.ticket : entry.id.session;
+}

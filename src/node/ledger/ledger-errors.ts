@@ -1,0 +1,58 @@
+// The errors of sessions and tickets.
+
+import { KommanderError } from '../../base/errors.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Decision } from './entries.ts';
+
+export function sessionExpired(partitionId: PartitionId, reason: string): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} no longer knows whether this write took effect: ${reason}; it was not repeated, read the state to find out`,
+    { code: 'SESSION_EXPIRED', details: { partitionId, reason } },
+  );
+}
+
+export function keyReused(partitionId: PartitionId): KommanderError {
+  return new KommanderError(
+    'this idempotency key was used for another write; nothing was written, use a new key or a higher sequence',
+    { code: 'IDEMPOTENCY_KEY_REUSED', details: { partitionId } },
+  );
+}
+
+export function tooManySessions(partitionId: PartitionId, sessionsMax: number): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} remembers ${sessionsMax} sessions, the maximum; nothing was written, try again later, use fewer keys with sequences, or raise sessionsMax`,
+    { code: 'TOO_MANY_SESSIONS', details: { partitionId, sessionsMax } },
+  );
+}
+
+export function tooManyTickets(
+  partitionId: PartitionId,
+  { ticketsMax, bytesMax }: { readonly ticketsMax: number; readonly bytesMax: number },
+): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} has room for ${ticketsMax} open tickets with ${bytesMax} bytes; nothing was written, commit or roll back some first`,
+    { code: 'TOO_MANY_TICKETS', details: { partitionId, ticketsMax, bytesMax } },
+  );
+}
+
+export function unknownTicket(ticket: string): KommanderError {
+  return new KommanderError(
+    `ticket ${ticket} is not open: it was decided too long ago, or belongs to another cluster; read the state to see whether it took effect`,
+    { code: 'UNKNOWN_TICKET', details: { ticket } },
+  );
+}
+
+const explanations: Readonly<Record<Decision, string>> = {
+  committed: 'was committed; undo its entries by another write',
+  rolledBack: 'was rolled back; replicate its entries again if they are still wanted',
+  expired:
+    'was rolled back at its deadline; replicate its entries again, perhaps with a longer ticketMs',
+  split: 'was rolled back by a split of its partition; replicate its entries again, with a key',
+};
+
+export function ticketDecided(ticket: string, decision: Decision): KommanderError {
+  return new KommanderError(`ticket ${ticket} ${explanations[decision]}`, {
+    code: 'TICKET_DECIDED',
+    details: { ticket, decision },
+  });
+}

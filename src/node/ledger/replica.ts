@@ -1,0 +1,116 @@
+// Keeps a replica's ledger in step with its state machine: through applied entries, snapshots, splits and merges.
+
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { KommanderError } from '../../base/errors.ts';
+import type { Hashes } from '../../cluster/hash-ranges.ts';
+import type { Entry, LogIndex } from '../../raft/types.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import { payloadTimestamp } from '../proposals/payload.ts';
+import { packResult } from '../results.ts';
+import { ledgerPart, partOf, type SnapshotDescriptor } from '../snapshots/snapshot-descriptor.ts';
+import { storedData } from '../snapshots/snapshot-stream.ts';
+import { damagedBase } from '../snapshots/stored-snapshots.ts';
+import { absorb, enter, halfOf } from './bookkeeping.ts';
+import type { LedgerEntry } from './entries.ts';
+import { ledgerOf, releaseClaim } from './judging.ts';
+import { decodeLedger, encodeLedger } from './ledger-format.ts';
+import { type EntryPlace, isInUse, type Ledger, type Outcome } from './state.ts';
+
+interface AppliedEntry {
+  readonly entry: Entry;
+  readonly content: LedgerEntry;
+  /** Undefined if the machine's own store had some of the commands already. */
+  readonly ownResults: readonly unknown[] | undefined;
+}
+
+/** Applies an entry whose commands the state machine has had. */
+export function applyToLedger(
+  host: Host,
+  partition: Partition,
+  { entry, content, ownResults }: AppliedEntry,
+): Outcome {
+  const ledger = ledgerOf(partition);
+  const packed = ownResults?.map((result) => packResult(partition.machine, result));
+  const results = packed?.every((each) => each !== undefined) ? packed : undefined;
+  const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
+  releaseClaim(ledger, content);
+  host.ledgerWork.expiring.add(partition.id);
+  const isRecalled = content.kind === 'recallWrite' || content.kind === 'recallDecision';
+  return {
+    receipt,
+    isRecalled,
+    horizon: ledger.horizon,
+    ownResults: isRecalled ? undefined : ownResults,
+  };
+}
+
+function placeOf({ id }: Partition, entry: Entry): EntryPlace {
+  return {
+    partitionId: id,
+    index: entry.index,
+    term: entry.term,
+    timestamp: payloadTimestamp(entry),
+  };
+}
+
+/** The part of a snapshot, if one is needed. */
+export function ledgerBytes(ledger: Ledger | undefined): Uint8Array | undefined {
+  return isInUse(ledger) ? encodeLedger(ledger) : undefined;
+}
+
+/** Replaces the ledger by that of a snapshot. @throws WAL_CORRUPT */
+export async function restoreLedger(
+  host: Host,
+  partition: Partition,
+  descriptor: SnapshotDescriptor | undefined,
+): Promise<void> {
+  partition.ledger = await storedLedger(host, partition, descriptor);
+  if (partition.ledger !== undefined) host.ledgerWork.expiring.add(partition.id);
+}
+
+/** The ledger that one half has after a split. */
+export function ledgerAfterSplit(
+  source: Partition,
+  half: 'source' | 'target',
+  { entry, step }: { readonly entry: Entry; readonly step: { readonly range: Hashes } },
+): Ledger | undefined {
+  if (!isInUse(source.ledger)) return undefined;
+  return halfOf(source.ledger, half, { place: placeOf(source, entry), range: step.range });
+}
+
+/** Adds the stored ledger of a merge's source to the target's. @throws WAL_CORRUPT */
+export async function mergeLedger(
+  host: Host,
+  { source, target }: { readonly source: Partition; readonly target: Partition },
+  index: LogIndex,
+): Promise<void> {
+  const taken = await storedLedger(host, source, source.storage.durableBase);
+  if (taken === undefined) return;
+  absorb(ledgerOf(target), taken, index);
+  host.ledgerWork.expiring.add(target.id);
+}
+
+async function storedLedger(
+  host: Host,
+  { id: partitionId, storage: { baseIndex: index } }: Partition,
+  descriptor: SnapshotDescriptor | undefined,
+): Promise<Ledger | undefined> {
+  const part = partOf(descriptor, ledgerPart);
+  if (descriptor?.stored === undefined || part === undefined) return undefined;
+  const { name, ...metadata } = descriptor.stored;
+  try {
+    const reader = await host.wal.snapshots.open(name, metadata);
+    return decodeLedger(
+      await storedData(reader, part)
+        .bytes()
+        .finally(() => reader.close()),
+    );
+  } catch (cause) {
+    if (!(cause instanceof MalformedBytesError)) throw damagedBase(partitionId, index, cause);
+    throw new KommanderError(
+      `the sessions and tickets in the snapshot of partition ${partitionId} cannot be read: ${cause.message}; use the version that wrote it, or replace the node`,
+      { code: 'WAL_CORRUPT', details: { partitionId, index }, cause },
+    );
+  }
+}

@@ -1,0 +1,132 @@
+// Repeats a request until its outcome is known or its time is over. The leader gives at most one of the attempts an effect.
+
+import { FreeKommanderError, isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { partitionOfHash } from '../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { checkOpen } from '../arguments.ts';
+import { checkClusterLevel, outdatedMember } from '../features.ts';
+import { type Host, nowMs, partitionOf } from '../host.ts';
+import { backOff } from '../map/adoption.ts';
+import type { Partition } from '../partition.ts';
+import { noLeader } from '../proposals/proposal-errors.ts';
+import { partitionMoved, routedVersion } from '../ranges/fence.ts';
+import { unpackResults } from '../results.ts';
+import type { RoutedCommit } from '../routing/api.ts';
+import { isServedHere } from '../routing/remote.ts';
+import type { WaitLimits } from '../wait.ts';
+import { askHere, askThere } from './asking.ts';
+import { type LedgerRequest, ledgerPayload } from './entries.ts';
+import { isInUse, type Outcome, type Receipt } from './state.ts';
+
+/** Where a request goes: to whoever owns the hash at each attempt, or else to the partition, while its range stays the same. */
+export interface Destination {
+  readonly partitionId: PartitionId;
+  readonly hash: number | undefined;
+}
+
+interface Errand {
+  readonly to: Destination;
+  /** Of the partition when the call began. */
+  readonly rangeVersion: number;
+  readonly mayForward: boolean;
+  readonly limits: WaitLimits;
+}
+
+export interface Answer {
+  readonly outcome: Outcome;
+  readonly partition: Partition;
+  /** An attempt before the last one may have taken effect. */
+  readonly wasUncertain: boolean;
+}
+
+/** The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not flooded. */
+const firstAttemptElectionTimeouts = 2;
+
+/** Errors that tell the caller to slow down. They are passed on at once, unless the request may have taken effect. */
+const overloads: ReadonlySet<string> = new Set([
+  'QUEUE_FULL',
+  'DISK_FULL',
+  'TOO_MANY_SESSIONS',
+  'TOO_MANY_TICKETS',
+]);
+
+/** @throws the error of the last attempt; its `mayHaveCommitted` speaks for all of them */
+export async function insist(host: Host, request: LedgerRequest, errand: Errand): Promise<Answer> {
+  const { to, mayForward, limits } = errand;
+  const payload = ledgerPayload(request);
+  let attemptMs = firstAttemptElectionTimeouts * host.settings.tickMs * host.settings.electionTicks;
+  let wasUncertain = false;
+  for (let count = 0; ; count++) {
+    const deadlineMs = Math.min(limits.deadlineMs, nowMs(host) + attemptMs);
+    const { version } = host.map;
+    try {
+      const partition = readyPartition(host, to);
+      const rangeVersion =
+        to.hash === undefined ? errand.rangeVersion : routedVersion(host, partition.id);
+      const ask = !mayForward || isServedHere(host, partition) ? askHere : askThere;
+      const attempt = {
+        request,
+        payload,
+        rangeVersion,
+        mayForward,
+        limits: { deadlineMs, signal: limits.signal },
+      };
+      return { outcome: await ask(host, partition, attempt), partition, wasUncertain };
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      wasUncertain ||= error.mayHaveCommitted;
+      const fail = (last: KommanderError): never => {
+        throw wasUncertain ? uncertain(last) : last;
+      };
+      if (!mayRepeat(host, error, errand) || (overloads.has(error.code) && !wasUncertain))
+        fail(error);
+      if (nowMs(host) >= deadlineMs) attemptMs *= 2;
+      if (host.map.version === version) await backOff(host, limits, count).catch(fail);
+      if (nowMs(host) >= limits.deadlineMs) fail(error);
+    }
+  }
+}
+
+/** @throws NODE_CLOSED, UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER, UPGRADE_NEEDED */
+function readyPartition(host: Host, { partitionId, hash }: Destination): Partition {
+  checkOpen(host);
+  const { ranges, entries, mergedIds } = host.map;
+  const id = hash === undefined ? partitionId : partitionOfHash(ranges, hash);
+  if (!entries.has(id) && mergedIds.includes(id)) throw partitionMoved(id);
+  const partition = partitionOf(host, id);
+  if (host.state === 'forming') throw noLeader(partition);
+  if (!isInUse(partition.ledger)) checkClusterLevel(host);
+  return partition;
+}
+
+function mayRepeat(
+  host: Host,
+  { code, retryable }: KommanderError,
+  { to, mayForward }: Errand,
+): boolean {
+  if (host.mapWork.sleepers.size >= host.settings.queuedEntriesMax) return false;
+  if (code === 'PARTITION_MOVED') return to.hash !== undefined;
+  if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
+  if (code === 'UPGRADE_NEEDED') return outdatedMember(host) === undefined;
+  return retryable;
+}
+
+function uncertain(error: KommanderError): KommanderError {
+  if (error.mayHaveCommitted) return error;
+  const { code, details } = error;
+  return new FreeKommanderError(
+    `an attempt of this write may have committed, and the last one failed with ${code}; repeat it only with the same idempotencyKey or ticket`,
+    { code, details, cause: error, mayHaveCommitted: true },
+  );
+}
+
+/** What the caller gets for a receipt. @throws RESULT_UNAVAILABLE */
+export function commitOf({ outcome, partition }: Answer, receipt: Receipt): RoutedCommit {
+  const { place, ticket, isBatch } = receipt;
+  const { partitionId, index, term, timestamp } = place;
+  const repeated = outcome.isRecalled;
+  if (ticket !== undefined && receipt.decision === undefined)
+    return { partitionId, index, term, timestamp, result: undefined, repeated, ticket };
+  const results = outcome.ownResults ?? unpackResults(partition.machine, receipt.results, place);
+  return { partitionId, index, term, timestamp, result: isBatch ? results : results[0], repeated };
+}

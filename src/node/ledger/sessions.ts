@@ -1,0 +1,97 @@
+// Writes that take effect once (dissertation 6.3). A session has one write at a time, so the ledger keeps only its last one.
+// A caller names its session by an idempotency key; otherwise the node lends it one for the time of the call.
+
+import { crc32 } from 'node:zlib';
+import { must } from '../../base/assert.ts';
+import { encode } from '../../base/codec.ts';
+import type { Write } from '../arguments.ts';
+import { type Host, nowMs, ownReplicaId, partitionOf } from '../host.ts';
+import { typeText } from '../proposals/payload.ts';
+import { dropped } from '../proposals/proposal-errors.ts';
+import { routedVersion } from '../ranges/fence.ts';
+import type { RoutedCommit } from '../routing/api.ts';
+import { commandsCodec, type LedgerRequest, type WriteId } from './entries.ts';
+import { keyReused, sessionExpired } from './ledger-errors.ts';
+import { commitOf, type Destination, insist } from './retrying.ts';
+import { keyPrefix, type OwnSession } from './state.ts';
+
+/** @throws as `replicate` */
+export async function writeOnce(host: Host, write: Write, to: Destination): Promise<RoutedCommit> {
+  const { idempotencyKey, sequence } = must(write.once, 'the write is one of a session');
+  if (idempotencyKey !== undefined)
+    return writeIn(host, { session: keyPrefix + idempotencyKey, sequence }, { write, to });
+  const idle = idleSessions(host, to);
+  const own = idle.pop() ?? newSession(host);
+  own.sequence += 1;
+  try {
+    return await writeIn(host, own, { write, to });
+  } finally {
+    // If an attempt is still under way, it takes effect before the session's next write or never.
+    if (idle.length < host.settings.queuedEntriesMax) idle.push(own);
+  }
+}
+
+/** Each partition has its own, or every session would come to have a receipt in every partition. */
+function idleSessions(host: Host, { partitionId }: Destination): OwnSession[] {
+  const partition = partitionOf(host, partitionId);
+  const known = host.ledgerWork.idleSessions.get(partition);
+  if (known !== undefined) return known;
+  const idle: OwnSession[] = [];
+  host.ledgerWork.idleSessions.set(partition, idle);
+  return idle;
+}
+
+function newSession(host: Host): OwnSession {
+  const number = host.ledgerWork.sessionCount++;
+  const parts = [ownReplicaId(host), host.startedAt.toString(36), number.toString(36)];
+  return { session: parts.join('.'), sequence: 0 };
+}
+
+interface Routed {
+  readonly write: Write;
+  readonly to: Destination;
+}
+
+async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise<RoutedCommit> {
+  const { write, to } = routed;
+  const work = host.ledgerWork;
+  const rangeVersion = routedVersion(host, to.partitionId);
+  const errand = { to, rangeVersion, mayForward: write.mayForward, limits: write };
+  for (;;) {
+    const request = stampedRequest(host, session, routed);
+    const answer = await insist(host, request, errand);
+    const { receipt, horizon } = answer.outcome;
+    const { id: partitionId } = answer.partition;
+    if (receipt?.id?.sequence === session.sequence) {
+      if (receipt.id.fingerprint !== request.id.fingerprint) throw keyReused(partitionId);
+      return commitOf(answer, receipt);
+    }
+    if ((receipt?.id?.sequence ?? 0) > session.sequence)
+      throw sessionExpired(partitionId, 'its key was used with a higher sequence');
+    if (answer.wasUncertain) throw sessionExpired(partitionId, 'it began more than sessionMs ago');
+    // The stamp was below the horizon, but no attempt can have had an effect: the write may begin anew.
+    work.lastStamp = Math.max(work.lastStamp, horizon);
+    if (nowMs(host) >= write.deadlineMs) throw dropped(answer.partition);
+  }
+}
+
+function stampedRequest(
+  host: Host,
+  { session, sequence }: OwnSession,
+  { write: { payloads, isBatch, once }, to }: Routed,
+): LedgerRequest & { readonly id: WriteId } {
+  const work = host.ledgerWork;
+  work.lastStamp = Math.max(work.lastStamp + 1, host.hybridClock.now());
+  const commands = payloads.map(({ type, data }) => ({
+    type: typeText(type, 0, type.byteLength),
+    data,
+  }));
+  const ticketMs = once?.ticketMs;
+  const shape = (isBatch ? 1 : 0) + (ticketMs === undefined ? 0 : 2);
+  const fingerprint =
+    once?.idempotencyKey === undefined ? 0 : crc32(encode(commandsCodec, commands), shape);
+  const id = { session, sequence, stamp: work.lastStamp, fingerprint };
+  if (ticketMs === undefined) return { kind: 'write', id, isBatch, commands };
+  const hash = to.hash ?? host.map.entries.get(to.partitionId)?.range?.fromHash;
+  return { kind: 'prepare', id, ticketMs, hash, isKeyed: to.hash !== undefined, isBatch, commands };
+}

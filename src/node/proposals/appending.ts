@@ -1,0 +1,154 @@
+// Moves queued proposals into the leader's log. They stay in the queue until the core has taken them, so that each caller gets
+// exactly one answer even if the core throws.
+
+import { KommanderError } from '../../base/errors.ts';
+import { layOutRun } from '../../ports/run.ts';
+import { hasRoomFor, propose } from '../../raft/raft.ts';
+import type { ProposeOutcome } from '../../raft/replication.ts';
+import { Role } from '../../raft/types.ts';
+import { systemTypes } from '../apply/system-types.ts';
+import type { Host } from '../host.ts';
+import { effectsOf, type LedgerEntry, ledgerPayload } from '../ledger/entries.ts';
+import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
+import { proposeMembershipChange } from '../membership/membership.ts';
+import type { Partition } from '../partition.ts';
+import { isFenced, proposeStep } from '../ranges/fence.ts';
+import { stampedCheckpoint } from '../snapshots/retention.ts';
+import { isDiskFull } from '../storage/storage-queue.ts';
+import { answerAppended } from './forwarding.ts';
+import { OutgoingPayload } from './payload.ts';
+import type { Proposal } from './proposal.ts';
+import { diskFull, dropped } from './proposal-errors.ts';
+import { awaitApplied, isAbandoned, refuse, release, rerouteQueue } from './proposals.ts';
+import { checkAppendable } from './refusals.ts';
+
+/** The first proposals of the queue, which become one run of the log. */
+interface Batch {
+  readonly payloads: OutgoingPayload[];
+  bytes: number;
+  /** For each proposal: the position of its first entry in the run, why it is refused, or nothing if it was abandoned. */
+  readonly fates: (number | KommanderError | undefined)[];
+}
+
+/** Appends what is queued, in runs of bounded size, as far as the uncommitted tail has room. */
+export function drainProposals(host: Host, partition: Partition): void {
+  const { raft, proposals } = partition;
+  if (proposals.queue.length === 0) return;
+  // During a transfer of leadership writes wait for the new leader.
+  if (raft.transferee !== undefined) return;
+  if (raft.role !== Role.leader) {
+    rerouteQueue(host, partition);
+    return;
+  }
+  if (isDiskFull(host)) {
+    for (const proposal of proposals.queue.splice(0))
+      refuse(host, partition, proposal, diskFull(host, partition));
+    return;
+  }
+  while (proposals.queue.length > 0 && !isFenced(partition)) {
+    const batch = firstBatch(host, partition);
+    if (batch.fates.length === 0) return;
+    appendBatch(host, partition, batch);
+  }
+}
+
+function firstBatch(host: Host, partition: Partition): Batch {
+  const batch: Batch = { payloads: [], bytes: 0, fates: [] };
+  for (const proposal of partition.proposals.queue) {
+    const { systemType } = proposal;
+    const isAlone = systemType === systemTypes.membership || systemType === systemTypes.range;
+    if (isAlone && batch.fates.length > 0) break;
+    try {
+      if (isAbandoned(proposal)) batch.fates.push(undefined);
+      else if (!tryAdd(host, partition, proposal, batch)) break;
+    } catch (error) {
+      if (!(error instanceof KommanderError)) throw error;
+      batch.fates.push(error);
+    }
+    if (isAlone) break;
+  }
+  return batch;
+}
+
+/** @returns false if the proposal has to wait @throws why it is refused */
+function tryAdd(host: Host, partition: Partition, proposal: Proposal, batch: Batch): boolean {
+  const { request } = proposal;
+  if (request !== undefined && mustWait(partition, request)) return false;
+  checkAppendable(host, partition, proposal);
+  const judged = request && judge(host, partition, request);
+  const payloads = payloadsOf(partition, proposal, judged);
+  let { bytes } = batch;
+  for (const { byteLength } of payloads) bytes += byteLength;
+  if (batch.bytes > 0 && bytes > host.settings.appendBytesMax) return false;
+  if (!hasRoomFor(partition.raft, bytes)) return false;
+  if (judged !== undefined) claim(ledgerOf(partition), judged);
+  for (const payload of payloads) batch.payloads.push(payload);
+  batch.bytes = bytes;
+  batch.fates.push(batch.payloads.length - proposal.entryCount);
+  return true;
+}
+
+const placeholder = ledgerPayload({ kind: 'placeholder' });
+
+/** The entries of a proposal, with what only the leader knows. */
+function payloadsOf(
+  partition: Partition,
+  { systemType, payloads, request }: Proposal,
+  judged: LedgerEntry | undefined,
+): readonly OutgoingPayload[] {
+  if (systemType === systemTypes.checkpoint)
+    return payloads.map(({ type }) => stampedCheckpoint(partition, type));
+  if (judged === undefined) return payloads;
+  const own = judged === request ? payloads : [ledgerPayload(judged)];
+  const length = effectsOf(judged).length - 1;
+  if (length <= 0) return own;
+  return [
+    ...Array.from({ length }, () => new OutgoingPayload(placeholder.type, placeholder.source)),
+    ...own,
+  ];
+}
+
+function appendBatch(host: Host, partition: Partition, { payloads, fates }: Batch): void {
+  const { raft, proposals } = partition;
+  const { queue } = proposals;
+  const term = raft.currentTerm;
+  const firstIndex = raft.log.lastIndex + 1;
+  let refusal: KommanderError | undefined;
+  try {
+    if (payloads.length > 0 && append(host, partition, payloads) === 'dropped') {
+      refusal = dropped(partition);
+      dropClaims(partition);
+    }
+  } catch (error) {
+    // The change was refused, and nothing was appended.
+    if (!(error instanceof KommanderError)) throw error;
+    refusal = error;
+  }
+  proposals.queue = queue.slice(fates.length);
+  for (let at = 0; at < fates.length; at++) {
+    const proposal = queue[at] as Proposal;
+    const fate = refusal ?? fates[at];
+    if (fate === undefined) release(partition, proposal);
+    else if (typeof fate !== 'number') refuse(host, partition, proposal, fate);
+    else if (proposal.origin.kind !== 'peer')
+      awaitApplied(partition, proposal, firstIndex + fate, term);
+    else {
+      release(partition, proposal);
+      answerAppended(host, partition, proposal.origin, { firstIndex: firstIndex + fate, term });
+    }
+  }
+}
+
+/** @throws MEMBERSHIP_REFUSED, INVALID_ARGUMENT, UNKNOWN_NODE, PARTITION_BUSY */
+function append(
+  host: Host,
+  partition: Partition,
+  payloads: readonly OutgoingPayload[],
+): ProposeOutcome {
+  const systemType = partition.proposals.queue[0]?.systemType;
+  if (systemType === systemTypes.range) return proposeStep(host, partition, payloads);
+  if (systemType === systemTypes.membership)
+    return proposeMembershipChange(host, partition, payloads);
+  for (const payload of payloads) payload.timestamp = host.hybridClock.now();
+  return propose(partition.raft, layOutRun(payloads));
+}

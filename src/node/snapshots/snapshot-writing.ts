@@ -1,0 +1,70 @@
+// Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
+
+import type { Host } from '../host.ts';
+import {
+  ledgerPart,
+  machinePart,
+  type NamedSnapshot,
+  type SnapshotPart,
+} from './snapshot-descriptor.ts';
+import { appendAll, type StateStream } from './snapshot-stream.ts';
+import { discarded } from './stored-snapshots.ts';
+
+/** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
+const writesMax = 4;
+
+/** What a snapshot is made of. */
+export interface SnapshotSource {
+  readonly ledger: Uint8Array | undefined;
+  readonly stream: StateStream | undefined;
+}
+
+export interface WrittenSnapshot {
+  readonly stored: NamedSnapshot;
+  readonly parts: readonly SnapshotPart[];
+}
+
+/**
+ * @returns undefined if `isOver` ended it
+ * @throws StateStreamError, DISK_FULL, WAL_FAILED
+ */
+export async function writeState(
+  host: Host,
+  { ledger, stream }: SnapshotSource,
+  { name, isOver }: { readonly name: string; readonly isOver: () => boolean },
+): Promise<WrittenSnapshot | undefined> {
+  const writer = await host.wal.snapshots.create(name);
+  try {
+    const parts: SnapshotPart[] = [];
+    if (ledger !== undefined) {
+      await writer.append(ledger);
+      parts.push({ name: ledgerPart, byteLength: ledger.byteLength });
+    }
+    const byteLength = stream === undefined ? 0 : await appendAll(writer, stream, isOver);
+    if (byteLength !== undefined) {
+      if (stream !== undefined) parts.push({ name: machinePart, byteLength });
+      return { stored: { name, ...(await writer.finish()) }, parts };
+    }
+  } catch (error) {
+    await discarded(host, writer.discard());
+    throw error;
+  }
+  await discarded(host, writer.discard());
+  return undefined;
+}
+
+/** Waits for one of the `writesMax` slots. */
+export async function takeSlot(host: Host): Promise<void> {
+  if (host.snapshots.writes.count < writesMax) {
+    host.snapshots.writes.count += 1;
+    return;
+  }
+  // `leaveSlot` passes its slot on to the first in the queue.
+  await new Promise<void>((resolve) => host.snapshots.writes.waiting.push(resolve));
+}
+
+export function leaveSlot({ snapshots: { writes } }: Host): void {
+  const next = writes.waiting.shift();
+  if (next === undefined) writes.count -= 1;
+  else next();
+}
