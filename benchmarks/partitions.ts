@@ -1,16 +1,19 @@
 // What do many partitions cost? Three processes with the default timeouts, gRPC on loopback.
 //
 //   npm run bench -- partitions idle    the first start, CPU time and memory at rest, a start from the stores
+//   npm run bench -- partitions saved   a start from the stores, with a snapshot of 1 KiB for each partition
 //   npm run bench -- partitions loss    until all have a leader again, after a node is killed, frozen or closed
 //   npm run bench -- partitions busy    100 busy partitions, alone and among the quiet ones, in turn
 //   npm run bench -- partitions curve   writes per second over 1, 10, 100, … partitions
 //
 //   [--partitions 10000] [--wal rocksdb] [--seconds 5] [--rest-seconds 130] [--in-flight 4096] [--repeat 1] [--profile DIR]
 
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
+import { finishedEnd } from '../src/wal/snapshot-files.ts';
 import { choiceOf, numberOf } from './support/arguments.ts';
 import { measureCase } from './support/cluster-case.ts';
 import {
@@ -45,7 +48,7 @@ const busyCount = Math.min(100, partitions);
 /** Enough for all partitions to fall asleep. */
 const settleMs = 3_000;
 
-const parts = { idle, loss, busy, curve };
+const parts = { idle, saved, loss, busy, curve };
 const names = Object.keys(parts) as (keyof typeof parts)[];
 for (const name of positionals.length > 0 ? positionals : names) {
   const part = parts[choiceOf('part', name, names)];
@@ -58,11 +61,36 @@ async function idle(directory: string): Promise<void> {
   await using cluster = await startCluster(options);
   await reportLeaders('first start', cluster.nodes, startMs);
   await reportRest(cluster);
+  await reportRestart('start from the stores', cluster);
+  await reportRest(cluster);
+}
+
+async function saved(directory: string): Promise<void> {
+  await using cluster = await startCluster({ ...optionsFor(directory), hasSnapshots: true });
+  const node = must(cluster.nodes[0], 'a cluster has nodes');
+  const partitionIds = Array.from({ length: partitions }, (_, at) => at + 1);
+  while (partitionIds.length > 0)
+    await node.ask('checkpointEach', partitionIds.splice(0, busyCount));
+  await awaitSnapshots(directory, cluster.nodes.length * partitions);
+  await reportRestart('start from snapshots', cluster);
+}
+
+/** Snapshots are written after their checkpoints have returned. */
+async function awaitSnapshots(directory: string, wantedCount: number): Promise<void> {
+  for (let count = 0; count < wantedCount; ) {
+    const before = count;
+    const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
+    count = names.filter((name) => name.endsWith(finishedEnd)).length;
+    if (count === before) throw new Error(`only ${count} of ${wantedCount} snapshots were written`);
+    await pause(settleMs);
+  }
+}
+
+async function reportRestart(what: string, cluster: Cluster): Promise<void> {
   await Promise.all(cluster.nodes.map((node) => node.kill()));
   const restartMs = performance.now();
   await Promise.all(cluster.nodes.map((node) => cluster.open(cluster.restart(node, false))));
-  await reportLeaders('start from the stores', cluster.nodes, restartMs);
-  await reportRest(cluster);
+  await reportLeaders(what, cluster.nodes, restartMs);
 }
 
 async function loss(directory: string): Promise<void> {

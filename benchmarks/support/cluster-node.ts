@@ -82,6 +82,15 @@ const answers: {
   applied: () => applied,
   fill: ({ entryCount }) => fill(entryCount),
   checkpoint: async () => (await opened().checkpoint(1, { timeoutMs: fillTimeoutMs })).index,
+  async checkpointEach(partitionIds) {
+    const checkpoints = partitionIds.map(async (partitionId) => {
+      await opened().replicate(partitionId, 'bench', nextTableEntry(), {
+        timeoutMs: fillTimeoutMs,
+      });
+      await opened().checkpoint(partitionId, { timeoutMs: fillTimeoutMs });
+    });
+    await Promise.all(checkpoints);
+  },
   tableProgress,
   tableChecksum: () => openedTable().checksum(),
   startFrameNotes: () => notebook.start(),
@@ -124,6 +133,7 @@ function walOf(engine: WalEngine, path: string): Wal {
 
 async function open(request: OpenRequest): Promise<undefined> {
   const { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network } = request;
+  const machine = request.hasSnapshots ? snapshotMachine : countingMachine;
   node = await openNode({
     nodeId,
     members,
@@ -132,7 +142,7 @@ async function open(request: OpenRequest): Promise<undefined> {
     wal: walOf(wal, path),
     transport: notebook.watch(transportOf(network)),
     discovery: staticDiscovery(members),
-    stateMachine: () => (tableBytes > 0 ? newTable(tableBytes) : countingMachine),
+    stateMachine: () => (tableBytes > 0 ? newTable(tableBytes) : machine),
     snapshotsFrom,
     logger: noteEvent,
     listeners: {
@@ -149,6 +159,14 @@ const countingMachine: StateMachine = {
   apply(entries: readonly CommittedEntry[]): void {
     applied.entryCount += entries.length;
     for (const { data } of entries) applied.dataBytes += data.byteLength;
+  },
+};
+
+const snapshotMachine: StateMachine = {
+  ...countingMachine,
+  snapshot: () => new Uint8Array(1_024),
+  async restore(data) {
+    applied.dataBytes += (await data.bytes()).byteLength;
   },
 };
 

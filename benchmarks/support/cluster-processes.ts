@@ -111,6 +111,8 @@ export interface ClusterOptions {
   readonly directory: string;
   /** Bytes of the table that each state machine keeps; none, and no snapshots, by default. */
   readonly tableBytes?: number;
+  /** Whether machines without a table have a small snapshot. */
+  readonly hasSnapshots?: boolean;
   readonly snapshotsFrom?: 'leader' | 'followers';
   /** The transport of the nodes (default gRPC), and how they authenticate (default: not at all). */
   readonly transport?: TransportKind;
@@ -146,7 +148,7 @@ export async function startCluster(options: ClusterOptions): Promise<Cluster> {
 async function tryStart(options: ClusterOptions): Promise<Cluster> {
   const endpoints = await freeEndpoints(nodeIds.length);
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
-  const { partitions, wal, directory, tableBytes = 0 } = options;
+  const { partitions, wal, directory, tableBytes = 0, hasSnapshots = false } = options;
   const { snapshotsFrom = 'leader', transport = 'grpc' } = options;
   const security = await securityOf(options.security ?? 'none', { directory, nodes: nodeIds });
   const nodes = nodeIds.map((nodeId) => new NodeProcess(nodeId, false, options.entry));
@@ -155,7 +157,7 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
     const path = join(directory, nodeId);
     const network = { transport, security: security(nodeId) };
     const request = { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network };
-    await node.ask('open', request);
+    await node.ask('open', { ...request, hasSnapshots });
   };
   const restart = (ended: NodeProcess, isYielding: boolean): NodeProcess => {
     const node = new NodeProcess(ended.nodeId, isYielding, options.entry);

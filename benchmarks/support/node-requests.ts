@@ -17,6 +17,8 @@ export interface OpenRequest {
   readonly path: string;
   /** Bytes of the table that a partition's state machine keeps; 0: it keeps nothing and has no snapshot. */
   readonly tableBytes: number;
+  /** Whether machines without a table have a small snapshot. */
+  readonly hasSnapshots: boolean;
   readonly snapshotsFrom: 'leader' | 'followers';
   readonly network: NetworkChoice;
 }
@@ -104,6 +106,8 @@ export interface NodeRequests {
   fill: { readonly request: { readonly entryCount: number }; readonly reply: undefined };
   /** Makes a checkpoint of partition 1; the answer is its index. */
   checkpoint: { readonly request: undefined; readonly reply: LogIndex };
+  /** Writes an entry to each of these partitions, and makes a checkpoint of it. */
+  checkpointEach: { readonly request: readonly PartitionId[]; readonly reply: undefined };
   tableProgress: { readonly request: undefined; readonly reply: TableProgress };
   /** Equal for equal tables. */
   tableChecksum: { readonly request: undefined; readonly reply: number };

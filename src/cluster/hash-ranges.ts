@@ -54,7 +54,8 @@ export function evenRanges(partitionCount: number): readonly HashRange[] {
 /** What is wrong with `ranges`; undefined when they are ascending and cover every hash exactly once. */
 export function brokenRuleOf(ranges: readonly HashRange[]): string | undefined {
   let endHash = 0;
-  for (const { partitionId, ...range } of ranges) {
+  for (const range of ranges) {
+    const { partitionId } = range;
     if (partitionId < 1 || partitionId > partitionIdMax) return 'a range has a partition';
     if (range.fromHash !== endHash) return 'a range begins where the one before it ends';
     if (range.endHash <= range.fromHash) return 'a range is not empty';

@@ -131,7 +131,14 @@ export function encodeSystemState(state: SystemState): Uint8Array {
 /** Whether its ranges say all about the map. */
 function isPlain(map: PartitionMap): boolean {
   if (map.version > 0) return false;
-  const [own, plain] = [encode(mapCodec, map), encode(mapCodec, firstMap(map.ranges))];
+  let lastId = 0;
+  for (const { partitionId, range, rangeVersion, origin, placement } of map.entries.values()) {
+    if (range === undefined || rangeVersion > 0 || origin.kind !== 'genesis') return false;
+    if (placement.replicationFactor !== undefined || placement.labels.length > 0) return false;
+    lastId = partitionId;
+  }
+  const own = encode(mapCodec, { ...map, entries: new Map() });
+  const plain = encode(mapCodec, { ...firstMap([]), nextPartitionId: lastId + 1 });
   return own.byteLength === plain.byteLength && own.every((byte, at) => byte === plain[at]);
 }
 

@@ -107,8 +107,8 @@ export function copyCore(state: RaftState): CoreCopy {
     pendingConfChangeIndex: state.pendingConfChangeIndex,
     uncommittedBytes: state.uncommittedBytes,
     log: copyLog(state.log),
-    progress: Array.from(state.progress, ([id, progress]) => [id, copyProgress(progress)]),
-    votes: [...state.votes],
+    progress: copyMembers(state),
+    votes: state.votes.size === 0 ? nothing : [...state.votes],
     reads: copyReads(state.reads),
     messages: copyList(state.messages, hollowMessage),
     messagesAfterAppend: copyList(state.messagesAfterAppend, hollowMessage),
@@ -148,6 +148,10 @@ function copyLog(log: RaftLog): LogCopy {
   };
 }
 
+function copyMembers({ progress }: RaftState): CoreCopy['progress'] {
+  return [...progress.keys()].map((id) => [id, copyProgress(progress.get(id) as Progress)]);
+}
+
 function copyProgress(progress: Progress): ProgressCopy {
   return {
     state: progress.state,
@@ -177,7 +181,7 @@ function copyReads(reads: ReadIndexState): ReadsCopy {
   return {
     rounds: [...reads.rounds],
     lastRound: reads.lastRound,
-    ackedRounds: [...reads.ackedRounds],
+    ackedRounds: reads.ackedRounds.size === 0 ? nothing : [...reads.ackedRounds],
     waitingCount: reads.waitingCount,
     postponed: [...reads.postponed],
     leaderTicks: reads.leaderTicks,

@@ -32,11 +32,13 @@ export function isMember(conf: ConfState, id: ReplicaId): boolean {
 
 /** All members, ascending. */
 export function membersOf(conf: ConfState): ReplicaId[] {
+  if (conf.learners.length === 0) return votersOf(conf);
   return ascending(new Set([...conf.voters, ...conf.votersOutgoing, ...conf.learners]));
 }
 
 /** All replicas that vote in either half, ascending. */
 export function votersOf(conf: ConfState): ReplicaId[] {
+  if (!isJoint(conf)) return [...conf.voters];
   return ascending(new Set([...conf.voters, ...conf.votersOutgoing]));
 }
 

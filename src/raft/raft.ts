@@ -48,7 +48,6 @@ import { endLease } from './read-index-state.ts';
 import type { Ready } from './ready.ts';
 import { recordedConfig, unrecordedConfig } from './recorded-config.ts';
 import {
-  beginSegment,
   Code,
   forgetInputs,
   newRecording,
@@ -117,9 +116,8 @@ export function openRaft(config: RaftConfig): Raft {
   const state = newRaftState(recording === undefined ? config : recordedConfig(recording, config));
   becomeFollower(state, state.currentTerm, undefined);
   state.prevSoftState = { leader: state.leader, role: state.role };
-  const raft: Raft = { ...state, recording };
-  if (recording !== undefined) beginSegment(raft, recording);
-  return raft;
+  if (recording !== undefined) forgetInputs(recording);
+  return Object.assign(state, { recording });
 }
 
 /** Opens another replica with the options and the stored state that `raft` was opened with. */

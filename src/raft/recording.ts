@@ -94,7 +94,7 @@ export interface Recording {
   baseTerm: Term;
   /** The end of the segment. Every object moves it closer. */
   endAt: number;
-  /** Absent until the core is open, and from `forgetInputs` until the next input. */
+  /** Absent until the first input, and from `forgetInputs` until the next input. */
   begin: CoreCopy | undefined;
   objects: RecordedObject[];
   /** Where the current cycle and the previous one begin. */
@@ -110,9 +110,9 @@ export interface Recording {
 
 /** Words of an input without its entries. */
 const inputWordsMax = 8;
-/** Enough for an idle partition. The segment of a busy one soon grows to its full size. */
-const firstWords = 32;
-const growthFactor = 4;
+/** The most that V8 keeps inside its heap, where it is cheap. The segment of a busy partition soon grows to its full size. */
+const firstWords = 16;
+const growthFactor = 8;
 /** Longer cycles are not compared with the previous one. */
 const cycleWordsMax = 64;
 /** Repetitions in one segment, in words. Without a limit, a replay of a long idle time would not end. */
@@ -129,7 +129,7 @@ export interface Raft extends RaftState {
 
 export function newRecording(bytesMax: number): Recording {
   return {
-    words: new Int32Array(firstWords),
+    words: noWords,
     at: 0,
     checkAt: 0,
     term: 0,

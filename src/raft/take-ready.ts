@@ -66,8 +66,13 @@ export function newReady(state: RaftState): Ready {
     mustKeepCommit,
     storageAppend: config.asyncStorageWrites
       ? storageAppend({
-          ...{ hardState, entries, snapshot, mustSync },
-          ...{ mustKeepCommit, afterAppend, stored },
+          hardState,
+          entries,
+          snapshot,
+          mustSync,
+          mustKeepCommit,
+          afterAppend,
+          stored,
         })
       : undefined,
     storageApply:

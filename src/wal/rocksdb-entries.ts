@@ -26,28 +26,43 @@ export async function readEntries(
     chunkBytes: Math.min(Math.max(bytesMax, readChunkBytesMin), readChunkBytesMax),
   });
   try {
-    const entries: Entry[] = [];
-    let bytes = 0;
-    let nextIndex = fromIndex;
-    while (nextIndex < endIndex) {
-      const rows = await scan.next();
-      if (rows.length === 0) throw missing(partitionId, nextIndex);
-      for (const { value } of rows) {
-        for (const entry of decodedRun(value, { partitionId, index: nextIndex })) {
-          if (entry.index < nextIndex) continue;
-          if (entry.index === endIndex) return entries;
-          if (entry.index > nextIndex) throw missing(partitionId, nextIndex);
-          bytes += payloadBytes(entry);
-          if (bytes > bytesMax && entries.length > 0) return entries;
-          entries.push(entry);
-          nextIndex += 1;
-        }
-      }
+    const found: Found = { entries: [], bytes: 0 };
+    for (let rows = await scan.next(); rows.length > 0; rows = await scan.next()) {
+      if (rows.some(({ value }) => collect(found, value, range))) return found.entries;
     }
-    return entries;
+    throw missing(partitionId, fromIndex + found.entries.length);
   } finally {
     await scan.close();
   }
+}
+
+/** The same from runs in memory. */
+export function entriesIn(runs: readonly Uint8Array[], range: ReadRange): Entry[] {
+  const found: Found = { entries: [], bytes: 0 };
+  if (runs.some((run) => collect(found, run, range))) return found.entries;
+  throw missing(range.partitionId, range.fromIndex + found.entries.length);
+}
+
+interface Found {
+  readonly entries: Entry[];
+  bytes: number;
+}
+
+/** Adds the entries of the next run. @returns whether the read is complete */
+function collect(found: Found, run: Uint8Array, range: ReadRange): boolean {
+  const { partitionId, fromIndex, endIndex, bytesMax } = range;
+  const { entries } = found;
+  let nextIndex = fromIndex + entries.length;
+  for (const entry of decodedRun(run, { partitionId, index: nextIndex })) {
+    if (entry.index < nextIndex) continue;
+    if (entry.index > nextIndex) throw missing(partitionId, nextIndex);
+    found.bytes += payloadBytes(entry);
+    if (found.bytes > bytesMax && entries.length > 0) return true;
+    entries.push(entry);
+    nextIndex += 1;
+    if (nextIndex === endIndex) return true;
+  }
+  return false;
 }
 
 /** The value under `key`. */
@@ -69,7 +84,7 @@ export async function readValue(
 /** @throws WAL_CORRUPT */
 export function decodedRun(
   bytes: Uint8Array,
-  where: { readonly partitionId: PartitionId; readonly index: LogIndex },
+  { partitionId, index }: { readonly partitionId: PartitionId; readonly index: LogIndex },
 ): Entry[] {
-  return decoded({ ...where, record: 'run' }, () => decodeRun(bytes));
+  return decoded({ partitionId, index, record: 'run' }, () => decodeRun(bytes));
 }

@@ -4,6 +4,8 @@
 //   0 + "kommander"      mark of the last batch  3 + partition u32                       base
 //   1 + name             metadata of the node    4 + partition u32                       compaction mark
 //   2 + partition u32    hard state              5 + partition u32 + first index u64     run
+//
+// Frequent keys come from the pool of `Buffer`: native code needs them outside the heap, where each allocation is expensive.
 
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../base/bytes.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -44,7 +46,9 @@ export function parseKey(key: Uint8Array): ParsedKey {
   if (kind === KeyKind.batch && isBatchMarkKey(key)) return { kind };
   if (kind === KeyKind.meta) return { kind, name: utf8Text(key.subarray(1)) };
   if (kind === KeyKind.run && key.byteLength === runKeyBytes) {
-    const firstIndex = readUint32BigEndian(key, 5) * 0x1_0000_0000 + readUint32BigEndian(key, 9);
+    const high = readUint32BigEndian(key, 5);
+    const low = readUint32BigEndian(key, 9);
+    const firstIndex = high === 0 ? low : high * 0x1_0000_0000 + low;
     if (!Number.isSafeInteger(firstIndex)) throw unknownKey(key);
     return { kind, partitionId: partitionIn(key), firstIndex };
   }
@@ -82,7 +86,7 @@ export function metaKey(name: string): Uint8Array {
 
 /** Key of a partition's record of type `kind`. */
 export function partitionKey(kind: KeyKind, partitionId: PartitionId): Uint8Array {
-  const key = new Uint8Array(partitionKeyBytes);
+  const key = Buffer.allocUnsafe(partitionKeyBytes);
   key[0] = kind;
   writeUint32BigEndian(key, 1, partitionId);
   return key;
@@ -90,7 +94,7 @@ export function partitionKey(kind: KeyKind, partitionId: PartitionId): Uint8Arra
 
 /** Key of the run that begins at `firstIndex`. */
 export function runKey(partitionId: PartitionId, firstIndex: LogIndex): Uint8Array {
-  const key = new Uint8Array(runKeyBytes);
+  const key = Buffer.allocUnsafe(runKeyBytes);
   key[0] = KeyKind.run;
   writeUint32BigEndian(key, 1, partitionId);
   writeUint32BigEndian(key, 5, Math.floor(firstIndex / 0x1_0000_0000));
@@ -106,6 +110,7 @@ function writeUint32BigEndian(target: Uint8Array, offset: number, value: number)
 }
 
 function readUint32BigEndian(bytes: Uint8Array, offset: number): number {
-  const [a = 0, b = 0, c = 0, d = 0] = bytes.subarray(offset, offset + 4);
-  return ((a << 24) | (b << 16) | (c << 8) | d) >>> 0;
+  let value = 0;
+  for (let at = offset; at < offset + 4; at++) value = (value << 8) | (bytes[at] as number);
+  return value >>> 0;
 }

@@ -14,6 +14,7 @@ import {
 import { KeyKind, keysEnd, keysFrom, parseKey } from './rocksdb-keys.ts';
 import type { RocksDbHandle, RocksDbRow } from './rocksdb-library.ts';
 import { decodeRecord, type RocksDbRecord, recordName } from './rocksdb-record.ts';
+import { keepRun, type Tails, tailLimits } from './rocksdb-tails.ts';
 import { emptyRunIndex } from './run-index.ts';
 
 const chunkBytes = 4_194_304;
@@ -24,12 +25,14 @@ export interface ScannedStore {
   readonly meta: ReadonlyMap<string, Uint8Array>;
   /** Number of the last batch; 0 for a new store. */
   readonly lastBatch: number;
+  readonly tails: Tails;
 }
 
 interface StoreScan {
   readonly partitions: Map<PartitionId, PartitionScan>;
   readonly meta: Map<string, Uint8Array>;
   lastBatch: number;
+  readonly tails: Tails;
 }
 
 /**
@@ -38,7 +41,8 @@ interface StoreScan {
  * @throws WAL_CORRUPT a record is damaged, or a run is missing or in the wrong place
  */
 export async function scanStore(handle: Pick<RocksDbHandle, 'scan'>): Promise<ScannedStore> {
-  const store: StoreScan = { partitions: new Map(), meta: new Map(), lastBatch: 0 };
+  const tails: Tails = { kept: new Map(), bytes: 0 };
+  const store: StoreScan = { partitions: new Map(), meta: new Map(), lastBatch: 0, tails };
   const scan = handle.scan({ from: keysFrom, end: keysEnd, chunkBytes });
   try {
     for (let rows = await scan.next(); rows.length > 0; rows = await scan.next()) {
@@ -49,17 +53,22 @@ export async function scanStore(handle: Pick<RocksDbHandle, 'scan'>): Promise<Sc
   }
   const partitions = [...store.partitions.values()].map((each) => finishScan(each));
   partitions.sort((a, b) => a.stored.partitionId - b.stored.partitionId);
-  return { partitions, meta: store.meta, lastBatch: store.lastBatch };
+  return { partitions, meta: store.meta, lastBatch: store.lastBatch, tails };
 }
 
 function takeRow(store: StoreScan, { key: keyBytes, value }: RocksDbRow): void {
   const key = decoded({ record: 'key' }, () => parseKey(keyBytes));
   if (key.kind === KeyKind.run) {
-    addScannedRun(scanOf(store, key.partitionId), key, value);
+    const partition = scanOf(store, key.partitionId);
+    addScannedRun(partition, key, value);
+    if (store.partitions.size >= tailLimits.partitionsMin)
+      keepRun(store.tails, partition, { firstIndex: key.firstIndex, value });
     return;
   }
-  const where = 'partitionId' in key ? { partitionId: key.partitionId } : {};
-  const record = decoded({ ...where, record: recordName(key) }, () => decodeRecord(key, value));
+  const name = recordName(key);
+  const where =
+    'partitionId' in key ? { partitionId: key.partitionId, record: name } : { record: name };
+  const record = decoded(where, () => decodeRecord(key, value));
   if (record.kind === 'batch') store.lastBatch = record.batchNumber;
   else if (record.kind === 'metadata') store.meta.set(record.name, record.value);
   else takeRecord(scanOf(store, record.partitionId), record);

@@ -32,7 +32,7 @@ import {
   encodeMeta,
 } from './record.ts';
 import { fileDirectory, type RocksDbDirectory } from './rocksdb-directory.ts';
-import { decodedRun, readEntries, readValue } from './rocksdb-entries.ts';
+import { decodedRun, entriesIn, readEntries, readValue } from './rocksdb-entries.ts';
 import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb-keys.ts';
 import {
   importRocksDb,
@@ -43,6 +43,7 @@ import {
 import { checkRocksDb } from './rocksdb-machine.ts';
 import { reserveBytesFor } from './rocksdb-reserve.ts';
 import { scanStore } from './rocksdb-scan.ts';
+import { dropTails, type Tails, takeTail } from './rocksdb-tails.ts';
 import {
   addRun,
   emptyRunIndex,
@@ -97,6 +98,7 @@ interface RocksDbPartition {
 interface OpenStore {
   handle: RocksDbHandle;
   partitions: Map<PartitionId, RocksDbPartition>;
+  readonly tails: Tails;
   /** Number of the last batch that was written. */
   lastBatch: number;
   /** Number of the last batch that is known to be synced. Invariant: syncedBatch <= lastBatch */
@@ -212,6 +214,7 @@ async function put(
   batch: WalBatch,
   after: readonly StoredPartition[],
 ): Promise<number | undefined> {
+  dropTails(store.tails, batch);
   const batchNumber = store.lastBatch + 1;
   const operations = [batchMark(store, batchNumber)];
   for (let i = 0; i < batch.writes.length; i++) {
@@ -285,11 +288,15 @@ async function readBesideWrite(store: OpenStore, range: ReadRange): Promise<Entr
   return readNow(store, range);
 }
 
-async function readNow({ handle, partitions }: OpenStore, range: ReadRange): Promise<Entry[]> {
+async function readNow(
+  { handle, partitions, tails }: OpenStore,
+  range: ReadRange,
+): Promise<Entry[]> {
   const partition = partitions.get(range.partitionId);
   checkReadRange(partition?.stored, range);
   const { runs } = must(partition, 'a checked range is of a stored partition');
-  return readEntries(handle, runs, range);
+  const tail = takeTail(tails, range);
+  return tail === undefined ? readEntries(handle, runs, range) : entriesIn(tail, range);
 }
 
 async function close(store: OpenStore, isSound: boolean): Promise<void> {
@@ -314,14 +321,14 @@ async function openStore(
   const isTight = (await directory.reserve?.makeRoomToOpen(directory.freeBytes())) === true;
   const handle = await openHandle(library, path, directory);
   try {
-    const { partitions: scanned, meta, lastBatch } = await scanStore(handle);
+    const { partitions: scanned, meta, lastBatch, tails } = await scanStore(handle);
     await checkNothingLost(path, directory, { identity: handle.identity, lastBatch });
     const partitions = indexOf(scanned);
     // RocksDB has written what it recovered to tables, and synced them.
     const batches = { lastBatch, syncedBatch: lastBatch, openedBatch: lastBatch };
     const idle = { interruption: undefined, putting: undefined, reading: new Set<never>() };
     const room = { loggedBytes: 0, keptBytes: 0, keeping: undefined };
-    const store: OpenStore = { handle, partitions, ...batches, ...idle, ...room };
+    const store: OpenStore = { handle, partitions, tails, ...batches, ...idle, ...room };
     // The disk may be full at the next start, too.
     if (isTight) await fillReserve(store, directory, options.reserveBytes ?? reserveBytesByDefault);
     return { store, contents: { partitions: scanned.map(({ stored }) => stored), meta } };

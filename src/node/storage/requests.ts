@@ -14,7 +14,7 @@ export interface StorageRequest {
   readonly responses: readonly Message[];
   /** A received snapshot. The state machine restores it once this request is durable. */
   readonly snapshot: Snapshot | undefined;
-  readonly onDurable?: () => void;
+  readonly onDurable?: (() => void) | undefined;
 }
 
 /** The state while the disk is full. */

@@ -35,10 +35,11 @@ export function isQueueFull(
 }
 
 export function enqueue(host: Host, parts: Omit<StorageRequest, 'bytes'>): void {
-  const request = { ...parts, bytes: payloadBytesOf(parts.write.entries) };
-  request.partition.storage.requests += 1;
-  request.partition.storage.requestBytes += request.bytes;
-  host.writer.queue.push(request);
+  const { partition, write, mustSync, responses, snapshot, onDurable } = parts;
+  const bytes = payloadBytesOf(write.entries);
+  partition.storage.requests += 1;
+  partition.storage.requestBytes += bytes;
+  host.writer.queue.push({ bytes, partition, write, mustSync, responses, snapshot, onDurable });
 }
 
 export function noteBase(partition: Partition, base: LogBase): void {
@@ -88,13 +89,6 @@ export function partitionWrite(
   partitionId: PartitionId,
   parts: Partial<PartitionWrite>,
 ): PartitionWrite {
-  return {
-    partitionId,
-    hardState: undefined,
-    base: undefined,
-    resetLog: false,
-    entries: [],
-    compactThroughIndex: undefined,
-    ...parts,
-  };
+  const { hardState, base, resetLog = false, entries = [], compactThroughIndex } = parts;
+  return { partitionId, hardState, base, resetLog, entries, compactThroughIndex };
 }

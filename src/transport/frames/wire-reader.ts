@@ -126,7 +126,8 @@ const fieldMax = 15;
  */
 export class FieldReader {
   readonly #reader: WireReader = new WireReader();
-  readonly #numbers: Float64Array = new Float64Array(fieldMax + 1);
+  /** Not a typed array: V8 would box its values, and with them every term and index of every core. */
+  readonly #numbers: (number | undefined)[] = Array.from({ length: fieldMax + 1 });
   /** Bit n is set if field n was present and a number. */
   #presentBits = 0;
   /** Field number, start and end of every byte field, in order. */
