@@ -2,6 +2,7 @@
 
 import type { Decoder } from './decoder.ts';
 import { hostDecoders } from './host-decoders.ts';
+import { ledgerDecoders } from './ledger-decoders.ts';
 import { mapDecoders } from './map-decoders.ts';
 import { serverDecoders } from './server-decoders.ts';
 import { storeDecoders } from './store-decoders.ts';
@@ -12,6 +13,7 @@ export const decoders: readonly Decoder[] = [
   ...storeDecoders,
   ...hostDecoders,
   ...mapDecoders,
+  ...ledgerDecoders,
   ...serverDecoders,
 ];
 

@@ -1,0 +1,54 @@
+// The decoders of sessions and tickets.
+
+import { enter } from '../../src/node/ledger/bookkeeping.ts';
+import {
+  decodeLedgerRequest,
+  type LedgerRequest,
+  ledgerPayload,
+  noCommands,
+} from '../../src/node/ledger/entries.ts';
+import { decodeLedger, encodeLedger } from '../../src/node/ledger/ledger-format.ts';
+import { newLedger } from '../../src/node/ledger/state.ts';
+import { type Decoder, decoderOf } from './decoder.ts';
+
+const data = Uint8Array.of(1, 2, 3);
+const write = {
+  id: { session: 'korder', sequence: 1, stamp: 900, fingerprint: 7 },
+  isBatch: true,
+  commands: [{ type: 'put', data }],
+};
+const requests: readonly LedgerRequest[] = [
+  { kind: 'write', ...write },
+  { kind: 'prepare', ...write, ticketMs: 500, hash: 70_000, isKeyed: true },
+  { kind: 'decide', ticket: 't1-2-3', decision: 'committed', ...noCommands },
+];
+const ledger = newLedger();
+for (const request of requests) {
+  const place = { partitionId: 1, index: ledger.index + 1, term: 2, timestamp: 901 };
+  enter(ledger, request, { place, results: [data, '7'] });
+}
+const shared = {
+  form: 'bytes',
+  throws: ['MalformedBytesError'],
+  bytesPerByte: 512,
+  weight: 0.5,
+} as const;
+
+export const ledgerDecoders: readonly Decoder[] = [
+  decoderOf({
+    ...shared,
+    name: 'ledger-request',
+    covers: ['node/ledger/entries.ts#decodeLedgerRequest'],
+    samples: requests.map((request) => ledgerPayload(request).data),
+    decode: decodeLedgerRequest,
+    encode: (request) => ledgerPayload(request).data,
+  }),
+  decoderOf({
+    ...shared,
+    name: 'ledger',
+    covers: ['node/ledger/ledger-format.ts#decodeLedger'],
+    samples: [encodeLedger(ledger)],
+    decode: decodeLedger,
+    encode: encodeLedger,
+  }),
+];
