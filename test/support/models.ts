@@ -1,11 +1,11 @@
 // Finds the models of the simulator: every file directly in `src/testing/simulation/models` is one.
 
-import { existsSync, readdirSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import type { Model } from '../../src/testing/simulation/model.ts';
 
 const folder = new URL('../../src/testing/simulation/models/', import.meta.url);
 
-export const modelNames: readonly string[] = (existsSync(folder) ? readdirSync(folder) : [])
+export const modelNames: readonly string[] = readdirSync(folder)
   .filter((file) => file.endsWith('.ts'))
   .map((file) => file.slice(0, -'.ts'.length));
 

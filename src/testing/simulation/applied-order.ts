@@ -39,10 +39,18 @@ export interface AppliedOrder {
   readonly next: Map<LogIndex, LogIndex>;
   /** Checksums of the states that machines gave, or wrote to their disks, by the last entry in them. */
   readonly states: Map<LogIndex, number>;
+  /** The same for the sessions and tickets beside them. */
+  readonly ledgers: Map<LogIndex, number>;
 }
 
 export function newAppliedOrder(partitionId: PartitionId): AppliedOrder {
-  return { partitionId, entries: new Map(), next: new Map(), states: new Map() };
+  return {
+    partitionId,
+    entries: new Map(),
+    next: new Map(),
+    states: new Map(),
+    ledgers: new Map(),
+  };
 }
 
 export function contentOf(type: string, data: Uint8Array): string {

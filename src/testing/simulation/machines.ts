@@ -129,6 +129,7 @@ export function logListeners(world: World, life: Life): NodeListeners {
     if (entry.restored) world.coverage.restoredEntries += 1;
     try {
       log.told(entry, world.nextMoment++);
+      world.play?.told(entry);
     } catch (error) {
       // The node takes it for a listener's own failure.
       if (!(error instanceof ViolationError)) throw error;

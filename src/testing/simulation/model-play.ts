@@ -45,7 +45,7 @@ export function modelProof(
   return {
     ...keyValueProof(seed, profile, {
       clients: Math.min(drawn.clients ?? clientsMax, clientsMax),
-      ...(drawn.machines === 'none' ? { machines: 'inMemory' } : {}),
+      ...(drawn.machines === 'none' && !model.worksWithoutMachines ? { machines: 'inMemory' } : {}),
       ...cluster,
       ...over,
       settings: { ...drawn.settings, ...cluster?.settings, ...over.settings },
@@ -85,6 +85,7 @@ function playOf(stage: Stage): Play {
     hasMachine: parts.stateMachine !== undefined,
     machine: (id) => observed(stage, parts.stateMachine?.(id) ?? world.makeMachine(id)),
     keyOf: (entry) => must(parts.keyOf?.(entry), 'a model has keyOf where partitions change'),
+    told: (entry) => tellOnce(stage, entry, undefined),
     start() {
       if (parts.client === undefined) return;
       for (let count = 0; count < world.settings.clients; count++) void keepCalling(stage);
@@ -107,14 +108,10 @@ function playOf(stage: Stage): Play {
 }
 
 /** The machine itself is changed, not wrapped: a model may rely on its identity. */
-function observed({ parts, applied }: Stage, machine: StateMachine): StateMachine {
+function observed(stage: Stage, machine: StateMachine): StateMachine {
   const apply = machine.apply.bind(machine);
   function tell(entries: readonly CommittedEntry[], results: readonly unknown[] | void) {
-    for (const [place, entry] of entries.entries()) {
-      const name = `${entry.partitionId} ${entry.index}`;
-      if (!applied.has(name)) parts.applied?.(entry, results?.[place]);
-      applied.add(name);
-    }
+    for (const [place, entry] of entries.entries()) tellOnce(stage, entry, results?.[place]);
     return results;
   }
   machine.apply = (entries) => {
@@ -123,6 +120,12 @@ function observed({ parts, applied }: Stage, machine: StateMachine): StateMachin
     return tell(entries, outcome);
   };
   return machine;
+}
+
+function tellOnce({ parts, applied }: Stage, entry: CommittedEntry, result: unknown): void {
+  const name = `${entry.partitionId} ${entry.index}`;
+  if (!applied.has(name)) parts.applied?.(entry, result);
+  applied.add(name);
 }
 
 function processOf(world: World, life: Life): ModelProcess {

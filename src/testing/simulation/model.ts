@@ -20,6 +20,8 @@ export interface Model<
   readonly profiles: readonly [ProfileName, ...ProfileName[]];
   /** What each counter counts. A few short runs of the first profile must reach the first one. */
   readonly counters: Readonly<Record<Counter, string>>;
+  /** Some seeds then have no state machines, and `applied` gets what listeners are told. */
+  readonly worksWithoutMachines?: boolean;
   /** Replaces what the seed has drawn for the cluster. */
   cluster?(random: Random): ModelCluster;
   /** Called once per run, before any node starts. What the model remembers lives in this call. */

@@ -79,6 +79,8 @@ export type SimulatedNodeOptions = Partial<
     | 'queuedEntriesMax'
     | 'queuedBytesMax'
     | 'proposalTimeoutMs'
+    | 'sessionMs'
+    | 'sessionsMax'
     | 'trailingEntries'
     | 'checkpointBytes'
     | 'checkpointEntries'

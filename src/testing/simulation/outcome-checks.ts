@@ -1,19 +1,19 @@
 // What is checked when a run is over: what callers were told against what took effect, the history against the model,
 // and that a healed cluster comes to rest: one leader per partition, equal replicas, new writes (liveness).
 
-import { isSystemType } from '../../node/apply/system-types.ts';
 import { crashReportOf } from '../../node/crash-reports/crash-report.ts';
 import { replayCrashReport } from '../../node/crash-reports/crash-report-replay.ts';
-import { decodePayload } from '../../node/proposals/payload.ts';
+import { applicationEntries, ledgerEntryIn } from '../../node/ledger/entries.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { isJoint, isMember } from '../../raft/membership.ts';
 import type { RaftState } from '../../raft/state.ts';
-import { type Entry, EntryKind, type ReplicaId, Role } from '../../raft/types.ts';
+import { type Entry, type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
 import { bytesOfSnapshot } from '../snapshot-bytes.ts';
-import { type AppliedPlace, contentOf, lastPlace } from './applied-order.ts';
+import { type AppliedOrder, type AppliedPlace, contentOf, lastPlace } from './applied-order.ts';
 import { type Clients, checkAcknowledged, writeName } from './clients.ts';
 import { fleetUnrest } from './fleet/rest.ts';
+import { awaitsExpiry } from './ledger-checks.ts';
 import { rangesUnrest } from './ranges/rest.ts';
 import { partitionRecord } from './safety.ts';
 import { isSleepless } from './sleep-checks.ts';
@@ -85,6 +85,8 @@ function partitionUnrest(world: World, partitionId: PartitionId): string | undef
     if (raft.log.appliedIndex !== log.lastIndex) return position;
     const applying = life.host?.partitions.get(partitionId)?.applying;
     if (applying?.lastApplied !== log.lastIndex || applying.isBusy) return position;
+    if (awaitsExpiry(world, life.host?.partitions.get(partitionId)))
+      return `${nodeId} keeps old sessions`;
     if (isSleepless(world, life, partitionId)) return `${nodeId} does not fall asleep`;
   }
   return undefined;
@@ -157,31 +159,31 @@ export async function checkStoredLog(
   const log = life.host?.partitions.get(partitionId)?.raft.log;
   // This would find damage that was not noticed yet.
   if (life.host === undefined || log === undefined || life.seat.expected === 'damaged') return;
-  const { entries } = partitionRecord(world.safety, partitionId).order;
+  const { order } = partitionRecord(world.safety, partitionId);
   const endIndex = log.lastIndex + 1;
   for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex; ) {
     const range = { partitionId, fromIndex, endIndex, bytesMax: logPieceBytes };
     const stored = await life.host.wal.read(range);
-    for (const entry of stored) {
-      const given = entries.get(entry.index);
-      if (given?.content === contentIn(entry) && (given?.term ?? entry.term) === entry.term)
-        continue;
-      throw new ViolationError(
-        'The stored logs of all members are equal',
-        `entry ${entry.index} of ${life.seat.nodeId} is of term ${entry.term}, ${JSON.stringify(contentIn(entry))}; given was one of term ${given?.term}, ${JSON.stringify(given?.content)}`,
-        partitionId,
-      );
-    }
+    for (const entry of stored) checkStoredEntry(life, order, entry);
     fromIndex += stored.length;
   }
 }
 
-/** Type and data; undefined for entries of the library's own. */
-function contentIn(entry: Entry): string | undefined {
-  const isOwn = entry.kind === EntryKind.confChange || entry.start === entry.end;
-  if (isOwn || isSystemType(entry)) return undefined;
-  const { type, data } = decodePayload(entry);
-  return contentOf(type, data);
+function checkStoredEntry({ seat }: Life, order: AppliedOrder, entry: Entry): void {
+  // What was given at its index is in a later entry.
+  if (ledgerEntryIn(entry)?.kind === 'placeholder') return;
+  const contents = new Map<LogIndex, string | undefined>([[entry.index, undefined]]);
+  for (const { index, type, data } of applicationEntries(entry))
+    contents.set(index, contentOf(type, data));
+  for (const [index, content] of contents) {
+    const given = order.entries.get(index);
+    if (given?.content === content && (given?.term ?? entry.term) === entry.term) continue;
+    throw new ViolationError(
+      'The stored logs of all members are equal',
+      `entry ${index} of ${seat.nodeId} is of term ${entry.term}, ${JSON.stringify(content)}; given was one of term ${given?.term}, ${JSON.stringify(given?.content)}`,
+      order.partitionId,
+    );
+  }
 }
 
 async function stateText(machine: StateMachine | undefined): Promise<string | undefined> {

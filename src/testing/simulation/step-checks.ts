@@ -9,6 +9,7 @@ import { quorumIndex } from '../../raft/quorum.ts';
 import type { RaftState } from '../../raft/state.ts';
 import { Role } from '../../raft/types.ts';
 import { checkFleetNode } from './fleet/rules.ts';
+import { checkLedger } from './ledger-checks.ts';
 import {
   afterMachineFailure,
   isRot,
@@ -65,6 +66,7 @@ function checkLife(world: World, life: Life): void {
       noteStopped(world, life, id, stopped);
       return;
     }
+    checkLedger(world, life, partition);
     checkSleep(world, life, partition);
     let watch = life.watches.get(id);
     if (watch === undefined) {

@@ -242,6 +242,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   return {
     // The node must refuse a machine that lacks one of the two.
     machine: {
+      ...passedOn(options.inner),
       apply,
       ...(inner.snapshot === undefined ? {} : { snapshot }),
       concurrentSnapshots: options.giving === 'concurrently',
@@ -256,6 +257,12 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       return place;
     },
   };
+}
+
+/** What needs no watching: the codec of results, and the symbols by which the node knows a typed machine. */
+function passedOn(machine: StateMachine): Pick<StateMachine, 'resultCodec'> {
+  const keys = ['resultCodec', ...Object.getOwnPropertySymbols(machine)];
+  return Object.fromEntries(keys.map((key) => [key, Reflect.get(machine, key)]));
 }
 
 function checksummed(content: Uint8Array): Uint8Array {

@@ -144,6 +144,8 @@ export interface Play {
   readonly hasMachine: boolean;
   machine(partitionId: PartitionId): StateMachine;
   keyOf(entry: CommittedEntry): string;
+  /** A listener of a partition without a state machine was told of this entry. */
+  told(entry: CommittedEntry): void;
   start(): void;
   opened(life: Life): void;
   rush(rush: Rush): void;

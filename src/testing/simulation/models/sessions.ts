@@ -1,0 +1,183 @@
+// Writes with `retry` and with idempotency keys, among plain ones. Clients repeat keyed writes on other nodes: at once, much
+// later, after their successors, and with other data. Sessions are so few and short that they run out and expire.
+
+import type { ErrorCode } from '../../../base/errors.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { Model, ModelClient, ModelRun } from '../model.ts';
+import { oneOf } from '../options.ts';
+import {
+  callFor,
+  checkWhole,
+  drawWait,
+  mayBeForgotten,
+  newWrite,
+  recording,
+  send,
+  textOf,
+  type Write,
+  ways,
+} from './ledger/writes.ts';
+
+const counters = {
+  repeated: 'a call with a key got the result of an earlier attempt',
+  retried: 'a call with retry got the result of an earlier attempt',
+  acknowledged: 'a write was acknowledged',
+  repeatedAfterMove: 'a result came from a partition that no longer owns the key',
+  forgotten: 'a key took effect again after sessionMs',
+  superseded: 'a write was refused because its key had a higher sequence',
+  expired: 'a write was not repeated because it may have been forgotten',
+  reused: 'a key was refused for other data',
+  full: 'a partition had no room for another session',
+} as const;
+type Counter = keyof typeof counters;
+
+/** The use of an idempotency key for one write. */
+interface Use {
+  readonly session: Session;
+  readonly sequence: number;
+  readonly write: Write;
+}
+
+interface Session {
+  readonly idempotencyKey: string;
+  /** Ascending by sequence. Two have the same one where a client misuses it. */
+  readonly uses: Use[];
+}
+
+interface Book {
+  readonly run: ModelRun<Counter>;
+  readonly writes: Write[];
+  readonly uses: Map<Write, Use>;
+  /** By client. */
+  readonly sessions: Map<number, Session>;
+}
+
+export const model: Model<StateMachine, Counter> = {
+  profiles: ['quick', 'snapshots', 'disk', 'pauses', 'moments', 'idle', 'ranges', 'elastic'],
+  counters,
+  worksWithoutMachines: true,
+  cluster: (random) => ({
+    settings: {
+      sessionMs: oneOf(random, [100, 500, 3_000, 300_000]),
+      sessionsMax: oneOf(random, [12, 1_000, 1_000]),
+    },
+  }),
+  begin(run) {
+    const book: Book = { run, writes: [], uses: new Map(), sessions: new Map() };
+    return {
+      ...recording(run, book.writes, (write, { partitionId }) =>
+        checkEffect(book, write, partitionId),
+      ),
+      client: (client) => oneOf(client.random, operations)(book, client),
+      finish() {
+        for (const write of book.writes) checkWhole(run, write);
+      },
+    };
+  },
+};
+
+const operations = [writePlain, writeRetried, writeRetried, writeKeyed, writeKeyed, repeatEarlier];
+
+async function writePlain({ run, writes }: Book, client: ModelClient): Promise<void> {
+  const write = newWrite(writes, client.random, { commandCount: 1 });
+  await callFor(run, { client, write }, (process) =>
+    send(process.node, write, { way: 'route', ...drawWait(process) }),
+  );
+}
+
+function writeRetried(book: Book, client: ModelClient): Promise<void> {
+  return attempt(book, client, newWrite(book.writes, client.random));
+}
+
+/** Up to three calls for one write, which may overlap. */
+async function writeKeyed(book: Book, client: ModelClient): Promise<void> {
+  const { random } = client;
+  const kept = random.below(4) === 0 ? undefined : book.sessions.get(client.id);
+  const key = random.below(3) === 0 ? undefined : kept?.uses.at(-1)?.write.key;
+  const write = newWrite(book.writes, random, { key });
+  const session = kept ?? { idempotencyKey: `from ${write.id}`, uses: [] };
+  book.sessions.set(client.id, session);
+  const sequence = (session.uses.at(-1)?.sequence ?? 0) + random.below(8);
+  const use = { session, sequence, write };
+  session.uses.push(use);
+  book.uses.set(write, use);
+  const calls = Array.from({ length: 1 + random.below(3) }, async () => {
+    await book.run.sleep(oneOf(random, [0, 0, 10, 200]));
+    await attempt(book, client, write);
+  });
+  await Promise.all(calls);
+}
+
+async function repeatEarlier(book: Book, client: ModelClient): Promise<void> {
+  const recent = [...book.uses.keys()].slice(-oneOf(client.random, [4, 50]));
+  if (recent.length > 0) await attempt(book, client, oneOf(client.random, recent));
+}
+
+async function attempt(book: Book, client: ModelClient, write: Write): Promise<void> {
+  const { run } = book;
+  const use = book.uses.get(write);
+  const once = use
+    ? { idempotencyKey: use.session.idempotencyKey, sequence: use.sequence }
+    : { retry: true };
+  const way = oneOf(client.random, ways);
+  const effectCount = write.effects.length;
+  const answer = await callFor(run, { client, write }, async (process) => {
+    const ownerId = process.node.partitionOf(write.key);
+    const commit = await send(process.node, write, { way, ...once, ...drawWait(process) });
+    if (commit.repeated && commit.partitionId !== ownerId) run.count('repeatedAfterMove');
+    return commit;
+  });
+  if (answer.kind === 'failed') checkRefusal(book, write, answer.error.code);
+  if (answer.kind !== 'done') return;
+  run.count('acknowledged');
+  if (answer.value.repeated) run.count(use ? 'repeated' : 'retried');
+  else
+    run.check(
+      write.effects.length > effectCount,
+      'The result of an earlier call is marked as repeated',
+      () => textOf(write),
+    );
+}
+
+function checkRefusal({ run, uses }: Book, write: Write, code: ErrorCode): void {
+  const { session, sequence = 0 } = uses.get(write) ?? {};
+  const others =
+    session?.uses.filter((use) => use.write !== write && use.write.effects.length > 0) ?? [];
+  if (code === 'TOO_MANY_SESSIONS') run.count('full');
+  if (code === 'IDEMPOTENCY_KEY_REUSED') {
+    run.count('reused');
+    const isReused = others.some((use) => use.sequence === sequence);
+    run.check(isReused, 'A key is refused as reused only after another write has had it', () =>
+      textOf(write),
+    );
+  }
+  if (code === 'SESSION_EXPIRED') {
+    const isSuperseded = others.some((use) => use.sequence > sequence);
+    run.count(isSuperseded ? 'superseded' : 'expired');
+    // A slow wall clock makes a write look older than it is, so only the age of the run is a bound.
+    run.check(
+      isSuperseded || mayBeForgotten(run, 0),
+      'A session expires only after sessionMs or by a higher sequence',
+      () => textOf(write),
+    );
+  }
+}
+
+/** A session is one of a partition: only writes to the same key of the state are certain to meet. */
+function checkEffect({ run, uses }: Book, write: Write, partitionId: number): void {
+  const use = uses.get(write);
+  if (use === undefined) return;
+  for (const other of use.session.uses) {
+    const earlier = other.write.effects.at(other === use ? -2 : -1);
+    if (earlier === undefined || other.sequence < use.sequence || other.write.key !== write.key)
+      continue;
+    run.count('forgotten');
+    run.check(
+      mayBeForgotten(run, earlier.atMs),
+      'For sessionMs after a write, its key takes effect only with a higher sequence',
+      () =>
+        `${textOf(write)} with sequence ${use.sequence}; ${textOf(other.write)} with ${other.sequence}`,
+      partitionId,
+    );
+  }
+}
