@@ -151,3 +151,16 @@ test('what is not the name of a ticket is refused', async () => {
   for (const ticket of ['', 'order-1', 't1-2-3-4294967296', { ticket: 't1-2-3' }])
     await assert.rejects(cluster.node('a').commit(ticket as string), { code: 'INVALID_ARGUMENT' });
 });
+
+test('a ticket can be committed before the leader has applied it', async () => {
+  const gate = Promise.withResolvers<void>();
+  await using cluster = await ledCluster(
+    {},
+    { machine: (nodeId) => ({ apply: () => (nodeId === 'a' ? gate.promise : undefined) }) },
+  );
+  await prepare(cluster);
+  await cluster.drive(cluster.node('b').replicate(1, pair));
+  const commit = cluster.node('b').commit(await prepare(cluster, { idempotencyKey: 'k' }));
+  cluster.time.setTimer(50, gate.resolve);
+  assert.equal((await cluster.drive(commit)).repeated, false);
+});

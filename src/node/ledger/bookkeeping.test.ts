@@ -110,3 +110,10 @@ test('entries and ledgers keep their bytes', () => {
     `01 07 02 0707 ${receipts} 01 ${ticket} 05 8520 0106 01 02 00 01017001ff`,
   );
 });
+
+test('a ledger that is ahead of an entry stays as it is, and still gives its receipt', () => {
+  const ledger = add(add(newLedger(), write('a')), { kind: 'expire', throughIndex: 1 });
+  const place = { partitionId: 1, index: 1, term: 4, timestamp: 5 };
+  assert.deepEqual(enter(ledger, write('a'), { place, results: [] })?.place, place);
+  assert.deepEqual([ledger.index, ledger.writes.size], [2, 0]);
+});

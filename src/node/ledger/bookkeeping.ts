@@ -30,20 +30,21 @@ export function enter(ledger: Ledger, content: LedgerEntry, applied: Applied): R
       throughIndex: index,
     };
   }
-  if (index <= ledger.index) return undefined;
-  ledger.index = index;
+  // A ledger that is ahead has had this entry, but a caller may still wait for its receipt.
+  const changed = index > ledger.index ? ledger : newLedger();
+  changed.index = index;
   switch (content.kind) {
     case 'write':
     case 'prepare':
-      return enterWrite(ledger, content, applied);
+      return enterWrite(changed, content, applied);
     case 'decide':
-      return decide(ledger, content, applied);
+      return decide(changed, content, applied);
     case 'recallWrite':
       return ledger.writes.get(content.session);
     case 'recallDecision':
       return ledger.decided.get(content.ticket);
     case 'expire':
-      expire(ledger, content.throughIndex, applied.place);
+      expire(changed, content.throughIndex, applied.place);
       return undefined;
     case 'placeholder':
       return undefined;

@@ -32,8 +32,10 @@ export function mustWait(partition: Partition, request: LedgerRequest | Expiry):
     ledger.opening.clear();
   }
   if (applying.lastApplied < ledger.fenceIndex) return true;
-  if (request.kind === 'decide' && ledger.claimed.has(allTickets)) return true;
-  return ledger.claimed.has(subjectOf(request));
+  if (ledger.claimed.has(subjectOf(request))) return true;
+  if (request.kind !== 'decide') return false;
+  // A follower may have applied the entry that opens the ticket first.
+  return ledger.open.has(request.ticket) ? ledger.claimed.has(allTickets) : ledger.opening.size > 0;
 }
 
 /** The partition's ledger, which is made if there is none. */
