@@ -66,6 +66,7 @@ export {
   type CrashReportStep as EvidenceStep,
   replayCrashReport as replayEvidence,
 } from './node/crash-reports/crash-report-replay.ts';
+export type { FeedEntry, FeedOptions, KeyMove } from './node/feed/api.ts';
 export {
   type BaseFacts,
   describeBase,
@@ -87,7 +88,7 @@ export type {
 } from './node/map/api.ts';
 export { openNode } from './node/node.ts';
 export type { NodeOptions } from './node/option-types.ts';
-export type { Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
+export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
 export { hashOfKey } from './node/routing/route.ts';
 export type {
   ChangeMembershipCall,

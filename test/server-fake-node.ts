@@ -15,6 +15,8 @@ import type { PartitionId } from '../src/ports/wal.ts';
 import { EntryKind, proposedEntry } from '../src/raft/types.ts';
 import type { KeyValueService } from '../src/server/http-service.ts';
 import { KeyValueMachine } from '../src/server/key-value.ts';
+import { Watches } from '../src/server/watch/watches.ts';
+import { systemClock } from '../src/time/system-clock.ts';
 
 export interface FakeService extends KeyValueService {
   /** What the node was asked, in order. */
@@ -137,6 +139,9 @@ export function fakeService(partitionCount = 2): FakeService {
     rollback: needsRealNode,
     tickets: needsRealNode,
     checkpoint: async () => ({ index: 0, term: 0, timestamp: 0, result: undefined }),
+    entries() {
+      throw fakeError('NOT_OFFERED');
+    },
     retain: (partitionId, fromIndex, owner) => ({
       ...{ partitionId, fromIndex, owner },
       moveTo: () => {},
@@ -261,6 +266,7 @@ export function fakeService(partitionCount = 2): FakeService {
   const service: FakeService = {
     node,
     machines,
+    watches: new Watches(node, systemClock, 1),
     log: {
       async read({ fromIndex, endIndex, bytesMax }) {
         const count = Math.min(endIndex - fromIndex, Math.floor(bytesMax / fakeEntryBytes));

@@ -22,6 +22,8 @@ export function serveOptions(
     partitions: 4,
     tickMs: 20,
     electionTicks: 20,
+    watchesMax: 1_024,
+    watchHistoryBytes: 33_554_432,
     checkpointBytes: 67_108_864,
     snapshotsFrom: 'leader',
     protocolVersionMax: 2,

@@ -161,6 +161,16 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The request was routed by an old partition map, or its range is being handed over. Nothing was written; ask `partitionOf` again, or use `route`.',
   ),
+  ENTRIES_COMPACTED: entry(
+    false,
+    false,
+    'No reachable replica has the next entry of the feed any more. Read the state, then continue from there. Without `firstIndex`, the partition was merged into another.',
+  ),
+  KEYS_MOVED: entry(
+    false,
+    false,
+    'The feed has reached a split or merge. Pass `onMove` to follow the keys.',
+  ),
   PARTITION_REFUSED: entry(
     false,
     false,
@@ -357,6 +367,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     'The key was written in the meantime: `details.presentIndex` is the index of its last write (0: there is none). Read it and decide again.',
   ),
   KEY_NOT_FOUND: entry(false, false, 'The key does not exist.'),
+  REVISION_GONE: entry(
+    false,
+    false,
+    'The changes after this revision are no longer kept, or it is from another cluster. Begin the watch again with a list.',
+  ),
   ROUTE_NOT_FOUND: entry(
     false,
     false,

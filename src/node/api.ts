@@ -20,9 +20,10 @@ import type {
   WaitOptions,
   WriteOptions,
 } from './call-types.ts';
+import type { FeedMethods, KeyMove } from './feed/api.ts';
 import type { TicketMethods } from './ledger/api.ts';
 import type { PartitionMethods } from './map/api.ts';
-import type { Route, RoutedAnswer } from './routing/api.ts';
+import type { QueryOptions, Route, RoutedAnswer } from './routing/api.ts';
 
 export type { CommitResult, ProposalInput, ReadOptions, ReadResult, ReplicateOptions, WaitOptions };
 
@@ -193,6 +194,8 @@ export interface NodeEvents {
   entryRestored: { readonly entry: CommittedEntry };
   restoreFinished: { readonly partitionId: PartitionId; readonly lastApplied: LogIndex };
   entryReplicated: { readonly entry: CommittedEntry };
+  /** The state machine has restored a snapshot. `index`: the last entry, split or merge that has changed that state. */
+  snapshotRestored: { readonly partitionId: PartitionId; readonly index: LogIndex };
   replicationError: { readonly partitionId: PartitionId; readonly error: Error };
   leaderChanged: {
     readonly partitionId: PartitionId;
@@ -204,6 +207,8 @@ export interface NodeEvents {
   rosterChanged: { readonly version: number; readonly members: readonly ClusterMember[] };
   /** This node has a newer partition map. A node that was behind may skip versions. */
   partitionsChanged: { readonly version: number };
+  /** A replica of this node has applied its part of a split or merge, perhaps again after a restart. */
+  keysMoved: KeyMove;
   /**
    * This node has given up its data of a partition. `isFinal`: the partition no longer exists, and its state machine is not
    * called again. Otherwise it has moved to other nodes, and comes back only by `restore`.
@@ -220,6 +225,7 @@ export type NodeListeners = {
 
 export interface KommanderNode
   extends AsyncDisposable,
+    FeedMethods,
     PartitionMethods,
     BalanceMethods,
     TicketMethods {
@@ -395,7 +401,7 @@ export interface KommanderNode
   query(
     partitionId: PartitionId,
     request: Uint8Array,
-    options?: Omit<ReadOptions, 'key'>,
+    options?: QueryOptions,
   ): Promise<RoutedAnswer>;
   /** The partition whose range contains `key`, by the newest map that this node knows. */
   partitionOf(key: string | Uint8Array): PartitionId;

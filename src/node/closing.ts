@@ -42,7 +42,8 @@ async function close(host: Host): Promise<void> {
       drainMsMax,
       () =>
         host.failure !== undefined ||
-        (host.peerCalls.size === 0 && partitions().every((p) => p.proposals.entries === 0)),
+        ([...host.peerCalls.values()].every(({ wait }) => !wait.mayTakeEffect) &&
+          partitions().every((p) => p.proposals.entries === 0)),
     );
   }
   // After this, the caller may close what the state machines use, so no more entries are applied.

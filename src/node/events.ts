@@ -13,11 +13,13 @@ export const eventNames: ReadonlySet<string> = new Set<keyof NodeEvents>([
   'entryRestored',
   'restoreFinished',
   'entryReplicated',
+  'snapshotRestored',
   'replicationError',
   'leaderChanged',
   'membershipChanged',
   'rosterChanged',
   'partitionsChanged',
+  'keysMoved',
   'replicaReleased',
   'removed',
 ]);

@@ -3,6 +3,7 @@
 
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
 import { keepCrashReport } from './crash-reports/crash-report.ts';
+import { wakeFeeds } from './feed/state.ts';
 import type { Host } from './host.ts';
 import type { Partition } from './partition.ts';
 import { failCalls } from './peer-calls/calling.ts';
@@ -91,6 +92,7 @@ export function failCallers(host: Host, partition: Partition, error: KommanderEr
   partition.membership.waits.fail(error);
   const unwritten = withoutEffect(error);
   failReads(partition, unwritten);
+  wakeFeeds(partition);
   partition.leadership.waits.fail(unwritten);
   partition.snapshots.wait?.wait.fail(unwritten);
 }
@@ -102,4 +104,5 @@ export function failCallersOfRemoved(host: Host, partition: Partition): void {
   // The leader refuses the others, so their callers may try elsewhere.
   failUnforwarded(host, partition, unknown, refusal);
   failReads(partition, refusal);
+  wakeFeeds(partition);
 }

@@ -29,6 +29,7 @@ import { backUp } from './backup/backup.ts';
 import { badArgument } from './bad-argument.ts';
 import { balanceMethods } from './balance/balancer.ts';
 import { closeHost } from './closing.ts';
+import { feedOf } from './feed/feed.ts';
 import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
 import { writeOnce } from './ledger/sessions.ts';
 import { ticketMethods } from './ledger/tickets.ts';
@@ -46,6 +47,7 @@ import { partitionMoved, routedVersion } from './ranges/fence.ts';
 import { checkServing, readHere, writeHere } from './requests.ts';
 import { hasLeft } from './roster/adoption.ts';
 import { isServedHere, transferThere } from './routing/remote.ts';
+import { queryReplica } from './routing/replica-query.ts';
 import { query, routeOf } from './routing/route.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
@@ -95,6 +97,7 @@ export function nodeOf(host: Host): KommanderNode {
       waiting<CommitResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
         submitProposal(host, partition, checkpointProposal(wait, forward)),
       ),
+    entries: (partitionId, options) => feedOf(host, partitionId, options),
     retain: (partitionId, fromIndex, owner) => {
       checkOpen(host);
       return holdLog(host, partitionOf(host, partitionId), { fromIndex, owner });
@@ -117,7 +120,10 @@ export function nodeOf(host: Host): KommanderNode {
         return readHere(host, partition, read, routedVersion(host, partitionId));
       }),
     route: (key) => routeOf(host, key),
-    query: (partitionId, request, options) => query(host, () => partitionId, request, options),
+    query: (partitionId, request, options) =>
+      options?.replica === undefined
+        ? query(host, () => partitionId, request, options)
+        : queryReplica(host, { partitionId, nodeId: options.replica }, request, options),
     transferLeadership: async (partitionId, to, options) => {
       const { tickMs, electionTicks } = host.settings;
       const limits = limitsOf(host, checkedOptions(options), 3 * tickMs * electionTicks);

@@ -11,6 +11,7 @@ import type { TraceEvent } from '../raft/trace.ts';
 import { emptyConfState, emptyHardState, type ReplicaId, type Snapshot } from '../raft/types.ts';
 import type { LogPages } from './apply/log-pages.ts';
 import { type Applying, newApplying } from './apply/state.ts';
+import type { Feeding } from './feed/state.ts';
 import type { Ledger } from './ledger/state.ts';
 import type { Leadership, Membership } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
@@ -49,6 +50,7 @@ export interface Partition {
   readonly retention: Retention;
   readonly ranging: Ranging;
   readonly quiet: Quiet;
+  feeding: Feeding | undefined;
   ledger: Ledger | undefined;
   /** Why this replica stopped; undefined while it runs. */
   stopped: KommanderError | undefined;
@@ -143,6 +145,7 @@ export function openPartition(options: {
     ranging: newRanging(range, base.index),
     quiet: newQuiet(),
     ledger: undefined,
+    feeding: undefined,
     stopped: undefined,
   };
 }

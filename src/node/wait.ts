@@ -55,7 +55,7 @@ export class Wait<Result> {
   }
 }
 
-function aborted(signal: AbortSignal, mayHaveCommitted: boolean): KommanderError {
+export function aborted(signal: AbortSignal, mayHaveCommitted: boolean): KommanderError {
   const outcome = mayHaveCommitted ? 'the write may still take effect' : 'nothing was written';
   return new KommanderError(`the caller aborted the wait; ${outcome}`, {
     code: 'ABORTED',

@@ -24,6 +24,7 @@ import {
 } from './http-partition-routes.ts';
 import type { HttpRoute } from './http-service.ts';
 import { getHealth, getReadiness, getStatus } from './http-status-routes.ts';
+import { watchKeys } from './watch/route.ts';
 
 const isForOperators = true;
 
@@ -32,6 +33,8 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'PUT /v1/kv/{key}': { answer: putValue },
   'DELETE /v1/kv/{key}': { answer: deleteValue },
   'GET /v1/kv': { answer: listKeys },
+  'GET /v1/watch': { answer: watchKeys },
+  'POST /v1/watch': { answer: watchKeys },
   'GET /v1/status': { answer: getStatus, isForOperators },
   'POST /v1/partitions/{p}/transfer': { answer: transferLeadership, isForOperators },
   'POST /v1/partitions/{p}/members': { answer: changeMembers, isForOperators },

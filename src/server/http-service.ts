@@ -5,11 +5,13 @@ import type { PartitionId, Wal } from '../ports/wal.ts';
 import type { Answer } from '../transport/http/answers.ts';
 import type { BoundedRoute, RouteContext } from '../transport/http/route-server.ts';
 import type { KeyValueMachine } from './key-value.ts';
+import type { Watches } from './watch/watches.ts';
 
 /** What the API serves: a node and the state machine of each of its partitions 1 … n. */
 export interface KeyValueService {
   readonly node: KommanderNode;
   readonly machines: ReadonlyMap<PartitionId, KeyValueMachine>;
+  readonly watches: Watches;
   /** The node's log store. */
   readonly log: Pick<Wal, 'read'>;
 }

@@ -28,6 +28,7 @@ import {
 import { readState, type StateView, viewState } from './key-value-snapshot.ts';
 import { type SortedKeys, sortedKeys } from './sorted-keys.ts';
 import type { StoredValue } from './stored-value.ts';
+import { type Change, watchFormat } from './watch/queries.ts';
 
 /** What `apply` returns for a command. */
 export type KeyValueResult =
@@ -37,6 +38,13 @@ export type KeyValueResult =
   | { readonly outcome: 'conditionFailed'; readonly presentIndex: LogIndex }
   /** A delete of a key that does not exist. */
   | { readonly outcome: 'notFound' };
+
+/** What watches need of a machine. */
+interface Watching {
+  /** Called for every command; one without effect has no change. */
+  note(version: number, change: Change | undefined): void;
+  answer(request: Uint8Array): Uint8Array;
+}
 
 /** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
 const recordOverheadBytes = 32;
@@ -59,6 +67,15 @@ export class KeyValueMachine implements StateMachine {
   #stateBytes = 0;
   #writeCount = 0;
   #sample: { readonly keys: string[]; readonly count: number } | undefined;
+  readonly #watching: Watching | undefined;
+
+  constructor(watching?: Watching) {
+    this.#watching = watching;
+  }
+
+  get versionFloor(): number {
+    return this.#versionFloor;
+  }
 
   /** Commands that this replica has applied since it was opened. */
   get writeCount(): number {
@@ -79,7 +96,9 @@ export class KeyValueMachine implements StateMachine {
     return entries.map((entry) => {
       const command = commandOf(entry);
       this.#noteWrite(command.key);
-      return this.#applyCommand(command, entry);
+      const result = this.#applyCommand(command, entry);
+      if (result.outcome !== 'applied') this.#watching?.note(entry.index, undefined);
+      return result;
     });
   }
 
@@ -91,11 +110,12 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * Answers as `key-value-query.ts` and `key-value-requests.ts` say.
+   * Answers as `key-value-query.ts`, `key-value-requests.ts` and `watch/queries.ts` say.
    *
    * @throws MalformedBytesError
    */
   query(request: Uint8Array): Uint8Array {
+    if (request[0] === watchFormat && this.#watching) return this.#watching.answer(request);
     if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
     const asked = decode(requestCodec, request);
     if (asked.kind === 'value') return encode(valueCodec, this.get(asked.key));
@@ -230,8 +250,10 @@ export class KeyValueMachine implements StateMachine {
     if (command.operation === 'delete' && presentIndex === 0) return { outcome: 'notFound' };
     const index = Math.max(entry.index, this.#versionFloor + 1);
     this.#versionFloor = index > entry.index ? index : 0;
-    if (command.operation === 'put') {
-      this.#put(key, { value: copyOf(command.value), index, term: entry.term });
+    const value = command.operation === 'put' ? copyOf(command.value) : undefined;
+    this.#watching?.note(index, { key, version: index, value });
+    if (value !== undefined) {
+      this.#put(key, { value, index, term: entry.term });
     } else {
       this.#forget(key);
       this.#keys.remove(key);

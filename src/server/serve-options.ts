@@ -197,6 +197,17 @@ export const serveOptionTable = {
     help: 'size of the log of a partition at which it is compacted',
     byDefault: 67_108_864,
   },
+  watchesMax: {
+    // Each is a request that is being worked on; half of `requestsMax` remains for others.
+    value: integer('N', 1, 2_048),
+    help: 'watches that may be open on this node',
+    byDefault: 1_024,
+  },
+  watchHistoryBytes: {
+    value: byteCount(65_536, 1_073_741_824),
+    help: 'memory for the latest changes, from which watches continue',
+    byDefault: 33_554_432,
+  },
   snapshotsFrom: {
     value: choice('WHO', ['leader', 'followers']),
     help: 'which replicas send snapshots to those that lag behind',

@@ -7,13 +7,12 @@ import { must } from '../base/assert.ts';
 import { type KommanderNode, type NodeOptions, openNode } from '../index.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint, Transport } from '../ports/transport.ts';
-import type { PartitionId, Wal } from '../ports/wal.ts';
+import type { Wal } from '../ports/wal.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../wal/durable.ts';
 import { memoryWal } from '../wal/memory.ts';
 import { type HttpApi, openHttpApi } from './http-api.ts';
 import type { KeyValueService } from './http-service.ts';
-import { KeyValueMachine } from './key-value.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { startResizing } from './resizing.ts';
@@ -21,6 +20,8 @@ import { clusterOptionsOf, usualPartitionCount } from './serve-cluster.ts';
 import type { ServeOptions, WalName } from './serve-options.ts';
 import { httpSecurityOf, openTransport } from './serve-security.ts';
 import { onEndSignals, onOtherSignals } from './signals.ts';
+import { watchedMachines } from './watch/machines.ts';
+import { Watches } from './watch/watches.ts';
 
 /** Milliseconds for pending requests to finish when the server closes. */
 const drainMsMax = 5_000;
@@ -75,13 +76,15 @@ export async function openServer(
   try {
     const logger = notingWaits(observer, start);
     const { node, machines, log, removed } = await openService(options, transport, logger);
-    api.attach({ node, machines, log: log.wal });
+    const watches = new Watches(node, systemClock, options.watchesMax);
+    api.attach({ node, machines, watches, log: log.wal });
     const closing = new AbortController();
     const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
     const limits = { ...options, partitionsMin };
     startResizing({ node, machines, limits, clock: systemClock, observer, signal: closing.signal });
     const close = once(() => {
       closing.abort();
+      watches.close();
       return closeServer(api, node);
     });
     return { node, http: api.endpoint, log, removed, close };
@@ -107,7 +110,7 @@ async function openService(
   transport: Transport,
   logger: Observer,
 ): Promise<Pick<Server, 'node' | 'log' | 'removed'> & Pick<KeyValueService, 'machines'>> {
-  const machines = new Map<PartitionId, KeyValueMachine>();
+  const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
   const removal = Promise.withResolvers<void>();
   const log = await openWal(options, logger);
   const node = await openNode({
@@ -118,17 +121,8 @@ async function openService(
     advertise: options.advertise,
     wal: log.wal,
     transport,
-    stateMachine: (partitionId) => {
-      const machine = new KeyValueMachine();
-      machines.set(partitionId, machine);
-      return machine;
-    },
-    listeners: {
-      removed: () => removal.resolve(),
-      replicaReleased({ partitionId, isFinal }) {
-        if (isFinal) machines.delete(partitionId);
-      },
-    },
+    stateMachine,
+    listeners: { ...listeners, removed: () => removal.resolve() },
     logger,
     tickMs: options.tickMs,
     electionTicks: options.electionTicks,

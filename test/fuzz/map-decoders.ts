@@ -4,9 +4,11 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { pageTopic } from '../../src/node/feed/serving.ts';
 import { noticesCodec } from '../../src/node/quiet/pulses.ts';
 import { writeTopic } from '../../src/node/routing/remote.ts';
 import { requestCodec } from '../../src/server/key-value-requests.ts';
+import { pageCodec, watchQueryCodec } from '../../src/server/watch/queries.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 function described<Value>(
@@ -43,6 +45,17 @@ export const mapDecoders: readonly Decoder[] = [
   described('key-value-request', requestCodec, [
     { kind: 'value', key: 'a/b' },
     { kind: 'keys', prefix: 'a', after: 'a/b', before: undefined, limit: 9 },
+  ]),
+  described('feed-page', pageTopic.response, [
+    { kind: 'page', entries: [{ index: 9, term: 2, kind: 0, bytes: data, start: 0, end: 3 }] },
+    { kind: 'missing', firstIndex: 7 },
+  ]),
+  described('watch-query', watchQueryCodec, [
+    { kind: 'changes', fromHash: 0, endHash: 70_000, after: 9 },
+    { kind: 'values', prefix: 'a', after: 'a/b' },
+  ]),
+  described('watch-page', pageCodec, [
+    { endHash: 70_000, through: 9, changes: [{ key: 'a', version: 9, value: data }], isLast: true },
   ]),
   described('sleep-notices', noticesCodec, [
     [

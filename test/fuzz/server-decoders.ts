@@ -17,6 +17,7 @@ import { decodeQuery } from '../../src/server/key-value-query.ts';
 import { readState } from '../../src/server/key-value-snapshot.ts';
 import { readServeOptions } from '../../src/server/serve-options.ts';
 import { parsePeerUrls } from '../../src/server/wal-peers.ts';
+import { firstRevision, formatRevision, parseRevision } from '../../src/server/watch/revision.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import {
   decodeTimestamp,
@@ -132,6 +133,21 @@ export const serverDecoders: readonly Decoder[] = [
       parseKeyed({ captured, query }, names);
     },
     throws: ['INVALID_ARGUMENT'],
+    bytesPerByte: 200,
+  }),
+  decoderOf({
+    name: 'watch-revision',
+    covers: ['server/watch/revision.ts#parseRevision'],
+    form: 'bytes',
+    samples: [
+      Buffer.from(
+        formatRevision([{ endHash: 9, version: 300 }, ...firstRevision()], 'one'),
+        'base64url',
+      ),
+    ],
+    decode: (bytes) => parseRevision(Buffer.from(bytes).toString('base64url'), 'one'),
+    encode: (revision) => Buffer.from(formatRevision(revision, 'one'), 'base64url'),
+    throws: ['INVALID_ARGUMENT', 'REVISION_GONE'],
     bytesPerByte: 200,
   }),
   decoderOf({

@@ -13,6 +13,7 @@ import {
   type Snapshot,
 } from '../../raft/types.ts';
 import { failCallersOfRemoved } from '../failure.ts';
+import { wakeFeeds } from '../feed/state.ts';
 import type { Host } from '../host.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
@@ -239,6 +240,7 @@ function finish(
 function noteApplied(host: Host, partition: Partition, index: LogIndex): void {
   partition.applying.lastApplied = Math.max(partition.applying.lastApplied, index);
   releaseReads(partition);
+  wakeFeeds(partition);
   settleMembershipWaits(host, partition);
   if (
     partition.applying.isRestored ||

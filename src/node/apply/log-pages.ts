@@ -112,7 +112,7 @@ export class LogPages {
 }
 
 /** The first entries that fit into `bytesMax`; at least one. */
-function within(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
+export function within(entries: readonly Entry[], bytesMax: number): readonly Entry[] {
   let bytes = 0;
   for (const [position, entry] of entries.entries()) {
     bytes += entryBytes(entry);

@@ -5,6 +5,7 @@ import { type ErrorCode, isKommanderError, KommanderError } from '../../base/err
 import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
 import { backupTopics } from '../backup/remote-copies.ts';
 import { balanceTopics } from '../balance/balancer.ts';
+import { pageTopic } from '../feed/serving.ts';
 import type { Host } from '../host.ts';
 import { ledgerTopic } from '../ledger/asking.ts';
 import { ticketsTopic } from '../ledger/tickets.ts';
@@ -12,6 +13,7 @@ import { commitTopic, mapTopic, mapVersionTopic } from '../map/committing.ts';
 import { replicaTopic, stepTopic } from '../ranges/range-calls.ts';
 import { snapshotTopic } from '../ranges/screening.ts';
 import { queryTopic, transferTopic, writeTopic } from '../routing/remote.ts';
+import { replicaQueryTopic } from '../routing/replica-query.ts';
 import { scheduleTurn } from '../turns.ts';
 import { type Topic, unavailable } from './calling.ts';
 
@@ -19,6 +21,7 @@ const topics: readonly Topic<unknown, unknown>[] = [
   ...[writeTopic, queryTopic, transferTopic, ledgerTopic, ticketsTopic],
   ...[commitTopic, mapTopic, mapVersionTopic],
   ...[stepTopic, replicaTopic, snapshotTopic],
+  ...[pageTopic, replicaQueryTopic],
   ...balanceTopics,
   ...backupTopics,
 ];

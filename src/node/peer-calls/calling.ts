@@ -16,6 +16,8 @@ export interface Topic<Request, Response> {
   readonly name: string;
   readonly request: Codec<Request>;
   readonly response: Codec<Response>;
+  /** It has no effect, so a node that closes does not wait for it. */
+  readonly isReadOnly?: true;
   /** The caller gets a `KommanderError` that it throws. */
   answer(host: Host, request: Request, from: NodeId): Response | Promise<Response>;
 }
@@ -53,7 +55,7 @@ export async function callPeer<Request, Response>(
   const response = await waited<Uint8Array>(limits, (wait) => {
     const requestId = host.nextRequestId++;
     const bytes = encode(topic.request, request);
-    wait.mayTakeEffect = true;
+    wait.mayTakeEffect = !topic.isReadOnly;
     host.peerCalls.set(requestId, { peer, wait });
     host.outbox.queue(peer, Lane.bulk, { kind: 'call', requestId, topic: topic.name, bytes });
     scheduleTurn(host);
@@ -73,7 +75,7 @@ function callSelf<Request, Response>(
 ): Promise<Response> {
   const { nodeId, clock } = host.settings;
   return waited(limits, (wait) => {
-    wait.mayTakeEffect = true;
+    wait.mayTakeEffect = !topic.isReadOnly;
     const answer = topic.answer(host, request, nodeId);
     if (!(answer instanceof Promise)) return wait.succeed(answer);
     const restMs = Math.max(0, limits.deadlineMs - nowMs(host));
@@ -165,7 +167,7 @@ export function failUnsentCalls(host: Host, items: Frame['items']): void {
 function fail(host: Host, requestId: number, reason: string): void {
   const call = host.peerCalls.get(requestId);
   host.peerCalls.delete(requestId);
-  call?.wait.fail(unavailable(call.peer, reason, true));
+  call?.wait.fail(unavailable(call.peer, reason, call.wait.mayTakeEffect));
 }
 
 export function unavailable(

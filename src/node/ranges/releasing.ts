@@ -10,7 +10,7 @@ import { lastTerm, termAt } from '../../raft/log.ts';
 import { compactLog, leaveGroup } from '../../raft/raft.ts';
 import { emptyConfState } from '../../raft/types.ts';
 import { failCallers, failCallersOfRemoved } from '../failure.ts';
-import { type Host, hearsLeader } from '../host.ts';
+import { type Host, hearsLeader, nowMs } from '../host.ts';
 import { refreshMap } from '../map/committing.ts';
 import {
   backgroundCall,
@@ -134,7 +134,7 @@ function release(host: Host, partition: Partition): void {
   failCallersOfRemoved(host, partition);
 }
 
-/** Deletes the partitions that have left the map, in two steps. Called at every tick. */
+/** Deletes the partitions that have left the map, step by step. Called at every tick. */
 export function dropRetired(host: Host): void {
   for (const partition of host.mapWork.retired) {
     const { storage, applying, snapshots } = partition;
@@ -142,7 +142,11 @@ export function dropRetired(host: Host): void {
     if (host.partitions.has(partition.id)) {
       // The source of a merge that is just storing its final state spares its target a transfer.
       if (isBusy && host.map.mergedIds.includes(partition.id)) continue;
-      if (dependentTarget(host, partition) === undefined) dropLog(host, partition);
+      if (dependentTarget(host, partition) !== undefined) continue;
+      stopRetired(host, partition);
+    }
+    if (!isLogDropped(partition)) {
+      if (!isLogRead(host, partition)) dropLog(host, partition);
     } else if (!isBusy) {
       host.mapWork.retired.delete(partition);
       void dropState(host, partition);
@@ -150,8 +154,8 @@ export function dropRetired(host: Host): void {
   }
 }
 
-function dropLog(host: Host, partition: Partition): void {
-  const { id, raft } = partition;
+function stopRetired(host: Host, partition: Partition): void {
+  const { id } = partition;
   const gone = host.map.mergedIds.includes(id)
     ? partitionMoved(id)
     : unknownPartition(host.map, id);
@@ -163,6 +167,20 @@ function dropLog(host: Host, partition: Partition): void {
   failCallers(host, partition, gone);
   endSnapshotReceive(partition);
   partition.snapshots.latest = undefined;
+}
+
+/** Whether feeds may still want the end of a merged partition. Only a sealed base needs no other partition at a restart. */
+function isLogRead(host: Host, { storage, retention, feeding }: Partition): boolean {
+  if (storage.durableBase?.range?.sealedFor === undefined) return false;
+  return retention.holds.size > 0 || (feeding !== undefined && nowMs(host) < feeding.keptUntilMs);
+}
+
+export function isLogDropped({ storage, raft }: Partition): boolean {
+  return storage.baseIndex > raft.log.lastIndex;
+}
+
+function dropLog(host: Host, partition: Partition): void {
+  const { raft } = partition;
   // A store cannot forget a partition, so this base remains of it.
   const base = {
     index: raft.log.lastIndex + 1,

@@ -3,6 +3,7 @@
 
 import { must } from '../../base/assert.ts';
 import type { Entry } from '../../raft/types.ts';
+import { moveOf } from '../feed/moves.ts';
 import type { Host } from '../host.ts';
 import { ledgerAfterSplit } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
@@ -49,6 +50,7 @@ export async function tryApplyStep(
   ranging.applied = { version: step.version, sealedFor, isReleased: false };
   ranging.sinceIndex = entry.index;
   ranging.isChanging = false;
+  host.events.emit('keysMoved', moveOf(step, entry.index));
   // A merge waits for the stored state of its source, and the source is kept until the target has stored its own. During a
   // restart, a machine with its own store may already lack the keys of a later split: `repeatMergeSnapshots` does it then.
   if (step.kind !== 'split' && applying.isRestored)

@@ -1,5 +1,6 @@
 // The public types for writes and reads by key.
 
+import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type {
   CommitResult,
@@ -13,6 +14,11 @@ import type {
 
 export interface RoutedCommit extends CommitResult {
   readonly partitionId: PartitionId;
+}
+
+export interface QueryOptions extends Omit<ReadOptions, 'key'> {
+  /** Asks the replica of this node, once. Only with `consistency: 'local'`. */
+  readonly replica?: NodeId;
 }
 
 export interface RoutedAnswer extends ReadResult {

@@ -75,6 +75,10 @@ export async function restoreMachine(
     );
   }
   partition.applying.machineIndex = descriptor?.machineIndex ?? 0;
+  host.events.emit('snapshotRestored', {
+    partitionId: partition.id,
+    index: partition.applying.machineIndex,
+  });
 }
 
 /**

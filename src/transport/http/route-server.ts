@@ -47,6 +47,8 @@ export interface RouteContext {
   readonly readBody: ReadBody;
   /** Fires when the client is gone. */
   readonly signal: AbortSignal;
+  /** Checks the credentials again, for an answer that lasts long. */
+  readonly authorize: () => void | Promise<void>;
 }
 
 export interface RouteServerOptions<Route> {
@@ -166,7 +168,15 @@ export class RouteServer<Route extends BoundedRoute> {
       const message = `more than ${requestsMax} requests are being worked on; nothing was written`;
       throw new KommanderError(message, { code: 'QUEUE_FULL', details: { requestsMax } });
     }
-    return await answer(route, { method, captured, query, headers, readBody, signal });
+    return await answer(route, {
+      method,
+      captured,
+      query,
+      headers,
+      readBody,
+      signal,
+      authorize: () => authorize(request, readBody),
+    });
   }
 
   #readBody(request: HttpRequest, bytesMax: number): Promise<Uint8Array> {

@@ -1,0 +1,160 @@
+// Serves the applied part of this node's logs in pages, to its own feeds and to those of peers. Nothing is kept for a feed
+// between two pages.
+
+import {
+  block,
+  type Codec,
+  choice,
+  list,
+  optional,
+  record,
+  variant,
+  whole,
+} from '../../base/codec.ts';
+import { KommanderError } from '../../base/errors.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../../raft/types.ts';
+import { within } from '../apply/log-pages.ts';
+import { checkOpen } from '../arguments.ts';
+import { type Host, nowMs } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import type { Topic } from '../peer-calls/calling.ts';
+import { isLed, isLogDropped } from '../ranges/releasing.ts';
+import { waited } from '../wait.ts';
+import type { Feeding } from './state.ts';
+
+export const feedLimits = {
+  pageEntriesMax: 1_024,
+  /** A larger entry is a page of its own. */
+  pageBytesMax: 262_144,
+  /** Election timeouts that a request waits for an entry. The next one notices if the replica has lost its leader. */
+  waitElections: 4,
+  /** Election timeouts after the last request for which the log of a merged partition stays. */
+  keptElections: 60,
+} as const;
+
+export interface PageRequest {
+  readonly partitionId: PartitionId;
+  readonly fromIndex: LogIndex;
+  readonly waitMs: number;
+}
+
+export type PageAnswer =
+  /** Consecutive from `fromIndex`; empty if none came in time. */
+  | { readonly kind: 'page'; readonly entries: readonly Entry[] }
+  /** This node lacks the entry and does not expect it. `firstIndex`: where its log begins, if it has one. */
+  | { readonly kind: 'missing'; readonly firstIndex: LogIndex | undefined };
+
+const entryKind = choice([EntryKind.normal, EntryKind.confChange]);
+const entryCodec: Codec<Entry> = {
+  write(writer, entry) {
+    writer.varint(entry.index);
+    writer.varint(entry.term);
+    entryKind.write(writer, entry.kind);
+    block.write(writer, payloadOf(entry));
+  },
+  read(reader) {
+    const [index, term, kind] = [reader.varint(), reader.varint(), entryKind.read(reader)];
+    const bytes = block.read(reader);
+    return new LogEntry(index, term, kind, bytes, 0, bytes.byteLength);
+  },
+};
+
+export const pageTopic: Topic<PageRequest, PageAnswer> = {
+  name: 'entries',
+  request: record<PageRequest>({ partitionId: whole, fromIndex: whole, waitMs: whole }),
+  response: variant<PageAnswer>({
+    page: { entries: list(entryCodec, feedLimits.pageEntriesMax) },
+    missing: { firstIndex: optional(whole) },
+  }),
+  isReadOnly: true,
+  answer: (host, request) => servePage(host, request, undefined),
+};
+
+/** @throws QUEUE_FULL, ABORTED, NODE_CLOSED, WAL_CORRUPT */
+export async function servePage(
+  host: Host,
+  { partitionId, fromIndex, waitMs }: PageRequest,
+  signal: AbortSignal | undefined,
+): Promise<PageAnswer> {
+  checkOpen(host);
+  const partition = withLog(host, partitionId);
+  if (partition === undefined) return { kind: 'missing', firstIndex: undefined };
+  const { log } = partition.raft;
+  const missing = { kind: 'missing', firstIndex: log.compactedIndex + 1 } as const;
+  if (fromIndex <= log.compactedIndex) return missing;
+  if (fromIndex > partition.applying.lastApplied) {
+    if (partition.stopped !== undefined || !isLed(host, partition)) return missing;
+    await untilApplied(host, partition, { waitMs, signal });
+  }
+  feedingOf(host, partition);
+  return { kind: 'page', entries: await appliedEntries(host, partition, fromIndex) };
+}
+
+/** The partition, if this node has a log of it. */
+export function withLog(host: Host, partitionId: PartitionId): Partition | undefined {
+  const partition =
+    host.partitions.get(partitionId) ??
+    [...host.mapWork.retired].find((each) => each.id === partitionId && !isLogDropped(each));
+  if (partition === undefined || partition.ranging.applied.isReleased) return undefined;
+  const { log, progress, id } = partition.raft;
+  return log.lastIndex > 0 || progress.has(id) ? partition : undefined;
+}
+
+/** Resolves when the replica applies an entry or stops, or after `waitMs`. @throws QUEUE_FULL, ABORTED */
+export async function untilApplied(
+  host: Host,
+  partition: Partition,
+  { waitMs, signal }: { readonly waitMs: number; readonly signal: AbortSignal | undefined },
+): Promise<void> {
+  const { clock, queuedEntriesMax } = host.settings;
+  const { sleepers } = feedingOf(host, partition);
+  if (sleepers.size >= queuedEntriesMax) {
+    throw new KommanderError(
+      `${queuedEntriesMax} feeds wait for partition ${partition.id}, the maximum; end some first`,
+      { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
+    );
+  }
+  let wake = (): void => {};
+  const timer = clock.setTimer(waitMs, () => wake());
+  try {
+    await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+      wake = () => wait.succeed();
+      sleepers.add(wake);
+    });
+  } finally {
+    sleepers.delete(wake);
+    timer.cancel();
+  }
+}
+
+/** Notes that a feed reads the partition now. */
+function feedingOf(host: Host, partition: Partition): Feeding {
+  const { tickMs, electionTicks } = host.settings;
+  partition.feeding ??= { sleepers: new Set(), keptUntilMs: 0 };
+  partition.feeding.keptUntilMs = nowMs(host) + feedLimits.keptElections * tickMs * electionTicks;
+  return partition.feeding;
+}
+
+/** Empty if the first is not applied yet, or has left the log meanwhile. */
+async function appliedEntries(
+  host: Host,
+  { id: partitionId, raft: { log }, applying }: Partition,
+  fromIndex: LogIndex,
+): Promise<readonly Entry[]> {
+  const { pageEntriesMax, pageBytesMax: bytesMax } = feedLimits;
+  const pageEnd = Math.min(applying.lastApplied + 1, fromIndex + pageEntriesMax);
+  const isGone = (): boolean =>
+    fromIndex <= log.compactedIndex || withLog(host, partitionId) === undefined;
+  if (fromIndex >= pageEnd || isGone()) return [];
+  const { tail, tailFirstIndex } = log;
+  if (fromIndex >= tailFirstIndex)
+    return within(tail.slice(fromIndex - tailFirstIndex, pageEnd - tailFirstIndex), bytesMax);
+  try {
+    const endIndex = Math.min(pageEnd, tailFirstIndex);
+    return await host.wal.read({ partitionId, fromIndex, endIndex, bytesMax });
+  } catch (error) {
+    if (isGone()) return [];
+    throw error;
+  }
+}

@@ -1,0 +1,125 @@
+// Finds a feed's next page: in this node's log, or else in that of any peer. Committed entries are the same everywhere, so
+// the source may change from one page to the next.
+
+import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
+import { isRetired } from '../../cluster/partition-map.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Entry, LogIndex } from '../../raft/types.ts';
+import { checkOpen, limitsOf } from '../arguments.ts';
+import type { WaitOptions } from '../call-types.ts';
+import { outdatedMember, peerLevel } from '../features.ts';
+import { type Host, nowMs, partitionOf } from '../host.ts';
+import { backOff } from '../map/adoption.ts';
+import type { Partition } from '../partition.ts';
+import { callPeer } from '../peer-calls/calling.ts';
+import {
+  feedLimits,
+  type PageAnswer,
+  type PageRequest,
+  pageTopic,
+  servePage,
+  untilApplied,
+  withLog,
+} from './serving.ts';
+
+export interface Cursor {
+  readonly partitionId: PartitionId;
+  readonly options: WaitOptions;
+  nextIndex: LogIndex;
+  /** The peer that has served the last page. */
+  peer: NodeId | undefined;
+}
+
+const searchMsMax = 2_147_483_647;
+
+/** Consecutive entries from the cursor on; none if the partition is idle. @throws as `entries` */
+export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Entry[]> {
+  const { partitionId, nextIndex: fromIndex } = cursor;
+  const { signal, deadlineMs } = limitsOf(host, cursor.options, searchMsMax);
+  const electionMs = host.settings.tickMs * host.settings.electionTicks;
+  const request = { partitionId, fromIndex, waitMs: feedLimits.waitElections * electionMs };
+  for (let attempt = 0; ; attempt++) {
+    checkPartition(host, partitionId);
+    const own = await servePage(host, request, signal);
+    const answer = own.kind === 'page' ? own : await askPeers(host, cursor, request, own);
+    if (answer.kind === 'page') return answer.entries;
+    checkPartition(host, partitionId);
+    checkComing(host, request, answer.firstIndex);
+    const waitMs = Math.min(electionMs, deadlineMs - nowMs(host));
+    if (waitMs <= 0) throw noSource(partitionId);
+    const partition = withLog(host, partitionId);
+    if (partition === undefined) await backOff(host, { signal, deadlineMs }, attempt);
+    else if (!isServed(partition, fromIndex))
+      await untilApplied(host, partition, { waitMs, signal });
+  }
+}
+
+function checkPartition(host: Host, partitionId: PartitionId): void {
+  checkOpen(host);
+  if (isRetired(host.map, partitionId) && host.map.mergedIds.includes(partitionId)) return;
+  const { stopped } = partitionOf(host, partitionId);
+  if (stopped !== undefined) throw withoutEffect(stopped);
+}
+
+/** The first page that a peer has; otherwise the answer with the longest log. */
+async function askPeers(
+  host: Host,
+  cursor: Cursor,
+  request: PageRequest,
+  own: Extract<PageAnswer, { kind: 'missing' }>,
+): Promise<PageAnswer> {
+  const peers = [...host.reachable].filter((peer) => peerLevel(host, peer) >= 1);
+  let best = own;
+  while (peers.length > 0) {
+    const known = cursor.peer === undefined ? -1 : peers.indexOf(cursor.peer);
+    const [peer = ''] = peers.splice(known >= 0 ? known : host.random.below(peers.length), 1);
+    const limits = limitsOf(host, { ...cursor.options, timeoutMs: 1.5 * request.waitMs });
+    cursor.peer = undefined;
+    try {
+      const answer = await callPeer(host, peer, { topic: pageTopic, request, limits });
+      if (answer.kind === 'page') {
+        cursor.peer = peer;
+        return answer;
+      }
+      if ((answer.firstIndex ?? Infinity) < (best.firstIndex ?? Infinity)) best = answer;
+    } catch (error) {
+      if (!isKommanderError(error, 'PEER_UNAVAILABLE')) throw error;
+    }
+  }
+  return best;
+}
+
+/** Throws if waiting will not help. @param firstIndex of the longest log that was found */
+function checkComing(host: Host, request: PageRequest, firstIndex: LogIndex | undefined): void {
+  const { partitionId, fromIndex } = request;
+  if (firstIndex !== undefined && fromIndex < firstIndex) {
+    throw new KommanderError(
+      `entry ${fromIndex} of partition ${partitionId} is compacted, and the log begins at ${firstIndex}; read the state, then continue from there`,
+      { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex, firstIndex } },
+    );
+  }
+  if (isRetired(host.map, partitionId)) {
+    throw new KommanderError(
+      `partition ${partitionId} was merged into another, and its entry ${fromIndex} is not kept; partitionOf tells where its keys are now`,
+      { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex } },
+    );
+  }
+  const peer = firstIndex === undefined ? outdatedMember(host) : undefined;
+  if (peer === undefined) return;
+  throw new KommanderError(
+    `no node of this release has partition ${partitionId}, and "${peer}" runs an earlier one; upgrade it`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
+}
+
+function isServed({ raft, applying }: Partition, index: LogIndex): boolean {
+  return raft.log.compactedIndex < index && index <= applying.lastApplied;
+}
+
+function noSource(partitionId: PartitionId): KommanderError {
+  return new KommanderError(
+    `this node reaches no replica of partition ${partitionId} that has a leader; continue later, or on another node`,
+    { code: 'NO_LEADER', details: { partitionId } },
+  );
+}

@@ -1,0 +1,153 @@
+// The latest changes of a node's replicas, in memory. The log cannot stand in for them: it does not say which conditions held,
+// and a merge deletes it. The history is not replicated state; a restart rebuilds it from the entries that are applied again.
+// Changes stay where they were made, and a split or merge only leaves a link to there.
+
+import { must } from '../../base/assert.ts';
+import type { KeyMove } from '../../index.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import {
+  type Change,
+  type ChangesPage,
+  type ChangesQuery,
+  changeBytes,
+  firstPage,
+  pageChangesMax,
+} from './queries.ts';
+import { countBefore } from './search.ts';
+
+/** Splits and merges that a node remembers. */
+export const linksMax = 1_024;
+
+/** The history of one replica. */
+export interface Track {
+  /** Ascending. Invariant: all changes of this partition with versions above `horizon` are here. */
+  readonly changes: Change[];
+  horizon: number;
+  /** Invariant: no change has a higher version, and every later one has. */
+  version: number;
+  /** It has reached the end of a merged partition. */
+  isSealed: boolean;
+  /** The ranges that it has taken over, ascending by `rangeVersion`. */
+  readonly links: Link[];
+}
+
+interface Link extends Pick<KeyMove, 'range' | 'rangeVersion'> {
+  /** The changes of the range up to this version were made in the source, and later ones in the target. */
+  readonly version: number;
+  /** Undefined if this node has not seen them all. */
+  readonly source: Track | undefined;
+}
+
+export class History {
+  readonly #bytesMax: number;
+  readonly #tracks = new Map<PartitionId, Track>();
+  /** The track of each change, oldest first. */
+  readonly #order: Track[] = [];
+  readonly #links: { readonly target: Track; readonly link: Link }[] = [];
+  #bytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  trackOf(partitionId: PartitionId): Track {
+    let track = this.#tracks.get(partitionId);
+    if (track === undefined) {
+      track = { changes: [], horizon: 0, version: 0, isSealed: false, links: [] };
+      this.#tracks.set(partitionId, track);
+    }
+    return track;
+  }
+
+  /** Notes a command; one without effect has no change. */
+  noteCommand(track: Track, version: number, change: Change | undefined): void {
+    track.version = Math.max(track.version, version);
+    if (change === undefined) return;
+    track.changes.push(change);
+    this.#order.push(track);
+    this.#bytes += changeBytes(change);
+    if (this.#bytes > this.#bytesMax) this.#dropOldest();
+  }
+
+  /** The replica has skipped to this version. */
+  noteSnapshot(partitionId: PartitionId, version: number): void {
+    const track = this.trackOf(partitionId);
+    track.horizon = version;
+    track.version = version;
+  }
+
+  /** @param version of the partition in whose log the move is, after it */
+  noteMove(move: KeyMove, version: number): void {
+    const { kind, range, rangeVersion } = move;
+    const source = this.trackOf(move.sourceId);
+    if (kind === 'seal') {
+      source.isSealed = true;
+      return;
+    }
+    this.trackOf(move.partitionId).version = version;
+    const target = this.trackOf(move.targetId);
+    const isWhole = kind === 'split' || source.isSealed;
+    const link = { range, rangeVersion, version, source: isWhole ? source : undefined };
+    // After a restart, the parent may pass its split later than the child passes a merge.
+    if (kind === 'split') target.links.unshift(link);
+    else target.links.push(link);
+    this.#links.push({ target, link });
+    for (const old of this.#links.splice(0, this.#links.length - linksMax)) {
+      old.target.horizon = Math.max(old.target.horizon, old.link.version);
+      old.target.links.splice(old.target.links.indexOf(old.link), 1);
+    }
+  }
+
+  /** The partition no longer exists. Its changes remain for the links to it. */
+  noteEnd(partitionId: PartitionId): void {
+    this.#tracks.delete(partitionId);
+  }
+
+  /** Each drop moves the rest of the arrays, so it frees a sixteenth at a time. */
+  #dropOldest(): void {
+    const counts = new Map<Track, number>();
+    let total = 0;
+    for (const track of this.#order) {
+      const count = counts.get(track) ?? 0;
+      const change = must(track.changes[count], 'the order lists every change');
+      track.horizon = Math.max(track.horizon, change.version);
+      counts.set(track, count + 1);
+      total += 1;
+      this.#bytes -= changeBytes(change);
+      if (this.#bytes <= (this.#bytesMax * 15) / 16) break;
+    }
+    this.#order.splice(0, total);
+    for (const [track, count] of counts) track.changes.splice(0, count);
+  }
+}
+
+/** The next changes of hashes that the track's partition owns now; undefined if some are not known. */
+export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefined {
+  const { fromHash, after = owner.version } = query;
+  let { endHash } = query;
+  let track = owner;
+  let followed: Link | undefined;
+  // Goes back to the partition that had the first hash at that version. Each link is older than the one before.
+  for (;;) {
+    const endVersion = followed?.rangeVersion ?? Number.POSITIVE_INFINITY;
+    let latest: Link | undefined;
+    for (const link of track.links) {
+      const { version, rangeVersion, range } = link;
+      if (version <= after || rangeVersion >= endVersion || range.endHash <= fromHash) continue;
+      if (range.fromHash <= fromHash) latest = link;
+      endHash = Math.min(endHash, latest === link ? range.endHash : range.fromHash);
+    }
+    if (latest === undefined) break;
+    if (latest.source === undefined) return undefined;
+    followed = latest;
+    track = latest.source;
+  }
+  if (after < track.horizon) return undefined;
+  const { version } = followed ?? owner;
+  const first = countBefore(track.changes, (change) => change.version <= after);
+  const end = countBefore(track.changes, (change) => change.version <= version);
+  const changes = firstPage(track.changes.slice(first, Math.min(end, first + pageChangesMax)));
+  const cutAt = first + changes.length < end ? changes.at(-1)?.version : undefined;
+  const isLast = cutAt === undefined && followed === undefined;
+  return { endHash, through: cutAt ?? version, changes, isLast };
+}

@@ -1,0 +1,83 @@
+// What a watch asks the key-value machine of a partition, on its own node or on another one: queries of format 3, and their
+// answers.
+
+import {
+  block,
+  type Codec,
+  flag,
+  list,
+  optional,
+  record,
+  text,
+  variant,
+  versioned,
+  whole,
+} from '../../base/codec.ts';
+import type { Hashes } from '../../index.ts';
+
+export const watchFormat = 3;
+/** An answer ends with the change that reaches this size. */
+export const pageBytes = 131_072;
+/** About the memory of a change besides its key and value. */
+export const changeOverheadBytes = 256;
+export const pageChangesMax: number = pageBytes / changeOverheadBytes;
+
+/** A write that took effect. */
+export interface Change {
+  readonly key: string;
+  readonly version: number;
+  /** Undefined: the key was deleted. */
+  readonly value: Uint8Array | undefined;
+}
+
+/** Asks for the changes of these hashes with versions above `after`; without it, only for the present version. */
+export interface ChangesQuery extends Hashes {
+  readonly after: number | undefined;
+}
+
+export interface ChangesPage {
+  /** The page answers only for the hashes below this one. It may have changes of other keys too. */
+  readonly endHash: number;
+  /** It has all their changes up to this version, inclusive, ascending. */
+  readonly through: number;
+  readonly changes: readonly Change[];
+  /** The replica has no later ones. */
+  readonly isLast: boolean;
+}
+
+export type WatchQuery =
+  | ({ readonly kind: 'changes' } & ChangesQuery)
+  /** The last changes of the present keys, ascending by key. An empty answer is the end. */
+  | { readonly kind: 'values'; readonly prefix: string; readonly after: string | undefined };
+
+export const watchQueryCodec: Codec<WatchQuery> = versioned(
+  watchFormat,
+  variant<WatchQuery>({
+    changes: { fromHash: whole, endHash: whole, after: optional(whole) },
+    values: { prefix: text, after: optional(text) },
+  }),
+);
+
+export const changesCodec: Codec<readonly Change[]> = list(
+  record<Change>({ key: text, version: whole, value: optional(block) }),
+  pageChangesMax,
+);
+
+/** Undefined: the replica no longer has all of them. */
+export const pageCodec: Codec<ChangesPage | undefined> = optional(
+  record<ChangesPage>({ endHash: whole, through: whole, changes: changesCodec, isLast: flag }),
+);
+
+export function changeBytes({ key, value }: Change): number {
+  return changeOverheadBytes + key.length + (value?.byteLength ?? 0);
+}
+
+/** The first changes that make one answer. */
+export function firstPage(changes: readonly Change[]): readonly Change[] {
+  let bytes = 0;
+  const last = changes.findIndex((change) => {
+    bytes += changeBytes(change);
+    return bytes >= pageBytes;
+  });
+  return last < 0 ? changes : changes.slice(0, last + 1);
+}

@@ -1,0 +1,16 @@
+// Binary search, for ranges by their hashes and for changes by their versions.
+
+/** How many items at the beginning satisfy `isBefore`, which must hold for none after them. */
+export function countBefore<Item>(
+  items: readonly Item[],
+  isBefore: (item: Item) => boolean,
+): number {
+  let low = 0;
+  let high = items.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (isBefore(items[middle] as Item)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

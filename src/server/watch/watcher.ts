@@ -1,0 +1,129 @@
+// One watch: its revision, the ranges that it has yet to look at, and its events. It has no queue. It asks for a page when its
+// reader has taken the one before, so a slow reader only falls behind in the history.
+
+import type { Hashes } from '../../index.ts';
+import { askEach } from '../partition-survey.ts';
+import { changeEvent, markEvent } from './events.ts';
+import type { ChangesPage } from './queries.ts';
+import { advance, formatRevision, hashEnd, type Revision, spanAt } from './revision.ts';
+import type { ChangeSource } from './source.ts';
+
+/** A revision with more spans is sent once per page, not with every change. */
+export const shortRevisionSpansMax = 64;
+
+/** The ends of ranges by their first hashes, in the order of their turns. */
+type Ranges = Map<number, number>;
+
+export interface Watcher {
+  readonly source: ChangeSource;
+  readonly clusterId: string;
+  readonly prefix: string;
+  /** Invariant: once it is ready, its events so far are exactly the changes up to here. */
+  readonly revision: Revision;
+  readonly due: Ranges;
+  /** The list is complete, and events have ids. */
+  isReady: boolean;
+  isProgressDue: boolean;
+  /** Aborted with the reason why the watch ends. */
+  readonly ending: AbortController;
+  /** To be called after a change of `due`, `isProgressDue` or `ending`. */
+  wake: () => void;
+}
+
+export function addRange(ranges: Ranges, { fromHash, endHash }: Hashes): void {
+  if (fromHash < endHash) ranges.set(fromHash, Math.max(endHash, ranges.get(fromHash) ?? 0));
+}
+
+/** Moves the first revision to the present, and past every write that was acknowledged before. */
+export function skipToPresent(watcher: Watcher): Promise<void> {
+  return visitAll(watcher, async (range) => {
+    const { endHash, through } = await watcher.source.changes({ ...range, after: undefined });
+    advance(watcher.revision, { ...range, endHash }, through);
+    return endHash;
+  });
+}
+
+/** @throws REVISION_GONE */
+export function checkKept(watcher: Watcher): Promise<void> {
+  return visitAll(watcher, async (range) => (await nextPage(watcher, range)).endHash);
+}
+
+/** The text of the events, in pieces, some of them empty. It ends only by an error. */
+export async function* eventsOf(watcher: Watcher, isListing: boolean): AsyncGenerator<string> {
+  if (isListing) yield* listEvents(watcher);
+  watcher.isReady = true;
+  yield markEvent('ready', idOf(watcher));
+  addRange(watcher.due, { fromHash: 0, endHash: hashEnd });
+  for (;;) {
+    yield* changeEvents(watcher, watcher.due);
+    if (watcher.due.size === 0 && !watcher.isProgressDue && !watcher.ending.signal.aborted) {
+      await new Promise<void>((resolve) => {
+        watcher.wake = resolve;
+      });
+    }
+    yield '';
+  }
+}
+
+export function idOf({ isReady, revision, clusterId }: Watcher): string | undefined {
+  return isReady ? formatRevision(revision, clusterId) : undefined;
+}
+
+/** @param visit returns the end of the hashes that it has dealt with */
+function visitAll(watcher: Watcher, visit: (range: Hashes) => Promise<number>): Promise<void> {
+  return askEach(watcher.source.owners(), async ({ fromHash: firstHash, endHash }) => {
+    for (let fromHash = firstHash; fromHash < endHash; ) {
+      watcher.ending.signal.throwIfAborted();
+      fromHash = await visit({ fromHash, endHash });
+    }
+  });
+}
+
+/** Keys that were written after the revision are left to the changes that follow, so no version comes twice. */
+async function* listEvents(watcher: Watcher): AsyncGenerator<string> {
+  const { source, prefix, revision } = watcher;
+  yield markEvent('reset');
+  const rest: (Hashes & { after?: string })[] = [{ fromHash: 0, endHash: hashEnd }];
+  for (let part = rest.pop(); part !== undefined; part = rest.pop()) {
+    const { endHash, changes, after } = await source.values(part, { prefix, after: part.after });
+    if (endHash < part.endHash) rest.push({ ...part, fromHash: endHash });
+    if (after !== undefined) rest.push({ ...part, endHash, after });
+    yield changes
+      .filter(({ key, version }) => version <= spanAt(revision, source.hashOf(key)).version)
+      .map((change) => changeEvent(change))
+      .join('');
+  }
+  yield* changeEvents(watcher, new Map([[0, hashEnd]]));
+}
+
+/** Takes one page of each range in turn, until none has more. */
+async function* changeEvents(watcher: Watcher, ranges: Ranges): AsyncGenerator<string> {
+  for (const [fromHash, endHash] of ranges) {
+    ranges.delete(fromHash);
+    const page = await nextPage(watcher, { fromHash, endHash });
+    const range = { fromHash, endHash: page.endHash };
+    addRange(ranges, { fromHash: page.endHash, endHash });
+    if (!page.isLast) addRange(ranges, range);
+    yield passPage(watcher, range, page);
+  }
+}
+
+function nextPage({ source, revision }: Watcher, range: Hashes): Promise<ChangesPage> {
+  const { endHash, version: after } = spanAt(revision, range.fromHash);
+  return source.changes({ ...range, endHash: Math.min(endHash, range.endHash), after });
+}
+
+/** Moves the revision to the end of the page. @returns the events on the way */
+function passPage(watcher: Watcher, range: Hashes, page: ChangesPage): string {
+  const { revision, prefix } = watcher;
+  const changes = page.changes.filter(({ key }) => key.startsWith(prefix));
+  const last = changes.pop();
+  let text = '';
+  for (const change of changes) {
+    advance(revision, range, change.version);
+    const isShort = revision.length <= shortRevisionSpansMax;
+    text += changeEvent(change, isShort ? idOf(watcher) : undefined);
+  }
+  advance(revision, range, page.through);
+  return last === undefined ? text : text + changeEvent(last, idOf(watcher));
+}

@@ -1,0 +1,142 @@
+// The open watches of a server: their number, their keep-alives and their end. Without a watch, nothing runs.
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { KommanderNode } from '../../index.ts';
+import type { Clock, Timer } from '../../ports/clock.ts';
+import { failureEvent, markEvent } from './events.ts';
+import { firstRevision, parseRevision } from './revision.ts';
+import { ChangeSource } from './source.ts';
+import { addRange, checkKept, eventsOf, idOf, skipToPresent, type Watcher } from './watcher.ts';
+
+export const keepAliveMs = 5_000;
+
+export interface WatchRequest {
+  readonly prefix: string;
+  /** A revision. Undefined: the present. */
+  readonly from: string | undefined;
+  /** Begin with the present keys. Only without `from`. */
+  readonly isListing: boolean;
+  /** Fires when the reader is gone. */
+  readonly signal: AbortSignal;
+  /** Throws if the reader may no longer read. Called at every keep-alive. */
+  readonly authorize: () => void | Promise<void>;
+}
+
+export class Watches {
+  readonly #node: KommanderNode;
+  readonly #clock: Clock;
+  readonly #watchesMax: number;
+  readonly #watchers = new Set<Watcher>();
+  #source: ChangeSource | undefined;
+  #timer: Timer | undefined;
+
+  constructor(node: KommanderNode, clock: Clock, watchesMax: number) {
+    this.#node = node;
+    this.#clock = clock;
+    this.#watchesMax = watchesMax;
+  }
+
+  /**
+   * Begins a watch. Errors after that are its last event.
+   *
+   * @throws INVALID_ARGUMENT, REVISION_GONE, QUEUE_FULL, UPGRADE_NEEDED, and as a read
+   */
+  async open(request: WatchRequest): Promise<AsyncGenerator<Uint8Array>> {
+    const watcher = this.#add(request);
+    const leave = (): void => {
+      end(watcher, new KommanderError('the reader is gone', { code: 'ABORTED' }));
+      this.#remove(watcher);
+    };
+    request.signal.addEventListener('abort', leave);
+    if (request.signal.aborted) leave();
+    try {
+      await (request.from === undefined ? skipToPresent(watcher) : checkKept(watcher));
+    } catch (error) {
+      leave();
+      throw error;
+    }
+    return this.#streamOf(watcher, request);
+  }
+
+  /** Ends the open watches with SERVER_CLOSING. */
+  close(): void {
+    const message = 'the server is shutting down; continue on another node';
+    this.#endAll(new KommanderError(message, { code: 'SERVER_CLOSING' }));
+  }
+
+  #add({ prefix, from }: WatchRequest): Watcher {
+    const streamsMax = this.#watchesMax;
+    if (this.#watchers.size >= streamsMax) {
+      throw new KommanderError(`${streamsMax} watches are open, the maximum; use another node`, {
+        code: 'QUEUE_FULL',
+        details: { streamsMax },
+      });
+    }
+    const { clusterId } = this.#node.status({ limit: 0 });
+    const revision = from === undefined ? firstRevision() : parseRevision(from, clusterId);
+    this.#source ??= this.#start();
+    const watcher: Watcher = {
+      ...{ source: this.#source, clusterId, prefix, revision, due: new Map() },
+      ...{ isReady: false, isProgressDue: false, ending: new AbortController(), wake() {} },
+    };
+    this.#watchers.add(watcher);
+    return watcher;
+  }
+
+  #remove(watcher: Watcher): void {
+    if (!this.#watchers.delete(watcher) || this.#watchers.size > 0) return;
+    this.#timer?.cancel();
+    this.#source?.close();
+    this.#source = undefined;
+  }
+
+  #start(): ChangeSource {
+    this.#keepAlive();
+    return new ChangeSource({
+      node: this.#node,
+      clock: this.#clock,
+      onChange: (range) => {
+        for (const watcher of this.#watchers) {
+          addRange(watcher.due, range);
+          watcher.wake();
+        }
+      },
+      onFailure: (error) => this.#endAll(error),
+    });
+  }
+
+  #keepAlive(): void {
+    for (const watcher of this.#watchers) {
+      watcher.isProgressDue = true;
+      watcher.wake();
+    }
+    this.#timer = this.#clock.setTimer(keepAliveMs, () => this.#keepAlive());
+  }
+
+  #endAll(reason: unknown): void {
+    for (const watcher of this.#watchers) end(watcher, reason);
+  }
+
+  async *#streamOf(watcher: Watcher, request: WatchRequest): AsyncGenerator<Uint8Array> {
+    try {
+      for await (const text of eventsOf(watcher, request.isListing)) {
+        if (text !== '') yield Buffer.from(text);
+        watcher.ending.signal.throwIfAborted();
+        if (!watcher.isProgressDue) continue;
+        watcher.isProgressDue = false;
+        await request.authorize();
+        yield Buffer.from(markEvent('progress', idOf(watcher)));
+      }
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      yield Buffer.from(markEvent('progress', idOf(watcher)) + failureEvent(error));
+    } finally {
+      this.#remove(watcher);
+    }
+  }
+}
+
+function end(watcher: Watcher, reason: unknown): void {
+  watcher.ending.abort(reason);
+  watcher.wake();
+}
