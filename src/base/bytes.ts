@@ -92,7 +92,8 @@ export class ByteReader {
     const low = this.uint32();
     const high = this.uint32();
     if (high > 0x1f_ffff) throw new MalformedBytesError('integer above 2^53 - 1');
-    return high * 0x1_0000_0000 + low;
+    // V8 would box the sum, and from then on every term and index of every core.
+    return high === 0 ? low : high * 0x1_0000_0000 + low;
   }
 
   varint(): number {

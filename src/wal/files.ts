@@ -10,6 +10,8 @@ export interface Files {
   /** Idempotent. */
   release(): Promise<void>;
   list(): Promise<readonly FileEntry[]>;
+  /** The names of `list`, if they are cheaper without the sizes. */
+  names?(): Promise<readonly string[]>;
   /**
    * Opens a file for reading and writing. With `create` the file must not exist yet, without it the file must exist:
    * see `isMissing`.

@@ -80,13 +80,17 @@ function filesIn(
   sync: (fd: number) => Promise<void>,
   access: number = fs.constants.O_RDWR,
 ): Omit<Files, 'claim' | 'release'> {
+  async function names(): Promise<string[]> {
+    const entries = await readdir(path, { withFileTypes: true });
+    return entries.filter((entry) => entry.isFile()).map(({ name }) => name);
+  }
   return {
+    names,
     async list() {
       const found: FileEntry[] = [];
-      for (const entry of await readdir(path, { withFileTypes: true })) {
-        if (!entry.isFile()) continue;
-        const byteLength = await byteLengthOf(join(path, entry.name));
-        if (byteLength !== undefined) found.push({ name: entry.name, byteLength });
+      for (const name of await names()) {
+        const byteLength = await byteLengthOf(join(path, name));
+        if (byteLength !== undefined) found.push({ name, byteLength });
       }
       return found;
     },
@@ -139,6 +143,7 @@ async function openStoredFile(
   const fd = await openFile(path, flags, 0o600);
   const { size } = fs.fstatSync(fd);
   let inlineBytes = 0;
+  let isWritten = false;
   const writeSome: WriteSome = async (parts, position) => {
     inlineBytes += parts.reduce((sum, part) => sum + part.byteLength, 0);
     if (inlineBytes <= inlineBytesMax) return fs.writevSync(fd, parts, position);
@@ -148,6 +153,7 @@ async function openStoredFile(
   return {
     byteLength: size,
     async write(parts, position) {
+      isWritten = true;
       let at = position;
       for (let from = 0; from < parts.length; from += partsMax) {
         at = await writeAll(writeSome, parts.slice(from, from + partsMax), at);
@@ -158,7 +164,8 @@ async function openStoredFile(
       return sync(fd);
     },
     read: (range, buffer) => readAll(fd, range, buffer),
-    close: () => closeFile(fd),
+    // Closing takes long only if it has to flush data, or to free the blocks of a large file that was removed.
+    close: async () => (isWritten || size > inlineBytesMax ? closeFile(fd) : fs.closeSync(fd)),
   };
 }
 

@@ -346,3 +346,24 @@ test('a snapshot can be started again while a large one of the same name is stil
   const facts = await writer.finish();
   assert.equal(Buffer.compare(await readAll(inner, facts), bytes), 0);
 });
+
+test('a small snapshot is read with one call, a large one block by block', async () => {
+  for (const [byteLength, expectedCount] of [
+    [60_000, 1],
+    [70_000, 3],
+  ] as const) {
+    const files = memoryFiles();
+    const facts = await stored(files, sample(byteLength));
+    let readCount = 0;
+    const open: Files['open'] = async (name, options) => {
+      const file = await files.open(name, options);
+      const read: StoredFile['read'] = (range) => {
+        readCount += 1;
+        return file.read(range);
+      };
+      return { ...file, read };
+    };
+    assert.deepEqual(await readAll({ ...files, open }, facts), sample(byteLength));
+    assert.equal(readCount, expectedCount);
+  }
+});

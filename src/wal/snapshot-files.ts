@@ -37,6 +37,10 @@ const draftEnd = '.draft';
  * sync of the log may have to wait for that much.
  */
 const unsyncedBytesMax = 8_388_608;
+/** Files up to this size are read with one call when they are opened. */
+const loadedBytesMax = 65_536;
+
+type ReadFile = Pick<StoredFile, 'byteLength' | 'read' | 'close'>;
 
 /**
  * The snapshots in `files`, which contain nothing else. The directory is claimed with the first use.
@@ -95,8 +99,9 @@ export function fileSnapshots(
       translated(name, async () => {
         checkName(name);
         await claim();
-        const file = await tryOpen(files, name + finishedEnd);
-        if (file === undefined) throw damaged(name, 'it is missing');
+        const opened = await tryOpen(files, name + finishedEnd);
+        if (opened === undefined) throw damaged(name, 'it is missing');
+        const file = opened.byteLength <= loadedBytesMax ? await loaded(opened) : opened;
         try {
           await checkWhole(name, file, expected);
         } catch (error) {
@@ -108,7 +113,8 @@ export function fileSnapshots(
     list: () =>
       translated('', async () => {
         await claim();
-        return (await files.list()).flatMap(({ name }) => storedSnapshot(name));
+        const names = (await files.names?.()) ?? (await files.list()).map(({ name }) => name);
+        return names.flatMap(storedSnapshot);
       }),
     remove: (name) =>
       translated(name, async () => {
@@ -146,6 +152,20 @@ async function tryOpen(files: Files, fileName: string): Promise<StoredFile | und
   } catch (error) {
     if (isMissing(error)) return undefined;
     throw error;
+  }
+}
+
+/** Reads a file into memory and closes it. */
+async function loaded(file: StoredFile): Promise<ReadFile> {
+  try {
+    const bytes = await file.read({ position: 0, byteLength: file.byteLength });
+    return {
+      byteLength: bytes.byteLength,
+      read: async ({ position, byteLength }) => bytes.slice(position, position + byteLength),
+      close: async () => {},
+    };
+  } finally {
+    await file.close();
   }
 }
 
@@ -265,7 +285,7 @@ async function wholeBlocks(file: StoredFile): Promise<SnapshotFacts | undefined>
   }
 }
 
-async function checkWhole(name: string, file: StoredFile, expected: SnapshotFacts): Promise<void> {
+async function checkWhole(name: string, file: ReadFile, expected: SnapshotFacts): Promise<void> {
   const wholeBytes = fileBytes(expected.byteLength);
   if (file.byteLength !== wholeBytes) {
     throw damaged(name, `it has ${file.byteLength} bytes, expected ${wholeBytes}`);
@@ -280,7 +300,7 @@ async function checkWhole(name: string, file: StoredFile, expected: SnapshotFact
   throw damaged(name, 'its foot is that of another snapshot');
 }
 
-function readerOf(name: string, file: StoredFile, byteLength: number): SnapshotReader {
+function readerOf(name: string, file: ReadFile, byteLength: number): SnapshotReader {
   let isClosed = false;
   return {
     read: (offset, byteLengthMax, buffer) =>

@@ -117,3 +117,15 @@ test('a node that closes hands its leaderships over in portions', async () => {
   await cluster.drive(closed);
   assert.equal(ledCount(), node.partitionIds().length);
 });
+
+test('a start keeps and restores the snapshots of all partitions', async () => {
+  await using cluster = nodeCluster({ nodes: 1, partitions });
+  await cluster.openAll();
+  const node = cluster.node('a');
+  const ids = node.partitionIds().slice(1);
+  await cluster.drive(Promise.all(ids.map((id) => node.replicate(id, 'put', text(`${id}`)))));
+  await cluster.drive(Promise.all(ids.map((id) => node.checkpoint(id))));
+  await cluster.run(20 * electionMs);
+  await cluster.restart('a');
+  for (const id of ids) assert.equal(cluster.journal('a', id).restoreCount, 1);
+});

@@ -14,6 +14,9 @@ import {
   storedName,
 } from './snapshot-descriptor.ts';
 
+/** Snapshots that are checked at a time. */
+const checksMax = 32;
+
 /** Keeps a stored snapshot until it is released, even if the base moves on. */
 export function holdSnapshot({ snapshots }: Partition, name: string | undefined): void {
   if (name !== undefined) snapshots.holds.push(name);
@@ -66,11 +69,14 @@ export function isNeeded(partition: Partition, name: string): boolean {
  */
 export async function openSnapshots(host: Host): Promise<void> {
   const { snapshots } = host.wal;
-  const needed = new Set<string>();
-  for (const partition of host.partitions.values()) {
-    await checkBase(host, partition);
-    for (const name of partition.snapshots.names) needed.add(name);
+  const partitions = [...host.partitions.values()];
+  for (let at = 0; at < partitions.length; at += checksMax) {
+    const checks = partitions.slice(at, at + checksMax).map((each) => checkBase(host, each));
+    // No file stays open after a failure, and the first partition's failure is reported.
+    await Promise.allSettled(checks);
+    await Promise.all(checks);
   }
+  const needed = new Set(partitions.flatMap((each) => [...each.snapshots.names]));
   for (const { name } of await snapshots.list()) {
     if (!needed.has(name) && !canResume(host, name)) await snapshots.remove(name);
   }
