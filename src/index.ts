@@ -92,6 +92,7 @@ export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/rou
 export { hashOfKey } from './node/routing/route.ts';
 export type {
   ChangeMembershipCall,
+  Consistency,
   MemberFacts,
   MembershipChange,
   MembershipResult,

@@ -16,6 +16,7 @@ import {
   typeBytesMax,
 } from './proposals/payload.ts';
 import { notEncoded } from './proposals/proposal-errors.ts';
+import { checkFreshness, type Freshness } from './reads/consistency.ts';
 import type { WaitLimits } from './wait.ts';
 
 /** A checked write. Its data is copied, so it can be submitted again. */
@@ -104,20 +105,18 @@ function checkedPayload(host: Host, type: string, data: Uint8Array): OutgoingPay
 }
 
 /** A checked read. */
-export interface Read extends WaitLimits {
-  readonly isLocal: boolean;
+export interface Read extends WaitLimits, Freshness {
   readonly mayForward: boolean;
 }
 
 /** @throws INVALID_ARGUMENT, NODE_CLOSED */
 export function checkedRead(host: Host, given: ReadOptions | undefined): Read {
   const options = checkedOptions(given);
-  const { consistency = 'linearizable', forward: mayForward = true } = options;
+  const { consistency = 'linearizable', maxStalenessMs, forward: mayForward = true } = options;
   checkOpen(host);
-  if (consistency !== 'linearizable' && consistency !== 'local')
-    throw badArgument('consistency', consistency);
+  checkFreshness(consistency, maxStalenessMs);
   const { deadlineMs, signal } = limitsOf(host, options);
-  return { isLocal: consistency === 'local', mayForward, deadlineMs, signal };
+  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal };
 }
 
 /** @throws INVALID_ARGUMENT */

@@ -1,5 +1,6 @@
 // The public types of writes and reads: their arguments, options and results.
 
+import type { Consistency } from '../ports/calls.ts';
 import type { Timestamp } from '../ports/clock.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 
@@ -77,9 +78,13 @@ export interface TicketOptions extends WriteOptions {
 export interface ReadOptions extends WaitOptions {
   /**
    * `linearizable` (default): the read sees every write acknowledged before the call (ReadIndex, thesis 6.4).
+   * `lease`: the same without asking a quorum each time, provided that no node's clock is fast or slow by more than 5 %.
+   * `bounded`: the read sees every write acknowledged more than `maxStalenessMs` before the call.
    * `local`: the read sees what this node has applied so far.
    */
-  readonly consistency?: 'linearizable' | 'local';
+  readonly consistency?: Consistency;
+  /** Milliseconds, 0 … 2^31 - 1. Required with `bounded`, and refused with the others. */
+  readonly maxStalenessMs?: number | undefined;
   /** As in `replicate`. */
   readonly forward?: boolean;
   /** As in `replicate`. */

@@ -29,11 +29,8 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
       const { index, term, timestamp, result } = commit;
       return { index, term, timestamp, resultJson: jsonOf(result) };
     },
-    async read({ partitionId, query, consistency, signal }) {
-      const read = checkedRead(
-        host,
-        signal === undefined ? { consistency } : { consistency, signal },
-      );
+    async read({ partitionId, query, consistency, maxStalenessMs, signal }) {
+      const read = checkedRead(host, { consistency, maxStalenessMs, ...(signal && { signal }) });
       const rangeVersion = routedVersion(host, partitionId);
       return queryHere(host, partitionOf(host, partitionId), { ...read, rangeVersion }, query);
     },

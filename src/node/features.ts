@@ -6,7 +6,7 @@ import type { GenesisItem, NodeId } from '../ports/transport.ts';
 import type { Host } from './host.ts';
 import { encodeNumber, metaKeys } from './meta.ts';
 
-/** 1: sessions and tickets. Releases that tell no level have 0. */
+/** 1: sessions, tickets and leases. Releases that tell no level have 0. */
 export const ownLevel = 1;
 
 /** The level of a peer; 0 if it has not been heard since this node's start. */

@@ -31,6 +31,7 @@ import type { Outbox } from './outbox.ts';
 import type { Partition } from './partition.ts';
 import type { PeerCalls } from './peer-calls/state.ts';
 import type { Link } from './quiet/state.ts';
+import type { LeasePromises } from './reads/state.ts';
 import type { RosterWork } from './roster/state.ts';
 import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts';
 import type { StorageWriter } from './storage/requests.ts';
@@ -89,6 +90,7 @@ export interface Host {
   /** The levels of the peers' releases, and the one that all members are known to have (`features.ts`). */
   readonly peerLevels: Map<NodeId, number>;
   clusterLevel: number;
+  readonly promises: LeasePromises;
   state: NodeState;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;

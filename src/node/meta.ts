@@ -26,6 +26,8 @@ export const metaKeys = {
   clusterLevel: 'cluster-level',
   /** Not below any timestamp that this node has assigned to a stored entry. */
   clockFloor: 'clock-floor',
+  /** Milliseconds of the longest promise for a lease; absent until one is asked for (`reads/promises.ts`). */
+  promiseMs: 'lease-promise-ms',
 } as const;
 
 export function encodeNumber(value: number): Uint8Array {

@@ -45,6 +45,7 @@ import { Outbox } from './outbox.ts';
 import { failUnsentCalls } from './peer-calls/calling.ts';
 import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { failUnsent } from './proposals/forwarded.ts';
+import { storedPromises } from './reads/state.ts';
 import { checkJoinOption } from './roster/lookups.ts';
 import { newRosterWork } from './roster/state.ts';
 import { baseDescriptor } from './snapshots/stored-snapshots.ts';
@@ -228,6 +229,7 @@ async function buildHost(
     ledgerWork: newLedgerWork(),
     peerLevels: new Map(),
     clusterLevel: decodeNumber(contents.meta.get(metaKeys.clusterLevel)),
+    promises: storedPromises(settings.clock, contents.meta),
     state: 'forming',
     isDrained: false,
     failure: undefined,

@@ -14,11 +14,24 @@ import { noReplica, notLeader } from './proposals/proposal-errors.ts';
 import { submitProposal } from './proposals/proposals.ts';
 import { isAtVersion, partitionMoved } from './ranges/fence.ts';
 import { awaitedParent } from './ranges/splitting.ts';
-import { submitLocalRead, submitRead } from './reads/reads.ts';
+import { knownIndex } from './reads/consistency.ts';
+import {
+  isReadable,
+  positionOf,
+  submitLeaseRead,
+  submitRead,
+  submitReadAt,
+} from './reads/reads.ts';
 import { Wait, waited } from './wait.ts';
 
 export interface RoutedRead extends Read {
   readonly rangeVersion: number;
+}
+
+/** Field by field: a spread would cost more than a whole read that needs no message. */
+export function routedRead(read: Read, rangeVersion: number): RoutedRead {
+  const { consistency, maxStalenessMs, mayForward, deadlineMs, signal } = read;
+  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, rangeVersion };
 }
 
 /** @throws NO_REPLICA unless this node has a replica or is about to get one; what has stopped the replica */
@@ -51,11 +64,18 @@ export async function readHere(
   rangeVersion: number,
 ): Promise<ReadResult> {
   checkServing(host, partition);
-  const result = await waited<ReadResult>(read, (wait) => {
-    if (read.isLocal) return submitLocalRead(host, partition, wait);
-    if (!read.mayForward && partition.raft.role !== Role.leader) throw notLeader(host, partition);
-    return submitRead(host, partition, wait);
-  });
+  const { consistency, mayForward, signal } = read;
+  const isAborted = signal?.aborted === true;
+  const isRefused = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
+  const index = isAborted || isRefused ? undefined : knownIndex(host, partition, read);
+  const result = isReadable(partition, index)
+    ? positionOf(partition)
+    : await waited<ReadResult>(read, (wait) => {
+        if (isRefused) throw notLeader(host, partition);
+        if (index !== undefined) submitReadAt(host, partition, wait, index);
+        else if (consistency === 'lease') submitLeaseRead(host, partition, wait);
+        else submitRead(host, partition, wait);
+      });
   if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
   return result;
 }

@@ -23,12 +23,18 @@ export interface ProposeAnswer {
   readonly resultJson: string | undefined;
 }
 
+/** How recent the state of a read must be, strongest first (docs/guides/reads.md). */
+export const consistencies = ['linearizable', 'lease', 'bounded', 'local'] as const;
+export type Consistency = (typeof consistencies)[number];
+
 /** A read of a client. */
 export interface ReadCall {
   readonly partitionId: PartitionId;
   /** The argument of the state machine's `query`. */
   readonly query: Uint8Array;
-  readonly consistency: 'linearizable' | 'local';
+  readonly consistency: Consistency;
+  /** For `bounded` only. */
+  readonly maxStalenessMs?: number | undefined;
   readonly signal?: AbortSignal;
 }
 

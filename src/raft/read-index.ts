@@ -120,7 +120,8 @@ export function handleForwardedReadIndex(state: RaftState, message: ReadIndex): 
   state.config.trace?.({ type: 'ignored', message, reason: 'tooManyReads' });
 }
 
-function hasCommittedInTerm(state: RaftState): boolean {
+/** Only then does a leader know the latest commit index (§8). */
+export function hasCommittedInTerm(state: RaftState): boolean {
   const term = must(termAt(state.log, state.log.commitIndex), 'the commit index is in the log');
   return term === state.currentTerm;
 }

@@ -72,7 +72,7 @@ test('a bad argument is refused with its name', async () => {
     ['timeoutMs', () => put('put', empty, { timeoutMs: 2 ** 31 })],
     ['timeoutMs', () => node.read(1, { timeoutMs: -1 })],
     ['timeoutMs', () => node.waitForLeader(1, { timeoutMs: 0 })],
-    ['consistency', () => node.read(1, { consistency: 'lease' as 'local' })],
+    ['consistency', () => node.read(1, { consistency: 'eventual' as 'local' })],
   ];
   for (const [argument, call] of calls) {
     const error = await cluster.driveFailure(call());

@@ -53,7 +53,7 @@ export function catchUpHere(
 ): Promise<ReadResult> {
   const { host } = work;
   checkOpen(host);
-  const read = { ...stepLimits(work), isLocal: false, mayForward: true };
+  const read = { ...stepLimits(work), consistency: 'linearizable', mayForward: true } as const;
   return readHere(host, partitionOf(host, partitionId), read, rangeVersion);
 }
 

@@ -18,6 +18,7 @@ import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/
 import { handlePulse } from '../quiet/pulses.ts';
 import { noteCandidate } from '../quiet/sleeping.ts';
 import { screenAppend } from '../ranges/screening.ts';
+import { breaksPromise } from '../reads/promises.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
@@ -122,6 +123,7 @@ function receiveMessage(
   if (!canTake(host, partition, message)) return;
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
   if (isVote && isUnheard(host, from)) return;
+  if (isVote && breaksPromise(host, partition, message)) return;
   // The core answers the announcement of a deposed leader; the current leader's transfer continues.
   if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {
     beginSnapshotReceive(host, partition, from, message);

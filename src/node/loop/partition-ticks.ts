@@ -10,6 +10,7 @@ import { hasReplica, type Partition } from '../partition.ts';
 import { timedOut } from '../proposals/proposal-errors.ts';
 import { expireProposals } from '../proposals/proposals.ts';
 import { reviewSleep } from '../quiet/sleeping.ts';
+import { awaitsPromise } from '../reads/promises.ts';
 import { sweepReads } from '../reads/reads.ts';
 import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
 import { guard, markDirty, watch } from '../turns.ts';
@@ -54,6 +55,7 @@ export function sweepPartitions(host: Host): void {
 
 function takesTick(host: Host, partition: Partition): boolean {
   if (partition.quiet.sleep !== undefined || partition.stopped !== undefined) return false;
+  if (awaitsPromise(host, partition)) return false;
   // A campaign starts with a durable vote for the own replica, so there is none while the disk cannot store it.
   const canVote = !isDiskFull(host) && !isQueueFull(host, partition);
   return partition.raft.role === Role.leader || canVote;

@@ -12,7 +12,9 @@ import { ticketsTopic } from '../ledger/tickets.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from '../map/committing.ts';
 import { replicaTopic, stepTopic } from '../ranges/range-calls.ts';
 import { snapshotTopic } from '../ranges/screening.ts';
-import { queryTopic, transferTopic, writeTopic } from '../routing/remote.ts';
+import { promiseTopic } from '../reads/promises.ts';
+import { leaseIndexTopic } from '../reads/reads.ts';
+import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from '../routing/remote.ts';
 import { replicaQueryTopic } from '../routing/replica-query.ts';
 import { scheduleTurn } from '../turns.ts';
 import { type Topic, unavailable } from './calling.ts';
@@ -22,6 +24,7 @@ const topics: readonly Topic<unknown, unknown>[] = [
   ...[commitTopic, mapTopic, mapVersionTopic],
   ...[stepTopic, replicaTopic, snapshotTopic],
   ...[pageTopic, replicaQueryTopic],
+  ...[promiseTopic, leaseIndexTopic, timedQueryTopic],
   ...balanceTopics,
   ...backupTopics,
 ];

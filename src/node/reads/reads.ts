@@ -1,15 +1,24 @@
-// Linearizable reads (dissertation 6.4). All reads that wait in one turn share one read-index request to the leader.
+// Reads that wait (dissertation 6.4). All reads that wait in one turn share one read-index request to the leader.
 // They succeed once this node has applied the returned index. A request without a response is repeated.
 
-import { KommanderError } from '../../base/errors.ts';
+import { whole } from '../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import { readIndex } from '../../raft/raft.ts';
 import type { ReadState } from '../../raft/ready.ts';
+import { type LogIndex, Role } from '../../raft/types.ts';
 import type { ReadResult } from '../api.ts';
+import { peerLevel } from '../features.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
+import { deliveredIndex } from '../ledger/state.ts';
 import type { Partition } from '../partition.ts';
+import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
-import { markDirty, watch } from '../turns.ts';
-import { type Wait, Waits } from '../wait.ts';
+import { guard, markDirty, watch } from '../turns.ts';
+import { type Wait, type WaitLimits, Waits, waited } from '../wait.ts';
+import { tryLease } from './lease.ts';
+import { momentOf } from './moments.ts';
 import type { ReadRound, Reads } from './state.ts';
 
 /**
@@ -19,62 +28,121 @@ const requestsMax = 4;
 
 /** Queues a linearizable read; it waits while no leader is known. @throws QUEUE_FULL */
 export function submitRead(host: Host, partition: Partition, read: Wait<ReadResult>): void {
+  submitLeaseRead(host, partition, read);
+  partition.reads.needsQuorum = true;
+}
+
+/** Queues a read for which the leader's lease is enough. @throws QUEUE_FULL */
+export function submitLeaseRead(host: Host, partition: Partition, read: Wait<ReadResult>): void {
   checkRoom(host, partition);
   partition.reads.queued.add(read, undefined);
   markDirty(host, partition);
 }
 
-/**
- * Answers a read of the local state. While a snapshot is being restored, the state machine may have only a part of
- * the state, so the read waits.
- *
- * @throws QUEUE_FULL
- */
-export function submitLocalRead(host: Host, partition: Partition, read: Wait<ReadResult>): void {
-  if (!partition.applying.isRestoring) {
-    read.succeed(readResult(partition));
-    return;
-  }
+/** Whether the state includes `index`. While a snapshot is being restored, the machine may have only a part of it. */
+export function isReadable({ applying }: Partition, index: LogIndex | undefined): boolean {
+  return index !== undefined && index <= applying.lastApplied && !applying.isRestoring;
+}
+
+/** Queues a read whose index is known, but not readable yet. @throws QUEUE_FULL */
+export function submitReadAt(
+  host: Host,
+  partition: Partition,
+  read: Wait<ReadResult>,
+  index: LogIndex,
+): void {
   checkRoom(host, partition);
   const { rounds } = partition.reads;
-  const index = partition.applying.lastApplied;
-  let round = rounds.find((each) => each.context === undefined && each.index === index);
+  let round = rounds.findLast((each) => each.index === index);
   if (round === undefined) {
-    round = { reads: new Waits(), context: undefined, askedAtTick: host.tickCount, index };
+    round = {
+      reads: new Waits(),
+      context: undefined,
+      askedAtTick: host.tickCount,
+      askedAt: undefined,
+      index,
+    };
     rounds.push(round);
   }
   round.reads.add(read, undefined);
   watch(host, partition);
 }
 
-/** @throws QUEUE_FULL */
-function checkRoom(host: Host, partition: Partition): void {
-  const { queuedEntriesMax } = host.settings;
-  const { queued, rounds } = partition.reads;
+/** Whether one more read may wait. */
+export function hasRoom(host: Host, { reads: { queued, rounds } }: Partition): boolean {
   let count = queued.length;
   for (const { reads } of rounds) count += reads.length;
-  if (count < queuedEntriesMax) return;
+  return count < host.settings.queuedEntriesMax;
+}
+
+/** @throws QUEUE_FULL */
+function checkRoom(host: Host, partition: Partition): void {
+  if (hasRoom(host, partition)) return;
+  const { queuedEntriesMax } = host.settings;
   throw new KommanderError(
-    `partition ${partition.id} has ${count} waiting reads, the maximum; try again later`,
+    `partition ${partition.id} has ${queuedEntriesMax} waiting reads, the maximum; try again later`,
     { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
   );
 }
 
 /** Requests a read index for all queued reads. */
-export function askForReads(host: Host, { raft, reads }: Partition): void {
+export function askForReads(host: Host, partition: Partition): void {
+  const { raft, reads } = partition;
   if (reads.queued.length === 0 || countRequests(reads) >= requestsMax) return;
   const context = reads.nextContext;
+  const leader =
+    reads.needsQuorum || raft.role === Role.leader ? undefined : leaderNode(host, partition);
+  const isByLease = leader !== undefined && peerLevel(host, leader) >= 1;
+  const askedAt = isByLease ? undefined : momentOf(host.settings.clock);
+  if (isByLease) askLeaseHolder(host, partition, leader, context);
   // There is no leader, or it has too many requests. The next leader or the next tick leads to another attempt.
-  if (readIndex(raft, context) === 'dropped') return;
+  else if (readIndex(raft, context) === 'dropped') return;
   reads.nextContext += 1;
+  reads.needsQuorum = false;
   const round: ReadRound = {
     reads: new Waits(),
     context,
     askedAtTick: host.tickCount,
+    askedAt,
     index: undefined,
   };
   round.reads.adopt(reads.queued);
   reads.rounds.push(round);
+}
+
+/** A follower's request for a read index that the leader may take from its lease. */
+export const leaseIndexTopic: Topic<PartitionId, LogIndex> = {
+  name: 'lease-index',
+  request: whole,
+  response: whole,
+  async answer(host, partitionId) {
+    const partition = ledPartition(host, partitionId);
+    if (tryLease(host, partition)) return partition.raft.log.commitIndex;
+    const read = await waited<ReadResult>(requestLimits(host), (wait) =>
+      submitRead(host, partition, wait),
+    );
+    return read.index;
+  },
+};
+
+/** If the call fails, the core makes the request. */
+function askLeaseHolder(host: Host, partition: Partition, leader: NodeId, context: number): void {
+  const call = { topic: leaseIndexTopic, request: partition.id, limits: requestLimits(host) };
+  callPeer(host, leader, call).then(
+    (index) => noteReadState(host, partition, { context, index }),
+    (error: unknown) =>
+      guard(host, partition, () => {
+        if (!isKommanderError(error)) throw error;
+        if (!partition.reads.rounds.some((round) => round.context === context)) return;
+        readIndex(partition.raft, context);
+        markDirty(host, partition);
+      }),
+  );
+}
+
+function requestLimits(host: Host): WaitLimits {
+  const { tickMs, electionTicks } = host.settings;
+  return { deadlineMs: nowMs(host) + tickMs * electionTicks, signal: undefined };
 }
 
 function countRequests({ rounds }: Reads): number {
@@ -95,18 +163,22 @@ export function noteReadState(host: Host, partition: Partition, state: ReadState
 
 /** Answers the reads whose index is applied, unless a snapshot is being restored. */
 export function releaseReads(partition: Partition): void {
-  const { reads, applying } = partition;
-  if (reads.rounds.length === 0 || applying.isRestoring) return;
-  const isApplied = ({ index }: ReadRound): boolean =>
-    index !== undefined && index <= applying.lastApplied;
+  const { reads } = partition;
+  if (reads.rounds.length === 0) return;
+  const isApplied = ({ index }: ReadRound): boolean => isReadable(partition, index);
   const applied = reads.rounds.filter(isApplied);
   if (applied.length === 0) return;
   reads.rounds = reads.rounds.filter((round) => !isApplied(round));
-  for (const round of applied) round.reads.settle(() => readResult(partition));
+  for (const { askedAt, reads: waits } of applied) {
+    const knownMs = reads.currentAt?.monotonicMs ?? -Infinity;
+    if (askedAt !== undefined && askedAt.monotonicMs >= knownMs) reads.currentAt = askedAt;
+    waits.settle(() => positionOf(partition));
+  }
 }
 
-function readResult({ applying, raft }: Partition): ReadResult {
-  return { index: applying.lastApplied, term: raft.currentTerm };
+/** What a read resolves with. */
+export function positionOf(partition: Partition): ReadResult {
+  return { index: deliveredIndex(partition), term: partition.raft.currentTerm };
 }
 
 /** Fails reads past their deadline, and repeats overdue requests. */
@@ -117,7 +189,10 @@ export function sweepReads(host: Host, partition: Partition): void {
   const retryTicks = Math.ceil(host.settings.electionTicks / 2);
   const isOverdue = ({ index, askedAtTick }: ReadRound): boolean =>
     index === undefined && host.tickCount - askedAtTick >= retryTicks;
-  for (const round of rounds.filter(isOverdue)) queued.adopt(round.reads);
+  for (const round of rounds.filter(isOverdue)) {
+    queued.adopt(round.reads);
+    reads.needsQuorum = true;
+  }
   reads.rounds = rounds.filter((round) => !isOverdue(round));
   const now = nowMs(host);
   const isLed = leaderNode(host, partition) !== undefined;

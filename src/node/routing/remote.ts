@@ -2,7 +2,17 @@
 // sends the result.
 
 import { utf8Text } from '../../base/bytes.ts';
-import { block, type Codec, flag, list, record, text, whole } from '../../base/codec.ts';
+import {
+  block,
+  type Codec,
+  choice,
+  flag,
+  list,
+  optional,
+  record,
+  text,
+  whole,
+} from '../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../base/errors.ts';
 import { isEverywhere } from '../../cluster/partition-map.ts';
 import type { ReadAnswer } from '../../ports/calls.ts';
@@ -17,6 +27,7 @@ import type { Partition } from '../partition.ts';
 import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { isStaying } from '../proposals/refusals.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
+import type { Freshness } from '../reads/consistency.ts';
 import { queryHere, type RoutedRead, writeHere } from '../requests.ts';
 import { type PackedResult, packedResult, packResult, unpackResults } from '../results.ts';
 import { type WaitLimits, waited } from '../wait.ts';
@@ -31,6 +42,7 @@ type RemoteCommit = Pick<CommitResult, 'index' | 'term' | 'timestamp'> & {
   readonly result: readonly PackedResult[];
 };
 type RemoteQuery = Addressed & { readonly isLocal: boolean; readonly query: Uint8Array };
+type TimedQuery = Addressed & Required<Freshness> & { readonly query: Uint8Array };
 
 export const addressed: Readonly<Record<keyof Addressed, Codec<number>>> = {
   partitionId: whole,
@@ -94,16 +106,26 @@ export async function queryThere(
   read: RoutedRead,
   query: Uint8Array,
 ): Promise<ReadAnswer> {
-  const { rangeVersion, isLocal } = read;
+  const { rangeVersion, consistency, maxStalenessMs } = read;
   const request = {
     partitionId: partition.id,
     rangeVersion,
     timeoutMs: restMs(host, read),
-    isLocal,
+    isLocal: consistency === 'local',
+    consistency,
+    maxStalenessMs: maxStalenessMs === undefined ? undefined : Math.floor(maxStalenessMs),
     query,
   };
+  const plainly = (): Promise<ReadAnswer> =>
+    callLeader(host, partition, { topic: queryTopic, request, limits: read });
   try {
-    return await callLeader(host, partition, { topic: queryTopic, request, limits: read });
+    if (consistency === 'linearizable' || consistency === 'local') return await plainly();
+    const timed = callLeader(host, partition, { topic: timedQueryTopic, request, limits: read });
+    return await timed.catch((error: unknown) => {
+      // A leader of an earlier release refuses the call so, and makes a linearizable read instead.
+      if (isKommanderError(error, 'PEER_UNAVAILABLE') && !error.mayHaveCommitted) return plainly();
+      throw error;
+    });
   } catch (error) {
     throw isKommanderError(error) ? withoutEffect(error) : error;
   }
@@ -113,11 +135,34 @@ export const queryTopic: Topic<RemoteQuery, ReadAnswer> = {
   name: 'query',
   request: record<RemoteQuery>({ ...addressed, isLocal: flag, query: block }),
   response: record<ReadAnswer>({ index: whole, term: whole, answer: block }),
-  answer(host, { partitionId, rangeVersion, timeoutMs, isLocal, query }) {
-    const read = { ...checkedRead(host, { timeoutMs }), isLocal, rangeVersion };
-    return queryHere(host, ledPartition(host, partitionId), read, query);
-  },
+  answer: (host, { isLocal, ...request }) =>
+    answerQuery(host, {
+      ...request,
+      consistency: isLocal ? 'local' : 'linearizable',
+      maxStalenessMs: undefined,
+    }),
 };
+
+/** For the consistencies that `queryTopic` cannot name. */
+export const timedQueryTopic: Topic<TimedQuery, ReadAnswer> = {
+  name: 'timed-query',
+  request: record<TimedQuery>({
+    ...addressed,
+    consistency: choice(['lease', 'bounded']),
+    maxStalenessMs: optional(whole),
+    query: block,
+  }),
+  response: queryTopic.response,
+  answer: answerQuery,
+};
+
+function answerQuery(
+  host: Host,
+  { partitionId, rangeVersion, query, ...options }: TimedQuery,
+): Promise<ReadAnswer> {
+  const read = { ...checkedRead(host, options), rangeVersion };
+  return queryHere(host, ledPartition(host, partitionId), read, query);
+}
 
 interface RemoteTransfer {
   readonly partitionId: PartitionId;

@@ -10,7 +10,7 @@ import { type Host, partitionOf } from '../host.ts';
 import { writeOnce } from '../ledger/sessions.ts';
 import { persistently } from '../map/committing.ts';
 import { routedVersion } from '../ranges/fence.ts';
-import { queryHere, readAndUse, writeHere } from '../requests.ts';
+import { queryHere, readAndUse, routedRead, writeHere } from '../requests.ts';
 import type { Route, RoutedAnswer, RoutedCommit } from './api.ts';
 import { isServedHere, queryThere, writeThere } from './remote.ts';
 
@@ -36,7 +36,9 @@ export function routeOf(host: Host, key: unknown): Route {
         () => {
           const partition = partitionOf(host, owner());
           const rangeVersion = routedVersion(host, partition.id);
-          return readAndUse(host, partition, { ...read, rangeVersion }, () => reader(partition.id));
+          return readAndUse(host, partition, routedRead(read, rangeVersion), () =>
+            reader(partition.id),
+          );
         },
         movedRange,
       );
@@ -79,7 +81,7 @@ export async function query(
     const rangeVersion = routedVersion(host, partition.id);
     return {
       partitionId: partition.id,
-      ...(await submit(host, partition, { ...read, rangeVersion }, request)),
+      ...(await submit(host, partition, routedRead(read, rangeVersion), request)),
     };
   };
   return persistently(host, read, attempt, read.mayForward ? undefined : movedRange);

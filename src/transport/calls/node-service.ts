@@ -26,9 +26,9 @@ export function nodeService(calls: NodeCalls): Implementation<typeof Node> {
       };
     },
     async read(request, { signal }) {
-      const { partitionId, query } = request;
+      const { partitionId, query, maxStalenessMs } = request;
       const consistency = consistencyOf(request);
-      const read = await calls.read({ partitionId, query, consistency, signal });
+      const read = await calls.read({ partitionId, query, consistency, maxStalenessMs, signal });
       return { index: BigInt(read.index), term: BigInt(read.term), answer: read.answer };
     },
     members: () => ({
@@ -63,6 +63,10 @@ function consistencyOf({ consistency }: NodeReadRequest): ReadCall['consistency'
     case ReadConsistency.UNSPECIFIED:
     case ReadConsistency.LINEARIZABLE:
       return 'linearizable';
+    case ReadConsistency.LEASE:
+      return 'lease';
+    case ReadConsistency.BOUNDED:
+      return 'bounded';
     case ReadConsistency.LOCAL:
       return 'local';
     default:
