@@ -129,6 +129,12 @@ test(
       consistency: 'READ_CONSISTENCY_LOCAL',
     };
     assert.deepEqual((await client.call('Read', none)).answer, Buffer.alloc(0));
+    const lease = { ...none, consistency: 'READ_CONSISTENCY_LEASE' };
+    const bounded = { ...none, consistency: 'READ_CONSISTENCY_BOUNDED' };
+    for (const request of [lease, { ...bounded, max_staleness_ms: 0 }])
+      assert.deepEqual((await client.call('Read', request)).answer, Buffer.alloc(0));
+    await assert.rejects(client.call('Read', bounded), /a bounded read needs/);
+    await assert.rejects(client.call('Read', { ...lease, max_staleness_ms: 5 }), /not lease/);
   },
 );
 

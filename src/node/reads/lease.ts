@@ -61,7 +61,7 @@ function renew(host: Host, partition: Partition, lease: Lease): void {
     lease.since = since;
     lease.durationMs = durationMs;
   };
-  const limits = { deadlineMs: since.monotonicMs + promiseMsMax, signal: undefined };
+  const limits = { deadlineMs: since.monotonicMs + promiseMs(host), signal: undefined };
   for (const voter of votersOf(lease.confState)) {
     const peer = host.nodeIds.get(voter);
     if (voter === partition.raft.id || peer === undefined || !takesCalls(host, peer)) continue;

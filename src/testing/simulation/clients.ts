@@ -259,7 +259,7 @@ async function read(
   });
   if (outcome.kind !== 'done') return;
   clients.readCount += 1;
-  if (consistency !== 'linearizable') return;
+  if (consistency === 'local') return;
   if (outcome.value.isFollower) world.coverage.readByFollower += 1;
   if (world.settings.machines === 'none') return;
   const { partitionId, output } = outcome.value;

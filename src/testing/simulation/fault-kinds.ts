@@ -60,6 +60,8 @@ export const faultKinds = {
   lostWord: 'the one message that a leader waits for is lost, and the connection stays',
   stall: 'one state machine does not answer for a while',
   lull: 'all clients pause, so that partitions fall asleep',
+  desert:
+    'a leader is cut off while it pauses, is suspended or hands over, or while the others restart',
 } as const;
 
 export type FaultKind = keyof typeof faultKinds | FleetFaultKind | keyof typeof rangeFaultKinds;

@@ -5,6 +5,7 @@ import type { Random } from '../../base/random.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ReplicaId } from '../../raft/types.ts';
+import { desert } from './desertion.ts';
 import { syncMsHealthy } from './disk.ts';
 import type { FaultKind } from './fault-kinds.ts';
 import type { PlannedFault } from './fault-plan.ts';
@@ -70,6 +71,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   moveReplicas: (world, random) => moveReplicas(world, random, somePartition(world, random)),
   place: (world, random) => place(world, random, somePartition(world, random)),
   ambush,
+  desert,
   stall: (world, random) =>
     stall(world, random, someSeat(world, random), somePartition(world, random)),
 

@@ -17,7 +17,7 @@ import { entranceOptions } from './fleet/entrances.ts';
 import { checkRemoved } from './fleet/rules.ts';
 import { crashStates } from './machine-store.ts';
 import { logListeners, machineOf, noteJump, noteMembers } from './machines.ts';
-import { streamOf } from './options.ts';
+import { oneOf, streamOf } from './options.ts';
 import { processClock } from './process-clock.ts';
 import { siteOptions } from './ranges/placement.ts';
 import { checkMaps } from './ranges/rules.ts';
@@ -34,7 +34,7 @@ export function beginLife(world: World, seat: Seat): void {
     time: world.time,
     touched: () => world.touched.add(life),
     wallOffsetMs: seat.wallOffsetMs,
-    rate: seat.rate,
+    rate: unevenClock(world, seat)?.rate ?? seat.rate,
   });
   const life: Life = {
     seat,
@@ -62,6 +62,17 @@ export function beginLife(world: World, seat: Seat): void {
   });
 }
 
+/** For the newest process on a seat, if the profile has uneven clocks. */
+function unevenClock({ settings }: World, { nodeId, livesCount }: Seat) {
+  if (settings.profile.hasUnevenClocks !== true) return undefined;
+  const random = streamOf(settings.seed, `clock ${nodeId} ${livesCount}`);
+  const { tickMs = 50 } = settings.nodeSettings;
+  return {
+    rate: oneOf(random, [0.95, 1.05]),
+    settings: { tickMs: Math.max(5, Math.floor(tickMs / oneOf(random, [1, 1, 1, 2, 5]))) },
+  };
+}
+
 async function openLife(world: World, life: Life): Promise<void> {
   const { seat, clock } = life;
   const { nodeId, disk } = seat;
@@ -83,6 +94,7 @@ async function openLife(world: World, life: Life): Promise<void> {
       logger: (event) => observed(world, life, event),
       ...siteOptions(world, nodeId),
       ...world.settings.nodeSettings,
+      ...unevenClock(world, seat)?.settings,
     },
     nodeOf,
     (partitionId, event) => traced(world, life, partitionId, event),

@@ -70,7 +70,7 @@ export interface ModelRun<Counter extends string = string> {
 
 export interface ModelProcess<Machine extends StateMachine = StateMachine> {
   readonly node: KommanderNode;
-  /** The clock of its node, up to 2 % fast or slow. */
+  /** The clock of its node, up to 2 % fast or slow; 5 % in the profile `leases`. */
   readonly clock: Omit<ProcessClock, 'pause' | 'resume' | 'kill' | 'jumpWall'>;
   readonly random: Random;
   /** Resolves when the process is dead. */

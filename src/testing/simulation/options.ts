@@ -52,7 +52,7 @@ export type SimulatedOperation<Input, Output, Machine extends StateMachine> = Si
         readonly kind: 'read';
         readonly input: Input;
         /** `linearizable` reads (the default) are compared with the model; `local` ones may be old. */
-        readonly consistency?: 'linearizable' | 'local';
+        readonly consistency?: 'linearizable' | 'lease' | 'local';
         readonly output: (machine: Machine) => Output;
       }
   );

@@ -3,13 +3,13 @@
 // a process happens through here; what falls due while it stands still happens when it continues, timers first, as in
 // Node.js.
 
-import type { Clock } from '../../ports/clock.ts';
+import type { Clock, Timer } from '../../ports/clock.ts';
 
 export interface ProcessClock extends Clock {
   /** Delivers input from outside: now, when the process continues, or never. */
   input(callback: () => void): void;
-  /** From now on nothing happens in this process. */
-  pause(): void;
+  /** From now on nothing happens in this process. On a suspended machine, its monotonic clock stops too. */
+  pause(how?: { readonly isSuspended: boolean }): void;
   /** What fell due meanwhile happens now: late timers first, then input. */
   resume(): void;
   /** Nothing will ever happen in this process again. */
@@ -36,6 +36,8 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
   const startMs = time.monotonicMs();
   let wallOffsetMs = options.wallOffsetMs;
   let state: 'running' | 'paused' | 'dead' = 'running';
+  let suspendedAtMs: number | undefined;
+  let missedMs = 0;
   let timers: (() => void)[] = [];
   let input: (() => void)[] = [];
 
@@ -50,14 +52,22 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
   }
 
   return {
-    monotonicMs: () => startMs + (time.monotonicMs() - startMs) * rate,
+    monotonicMs: () =>
+      startMs + ((suspendedAtMs ?? time.monotonicMs()) - missedMs - startMs) * rate,
     wallMs: () => time.wallMs() + wallOffsetMs,
     setTimer(delayMs, callback) {
       let isCancelled = false;
+      let knownMissedMs = missedMs;
+      const arm = (trueMs: number): Timer =>
+        time.setTimer(trueMs, () => callWhenAble(fire, 'timers'));
+      const dueMs = time.monotonicMs() - missedMs + delayMs / rate;
       const fire = (): void => {
-        if (!isCancelled) callback();
+        if (isCancelled) return;
+        if (knownMissedMs === missedMs) return callback();
+        knownMissedMs = missedMs;
+        timer = arm(Math.max(0, dueMs + missedMs - time.monotonicMs()));
       };
-      const timer = time.setTimer(delayMs / rate, () => callWhenAble(fire, 'timers'));
+      let timer = arm(delayMs / rate);
       return {
         cancel() {
           isCancelled = true;
@@ -67,12 +77,16 @@ export function processClock(options: ProcessClockOptions): ProcessClock {
     },
     defer: (callback) => time.defer(() => callWhenAble(callback, 'input')),
     input: (callback) => callWhenAble(callback, 'input'),
-    pause() {
-      if (state === 'running') state = 'paused';
+    pause(how) {
+      if (state !== 'running') return;
+      state = 'paused';
+      if (how?.isSuspended) suspendedAtMs = time.monotonicMs();
     },
     resume() {
       if (state !== 'paused') return;
       state = 'running';
+      if (suspendedAtMs !== undefined) missedMs += time.monotonicMs() - suspendedAtMs;
+      suspendedAtMs = undefined;
       const due = [...timers, ...input];
       timers = [];
       input = [];

@@ -19,6 +19,8 @@ export interface FaultProfile {
   readonly checkpointEntries: readonly number[];
   /** Bytes that snapshots are larger than they need be. */
   readonly snapshotPadding: readonly number[];
+  /** Clocks are 5 % fast or slow, the most that leases allow, and every process draws its own `tickMs`. */
+  readonly hasUnevenClocks?: boolean;
   /** States that a long run of this profile must reach. */
   readonly promises: readonly CoverageState[];
 }
@@ -152,6 +154,7 @@ export type ProfileName =
   | 'ranges'
   | 'elastic'
   | 'idle'
+  | 'leases'
   | 'long'
   | 'calm';
 
@@ -409,6 +412,25 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     weights: { ...everything, lull: 40 },
     gapMs: [150, 400, 1_000],
     promises: [...alwaysPromised, 'replicaWoken', 'crashAsleep'],
+  }),
+  /** Without jumps of wall clocks: one that is set back could hide a suspension. */
+  leases: profile({
+    weights: {
+      desert: 30,
+      pause: 4,
+      isolate: 4,
+      slowLink: 6,
+      noise: 3,
+      crash: 2,
+      restart: 2,
+      transfer: 3,
+      forgetLeader: 4,
+      membership: 4,
+      stall: 3,
+    },
+    offPercent: 10,
+    gapMs: [500, 1_000],
+    hasUnevenClocks: true,
   }),
   /** Everything but older images and changes of the nodes or partitions, and it must reach everything. */
   long: profile({

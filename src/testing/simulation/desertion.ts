@@ -1,0 +1,38 @@
+// The fault that leases fear: a leader is replaced as quickly as possible, and is the last to learn of it.
+
+import type { Random } from '../../base/random.ts';
+import { disturbLinks, leaderOf, pairsBetween, someMs, transfer } from './interventions.ts';
+import { beginLater, endLife } from './lives.ts';
+import { oneOf } from './options.ts';
+import { openLives, partitionIds, type World } from './world.ts';
+
+export function desert(world: World, random: Random): void {
+  const partitionId = oneOf(random, partitionIds(world));
+  const leader = leaderOf(world, partitionId);
+  const others = openLives(world).filter((life) => life !== leader);
+  if (leader === undefined || others.length === 0) return;
+  const { nodeId } = leader.seat;
+  const pairs = pairsBetween(world, [nodeId]);
+  const forMs = world.settings.electionMs + someMs(world, random);
+  const way = oneOf(random, ['cut', 'pause', 'suspend', 'restart', 'transfer'] as const);
+  world.log.note('deserted', { nodeId }, { partitionId, way });
+  if (way === 'transfer') {
+    const inbound = pairs.filter(([, to]) => to === nodeId);
+    disturbLinks(world, inbound, 'silent', forMs);
+    transfer(world, leader, { partitionId, to: oneOf(random, others).seat.nodeId });
+    return;
+  }
+  disturbLinks(world, pairs, 'cut', forMs);
+  if (way === 'restart') {
+    for (const life of others) {
+      endLife(world, life, 'power');
+      beginLater(world, life.seat, 0);
+    }
+  } else if (way !== 'cut') {
+    leader.clock.pause({ isSuspended: way === 'suspend' });
+    world.time.setTimer(random.below(forMs), () => {
+      world.touched.add(leader);
+      leader.clock.resume();
+    });
+  }
+}

@@ -1,0 +1,134 @@
+// Every process writes and reads a few keys all the time, with every consistency. A write counts from the true moment at
+// which the first replica applied it, which is before anybody was told of it or could read it. So reads that miss no
+// earlier write are linearizable.
+
+import { must } from '../../../base/assert.ts';
+import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { ReadOptions } from '../../../node/api.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import { type KeyValueMachine, keyValueMachine } from '../key-value-workload.ts';
+import type { Model, ModelProcess, ModelRun } from '../model.ts';
+import { oneOf } from '../options.ts';
+
+const counters = {
+  leaseAtOnce: 'lease reads that waited for nothing',
+  leaseOnFollower: 'lease reads on a node that does not lead',
+  boundedAtOnce: 'bounded reads that waited for nothing',
+  boundedStale: 'bounded reads that missed a write, within their bound',
+} as const;
+
+const rules = {
+  linearizable: 'A linearizable read sees every earlier write',
+  lease: 'A lease read sees every earlier write',
+  bounded: 'A bounded read sees every write that is older than its bound',
+} as const;
+
+type Process = ModelProcess<KeyValueMachine>;
+
+interface Story {
+  readonly run: ModelRun<keyof typeof counters>;
+  readonly keys: readonly string[];
+  /** The newest value of each key. A key without one reads as its own name. */
+  readonly values: Map<string, string>;
+  /** When each value, which comes once, was overwritten. */
+  readonly replacedAtMs: Map<string, number>;
+  writeCount: number;
+}
+
+export const model: Model<KeyValueMachine, keyof typeof counters> = {
+  profiles: ['leases', 'pauses', 'swarm', 'membership', 'fleet', 'ranges'],
+  counters,
+  cluster: (random) => ({ partitions: oneOf(random, [1, 1, 2]) }),
+  begin(run) {
+    const keys = run.settings.hasRanges ? ['a', 'b', 'c', 'd'] : ['a'];
+    const story: Story = { run, keys, values: new Map(), replacedAtMs: new Map(), writeCount: 0 };
+    const { electionMs } = run.settings;
+    // With the longer pause, partitions sleep while they are read.
+    const writePauseMs = oneOf(run.random, [0.3, 0.3, 8]) * electionMs;
+    return {
+      stateMachine() {
+        const machine = keyValueMachine();
+        return {
+          ...machine,
+          query: (key: Uint8Array) => utf8Bytes(valueIn(machine, utf8Text(key))),
+        };
+      },
+      keyOf: (entry) => putIn(entry).key,
+      applied(entry) {
+        const { key, value } = putIn(entry);
+        story.replacedAtMs.set(story.values.get(key) ?? key, run.nowMs());
+        story.values.set(key, value);
+      },
+      async actor(process) {
+        const repeat = async (pauseMs: number, call: () => Promise<void>): Promise<void> => {
+          while (!run.isOver) {
+            await call().catch(allowFailure);
+            await Promise.race([process.sleep(process.random.unit() * pauseMs), process.over]);
+          }
+        };
+        await Promise.all([
+          repeat(writePauseMs, () => write(story, process)),
+          repeat(0.2 * electionMs, () => read(story, process, 'lease')),
+          repeat(0.3 * electionMs, () => read(story, process, 'bounded')),
+          repeat(4 * electionMs, () => read(story, process, 'linearizable')),
+        ]);
+      },
+    };
+  },
+};
+
+async function write(story: Story, { node, random }: Process): Promise<void> {
+  const key = oneOf(random, story.keys);
+  const data = utf8Bytes(JSON.stringify({ key, value: `${story.writeCount++}` }));
+  await node.route(key).replicate('put', data, { timeoutMs: story.run.settings.electionMs / 4 });
+}
+
+async function read(
+  story: Story,
+  process: Process,
+  consistency: keyof typeof rules,
+): Promise<void> {
+  const { run } = story;
+  const { node, random } = process;
+  const { electionMs } = run.settings;
+  const key = oneOf(random, story.keys);
+  const maxStalenessMs = consistency === 'bounded' ? random.below(2 * electionMs) : undefined;
+  const timeoutMs = oneOf(random, [0.2, 2]) * electionMs;
+  const calledAtMs = run.nowMs();
+  const value = await valueAt(process, key, { consistency, maxStalenessMs, timeoutMs });
+  const staleMs = calledAtMs - (story.replacedAtMs.get(value) ?? calledAtMs);
+  run.check(
+    staleMs <= (maxStalenessMs ?? 0),
+    rules[consistency],
+    () =>
+      `${node.nodeId} read ${key} = ${value}, which was overwritten ${staleMs} ms before the call; ${maxStalenessMs ?? 0} ms are allowed`,
+  );
+  if (consistency === 'linearizable') return;
+  if (run.nowMs() === calledAtMs) run.count(`${consistency}AtOnce`);
+  if (consistency === 'bounded' && staleMs > 0) run.count('boundedStale');
+  if (consistency === 'lease' && !node.isLeader(node.partitionOf(key)))
+    run.count('leaseOnFollower');
+}
+
+async function valueAt(process: Process, key: string, options: ReadOptions): Promise<string> {
+  const route = process.node.route(key);
+  if (process.random.below(2) === 0)
+    return utf8Text((await route.query(utf8Bytes(key), options)).answer);
+  return route.read(
+    (id) => valueIn(must(process.machine(id), 'a replica has a machine'), key),
+    options,
+  );
+}
+
+function valueIn(machine: KeyValueMachine, key: string): string {
+  return machine.get(key) ?? key;
+}
+
+function putIn({ data }: CommittedEntry): { key: string; value: string } {
+  return JSON.parse(utf8Text(data)) as { key: string; value: string };
+}
+
+function allowFailure(error: unknown): void {
+  if (!isKommanderError(error) || error.code === 'INVALID_ARGUMENT') throw error;
+}
