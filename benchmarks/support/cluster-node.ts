@@ -18,6 +18,7 @@ import { memoryWal } from '../../src/wal/memory.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
 import { sqliteWal } from '../../src/wal/sqlite.ts';
+import { callRate } from './call-rate.ts';
 import { ClosedLoop } from './closed-loop.ts';
 import { FrameNotebook } from './frame-notes.ts';
 import { transportOf } from './network-choice.ts';
@@ -63,6 +64,7 @@ const answers: {
   async transfer({ partitionId, to }) {
     await opened().transferLeadership(partitionId, to);
   },
+  callRate: (request) => callRate(opened(), request),
   startLoad(load: LoadRequest) {
     loop = new ClosedLoop(opened(), load);
   },

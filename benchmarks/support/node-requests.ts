@@ -2,6 +2,7 @@
 // channel between a process and its child. One request has one answer.
 
 import type { Endpoint, LogIndex, NodeId, PartitionId, WalStats } from '../../src/index.ts';
+import type { RateRequest } from './call-rate.ts';
 import type { FrameNotes } from './frame-notes.ts';
 import type { NetworkChoice } from './network-choice.ts';
 import type { TableRestore } from './table-machine.ts';
@@ -91,6 +92,7 @@ export interface NodeRequests {
     readonly request: { readonly partitionId: PartitionId; readonly to: NodeId };
     readonly reply: undefined;
   };
+  callRate: { readonly request: RateRequest; readonly reply: number };
   startLoad: { readonly request: LoadRequest; readonly reply: undefined };
   /** Writes entries of so many bytes to the table of partition 1 at a steady rate. */
   startSteadyLoad: {

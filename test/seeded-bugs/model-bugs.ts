@@ -11,7 +11,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Only the monotonic clock ends a lease.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    seed: 4,
     places: [
       {
         function: 'ageMs',
@@ -33,7 +33,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A refusal counts as a promise of the longest kind.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'renew', beside: 'tryLease', change: { replace: 'min', by: 'max' } }],
   },
   {

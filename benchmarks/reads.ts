@@ -1,0 +1,85 @@
+// Reads of each consistency, compared with writes of 16 B in the same cluster: three processes, one partition, RocksDB,
+// gRPC on loopback. The cases take turns, and each reports its median. It fails if a read on the leader misses its goal.
+//
+//   npm run bench -- reads [--in-flight 512] [--milliseconds 700] [--repeat 3]
+
+import { parseArgs } from 'node:util';
+import { must } from '../src/base/assert.ts';
+import { type Consistency, consistencies } from '../src/ports/calls.ts';
+import { numberOf } from './support/arguments.ts';
+import type { RateRequest } from './support/call-rate.ts';
+import { type NodeProcess, startCluster } from './support/cluster-processes.ts';
+import { withStoreRoot } from './support/store-root.ts';
+
+const { values } = parseArgs({
+  options: {
+    'in-flight': { type: 'string', default: '512' },
+    milliseconds: { type: 'string', default: '700' },
+    repeat: { type: 'string', default: '3' },
+  },
+});
+const inFlight = numberOf('in-flight', values['in-flight'], { min: 1, max: 65_536 });
+const durationMs = numberOf('milliseconds', values.milliseconds, { min: 100, max: 30_000 });
+const repeat = numberOf('repeat', values.repeat, { min: 1, max: 100 });
+
+/** In multiples of the writes. */
+const goals: Record<Consistency, number> = { linearizable: 3, lease: 10, bounded: 10, local: 10 };
+/** The code of a write takes that long to be optimized. */
+const warmUpMs = 4_000;
+
+interface Case extends Pick<RateRequest, 'call' | 'options'> {
+  readonly name: string;
+  readonly node: NodeProcess;
+  readonly goal?: number;
+}
+
+await withStoreRoot('reads', async (directory) => {
+  await using cluster = await startCluster({
+    partitions: 1,
+    placement: 'one',
+    wal: 'rocksdb',
+    directory,
+  });
+  const leader = must(cluster.leaders[0], 'the partition has a leader');
+  const follower = must(
+    cluster.nodes.find((node) => node !== leader),
+    'the leader has followers',
+  );
+  await leader.ask('callRate', { call: 'write', options: {}, inFlight, durationMs: warmUpMs });
+  const cases = casesOf(leader, follower).map((each) => ({ ...each, rates: [] as number[] }));
+  for (let round = 0; round < repeat; round++) {
+    for (const { node, call, options, rates } of cases)
+      rates.push(await node.ask('callRate', { call, options, inFlight, durationMs }));
+  }
+  const writeRate = median(must(cases[0], 'the writes come first').rates);
+  for (const { name, rates, goal } of cases) {
+    const ratio = median(rates) / writeRate;
+    const isMissed = ratio < (goal ?? 0);
+    const verdict = goal === undefined ? '' : `  goal ${goal}: ${isMissed ? 'MISSED' : 'met'}`;
+    const rate = Math.round(median(rates)).toLocaleString('en').padStart(11);
+    console.log(`${name.padEnd(32)}${rate}/s ${ratio.toFixed(1).padStart(7)} × writes${verdict}`);
+    if (isMissed) process.exitCode = 1;
+  }
+});
+
+function casesOf(leader: NodeProcess, follower: NodeProcess): Case[] {
+  const reads = consistencies.flatMap((consistency): Case[] => {
+    const options = { consistency, maxStalenessMs: consistency === 'bounded' ? 100 : undefined };
+    return [
+      {
+        name: `${consistency}, leader`,
+        node: leader,
+        call: 'read',
+        options,
+        goal: goals[consistency],
+      },
+      { name: `${consistency}, leader, by key`, node: leader, call: 'route', options },
+      { name: `${consistency}, follower`, node: follower, call: 'read', options },
+    ];
+  });
+  return [{ name: 'write, leader', node: leader, call: 'write', options: {} }, ...reads];
+}
+
+function median(rates: readonly number[]): number {
+  return must(rates.toSorted((a, b) => a - b)[rates.length >> 1], 'a case was measured');
+}
