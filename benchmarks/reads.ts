@@ -25,7 +25,7 @@ const repeat = numberOf('repeat', values.repeat, { min: 1, max: 100 });
 /** In multiples of the writes. */
 const goals: Record<Consistency, number> = { linearizable: 3, lease: 10, bounded: 10, local: 10 };
 /** The code of a write takes that long to be optimized. */
-const warmUpMs = 4_000;
+const warmUpMs = 3_000;
 
 interface Case extends Pick<RateRequest, 'call' | 'options'> {
   readonly name: string;
@@ -45,7 +45,8 @@ await withStoreRoot('reads', async (directory) => {
     cluster.nodes.find((node) => node !== leader),
     'the leader has followers',
   );
-  await leader.ask('callRate', { call: 'write', options: {}, inFlight, durationMs: warmUpMs });
+  for (const call of ['retry', 'write'] as const)
+    await leader.ask('callRate', { call, options: {}, inFlight, durationMs: warmUpMs });
   const cases = casesOf(leader, follower).map((each) => ({ ...each, rates: [] as number[] }));
   for (let round = 0; round < repeat; round++) {
     for (const { node, call, options, rates } of cases)
@@ -57,7 +58,7 @@ await withStoreRoot('reads', async (directory) => {
     const isMissed = ratio < (goal ?? 0);
     const verdict = goal === undefined ? '' : `  goal ${goal}: ${isMissed ? 'MISSED' : 'met'}`;
     const rate = Math.round(median(rates)).toLocaleString('en').padStart(11);
-    console.log(`${name.padEnd(32)}${rate}/s ${ratio.toFixed(1).padStart(7)} × writes${verdict}`);
+    console.log(`${name.padEnd(32)}${rate}/s ${ratio.toFixed(2).padStart(7)} × writes${verdict}`);
     if (isMissed) process.exitCode = 1;
   }
 });
@@ -77,7 +78,11 @@ function casesOf(leader: NodeProcess, follower: NodeProcess): Case[] {
       { name: `${consistency}, follower`, node: follower, call: 'read', options },
     ];
   });
-  return [{ name: 'write, leader', node: leader, call: 'write', options: {} }, ...reads];
+  return [
+    { name: 'write, leader', node: leader, call: 'write', options: {} },
+    { name: 'write with retry, leader', node: leader, call: 'retry', options: {} },
+    ...reads,
+  ];
 }
 
 function median(rates: readonly number[]): number {

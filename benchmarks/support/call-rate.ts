@@ -4,8 +4,8 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { KommanderNode, ReadOptions } from '../../src/index.ts';
 
 export interface RateRequest {
-  readonly call: 'write' | 'read' | 'route';
-  /** Of reads. */
+  readonly call: 'write' | 'retry' | 'read' | 'route';
+  /** Empty for writes. */
   readonly options: Pick<ReadOptions, 'consistency' | 'maxStalenessMs'>;
   readonly inFlight: number;
   readonly durationMs: number;
@@ -20,6 +20,7 @@ export async function callRate(node: KommanderNode, request: RateRequest): Promi
   const data = new Uint8Array(16);
   const call = {
     write: () => node.replicate(1, 'bench', data),
+    retry: () => node.replicate(1, 'bench', data, { retry: true }),
     read: () => node.read(1, options),
     route: () => node.route('key').read((partitionId) => partitionId, options),
   }[request.call];
@@ -29,7 +30,7 @@ export async function callRate(node: KommanderNode, request: RateRequest): Promi
     while (performance.now() - startMs < durationMs) {
       for (let done = 0; done < readsPerTurn; done++) await call();
       count += readsPerTurn;
-      if (request.call !== 'write') await nextTurn();
+      if (options.consistency !== undefined) await nextTurn();
     }
   };
   await Promise.all(Array.from({ length: inFlight }, keepCalling));

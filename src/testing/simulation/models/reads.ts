@@ -39,13 +39,17 @@ interface Story {
 export const model: Model<KeyValueMachine, keyof typeof counters> = {
   profiles: ['leases', 'pauses', 'swarm', 'membership', 'fleet', 'ranges'],
   counters,
-  cluster: (random) => ({ partitions: oneOf(random, [1, 1, 2]) }),
+  // An election after a lost connection takes a few ticks, which must fit into a lease.
+  cluster: () => ({
+    partitions: 1,
+    settings: { tickMs: 25, electionTicks: 20, heartbeatTicks: 4 },
+  }),
   begin(run) {
     const keys = run.settings.hasRanges ? ['a', 'b', 'c', 'd'] : ['a'];
     const story: Story = { run, keys, values: new Map(), replacedAtMs: new Map(), writeCount: 0 };
     const { electionMs } = run.settings;
     // With the longer pause, partitions sleep while they are read.
-    const writePauseMs = oneOf(run.random, [0.3, 0.3, 8]) * electionMs;
+    const writePauseMs = oneOf(run.random, [1, 1, 8]) * electionMs;
     return {
       stateMachine() {
         const machine = keyValueMachine();
@@ -67,6 +71,12 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
             await Promise.race([process.sleep(process.random.unit() * pauseMs), process.over]);
           }
         };
+        // The sooner a new leader writes, the more surely an old one is caught.
+        process.node.on('leaderChanged', ({ leader }) => {
+          if (leader !== process.node.nodeId || run.isOver) return;
+          // The steady writer reports errors.
+          write(story, process).catch(() => {});
+        });
         await Promise.all([
           repeat(writePauseMs, () => write(story, process)),
           repeat(0.2 * electionMs, () => read(story, process, 'lease')),
@@ -94,7 +104,7 @@ async function read(
   const { electionMs } = run.settings;
   const key = oneOf(random, story.keys);
   const maxStalenessMs = consistency === 'bounded' ? random.below(2 * electionMs) : undefined;
-  const timeoutMs = oneOf(random, [0.2, 2]) * electionMs;
+  const timeoutMs = oneOf(random, [0.1, 0.1, 1]) * electionMs;
   const calledAtMs = run.nowMs();
   const value = await valueAt(process, key, { consistency, maxStalenessMs, timeoutMs });
   const staleMs = calledAtMs - (story.replacedAtMs.get(value) ?? calledAtMs);
