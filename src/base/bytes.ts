@@ -58,6 +58,20 @@ export function utf8Text(bytes: Uint8Array): string {
   }
 }
 
+/** Up to this length, a loop is faster than the call of a decoder. */
+const shortTextBytesMax = 32;
+
+function shortAscii(bytes: Uint8Array, start: number, end: number): string | undefined {
+  if (end - start > shortTextBytesMax) return undefined;
+  const codes: number[] = [];
+  for (let at = start; at < end; at++) {
+    const code = bytes[at] as number;
+    if (code > 0x7f) return undefined;
+    codes.push(code);
+  }
+  return String.fromCharCode(...codes);
+}
+
 /** A cursor over `bytes[at, end)`. */
 export class ByteReader {
   readonly bytes: Uint8Array;
@@ -121,7 +135,10 @@ export class ByteReader {
 
   /** A varint length and that many bytes of UTF-8. */
   text(): string {
-    return utf8Text(this.block());
+    const length = this.varint();
+    this.skip(length);
+    const { bytes, at } = this;
+    return shortAscii(bytes, at - length, at) ?? utf8Text(bytes.subarray(at - length, at));
   }
 
   /** A varint length, and a view of that many bytes. */
@@ -141,7 +158,9 @@ export class ByteReader {
   list<Value>(countMax: number, read: () => Value): Value[] {
     const count = this.varint();
     if (count > countMax) throw new MalformedBytesError(`a list of ${count}, above ${countMax}`);
-    return Array.from({ length: count }, read);
+    const values: Value[] = [];
+    while (values.length < count) values.push(read());
+    return values;
   }
 
   skip(length: number): void {
