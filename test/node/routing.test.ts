@@ -22,19 +22,27 @@ test('a write or read for a partition that has lost its key is refused', async (
   await cluster.check();
 });
 
-test('writes and reads that are under way during a split are refused, on the leader and on a follower', async () => {
-  const { promise: mayGive, resolve } = Promise.withResolvers<void>();
-  let isGiving = false;
-  await using cluster = await counterCluster({}, (machine) => ({
+/** On these nodes, machines give no range before `mayGive` resolves. */
+function withSlowSplits(nodeIds: string, mayGive: Promise<void>): Promise<CounterCluster> {
+  return counterCluster({}, (machine, nodeId) => ({
     ...machine,
     async snapshotRange(range) {
-      isGiving = true;
-      await mayGive;
+      if (nodeIds.includes(nodeId)) await mayGive;
       return machine.snapshotRange?.(range) ?? assert.fail();
     },
   }));
+}
+
+test('writes and reads that are under way during a split are refused, on the leader and on a follower', async () => {
+  const { promise: mayGive, resolve } = Promise.withResolvers<void>();
+  await using cluster = await withSlowSplits('abc', mayGive);
+  await cluster.makeLeader('a', 0);
+  await cluster.makeLeader('b', 1);
   const split = cluster.node('a').splitPartition(1, { at: key });
-  await cluster.until(() => isGiving, 'the split is applied');
+  await cluster.until(() => cluster.node('a').partitionMap().version > 0, 'the split begins');
+  // The map keeps the former owner.
+  cluster.network.dropWhen(({ frame }) => frame.items.some(({ kind }) => kind === 'callResponse'));
+  await cluster.run(50);
   const calls = cluster.nodeIds
     .map((nodeId) => cluster.node(nodeId))
     .flatMap((node) => [
@@ -43,9 +51,39 @@ test('writes and reads that are under way during a split are refused, on the lea
       assert.rejects(node.read(1, { consistency: 'local' }), moved),
     ]);
   await cluster.run(20);
+  cluster.network.dropWhen(undefined);
   resolve();
   await cluster.drive(Promise.all([split, ...calls]));
   await cluster.check();
+});
+
+test('the map gets the new owner while the replicas still split, and calls by that map wait for them', async () => {
+  const { promise: mayGive, resolve } = Promise.withResolvers<void>();
+  await using cluster = await withSlowSplits('abc', mayGive);
+  await cluster.countAll('a');
+  const node = cluster.node('a');
+  const split = node.splitPartition(1, { at: key });
+  await cluster.until(() => node.partitionOf(key) === 2, 'the map has the new owner', 1_000);
+  const reading = node.route(key).read((id) => cluster.machine('a', id).counts.has(key));
+  const end = cluster.beginCounting(['a', 'b', 'c']);
+  await cluster.run(500);
+  resolve();
+  await cluster.drive(split);
+  assert.deepEqual([await end(), await cluster.drive(reading)], [[], true]);
+  await cluster.check();
+});
+
+test('a node that lags behind a split does not wait for a replica that is placed elsewhere', async () => {
+  const { promise: mayGive, resolve } = Promise.withResolvers<void>();
+  await using cluster = await withSlowSplits('c', mayGive);
+  const node = cluster.node('a');
+  await cluster.makeLeader('a');
+  await cluster.drive(node.setBalance({ replicationFactor: 2, paused: true }));
+  await cluster.drive(node.splitPartition(1, { at: key }));
+  await cluster.drive(node.setMembers({ c: 'none' }, { partitions: [2] }));
+  const write = cluster.node('c').route(key).replicate('count', text(key));
+  const { partitionId, result } = await cluster.drive(write).finally(resolve);
+  assert.deepEqual([partitionId, result], [2, 1]);
 });
 
 test('a reader is called again when its range has moved while it read', async () => {

@@ -105,6 +105,64 @@ test('a replica with a slow disk splits and merges its own state, and is sent no
   assert.equal(receivedCount(cluster), 0);
 });
 
+/** "a" drives, and "b" leads the target. The machines that `gateOf` names take no snapshot before it resolves. */
+async function withSlowSnapshots(
+  gateOf: (nodeId: string, partitionId: number) => Promise<void> | undefined,
+): Promise<CounterCluster> {
+  const cluster = await counterCluster({ partitions: 2 }, (machine, nodeId, id) => ({
+    ...machine,
+    async snapshot() {
+      await gateOf(nodeId, id);
+      return machine.snapshot?.() ?? assert.fail();
+    },
+  }));
+  for (const id of [0, 1, 2]) await cluster.makeLeader(id === 1 ? 'b' : 'a', id);
+  await cluster.countAll('a');
+  return cluster;
+}
+
+test('a leader that is the last to store the source of a merge is asked only once', async () => {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  await using cluster = await withSlowSnapshots((nodeId) => (nodeId === 'b' ? promise : undefined));
+  let askedCount = 0;
+  cluster.network.dropWhen(({ frame }) => {
+    if (frame.items.some((item) => item.kind === 'call' && item.topic === 'range-step'))
+      askedCount += 1;
+    return false;
+  });
+  const merge = cluster.node('a').mergePartitions(1, 2);
+  await cluster.until(() => askedCount > 0, 'the others have stored the source');
+  resolve();
+  await cluster.drive(merge);
+  assert.equal(askedCount, 1);
+});
+
+test('a follower takes a merge that came too early once it has stored the source, without another append', async () => {
+  const [source, target] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  await using cluster = await withSlowSnapshots((nodeId, id) => {
+    if (id === 1) return target.promise;
+    return nodeId === 'c' ? source.promise : undefined;
+  });
+  const node = cluster.node('c');
+  const lastIndex = (): number => node.status().partitions[1]?.lastIndex ?? 0;
+  const before = lastIndex();
+  const merge = cluster.node('a').mergePartitions(1, 2);
+  await cluster.until(
+    () => node.partitionMap().changes[0]?.phase === 'settling',
+    'the merge is committed',
+  );
+  const added = [lastIndex() - before];
+  cluster.isolate(['c'], 'drop');
+  source.resolve();
+  await cluster.run(electionMs / 2);
+  added.push(lastIndex() - before);
+  cluster.network.heal();
+  target.resolve();
+  await cluster.drive(merge);
+  assert.deepEqual(added, [0, 1]);
+  await cluster.check();
+});
+
 /** Keeps each machine over restarts, as a store of its own would. */
 function onDisk(): (machine: Counters, nodeId: string, partitionId: number) => Counters {
   const kept = new Map<string, Counters>();

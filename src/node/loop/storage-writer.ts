@@ -13,6 +13,7 @@ import { type Host, nowMs } from '../host.ts';
 import { handOverAll } from '../membership/leadership.ts';
 import { encodeNumber, metaKeys } from '../meta.ts';
 import type { Partition } from '../partition.ts';
+import { noteRangeStored } from '../ranges/screening.ts';
 import { enqueueRestore } from '../snapshots/restoring.ts';
 import { dropPassedDraft } from '../snapshots/snapshot-receiving.ts';
 import { noteBaseStored } from '../snapshots/stored-snapshots.ts';
@@ -258,6 +259,7 @@ function completeOne(host: Host, request: StorageRequest): void {
   if (partition.stopped !== undefined) return;
   if (snapshot !== undefined) enqueueRestore(host, partition, snapshot);
   for (const response of responses) deliver(host, partition, response);
+  if (write.base !== undefined) noteRangeStored(host, partition);
   trimCache(host, partition);
   markDirty(host, partition);
 }

@@ -76,7 +76,8 @@ export function noteRetired(host: Host): void {
 const firstPauseMs = 2;
 
 /**
- * Pauses after an attempt that has failed. A new version of the map ends the pause, and so does the deadline.
+ * Pauses after an attempt that has failed. The pause ends early at a new version of the map, when this node has stored the
+ * state of a split or merge, and at the deadline.
  *
  * @param attempt counts from 0
  * @throws ABORTED

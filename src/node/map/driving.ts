@@ -49,9 +49,7 @@ async function drive(host: Host, version: number): Promise<void> {
     const fields = { kind, sourceId, targetId };
     try {
       const call = backgroundCall(host);
-      const outcome = await (kind === 'split'
-        ? runSplit(call, change)
-        : runMerge(call, change, failures >= silentAttemptsMax));
+      const outcome = await runPhase(call, change, failures >= silentAttemptsMax);
       await commitMap(host, { kind: outcome, version, phase }, call.limits);
       failures = 0;
       if (phase === 'settling') host.observe({ level: 'info', name: 'range-moved', fields });
@@ -67,27 +65,28 @@ async function drive(host: Host, version: number): Promise<void> {
   host.mapWork.driven.delete(version);
 }
 
-async function runSplit(call: Call, change: RangeChange): Promise<'advance'> {
-  if (change.phase === 'applying')
-    await makeStep(call, { ...change, kind: 'split', voters: [], learners: [] });
-  else await awaitStored(call, change, change.targetId);
-  return 'advance';
-}
-
-async function runMerge(
+async function runPhase(
   call: Call,
   change: RangeChange,
   isStuck: boolean,
 ): Promise<'advance' | 'cancel'> {
-  if (change.phase === 'settling') {
-    await awaitStored(call, change, change.targetId);
-    return 'advance';
-  }
-  if (change.phase === 'aligning') return (await tryAlign(call, change)) ? 'advance' : 'cancel';
+  const { kind, phase, version, targetId } = change;
+  if (phase === 'aligning') return (await tryAlign(call, change)) ? 'advance' : 'cancel';
+  if (phase === 'settling')
+    await awaitStored(call, await votersOf(call, targetId), { partitionId: targetId, version });
+  else if (kind === 'split') await makeStep(call, { ...change, kind, voters: [], learners: [] });
+  else await sealAndMerge(call, change, isStuck);
+  return 'advance';
+}
+
+async function sealAndMerge(call: Call, change: RangeChange, isStuck: boolean): Promise<void> {
+  const { version, sourceId, targetId } = change;
   try {
+    // Before the seal, because writes wait from then on.
+    const voters = await votersOf(call, targetId);
     await makeStep(call, { ...change, kind: 'seal' });
-    const holders = await awaitStored(call, change, change.sourceId);
-    if (isStuck) await handOverTo(call, change.targetId, holders);
+    const holders = await awaitStored(call, voters, { partitionId: sourceId, version });
+    if (isStuck) await handOverTo(call, targetId, holders);
     await makeStep(call, { ...change, kind: 'merge', sourceIndex: 0 });
   } catch (error) {
     // Replicas lack the source's state: the members may have been changed since they were aligned.
@@ -98,7 +97,6 @@ async function runMerge(
       );
     throw error;
   }
-  return 'advance';
 }
 
 /** A leader that lacks the source's state cannot append the merge. */
@@ -157,20 +155,25 @@ function makeStep(call: Call, request: RangeStep): Promise<void> {
   });
 }
 
+/** @throws PARTITION_BUSY they are being changed */
+async function votersOf(call: Call, partitionId: PartitionId): Promise<readonly NodeId[]> {
+  const { voters, isJoint } = await findMembers(call, partitionOf(call.host, partitionId));
+  if (isJoint) throw partitionBusy(partitionId, 'its members are being changed');
+  return voters;
+}
+
 /**
- * Waits until a majority of the target's voters have stored the state that a partition has after `change`.
+ * Waits until a majority of `voters` have stored the state that a partition has at this version of its range.
  *
  * @returns those voters
  * @throws PARTITION_BUSY they have not for a while
  */
 async function awaitStored(
   call: Call,
-  change: RangeChange,
-  partitionId: PartitionId,
+  voters: readonly NodeId[],
+  { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
 ): Promise<NodeId[]> {
   const { host } = call;
-  const { voters, isJoint } = await findMembers(call, partitionOf(host, change.targetId));
-  if (isJoint) throw partitionBusy(change.targetId, 'its members are being changed');
   const limits = roundTripLimits(call);
   const missing = new Set(voters);
   const isEnough = (): boolean => 2 * missing.size < voters.length;
@@ -182,8 +185,7 @@ async function awaitStored(
     ) {
       if (missing.has(nodeId)) {
         const replica = await askReplica(host, nodeId, { request: partitionId, limits });
-        if (replica !== undefined && replica.storedVersion >= change.version)
-          missing.delete(nodeId);
+        if (replica !== undefined && replica.storedVersion >= version) missing.delete(nodeId);
       }
       // Writes may be waiting, so the pauses grow slowly.
       if (!isEnough()) await backOff(host, limits, attempt / 4);

@@ -9,7 +9,9 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { CommitResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
 import { checkOpen, limitsOf } from '../arguments.ts';
-import type { Host } from '../host.ts';
+import { type Host, nowMs } from '../host.ts';
+import { backOff } from '../map/adoption.ts';
+import { hasReplica } from '../partition.ts';
 import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { LocalOrigin, systemProposal } from '../proposals/proposal.ts';
 import { submitProposal } from '../proposals/proposals.ts';
@@ -22,7 +24,7 @@ export function stepPartitionId(step: RangeStep): PartitionId {
   return step.kind === 'merge' ? step.targetId : step.sourceId;
 }
 
-/** The leader answers when it has applied the step, now or earlier. */
+/** The leader answers when the step is committed and it has begun to apply it, now or earlier. */
 export const stepTopic: Topic<RangeStep, void> = {
   name: 'range-step',
   request: rangeStepCodec,
@@ -33,6 +35,7 @@ export const stepTopic: Topic<RangeStep, void> = {
     const missing = missingMethods(partition.machine);
     if (missing !== '')
       throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
+    if (step.kind === 'merge') await awaitSource(host, step);
     // A step waits for a snapshot that is being written. Here, writes do not wait with it.
     await host.partitions.get(step.targetId)?.snapshots.taking;
     await partition.snapshots.taking;
@@ -48,6 +51,18 @@ export const stepTopic: Topic<RangeStep, void> = {
     });
   },
 };
+
+/** The leader may not be among the first to store the sealed source. A refusal would make the driver begin again. */
+async function awaitSource(host: Host, step: RangeStep): Promise<void> {
+  const source = host.partitions.get(step.sourceId);
+  if (source === undefined || !hasReplica(source)) return;
+  const { tickMs, electionTicks } = host.settings;
+  const limits = { deadlineMs: nowMs(host) + tickMs * electionTicks, signal: undefined };
+  while (storedVersion(source) < step.version && nowMs(host) < limits.deadlineMs) {
+    checkOpen(host);
+    await backOff(host, limits, Number.POSITIVE_INFINITY);
+  }
+}
 
 interface ReplicaFacts {
   readonly storedVersion: number;

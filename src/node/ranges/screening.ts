@@ -1,7 +1,8 @@
 // Holds back the messages of a leader that this replica cannot take because of a split, a merge or its own removal. To Raft
-// they are lost. Where waiting does not help, the replica asks for a snapshot.
+// they are late or lost. Where waiting does not help, the replica asks for a snapshot.
 
 import { nothing, whole } from '../../base/codec.ts';
+import { changeOf } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { matches } from '../../raft/log.ts';
@@ -12,7 +13,7 @@ import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
-import { guard, markDirty } from '../turns.ts';
+import { guard, markDirty, stepPartition } from '../turns.ts';
 import { sealedSource, stepIn } from './fence.ts';
 import { awaitedParent } from './splitting.ts';
 
@@ -32,16 +33,42 @@ export function screenAppend(
   const parent = awaitedParent(host, partition);
   // A rejection would make the leader send the state that this node is about to have.
   if (parent !== undefined)
-    return tryHold(host, partition, message) || parent.ranging.isChanging ? undefined : message;
+    return tryHold(host, partition, from, message) || parent.ranging.isChanging
+      ? undefined
+      : message;
   const at = firstMergeWithoutSource(host, partition, message.entries);
   if (at === undefined) return message;
   if (at > 0) return { ...message, entries: message.entries.slice(0, at) };
   const isCommitted = message.leaderCommit > message.prevLogIndex;
-  if (!tryHold(host, partition, message) && isCommitted) askForSnapshot(host, partition, from);
+  if (!tryHold(host, partition, from, message) && isCommitted)
+    askForSnapshot(host, partition, from);
   // If the logs differ before the merge, the leader must learn that.
   return matches(raft.log, { index: message.prevLogIndex, term: message.prevLogTerm })
     ? undefined
     : { ...message, entries: [] };
+}
+
+/** Continues what has waited for the state of a split or merge. Called when a base of `partition` is durable. */
+export function noteRangeStored(host: Host, partition: Partition): void {
+  const targetId = partition.storage.durableBase?.range?.sealedFor;
+  const target = targetId === undefined ? undefined : host.partitions.get(targetId);
+  resumeHeld(host, partition);
+  if (target !== undefined) resumeHeld(host, target);
+  if (changeOf(host.map, partition.id) === undefined) return;
+  for (const wake of host.mapWork.sleepers) wake();
+}
+
+/** Screens the append that came too early once more; the leader would repeat it only after a heartbeat. */
+function resumeHeld(host: Host, partition: Partition): void {
+  const { ranging } = partition;
+  const { held } = ranging;
+  if (held === undefined) return;
+  guard(host, partition, () => {
+    const taken = screenAppend(host, partition, held.from, held.message);
+    if (taken !== undefined) stepPartition(host, partition, taken);
+  });
+  if (ranging.held === held) ranging.held = undefined;
+  markDirty(host, partition);
 }
 
 function firstMergeWithoutSource(
@@ -59,10 +86,15 @@ function firstMergeWithoutSource(
 }
 
 /** @returns false once the replica has waited at this place for an election timeout */
-function tryHold(host: Host, { ranging, raft }: Partition, message: AppendEntries): boolean {
+function tryHold(
+  host: Host,
+  { ranging, raft }: Partition,
+  from: NodeId,
+  message: AppendEntries,
+): boolean {
   const { lastIndex } = raft.log;
   const sinceTick = ranging.held?.lastIndex === lastIndex ? ranging.held.sinceTick : host.tickCount;
-  ranging.held = { message: { ...message, entries: [] }, lastIndex, sinceTick };
+  ranging.held = { from, message, lastIndex, sinceTick };
   return host.tickCount - sinceTick < host.settings.electionTicks;
 }
 

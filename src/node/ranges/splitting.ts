@@ -22,7 +22,7 @@ import { type WrittenSnapshot, writeState } from '../snapshots/snapshot-writing.
 import { isHostStopped } from '../snapshots/snapshots.ts';
 import { isStoreFailure, sweepSnapshots } from '../snapshots/stored-snapshots.ts';
 import { enqueueCommit } from '../storage/storage-queue.ts';
-import { guard, markDirty, stepPartition } from '../turns.ts';
+import { guard, markDirty } from '../turns.ts';
 import { campaignEagerly } from './first-leader.ts';
 import { machineFailed } from './range-machine.ts';
 import { firstRangeState } from './state.ts';
@@ -57,7 +57,6 @@ export async function seedTarget(host: Host, source: Partition, split: Split): P
     // The target's leader may have sent a snapshot in the meantime: this one is then ignored, and removed.
     guard(host, target, () => seedLog(target.raft, { index, term, confState, data }));
     sweepSnapshots(host, target);
-    resumeHeld(host, target);
   }
   if (isRetired(host.map, targetId)) return;
   // The turn queues the target's base, so the write below is not durable before it.
@@ -79,13 +78,6 @@ export function awaitedParent(host: Host, partition: Partition): Partition | und
   const parent = host.partitions.get(origin.parentId);
   if (parent === undefined || parent.stopped !== undefined || !hasReplica(parent)) return undefined;
   return parent.ranging.applied.version < origin.version ? parent : undefined;
-}
-
-/** Takes the append that came too early; the leader would repeat it only after a heartbeat. */
-function resumeHeld(host: Host, target: Partition): void {
-  const { held } = target.ranging;
-  target.ranging.held = undefined;
-  if (held !== undefined) stepPartition(host, target, held.message);
 }
 
 /** Tries until the disk takes it, because the log cannot continue before. @returns undefined if it is no longer needed */

@@ -1,5 +1,6 @@
 // The state that a partition keeps about its range of keys.
 
+import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { AppendEntries, LogIndex, Term } from '../../raft/types.ts';
 
@@ -24,9 +25,14 @@ export interface Ranging {
   /** As the leader of `fenceTerm`, this replica appends no write until it has applied `fenceIndex`. */
   fenceTerm: Term;
   fenceIndex: LogIndex;
-  /** The last append that this replica could not take yet, without entries; where its log ended, and since when. */
+  /** The last append that this replica could not take yet; where its log ended, and since when. */
   held:
-    | { readonly message: AppendEntries; readonly lastIndex: LogIndex; readonly sinceTick: number }
+    | {
+        readonly from: NodeId;
+        readonly message: AppendEntries;
+        readonly lastIndex: LogIndex;
+        readonly sinceTick: number;
+      }
     | undefined;
   /** Earliest tick at which it asks for a snapshot again. */
   askAtTick: number;

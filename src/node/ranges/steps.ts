@@ -7,6 +7,7 @@ import { moveOf } from '../feed/moves.ts';
 import type { Host } from '../host.ts';
 import { ledgerAfterSplit } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
+import { settleApplied } from '../proposals/proposals.ts';
 import { isHostStopped } from '../snapshots/snapshots.ts';
 import { enqueueCommit } from '../storage/storage-queue.ts';
 import { stepIn } from './fence.ts';
@@ -28,6 +29,8 @@ export async function tryApplyStep(
   const missing = missingMethods(machine);
   if (missing !== '') throw machineFailed(partition, `lacks ${missing} for a split or merge`);
   ranging.isChanging = true;
+  // The step is committed, so its driver may continue while the replicas apply it. The fence holds writes until they have.
+  settleApplied(partition, [entry], undefined);
   // Readers that were just answered go first, and so does a snapshot that still reads the state.
   await new Promise<void>((resolve) => host.settings.clock.defer(resolve));
   await partition.snapshots.taking;
