@@ -235,7 +235,11 @@ export const seededBugs: readonly SeededBug[] = [
     profile: 'snapshots',
     seed: 5,
     places: [
-      { function: 'produceState', beside: 'takeCheckpoint', change: { condition: 'never', at: 3 } },
+      {
+        function: 'produceState',
+        beside: 'takeDueSnapshot',
+        change: { condition: 'never', at: 3 },
+      },
     ],
   },
   {
