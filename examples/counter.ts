@@ -3,38 +3,38 @@
 //
 //   npm run build && node examples/counter.ts
 
-import { openNode } from 'kommander';
+import { defineMachine, openNode } from 'kommander';
 import { staticDiscovery } from 'kommander/discovery/static';
 import { grpcTransport } from 'kommander/transport/grpc';
 import { durableWal } from 'kommander/wal';
 
+const counter = defineMachine({
+  initial: () => ({ total: 0 }),
+  apply(state, amount: number) {
+    state.total += amount;
+    return state.total;
+  },
+});
+
 const members = { a: '127.0.0.1:8121', b: '127.0.0.1:8122', c: '127.0.0.1:8123' };
 
 function openMember([nodeId, listen]: [string, string]) {
-  let total = 0; // the replicated state
   return openNode({
     nodeId,
     listen,
     wal: durableWal({ path: `.kommander/counter/${nodeId}` }),
     transport: grpcTransport(),
     discovery: staticDiscovery(members),
-    stateMachine: () => ({
-      apply: (entries) =>
-        entries.map(({ data }) => {
-          total += Number(new TextDecoder().decode(data));
-          return total;
-        }),
-    }),
+    stateMachine: counter,
   });
 }
 
 const nodes = await Promise.all(Object.entries(members).map(openMember));
 try {
-  await Promise.all(nodes.map((node) => node.waitForLeader(1)));
   // Any node will do: a follower forwards the write to the leader.
   for (const node of nodes) {
-    const { result } = await node.replicate(1, 'add', new TextEncoder().encode('7'));
-    console.log(`${node.nodeId} added 7: the total is ${String(result)}`);
+    const total = await node.partition(1, counter).replicate(7, { retry: true });
+    console.log(`${node.nodeId} added 7: the total is ${total}`);
   }
 } finally {
   await Promise.all(nodes.map((node) => node.close()));

@@ -1,5 +1,5 @@
 // The public API of `kommander`. Adapters are modules of their own (`kommander/wal/rocksdb`, …), so that nobody loads
-// what nobody uses. Nothing inside `src/` imports this file except the server.
+// what nobody uses. Nothing inside `src/` imports this file except the server and the recipes.
 
 export type { ErrorDetailsOf } from './base/error-details.ts';
 export {
@@ -90,6 +90,16 @@ export { openNode } from './node/node.ts';
 export type { NodeOptions } from './node/option-types.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
 export { hashOfKey } from './node/routing/route.ts';
+export type {
+  Ticket,
+  TypedCommit,
+  TypedEntry,
+  TypedPartition,
+  TypedRoute,
+  TypedTicket,
+} from './node/typed/api.ts';
+export type { CommandEntry, MachineDefinition } from './node/typed/definition.ts';
+export { defineMachine, type Machine } from './node/typed/machine.ts';
 export type {
   ChangeMembershipCall,
   Consistency,

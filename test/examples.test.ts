@@ -8,7 +8,7 @@ import { inDirectory, read, runProgram, withFreePorts } from './support/pages.ts
 
 for (const [example, expected] of [
   ['counter.ts', /^a added 7: the total is 7\nb .* 14\nc .* 21\n$/],
-  ['lock-service.ts', /^anna prints\nbert waits: true\nbert prints\nanna is refused\n$/],
+  ['workers.ts', /^(?:invoice [123] for \w+\n){3}every node has seen all invoices\n$/],
   [
     'bank.test.ts',
     /violation at seed \d+: A state machine answers .* on every replica[\s\S]*pass 2/,

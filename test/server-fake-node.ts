@@ -11,6 +11,7 @@ import type {
   ProposalInput,
   ReadResult,
 } from '../src/node/api.ts';
+import type { Route } from '../src/node/routing/api.ts';
 import type { PartitionId } from '../src/ports/wal.ts';
 import { EntryKind, proposedEntry } from '../src/raft/types.ts';
 import type { KeyValueService } from '../src/server/http-service.ts';
@@ -137,6 +138,7 @@ export function fakeService(partitionCount = 2): FakeService {
     replicate: replicate as KommanderNode['replicate'],
     commit: needsRealNode,
     rollback: needsRealNode,
+    partition: needsRealNode,
     tickets: needsRealNode,
     checkpoint: async () => ({ index: 0, term: 0, timestamp: 0, result: undefined }),
     entries() {
@@ -191,7 +193,7 @@ export function fakeService(partitionCount = 2): FakeService {
       yield* service.backupPieces;
     },
     partitionOf: (key) => 1 + (key.length % partitionCount),
-    route: (key) => ({
+    route: ((key: string | Uint8Array): Route => ({
       partitionId: node.partitionOf(key),
       replicate: (async (
         type: string | readonly ProposalInput[],
@@ -200,10 +202,10 @@ export function fakeService(partitionCount = 2): FakeService {
       ) => {
         const partitionId = node.partitionOf(key);
         return { partitionId, ...(await replicate(partitionId, type, data, options)) };
-      }) as ReturnType<KommanderNode['route']>['replicate'],
+      }) as Route['replicate'],
       read: needsRealNode,
       query: (request, options) => node.query(node.partitionOf(key), request, options),
-    }),
+    })) as KommanderNode['route'],
     async query(partitionId, request, options) {
       const position = await node.read(partitionId, options);
       const answer = machines.get(partitionId)?.query(request) ?? new Uint8Array();

@@ -39,6 +39,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   node: ['base', 'raft', 'cluster', 'ports', 'time'],
   index: ['base', 'node', 'ports', 'raft/types', 'time'],
   server: ['base', 'index', 'ports', 'raft/types', 'time', 'wal', 'transport', 'discovery'],
+  recipes: ['index'],
   testing: [
     'base',
     'raft',
@@ -49,6 +50,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'transport',
     'discovery',
     'node',
+    'recipes',
     'index',
   ],
 };
@@ -111,9 +113,9 @@ test('code never imports a test', () => {
   expectNone(offenders);
 });
 
-test('only the server imports index.ts from inside src/', () => {
+test('only the server and the recipes import index.ts from inside src/', () => {
   const offenders = sources
-    .filter((file) => folderOf(file) !== 'server')
+    .filter((file) => !['server', 'recipes'].includes(folderOf(file)))
     .flatMap((file) => importsOf(file).map((each) => ({ ...each, file })))
     .filter(({ file, target }) => target.startsWith('.') && isIndex(resolveImport(file, target)))
     .map(({ at, target }) => `${at} imports ${target}`);

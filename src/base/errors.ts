@@ -351,6 +351,26 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The damaged store cannot be repaired from the peers in its current state; the message says why. Nothing was written. Try again when the cluster has committed more, or readmit the node with an empty directory.',
   ),
+  COMMAND_FAILED: entry(
+    false,
+    true,
+    '`apply` of a typed machine threw for the command, or its result cannot be encoded; `details.reason` says why. The command is in the log, and what it changed until then stays.',
+  ),
+  LEASE_LOST: entry(
+    false,
+    false,
+    'The lease of a lock or a job has ended, and another may hold it now. Stop the work that it protected.',
+  ),
+  WAIT_TIMEOUT: entry(
+    true,
+    false,
+    'The lock was not free, or the queue had no item, within `timeoutMs`. Try again, or wait longer.',
+  ),
+  STATE_FULL: entry(
+    true,
+    false,
+    'The recipes of this partition have reached their limit of size or of leases. Nothing was changed; free some, or use another partition.',
+  ),
   NOT_OFFERED: entry(
     false,
     false,

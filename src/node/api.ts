@@ -24,6 +24,8 @@ import type { FeedMethods, KeyMove } from './feed/api.ts';
 import type { TicketMethods } from './ledger/api.ts';
 import type { PartitionMethods } from './map/api.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing/api.ts';
+import type { TypedPartition, TypedRoute } from './typed/api.ts';
+import type { Machine } from './typed/machine.ts';
 
 export type { CommitResult, ProposalInput, ReadOptions, ReadResult, ReplicateOptions, WaitOptions };
 
@@ -395,6 +397,20 @@ export interface KommanderNode
    */
   backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;
 
+  /**
+   * A partition with the commands, results and state of its machine.
+   *
+   * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the option `stateMachine` has given the partition another machine
+   */
+  partition<State, Command, Result, Queries>(
+    partitionId: PartitionId,
+    machine: Machine<State, Command, Result, Queries>,
+  ): TypedPartition<State, Command, Result, Queries>;
+  /** As `partition`, for whichever partition owns `key`. @throws INVALID_ARGUMENT */
+  route<State, Command, Result, Queries>(
+    key: string | Uint8Array,
+    machine: Machine<State, Command, Result, Queries>,
+  ): TypedRoute<State, Command, Result, Queries>;
   /** Writes and reads by key, on any node, whatever is split, merged or moved meanwhile. @throws INVALID_ARGUMENT */
   route(key: string | Uint8Array): Route;
   /** As `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */

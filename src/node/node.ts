@@ -52,6 +52,8 @@ import { query, routeOf } from './routing/route.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
 import { guard, markDirty } from './turns.ts';
+import { typedPartition, typedRoute } from './typed/handles.ts';
+import type { Machine } from './typed/machine.ts';
 import { type Wait, waited } from './wait.ts';
 
 /** Milliseconds for `setMembers` by default: new replicas may need many gigabytes. */
@@ -73,7 +75,7 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 
 /** The public interface of an open host. */
 export function nodeOf(host: Host): KommanderNode {
-  return {
+  const node: KommanderNode = {
     nodeId: host.settings.nodeId,
     ...partitionMethods(host),
     ...balanceMethods(host),
@@ -119,11 +121,15 @@ export function nodeOf(host: Host): KommanderNode {
         const partition = namedPartition(host, partitionId, options?.key);
         return readHere(host, partition, read, routedVersion(host, partitionId));
       }),
-    route: (key) => routeOf(host, key),
     query: (partitionId, request, options) =>
       options?.replica === undefined
         ? query(host, () => partitionId, request, options)
         : queryReplica(host, { partitionId, nodeId: options.replica }, request, options),
+    partition: (partitionId, machine) => typedPartition({ host, node }, partitionId, machine),
+    route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
+      const route = routeOf(host, key);
+      return typeof machine === 'function' ? typedRoute({ host, node }, route, machine) : route;
+    }) as KommanderNode['route'],
     transferLeadership: async (partitionId, to, options) => {
       const { tickMs, electionTicks } = host.settings;
       const limits = limitsOf(host, checkedOptions(options), 3 * tickMs * electionTicks);
@@ -176,6 +182,7 @@ export function nodeOf(host: Host): KommanderNode {
     close: () => closeHost(host),
     [Symbol.asyncDispose]: () => closeHost(host),
   };
+  return node;
 }
 
 async function changeMembers(

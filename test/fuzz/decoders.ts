@@ -6,10 +6,12 @@ import { ledgerDecoders } from './ledger-decoders.ts';
 import { mapDecoders } from './map-decoders.ts';
 import { serverDecoders } from './server-decoders.ts';
 import { storeDecoders } from './store-decoders.ts';
+import { typedDecoders } from './typed-decoders.ts';
 import { wireDecoders } from './wire-decoders.ts';
 
 export const decoders: readonly Decoder[] = [
   ...wireDecoders,
+  ...typedDecoders,
   ...storeDecoders,
   ...hostDecoders,
   ...mapDecoders,

@@ -232,4 +232,52 @@ export const modelBugs: readonly SeededBug[] = [
   },
   // Change feed
   // Recipes
+  {
+    id: 'lease-by-wall-clock',
+    says: 'Replicas measure a lease by their wall clocks.',
+    profile: 'pauses',
+    model: 'lock',
+    seed: 1,
+    places: [{ function: 'expireLeases', change: { replace: 'monotonicMs', by: 'wallMs' } }],
+  },
+  {
+    id: 'holder-never-gives-up',
+    says: 'A holder whose renewals get no answer believes that it still has the lock.',
+    profile: 'pauses',
+    model: 'lock',
+    seed: 1,
+    places: [{ function: 'hold', beside: 'obtain', change: { condition: 'never' } }],
+  },
+  {
+    id: 'no-time-to-stop',
+    says: 'A leader task is told to stop only when its lease has expired.',
+    profile: 'pauses',
+    model: 'leader-task',
+    seed: 1,
+    places: [{ function: 'restMs', beside: 'obtain', change: { only: 'left', of: '/' } }],
+  },
+  {
+    id: 'sequence-forgets-count',
+    says: 'A sequence gives a block of numbers again.',
+    profile: 'pauses',
+    model: 'sequence',
+    seed: 1,
+    places: [{ function: 'reserveNumbers', change: { only: 'right', of: '+' } }],
+  },
+  {
+    id: 'ended-lease-drops-item',
+    says: 'An item whose lease ends does not return to its queue.',
+    profile: 'pauses',
+    model: 'queue',
+    seed: 1,
+    places: [{ function: 'endLease', beside: 'expireLeases', change: { without: 'set' } }],
+  },
+  {
+    id: 'map-ignores-revision',
+    says: 'A map does not compare before it sets.',
+    profile: 'pauses',
+    model: 'map',
+    seed: 1,
+    places: [{ function: 'tryChange', beside: 'watchMap', change: { condition: 'never' } }],
+  },
 ];

@@ -1,0 +1,147 @@
+// Typed handles. They encode commands, make the ordinary calls of the node, and turn failed commands into rejections.
+
+import { KommanderError } from '../../base/errors.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import type { KommanderNode } from '../api.ts';
+import { badArgument } from '../bad-argument.ts';
+import type { CommitResult, ProposalInput, ReadOptions, WriteOptions } from '../call-types.ts';
+import { type Host, partitionOf } from '../host.ts';
+import { deliveredIndex } from '../ledger/state.ts';
+import type { Route } from '../routing/api.ts';
+import type { TypedPartition, TypedRoute } from './api.ts';
+import { copyOf, dataCodec, NotDataError } from './data-codec.ts';
+import { jsonCodec } from './json-codec.ts';
+import { instanceOf, type Machine, refusedArgument } from './machine.ts';
+import { resultOf } from './outcome.ts';
+
+interface Owner {
+  readonly host: Host;
+  readonly node: KommanderNode;
+}
+
+/** The untyped calls for a partition or a key. */
+interface Target extends Pick<Route, 'read' | 'query'> {
+  partitionId(): PartitionId;
+  write(entry: ProposalInput, options?: WriteOptions): Promise<CommitResult>;
+  writeAll(entries: readonly ProposalInput[], options?: WriteOptions): Promise<CommitResult>;
+}
+
+/** @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the partition runs another machine */
+export function typedPartition<State, Command, Result, Queries>(
+  owner: Owner,
+  partitionId: PartitionId,
+  machine: Machine<State, Command, Result, Queries>,
+): TypedPartition<State, Command, Result, Queries> {
+  const { node } = owner;
+  const calls = typedCalls(owner, machine, {
+    partitionId: () => partitionId,
+    write: ({ type, data }, options) => node.replicate(partitionId, type, data, options),
+    writeAll: (entries, options) => node.replicate(partitionId, entries, options),
+    read: (reader, options) => node.read(partitionId, options).then(() => reader(partitionId)),
+    query: (request, options) => node.query(partitionId, request, options),
+  });
+  return {
+    ...calls,
+    async *entries(options) {
+      for await (const { type, data, ...place } of node.entries(partitionId, options)) {
+        let command: Command;
+        try {
+          command = machine.decode({ type, data });
+        } catch {
+          // The machine has passed over this entry too.
+          continue;
+        }
+        yield { ...place, command };
+      }
+    },
+    tickets: (options) => node.tickets(partitionId, options),
+  };
+}
+
+/** @throws INVALID_ARGUMENT the owner of the key runs another machine */
+export function typedRoute<State, Command, Result, Queries>(
+  owner: Owner,
+  route: Route,
+  machine: Machine<State, Command, Result, Queries>,
+): TypedRoute<State, Command, Result, Queries> {
+  return typedCalls(owner, machine, {
+    partitionId: () => route.partitionId,
+    write: ({ type, data }, options) => route.replicate(type, data, options),
+    writeAll: (entries, options) => route.replicate(entries, options),
+    read: (reader, options) => route.read(reader, options),
+    query: (request, options) => route.query(request, options),
+  });
+}
+
+function typedCalls<State, Command, Result, Queries>(
+  { host, node }: Owner,
+  machine: Machine<State, Command, Result, Queries>,
+  target: Target,
+): TypedRoute<State, Command, Result, Queries> {
+  // Once is enough for a key too: a range passes only to partitions that restore this machine's snapshots.
+  stateOf(host, target.partitionId(), machine);
+  const placed = (commit: CommitResult): unknown => ({
+    partitionId: target.partitionId(),
+    ...commit,
+  });
+  return {
+    get partitionId() {
+      return target.partitionId();
+    },
+    async replicate(command: Command, options?: WriteOptions) {
+      const commit = await target.write(machine.encode(command), options);
+      return (commit.ticket === undefined ? resultOf(commit.result) : placed(commit)) as never;
+    },
+    async replicateAll(commands: readonly Command[], options?: WriteOptions) {
+      if (!Array.isArray(commands)) throw badArgument('commands', typeof commands);
+      const commit = await target.writeAll(
+        Array.from(commands, (command: Command) => machine.encode(command)),
+        options,
+      );
+      return placed({ ...commit, result: resultOf(commit.result) }) as never;
+    },
+    commit: async (ticket, options) => resultOf((await node.commit(ticket, options)).result),
+    rollback: (ticket, options) => node.rollback(ticket, options),
+    async read(reader: (state: State, index: LogIndex) => unknown, options?: ReadOptions) {
+      if (typeof reader !== 'function') throw badArgument('reader', reader);
+      const look = (id: PartitionId): unknown =>
+        detached(
+          reader(stateOf(host, id, machine) as State, deliveredIndex(partitionOf(host, id))),
+        );
+      return (await target.read(look, options)) as never;
+    },
+    async query(name: string, ...[argument, options]: readonly unknown[]) {
+      const { answer } = await target.query(requestOf(name, argument), options as ReadOptions);
+      return dataCodec.decode(answer) as never;
+    },
+  };
+}
+
+function stateOf(host: Host, partitionId: PartitionId, machine: unknown): unknown {
+  const instance = instanceOf(partitionOf(host, partitionId).machine);
+  if (instance !== undefined && instance.machine === machine) return instance.state;
+  const runs = instance === undefined ? 'no machine of defineMachine' : 'another machine';
+  throw new KommanderError(
+    `partition ${partitionId} runs ${runs}; pass the same result of defineMachine here and to the option stateMachine`,
+    { code: 'INVALID_ARGUMENT', details: { argument: 'machine', partitionId } },
+  );
+}
+
+/** A part of the state would change under the caller, and a change by the caller would reach only this replica. */
+function detached(answer: unknown): unknown {
+  try {
+    return copyOf(answer);
+  } catch (error) {
+    if (error instanceof NotDataError) return answer;
+    throw error;
+  }
+}
+
+function requestOf(name: string, argument: unknown): Uint8Array {
+  try {
+    return jsonCodec.encode({ name, argument });
+  } catch (cause) {
+    throw refusedArgument('argument', cause);
+  }
+}

@@ -1,0 +1,200 @@
+// Makes a state machine of bytes from one of commands and results. The node knows nothing of types: it gets an
+// ordinary `StateMachine`, and `handles.ts` stands between it and the caller.
+
+import { invalidOption, KommanderError } from '../../base/errors.ts';
+import { watch } from '../../base/thenables.ts';
+import type {
+  Codec,
+  CommittedEntry,
+  SnapshotBytes,
+  StateMachine,
+} from '../../ports/state-machine.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { ProposalInput } from '../call-types.ts';
+import { copyOf, dataCodec, NotDataError, piecesOf } from './data-codec.ts';
+import { checkDefinition, type MachineDefinition, type MachineQueries } from './definition.ts';
+import { jsonCodec } from './json-codec.ts';
+import { failureOf, outcomeCodec, reasonOf } from './outcome.ts';
+
+/** A typed state machine. It is the option `stateMachine` of a node, and the key to its typed handles. */
+export interface Machine<State, Command, Result, Queries = unknown> {
+  /** Creates the state machine of one replica. @throws INVALID_OPTION the first state cannot be stored */
+  (partitionId?: PartitionId): StateMachine & { readonly state: State };
+  readonly definition: MachineDefinition<State, Command, Result, Queries>;
+  /** The entry for a command. @throws INVALID_ARGUMENT `check` or the codec refuses it */
+  encode(command: Command): ProposalInput;
+  /** The command in an entry. Throws if it has none. */
+  decode(entry: ProposalInput): Command;
+}
+
+/** The state of one replica, and the machine that has made it. */
+export interface Instance<State> {
+  readonly machine: object;
+  state: State;
+}
+
+/** A property rather than a table beside the machines, so that it survives `{ ...machine }`. */
+const instanceKey = Symbol('kommander.instance');
+const commandType = 'command';
+/**
+ * A new state is encoded on trial after 1, 2, 4, … commands up to this number. So one that cannot be stored fails in the
+ * application's first test, and not at its first checkpoint.
+ */
+const trialCountMax = 64;
+
+/**
+ * Defines a state machine in terms of commands and results. Encoding and snapshots are done for it.
+ *
+ * @throws INVALID_OPTION
+ */
+export function defineMachine<State extends object, Command, Result, Queries>(
+  definition: MachineDefinition<State, Command, Result, Queries>,
+): Machine<State, Command, Result, Queries> {
+  checkDefinition(definition);
+  const { codec } = definition;
+  const usedStates = new WeakSet<State>();
+  const create = (): StateMachine & { readonly state: State } => {
+    const state = definition.initial();
+    if (typeof state !== 'object' || state === null || usedStates.has(state))
+      throw invalidOption('initial', 'of a machine must return a new object, such as { total: 0 }');
+    usedStates.add(state);
+    return stateMachineOf(machine, { machine, state });
+  };
+  const machine: Machine<State, Command, Result, Queries> = Object.assign(create, {
+    definition,
+    encode(command: Command) {
+      try {
+        if (definition.check?.(command) === false) throw new Error('check() returned false');
+        return { type: commandType, data: (codec ?? jsonCodec).encode(command) };
+      } catch (cause) {
+        throw refusedArgument('command', cause);
+      }
+    },
+    decode({ type, data }: ProposalInput) {
+      if (type !== commandType) throw new Error(`its type is "${type}", not "${commandType}"`);
+      // A codec may keep its bytes, and these are a view of the log.
+      return codec === undefined
+        ? (jsonCodec.decode(data) as Command)
+        : codec.decode(new Uint8Array(data));
+    },
+  });
+  return machine;
+}
+
+/** The typed side of a state machine, if it has one. */
+export function instanceOf(stateMachine: StateMachine | undefined): Instance<unknown> | undefined {
+  return (stateMachine as { [instanceKey]?: Instance<unknown> } | undefined)?.[instanceKey];
+}
+
+/** The error for a value that cannot be sent. */
+export function refusedArgument(argument: string, cause: unknown): KommanderError {
+  return new KommanderError(`the ${argument} is not valid: ${reasonOf(cause)}`, {
+    code: 'INVALID_ARGUMENT',
+    details: { argument },
+    cause,
+  });
+}
+
+function stateMachineOf<State, Command, Result>(
+  machine: Machine<State, Command, Result>,
+  instance: Instance<State>,
+): StateMachine & { readonly state: State; readonly [instanceKey]: unknown } {
+  const { queries, check, accepts, split, merge, stateCodec, resultCodec } = machine.definition;
+  const states = stateCodec ?? (dataCodec as Codec<State>);
+  const bytesOf = (state: State): SnapshotBytes => stateCodec?.encode(state) ?? statePieces(state);
+  const encodeOnTrial = (): unknown =>
+    stateCodec?.encode(instance.state) ?? [...statePieces(instance.state)];
+  let appliedCount = 0;
+  encodeOnTrial();
+  return {
+    [instanceKey]: instance,
+    get state() {
+      return instance.state;
+    },
+    apply: (entries) =>
+      entries.map((entry) => {
+        const outcome = outcomeOf(machine, instance.state, entry);
+        if (appliedCount < trialCountMax && Number.isInteger(Math.log2(++appliedCount)))
+          encodeOnTrial();
+        return outcome;
+      }),
+    resultCodec: outcomeCodec(resultCodec ?? dataCodec),
+    snapshot: () => bytesOf(instance.state),
+    async restore(data) {
+      instance.state = states.decode(await data.bytes());
+      appliedCount = trialCountMax;
+    },
+    ...(queries && { query: (request) => answerOf(queries, instance.state, request) }),
+    ...(accepts && {
+      accepts(type, data) {
+        const command = machine.decode({ type, data });
+        return check?.(command) !== false && accepts(command);
+      },
+    }),
+    ...(split &&
+      merge && {
+        snapshotRange: (range) => bytesOf(split(instance.state, (key) => range.has(key))),
+        async restoreRange(range, data, sourceIndex = 0) {
+          const other = data && states.decode(await data.bytes());
+          instance.state = split(instance.state, (key) => !range.has(key));
+          if (other !== undefined) merge(instance.state, other, sourceIndex);
+        },
+      }),
+  };
+}
+
+/** In pieces, so that the process goes on while a large state is stored. */
+function* statePieces(state: unknown): Generator<Uint8Array, void> {
+  try {
+    yield* piecesOf(state);
+  } catch (error) {
+    if (!(error instanceof NotDataError)) throw error;
+    throw invalidOption('stateCodec', `is needed for this state, because ${error.message}`);
+  }
+}
+
+function outcomeOf<State, Command, Result>(
+  machine: Machine<State, Command, Result>,
+  state: State,
+  entry: CommittedEntry,
+): unknown {
+  const { apply, resultCodec, onError } = machine.definition;
+  let problem = 'the entry is not a command';
+  try {
+    const command = machine.decode(entry);
+    problem = 'the command failed';
+    // Without `restored`, which differs between replicas and must not get into a state.
+    const { partitionId, index, term, timestamp } = entry;
+    const result = apply(state, command, { partitionId, index, term, timestamp });
+    problem = 'the command took effect, but its result needs a resultCodec that can keep it';
+    // A promise is refused below; its rejection must not end the process too.
+    if (result instanceof Promise) watch(result, () => {});
+    // A result may be a part of the state, which later commands change, and which the caller must not change.
+    return resultCodec === undefined
+      ? copyOf(result)
+      : resultCodec.decode(resultCodec.encode(result));
+  } catch (error) {
+    if (onError === 'stop' || isExhaustion(error)) throw error;
+    return failureOf(problem, error);
+  }
+}
+
+/** Another replica may have more stack or memory, and would then have another state. */
+function isExhaustion(error: unknown): boolean {
+  return (
+    error instanceof RangeError &&
+    /^(?:Maximum call stack|Array buffer allocation)/.test(error.message)
+  );
+}
+
+function answerOf<State>(
+  queries: MachineQueries<State>,
+  state: State,
+  request: Uint8Array,
+): Uint8Array {
+  const { name, argument } = (jsonCodec.decode(request) ?? {}) as Record<string, unknown>;
+  const query =
+    typeof name === 'string' && Object.hasOwn(queries, name) ? queries[name] : undefined;
+  if (query === undefined) throw new Error(`its queries are ${Object.keys(queries).join(', ')}`);
+  return dataCodec.encode(query(state, argument as never));
+}

@@ -1,0 +1,11 @@
+// The public API of `kommander/recipes`. The recipes use nothing of the library but its public API.
+
+export type { LeaderTask, LeaderTaskOptions, Task } from './leader-task.ts';
+export type { Lease, LeaseOptions } from './lease.ts';
+export type { RecipeWriteOptions } from './link.ts';
+export type { Lock, LockHolder } from './lock.ts';
+export type { MapChange, MapEntry, MapWriteOptions, ReplicatedMap, WatchOptions } from './map.ts';
+export type { Job, Queue, QueueSize } from './queue.ts';
+export { openRecipes, type Recipes, type RecipesOptions, recipeMachine } from './recipes.ts';
+export type { Sequence } from './sequence.ts';
+export type { PatienceOptions } from './waiting.ts';

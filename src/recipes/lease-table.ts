@@ -1,0 +1,101 @@
+// Leases in the log. A lease ends only by an entry. A replica proposes that entry when it has seen the same renewal for
+// `leaseMs` on its monotonic clock, and the entry does nothing if another renewal came first. No wall clock is read, so
+// none can end a lease early or late. The holder's side is `lease.ts`.
+
+import * as v from 'valibot';
+import { type Link, send } from './link.ts';
+import { aName, aNumber, type Operation, type Operations, operation } from './operation.ts';
+import { limits, type State, type StoredLease, stateFull } from './state.ts';
+
+export type LeaseRequest = Pick<StoredLease, 'name' | 'nodeId' | 'leaseMs'>;
+
+export const aLeaseRequest: {
+  readonly [Key in keyof LeaseRequest]: v.GenericSchema<LeaseRequest[Key]>;
+} = {
+  name: aName,
+  nodeId: aName,
+  leaseMs: aNumber(100, 86_400_000),
+};
+
+/** Leases that one entry ends. */
+const expiriesMax = 1_000;
+
+/** Returns the token of the new lease. Must come before any other change of a command. @throws STATE_FULL */
+export function addLease(state: State, lease: Omit<StoredLease, 'renewalCount'>): number {
+  if (state.leases.size >= limits.leasesMax) throw stateFull('leasesMax');
+  state.lastToken += 1;
+  state.leases.set(state.lastToken, { ...lease, renewalCount: 0 });
+  return state.lastToken;
+}
+
+/** The result is whether the lease still exists. */
+export const renew: Operation<{ token: number }, boolean> = operation(
+  'lease.renew',
+  { token: aNumber() },
+  (state, { token }) => {
+    const lease = state.leases.get(token);
+    if (lease !== undefined)
+      state.leases.set(token, { ...lease, renewalCount: lease.renewalCount + 1 });
+    return lease !== undefined;
+  },
+);
+
+export const release: Operation<{ token: number }, void> = operation(
+  'lease.release',
+  { token: aNumber() },
+  (state, { token }) => endLease(state, token),
+);
+
+const expire = operation(
+  'lease.expire',
+  { seen: v.array(v.tuple([aNumber(), aNumber()])) },
+  (state, { seen }) => {
+    for (const [token, renewalCount] of seen)
+      if (isUnrenewed(state, token, renewalCount)) endLease(state, token);
+  },
+);
+
+export const leaseOperations: Operations = { commands: [renew, release, expire], queries: [] };
+
+function isUnrenewed(state: State, token: number, renewalCount: number): boolean {
+  return state.leases.get(token)?.renewalCount === renewalCount;
+}
+
+/** A lock passes to the next in its line. An item goes to the end of its queue, where it holds up no other. */
+function endLease(state: State, token: number): void {
+  const lease = state.leases.get(token);
+  if (lease === undefined) return;
+  state.leases.delete(token);
+  const queue = state.queues.get(lease.name);
+  if (lease.item !== undefined && queue !== undefined) {
+    queue.ready.set(queue.head + queue.ready.size, lease.item);
+    queue.takenCount -= 1;
+    return;
+  }
+  const line = state.locks.get(lease.name)?.filter((each) => each !== token) ?? [];
+  if (line.length > 0) state.locks.set(lease.name, line);
+  else state.locks.delete(lease.name);
+}
+
+/**
+ * Ends the leases that this replica has seen unchanged for their whole time. It saw each after its holder had sent it, so
+ * this is safe on any replica, however far behind.
+ *
+ * @param seenAtMs kept between the calls
+ */
+export async function expireLeases(
+  link: Link,
+  seenAtMs: WeakMap<StoredLease, number>,
+): Promise<void> {
+  const seen: [token: number, renewalCount: number][] = [];
+  const collect = (state: State): void => {
+    const nowMs = link.clock.monotonicMs();
+    for (const [token, lease] of state.leases) {
+      const sinceMs = seenAtMs.get(lease);
+      if (sinceMs === undefined) seenAtMs.set(lease, nowMs);
+      else if (nowMs - sinceMs >= lease.leaseMs) seen.push([token, lease.renewalCount]);
+    }
+  };
+  await link.partition.read(collect, { consistency: 'local' });
+  if (seen.length > 0) await send(link, expire, { seen: seen.slice(0, expiriesMax) });
+}

@@ -1,0 +1,97 @@
+// What the recipes of one node share: the way to their partition, the clock, and their end.
+
+import {
+  type Clock,
+  isKommanderError,
+  KommanderError,
+  type KommanderNode,
+  type ReadOptions,
+  type TypedPartition,
+  type WriteOptions,
+} from '../index.ts';
+import type { Call, Operation } from './operation.ts';
+import type { State } from './state.ts';
+
+/** Every write is retried until `timeoutMs` (default 30_000), and takes effect once. */
+export type RecipeWriteOptions = Pick<WriteOptions, 'signal' | 'timeoutMs' | 'idempotencyKey'>;
+
+export interface Queries {
+  readonly run: (state: State, call: Call) => unknown;
+}
+
+export interface Link {
+  readonly node: KommanderNode;
+  readonly partition: TypedPartition<State, Call, unknown, Queries>;
+  readonly clock: Clock;
+  /** Aborted with NODE_CLOSED when the recipes or their node are closed. */
+  readonly closed: AbortSignal;
+  /** The calls that wait, by what they wait for, in their order. Only the first of a line looks at the state. */
+  readonly lines: Map<string | symbol, Set<Waiter>>;
+  waiterCount: number;
+}
+
+export interface Waiter {
+  /** Something has happened since it last looked. */
+  isDue: boolean;
+  /** Ends its pause, if it has one. */
+  resume: (() => void) | undefined;
+}
+
+/** Milliseconds between two looks at the state while nothing is known to have changed. */
+export const pollMs = 100;
+
+/** Writes a command, and resolves with its result. */
+export async function send<Fields, Result>(
+  link: Link,
+  { kind, check }: Operation<Fields, Result>,
+  fields: NoInfer<Fields>,
+  options?: RecipeWriteOptions,
+): Promise<Result> {
+  check(fields);
+  link.closed.throwIfAborted();
+  return (await link.partition.replicate(
+    { kind, ...fields },
+    { ...options, retry: true },
+  )) as Result;
+}
+
+/** Resolves with the answer to a query. */
+export async function ask<Fields, Result>(
+  link: Link,
+  { kind, check }: Operation<Fields, Result>,
+  fields: NoInfer<Fields>,
+  options?: ReadOptions,
+): Promise<Result> {
+  check(fields);
+  link.closed.throwIfAborted();
+  return (await link.partition.query('run', { kind, ...fields }, options)) as Result;
+}
+
+/** Calls `listener` when `signal` is aborted, at once if it is already. Returns the function that stops listening. */
+export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
+  if (signal?.aborted) listener();
+  else signal?.addEventListener('abort', listener, { once: true });
+  return () => signal?.removeEventListener('abort', listener);
+}
+
+/** Resolves after `ms`, or as soon as `signal` is aborted. */
+export async function sleep(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const timer = clock.setTimer(Math.max(0, ms), resolve);
+  const stopListening = onAbort(signal, resolve);
+  await promise;
+  timer.cancel();
+  stopListening();
+}
+
+export function aborted(signal: AbortSignal | undefined): KommanderError {
+  return new KommanderError('the caller aborted the wait', {
+    code: 'ABORTED',
+    cause: signal?.reason,
+  });
+}
+
+/** For calls whose failure time makes up for: they are made again, or a lease expires. */
+export function ignoreFailure(error: unknown): undefined {
+  if (!isKommanderError(error)) throw error;
+}

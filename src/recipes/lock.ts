@@ -1,0 +1,106 @@
+// A lock is a line of leases in the log, and the first one holds it. Tokens are given on joining the line, so each
+// holder has a higher one than the last. The callers of one node join one at a time: nodes take turns, and none starves.
+
+import * as v from 'valibot';
+import type { ReadOptions, WaitOptions } from '../index.ts';
+import { type Lease, type LeaseOptions, leaseRequest, obtain } from './lease.ts';
+import { addLease, aLeaseRequest } from './lease-table.ts';
+import { ask, type Link, send } from './link.ts';
+import { aName, type Operations, operation } from './operation.ts';
+import { type PatienceOptions, waitFor } from './waiting.ts';
+
+export interface LockHolder {
+  readonly nodeId: string;
+  readonly token: number;
+}
+
+/** A lock of the whole cluster. It is not reentrant: a second call of its holder waits like any other. */
+export interface Lock {
+  /**
+   * Acquires the lock, runs `work`, and releases it.
+   *
+   * @throws LEASE_LOST `work` has finished, but the lease had ended before; what `work` throws; as `acquire`
+   */
+  run<Result>(
+    work: (lease: Omit<Lease, 'release' | typeof Symbol.asyncDispose>) => Result | Promise<Result>,
+    options?: PatienceOptions,
+  ): Promise<Result>;
+  /** Waits for the lock. @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED, QUEUE_FULL */
+  acquire(options?: PatienceOptions): Promise<Lease>;
+  /** Resolves with undefined if somebody holds the lock. @throws STATE_FULL, LEASE_LOST, and as `replicate` */
+  tryAcquire(options?: WaitOptions): Promise<Lease | undefined>;
+  /** Who holds the lock according to the log. */
+  holder(options?: ReadOptions): Promise<LockHolder | undefined>;
+}
+
+const join = operation(
+  'lock.join',
+  { ...aLeaseRequest, mayWait: v.boolean() },
+  (state, { name, nodeId, leaseMs, mayWait }) => {
+    const line = state.locks.get(name) ?? [];
+    if (line.length > 0 && !mayWait) return undefined;
+    const token = addLease(state, { name, nodeId, leaseMs });
+    state.locks.set(name, [...line, token]);
+    return { token };
+  },
+);
+
+const holder = operation('lock.holder', { name: aName }, (state, { name }) => {
+  const [token = 0] = state.locks.get(name) ?? [];
+  const lease = state.leases.get(token);
+  return lease && { nodeId: lease.nodeId, token };
+});
+
+export const lockOperations: Operations = { commands: [join], queries: [holder] };
+
+/** @throws INVALID_ARGUMENT */
+export function lockOf(link: Link, name: string, leaseOptions?: LeaseOptions): Lock {
+  const request = leaseRequest(link, name, leaseOptions);
+
+  async function joinLine(
+    mayWait: boolean,
+    { signal, ...options }: WaitOptions = {},
+  ): Promise<Lease | undefined> {
+    const write = () => send(link, join, { ...request, mayWait }, options);
+    return (await obtain(link, { ...request, signal }, write))?.lease;
+  }
+
+  async function acquire(options?: PatienceOptions): Promise<Lease> {
+    let place: Lease | undefined;
+    try {
+      return await waitFor(link, { ...options, line: `lock ${name}` }, async (signal) => {
+        if (!place?.isHeld()) {
+          void place?.release();
+          place = await joinLine(true, { signal });
+        }
+        // An old answer will do: a lease that was first once stays first until it ends.
+        const first = await ask(link, holder, { name }, { consistency: 'local', signal });
+        return place?.isHeld() && first?.token === place.token ? place : undefined;
+      });
+    } catch (error) {
+      void place?.release();
+      throw error;
+    }
+  }
+
+  return {
+    acquire,
+    async tryAcquire(options) {
+      const lease = await joinLine(false, options);
+      if (lease === undefined || lease.isHeld()) return lease;
+      void lease.release();
+      throw lease.signal.reason;
+    },
+    async run(work, options) {
+      const lease = await acquire(options);
+      try {
+        const result = await work(lease);
+        if (!lease.isHeld()) throw lease.signal.reason;
+        return result;
+      } finally {
+        await lease.release();
+      }
+    },
+    holder: (options) => ask(link, holder, { name }, options),
+  };
+}

@@ -1,0 +1,166 @@
+// A map from text to JSON. Every change has a revision, and the latest changes are part of the state. Watchers read them
+// there rather than in the log, which has commands but not what came of them, and so go on over snapshots.
+
+import * as v from 'valibot';
+import { KommanderError, type ReadOptions } from '../index.ts';
+import { aborted, ask, type Link, type RecipeWriteOptions, send } from './link.ts';
+import { aName, aNumber, aValue, type Operations, operation } from './operation.ts';
+import { grow, limits, type State, type StoredChange, sizeOf } from './state.ts';
+import { waitFor } from './waiting.ts';
+
+export interface MapEntry<Value> {
+  readonly key: string;
+  readonly value: Value;
+  /** Of its last change. Revisions grow with every change of any map of the partition. */
+  readonly revision: number;
+}
+
+/** `value` is undefined if the key was deleted. */
+export type MapChange<Value> = MapEntry<Value | undefined>;
+
+export interface MapWriteOptions extends RecipeWriteOptions {
+  /** Changes nothing unless the key has this revision. 0: unless it is absent. */
+  readonly ifRevision?: number;
+}
+
+export interface WatchOptions {
+  readonly prefix?: string;
+  /** Begins with the changes after this revision. Default: with the present entries. */
+  readonly after?: number;
+  /** Ends the iteration with ABORTED. */
+  readonly signal?: AbortSignal;
+}
+
+export interface ReplicatedMap<Value> {
+  get(key: string, options?: ReadOptions): Promise<Value | undefined>;
+  entry(key: string, options?: ReadOptions): Promise<MapEntry<Value> | undefined>;
+  /** The entries at one moment, in the order of their revisions. */
+  entries(options?: ReadOptions & { readonly prefix?: string }): Promise<MapEntry<Value>[]>;
+  /** Resolves with the new revision, or undefined if `ifRevision` does not hold. @throws STATE_FULL, and as `replicate` */
+  set(key: string, value: Value, options?: MapWriteOptions): Promise<number | undefined>;
+  /** Resolves with whether the key was deleted. */
+  delete(key: string, options?: MapWriteOptions): Promise<boolean>;
+  /** Every change once, in order. @throws REVISION_GONE the watcher is too far behind; ABORTED, NODE_CLOSED */
+  watch(options?: WatchOptions): AsyncGenerator<MapChange<Value>, void, undefined>;
+}
+
+/** A watcher gets no further change with one query once it has this much. */
+const pageSizeMax = 262_144;
+const aKey = { name: aName, key: v.string() };
+const aWrite = { ...aKey, ifRevision: v.optional(aNumber()) };
+const aRange = { name: aName, prefix: v.string() };
+
+const set = operation('map.set', { ...aWrite, value: aValue }, (state, write) =>
+  tryChange(state, write, JSON.stringify(write.value)),
+);
+const remove = operation(
+  'map.delete',
+  aWrite,
+  (state, write) => tryChange(state, write, undefined) !== undefined,
+);
+const get = operation('map.get', aKey, (state, { name, key }) => state.maps.get(name)?.get(key));
+const list = operation('map.list', aRange, ({ maps, revision }, { name, prefix }) => ({
+  revision,
+  changes: [...(maps.get(name)?.values() ?? [])].filter(({ key }) => key.startsWith(prefix)),
+}));
+const since = operation(
+  'map.since',
+  { ...aRange, after: aNumber() },
+  (state, { name, prefix, after }) => {
+    const changes: StoredChange[] = [];
+    let revision = after;
+    for (let size = 0; revision < state.revision && size < pageSizeMax; revision++) {
+      const change = state.history.get(revision + 1);
+      if (change === undefined) return undefined;
+      if (change.name !== name || !change.key.startsWith(prefix)) continue;
+      changes.push(change);
+      size += changeSize(change);
+    }
+    return { revision, changes };
+  },
+);
+
+export const mapOperations: Operations = { commands: [set, remove], queries: [get, list, since] };
+
+function tryChange(
+  state: State,
+  { name, key, ifRevision }: { name: string; key: string; ifRevision?: number | undefined },
+  json: string | undefined,
+): number | undefined {
+  const map = state.maps.get(name) ?? new Map<string, StoredChange>();
+  const old = map.get(key);
+  if (ifRevision !== undefined && ifRevision !== (old?.revision ?? 0)) return undefined;
+  if (old === undefined && json === undefined) return undefined;
+  const change = { name, key, json, revision: state.revision + 1 };
+  grow(state, (json === undefined ? 0 : changeSize(change)) - changeSize(old));
+  map.delete(key);
+  if (json !== undefined) map.set(key, change);
+  if (map.size > 0) state.maps.set(name, map);
+  else state.maps.delete(name);
+  state.revision = change.revision;
+  state.history.set(change.revision, change);
+  state.historySize += changeSize(change);
+  while (state.historySize > limits.historySizeMax) {
+    const oldest = state.revision - state.history.size + 1;
+    state.historySize -= changeSize(state.history.get(oldest));
+    state.history.delete(oldest);
+  }
+  return change.revision;
+}
+
+function changeSize(change: StoredChange | undefined): number {
+  return change === undefined ? 0 : sizeOf(change.name, change.key, change.json ?? '');
+}
+
+/** @throws INVALID_ARGUMENT */
+export function mapOf<Value>(link: Link, name: string): ReplicatedMap<Value> {
+  list.check({ name, prefix: '' });
+  const entry: ReplicatedMap<Value>['entry'] = async (key, options) => {
+    const found = await ask(link, get, { name, key }, options);
+    return found && entryOf(found);
+  };
+  return {
+    entry,
+    get: async (key, options) => (await entry(key, options))?.value,
+    entries: async ({ prefix = '', ...options } = {}) =>
+      (await ask(link, list, { name, prefix }, options)).changes.map(entryOf<Value>),
+    set: (key, value, { ifRevision, ...options } = {}) =>
+      send(link, set, { name, key, value, ifRevision }, options),
+    delete: (key, { ifRevision, ...options } = {}) =>
+      send(link, remove, { name, key, ifRevision }, options),
+    watch: (options) => watchMap(link, name, options),
+  };
+}
+
+async function* watchMap<Value>(
+  link: Link,
+  name: string,
+  options: WatchOptions = {},
+): AsyncGenerator<MapChange<Value>, void, undefined> {
+  const { prefix = '' } = options;
+  let { after } = options;
+  async function nextChanges(signal: AbortSignal): Promise<StoredChange[] | undefined> {
+    const page = await (after === undefined
+      ? ask(link, list, { name, prefix }, { signal })
+      : ask(link, since, { name, prefix, after }, { signal, consistency: 'local' }));
+    if (page === undefined) {
+      const message = `the changes after revision ${after} are no longer kept; watch again without "after"`;
+      throw new KommanderError(message, {
+        code: 'REVISION_GONE',
+        details: { reason: 'it is too old' },
+      });
+    }
+    after = page.revision;
+    return page.changes.length > 0 ? page.changes : undefined;
+  }
+  for (;;) {
+    for (const change of await waitFor(link, { signal: options.signal }, nextChanges)) {
+      if (options.signal?.aborted) throw aborted(options.signal);
+      yield entryOf(change);
+    }
+  }
+}
+
+function entryOf<Value>({ key, json, revision }: StoredChange): MapEntry<Value> {
+  return { key, value: (json === undefined ? undefined : JSON.parse(json)) as Value, revision };
+}

@@ -1,0 +1,147 @@
+// A queue whose items are lent, not given. A taken item lives in its lease, and returns to the queue when the lease ends
+// without `done`. So an item may be worked on several times, and is done once.
+
+import type { ReadOptions, WaitOptions } from '../index.ts';
+import {
+  type Holding,
+  type Lease,
+  type LeaseOptions,
+  leaseLost,
+  leaseRequest,
+  obtain,
+} from './lease.ts';
+import { addLease, aLeaseRequest } from './lease-table.ts';
+import { ask, type Link, type RecipeWriteOptions, send } from './link.ts';
+import { aName, aNumber, aValue, type Operations, operation } from './operation.ts';
+import { grow, type State, type StoredItem, sizeOf } from './state.ts';
+import { type PatienceOptions, waitFor } from './waiting.ts';
+
+/** A taken item. `release` puts it at the end of the queue, unless it is done. */
+export interface Job<Value> extends Lease {
+  /** What `push` returned. */
+  readonly id: number;
+  readonly value: Value;
+  /** 1 when the item is taken for the first time. */
+  readonly attempt: number;
+  /**
+   * Removes the item for good. Further calls get the same answer. After an error the lease is no longer renewed.
+   *
+   * @throws LEASE_LOST the item has returned to the queue; as `replicate`
+   */
+  done(options?: WaitOptions): Promise<void>;
+}
+
+export interface QueueSize {
+  readonly ready: number;
+  readonly taken: number;
+}
+
+export interface Queue<Value> {
+  /** Adds a value of JSON at the end, and resolves with its id. @throws STATE_FULL, and as `replicate` */
+  push(value: Value, options?: RecipeWriteOptions): Promise<number>;
+  /** Waits for the first item. @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED, QUEUE_FULL */
+  take(options?: PatienceOptions): Promise<Job<Value>>;
+  /** Resolves with undefined if no item is ready. @throws STATE_FULL, and as `replicate` */
+  tryTake(options?: WaitOptions): Promise<Job<Value> | undefined>;
+  size(options?: ReadOptions): Promise<QueueSize>;
+}
+
+const push = operation('queue.push', { name: aName, value: aValue }, (state, { name, value }) => {
+  const json = JSON.stringify(value);
+  grow(state, sizeOf(name, json));
+  const queue = state.queues.get(name) ?? {
+    ready: new Map<number, StoredItem>(),
+    head: 0,
+    takenCount: 0,
+  };
+  state.lastItemId += 1;
+  queue.ready.set(queue.head + queue.ready.size, { id: state.lastItemId, json, attempt: 0 });
+  state.queues.set(name, queue);
+  return state.lastItemId;
+});
+
+const take = operation('queue.take', aLeaseRequest, (state, { name, nodeId, leaseMs }) => {
+  const queue = state.queues.get(name);
+  const first = queue?.ready.get(queue.head);
+  if (queue === undefined || first === undefined) return undefined;
+  const item = { ...first, attempt: first.attempt + 1 };
+  const token = addLease(state, { name, nodeId, leaseMs, item });
+  queue.ready.delete(queue.head);
+  queue.head += 1;
+  queue.takenCount += 1;
+  return { ...item, token };
+});
+
+const finish = operation('queue.finish', { token: aNumber() }, tryFinishItem);
+
+const size = operation('queue.size', { name: aName }, (state, { name }) => {
+  const queue = state.queues.get(name);
+  return { ready: queue?.ready.size ?? 0, taken: queue?.takenCount ?? 0 };
+});
+
+export const queueOperations: Operations = { commands: [push, take, finish], queries: [size] };
+
+function tryFinishItem(state: State, { token }: { token: number }): boolean {
+  const lease = state.leases.get(token);
+  const queue = lease && state.queues.get(lease.name);
+  if (lease?.item === undefined || queue === undefined) return false;
+  state.leases.delete(token);
+  state.size -= sizeOf(lease.name, lease.item.json);
+  queue.takenCount -= 1;
+  if (queue.ready.size + queue.takenCount === 0) state.queues.delete(lease.name);
+  return true;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function queueOf<Value>(
+  link: Link,
+  name: string,
+  leaseOptions?: LeaseOptions,
+): Queue<Value> {
+  const request = leaseRequest(link, name, leaseOptions);
+  /** Writes of `take` that are under way. One item must not make every idle worker of this node write. */
+  let takingCount = 0;
+
+  async function tryTake({
+    signal,
+    ...options
+  }: WaitOptions = {}): Promise<Job<Value> | undefined> {
+    const holding = await obtain(link, { ...request, signal }, () =>
+      send(link, take, request, options),
+    );
+    return holding && jobOf(link, holding);
+  }
+
+  async function takeIfReady(signal: AbortSignal): Promise<Job<Value> | undefined> {
+    const { ready } = await ask(link, size, { name }, { consistency: 'local', signal });
+    if (ready <= takingCount) return undefined;
+    takingCount += 1;
+    try {
+      return await tryTake({ signal });
+    } finally {
+      takingCount -= 1;
+    }
+  }
+
+  return {
+    push: (value, options) => send(link, push, { name, value }, options),
+    take: (options) => waitFor(link, { ...options }, takeIfReady),
+    tryTake,
+    size: (options) => ask(link, size, { name }, options),
+  };
+}
+
+function jobOf<Value>(link: Link, { lease, grant, forget }: Holding<StoredItem>): Job<Value> {
+  const { token } = lease;
+  let finishing: Promise<boolean> | undefined;
+  return {
+    ...lease,
+    id: grant.id,
+    value: JSON.parse(grant.json) as Value,
+    attempt: grant.attempt,
+    async done(options) {
+      finishing ??= send(link, finish, { token }, options).finally(forget);
+      if (!(await finishing)) throw leaseLost(token, 'it has expired or was released');
+    },
+  };
+}

@@ -1,0 +1,160 @@
+// One state machine for all recipes, so that one partition holds any number of each. And the life of the recipes on a
+// node: while they are open, they wake the calls that wait and end the leases of silent holders.
+
+import { setMaxListeners } from 'node:events';
+import {
+  type Clock,
+  defineMachine,
+  isKommanderError,
+  KommanderError,
+  type KommanderNode,
+  type Machine,
+  type NodeEvents,
+  type PartitionId,
+  systemClock,
+} from '../index.ts';
+import {
+  type LeaderTask,
+  type LeaderTaskOptions,
+  startLeaderTask,
+  type Task,
+} from './leader-task.ts';
+import type { LeaseOptions } from './lease.ts';
+import { expireLeases, leaseOperations } from './lease-table.ts';
+import { type Link, pollMs, type Queries, sleep } from './link.ts';
+import { type Lock, lockOf, lockOperations } from './lock.ts';
+import { mapOf, mapOperations, type ReplicatedMap } from './map.ts';
+import { type Call, runnerOf } from './operation.ts';
+import { type Queue, queueOf, queueOperations } from './queue.ts';
+import { type Sequence, sequenceOf, sequenceOperations } from './sequence.ts';
+import { emptyState, type State, type StoredLease } from './state.ts';
+import { wakeAll } from './waiting.ts';
+
+export interface RecipesOptions {
+  /** The partition that runs `recipeMachine` (default 1). */
+  readonly partitionId?: PartitionId;
+  /** The clock of the node, if it was given one. */
+  readonly clock?: Clock;
+}
+
+/** A name has 1 to 256 characters, and means the same thing on every node. Nothing needs to be created first. */
+export interface Recipes extends AsyncDisposable {
+  map<Value = unknown>(name: string): ReplicatedMap<Value>;
+  lock(name: string, options?: LeaseOptions): Lock;
+  sequence(name: string): Sequence;
+  queue<Value = unknown>(name: string, options?: LeaseOptions): Queue<Value>;
+  /** Runs `task` whenever this node leads the partition, under the lock `name`. Call it on every node. */
+  leaderTask(name: string, task: Task, options?: LeaderTaskOptions): LeaderTask;
+  /**
+   * Stops the leader tasks and waits for them, then ends all waits with NODE_CLOSED. Other leases are left to expire,
+   * because their work may still run. Idempotent.
+   */
+  close(): Promise<void>;
+}
+
+const all = [leaseOperations, lockOperations, mapOperations, queueOperations, sequenceOperations];
+
+/** The state machine of a partition with recipes. */
+export const recipeMachine: Machine<State, Call, unknown, Queries> = defineMachine({
+  initial: emptyState,
+  apply: runnerOf(all.flatMap(({ commands }) => commands)),
+  queries: { run: runnerOf(all.flatMap(({ queries }) => queries)) },
+});
+
+/**
+ * Opens the recipes of a partition. Call it once on every node: leases expire only while a node with a replica has them open.
+ *
+ * @throws INVALID_ARGUMENT the partition does not run `recipeMachine`; UNKNOWN_PARTITION, INVALID_OPTION
+ */
+export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): Recipes {
+  const { partitionId = 1, clock = systemClock, ...others } = options;
+  const [option] = typeof options === 'object' ? Object.keys(others) : [String(options)];
+  if (option !== undefined) {
+    const message = `option ${option} is unknown; the options are partitionId, clock`;
+    throw new KommanderError(message, { code: 'INVALID_OPTION', details: { option } });
+  }
+  const partition = node.partition(partitionId, recipeMachine);
+  const closing = new AbortController();
+  setMaxListeners(0, closing.signal);
+  const link: Link = {
+    node,
+    partition,
+    clock,
+    closed: closing.signal,
+    lines: new Map(),
+    waiterCount: 0,
+  };
+  const tasks = new Set<LeaderTask>();
+  const end = (): void =>
+    closing.abort(
+      new KommanderError('the recipes or their node are closed', {
+        code: 'NODE_CLOSED',
+        mayHaveCommitted: false,
+      }),
+    );
+  void keepExpiring(link).finally(end);
+  const waking = keepWaking(link);
+
+  async function close(): Promise<void> {
+    await Promise.all([...tasks].map((task) => task.stop()));
+    end();
+    await waking;
+  }
+
+  return {
+    map: (name) => mapOf(link, name),
+    lock: (name, given) => lockOf(link, name, given),
+    sequence: (name) => sequenceOf(link, name),
+    queue: (name, given) => queueOf(link, name, given),
+    leaderTask(name, task, given) {
+      const onStopped = (): void => void tasks.delete(started);
+      const started = startLeaderTask(link, { ...given, name, task, onStopped });
+      tasks.add(started);
+      return started;
+    },
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+}
+
+const lastStates: ReadonlySet<string> = new Set(['closing', 'closed', 'failed', 'removed']);
+
+/** Resolves when the recipes are closed, or the node has stopped. */
+async function keepExpiring(link: Link): Promise<void> {
+  const seenAtMs = new WeakMap<StoredLease, number>();
+  while (!link.closed.aborted) {
+    try {
+      await expireLeases(link, seenAtMs);
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      if (!error.retryable && lastStates.has(link.node.status({ limit: 0 }).state)) return;
+    }
+    await sleep(link.clock, pollMs, link.closed);
+  }
+}
+
+async function keepWaking(link: Link): Promise<void> {
+  const { node, clock, closed, partition } = link;
+  let isDue = false;
+  // Once for all the entries of a turn.
+  const onChange = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
+    if (isDue || partitionId !== partition.partitionId) return;
+    isDue = true;
+    queueMicrotask(() => {
+      isDue = false;
+      wakeAll(link);
+    });
+  };
+  const onEntry = ({ entry }: NodeEvents['entryReplicated']): void => onChange(entry);
+  node.on('entryReplicated', onEntry);
+  node.on('leaderChanged', onChange);
+  // When the node is closed first, the process must live until the calls that wait have been told.
+  const life = clock.keepAlive?.();
+  while (!closed.aborted) {
+    await sleep(clock, pollMs, closed);
+    wakeAll(link);
+  }
+  life?.cancel();
+  node.off('entryReplicated', onEntry);
+  node.off('leaderChanged', onChange);
+}

@@ -1,0 +1,49 @@
+// A sequence gives the numbers 1, 2, 3, … once each. Writes take effect once, so it has a gap only where a caller has
+// died or given up before its answer came.
+
+import { KommanderError, type ReadOptions } from '../index.ts';
+import { ask, type Link, type RecipeWriteOptions, send } from './link.ts';
+import { aName, aNumber, type Operations, operation } from './operation.ts';
+import { grow, type State, sizeOf } from './state.ts';
+
+export interface Sequence {
+  /** A number above all that were given before the call, on any node. @throws STATE_FULL, and as `replicate` */
+  next(options?: RecipeWriteOptions): Promise<number>;
+  /** Takes `count` consecutive numbers with one write, and resolves with the first. */
+  reserve(count: number, options?: RecipeWriteOptions): Promise<number>;
+  /** The highest number that was given, or 0. */
+  last(options?: ReadOptions): Promise<number>;
+}
+
+const reserve = operation('sequence.reserve', { name: aName, count: aNumber(1) }, reserveNumbers);
+const last = operation(
+  'sequence.last',
+  { name: aName },
+  (state, { name }) => state.sequences.get(name) ?? 0,
+);
+
+export const sequenceOperations: Operations = { commands: [reserve], queries: [last] };
+
+function reserveNumbers(state: State, { name, count }: { name: string; count: number }): number {
+  const given = state.sequences.get(name) ?? 0;
+  const restCount = Number.MAX_SAFE_INTEGER - given;
+  if (count > restCount) {
+    throw new KommanderError(`the sequence "${name}" has only ${restCount} numbers left`, {
+      code: 'INVALID_ARGUMENT',
+      details: { argument: 'count' },
+    });
+  }
+  if (given === 0) grow(state, sizeOf(name));
+  state.sequences.set(name, given + count);
+  return given + 1;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function sequenceOf(link: Link, name: string): Sequence {
+  last.check({ name });
+  return {
+    next: (options) => send(link, reserve, { name, count: 1 }, options),
+    reserve: (count, options) => send(link, reserve, { name, count }, options),
+    last: (options) => ask(link, last, { name }, options),
+  };
+}

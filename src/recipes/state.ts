@@ -1,0 +1,100 @@
+// The replicated state of all recipes of a partition, and its limits. Field names are part of snapshots, and the limits
+// decide commands: replicas of different versions must agree on both.
+
+import { KommanderError } from '../index.ts';
+
+export const limits = {
+  /** Of map entries, queued items and sequences together; see `sizeOf`. */
+  sizeMax: 33_554_432,
+  /** Of the changes that are kept for watchers. */
+  historySizeMax: 8_388_608,
+  /** Held locks, places in their lines, and taken items. */
+  leasesMax: 10_000,
+} as const;
+
+export interface State {
+  /** Invariant: size <= limits.sizeMax. */
+  size: number;
+  /** By token. A renewal replaces the object. */
+  readonly leases: Map<number, StoredLease>;
+  lastToken: number;
+  /** The line of each lock: tokens in ascending order, at least one. The first holds the lock. */
+  readonly locks: Map<string, number[]>;
+  /** The last number that each has given. */
+  readonly sequences: Map<string, number>;
+  /** Those that have items. */
+  readonly queues: Map<string, StoredQueue>;
+  lastItemId: number;
+  /** Those that have entries, which are in the order of their revisions. */
+  readonly maps: Map<string, Map<string, StoredChange>>;
+  /** Counts the changes of all maps. */
+  revision: number;
+  /** The latest changes by revision, without gaps. */
+  readonly history: Map<number, StoredChange>;
+  historySize: number;
+}
+
+export interface StoredLease {
+  /** Of the queue if it has an item, and of the lock otherwise. */
+  readonly name: string;
+  readonly item?: StoredItem;
+  readonly nodeId: string;
+  readonly leaseMs: number;
+  readonly renewalCount: number;
+}
+
+export interface StoredQueue {
+  /** By position, from `head` on without gaps. */
+  readonly ready: Map<number, StoredItem>;
+  head: number;
+  takenCount: number;
+}
+
+export interface StoredItem {
+  readonly id: number;
+  readonly json: string;
+  /** How often it was taken. */
+  readonly attempt: number;
+}
+
+export interface StoredChange {
+  readonly name: string;
+  readonly key: string;
+  /** Undefined for a deletion. */
+  readonly json: string | undefined;
+  readonly revision: number;
+}
+
+export function emptyState(): State {
+  return {
+    size: 0,
+    leases: new Map(),
+    lastToken: 0,
+    locks: new Map(),
+    sequences: new Map(),
+    queues: new Map(),
+    lastItemId: 0,
+    maps: new Map(),
+    revision: 0,
+    history: new Map(),
+    historySize: 0,
+  };
+}
+
+/** What a record counts towards the limits: the length of its texts, and 256 for itself. */
+export function sizeOf(...texts: readonly string[]): number {
+  return texts.reduce((sum, text) => sum + text.length, 256);
+}
+
+/** Must come before any other change of a command. @throws STATE_FULL */
+export function grow(state: State, size: number): void {
+  if (state.size + size > limits.sizeMax) throw stateFull('sizeMax');
+  state.size += size;
+}
+
+export function stateFull(limit: keyof typeof limits): KommanderError {
+  return new KommanderError(
+    `the recipes of this partition have reached ${limit} (${limits[limit]}); nothing was changed, free some or use another partition`,
+    { code: 'STATE_FULL', details: { reason: limit } },
+  );
+}

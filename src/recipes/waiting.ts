@@ -1,0 +1,121 @@
+// Calls that wait for the state to change: for a lock, an item, a change of a map. They look again when this node has
+// applied an entry, and every `pollMs`, which covers snapshots and nodes without a replica.
+
+import * as v from 'valibot';
+import { isKommanderError, KommanderError } from '../index.ts';
+import { aborted, type Link, onAbort, pollMs, sleep, type Waiter } from './link.ts';
+import { checkOf } from './operation.ts';
+
+/** How long a call waits. Without either, it waits until the recipes are closed. */
+export interface PatienceOptions {
+  /** Ends the wait with ABORTED. */
+  readonly signal?: AbortSignal | undefined;
+  /** Ends the wait with WAIT_TIMEOUT after these milliseconds, 1 or more. */
+  readonly timeoutMs?: number;
+}
+
+/** Gives what is waited for, or undefined if it is not there yet. */
+type Attempt<Result> = (signal: AbortSignal) => Promise<Result | undefined> | Result | undefined;
+
+/** Calls that wait at one time. */
+const waitersMax = 10_000;
+/** A lease whose grant is lost in these ways expires, so the call may ask for another. */
+const lostAnswers: ReadonlySet<string> = new Set(['SESSION_EXPIRED', 'RESULT_UNAVAILABLE']);
+
+export const checkPatience: (options: unknown) => void = checkOf({
+  signal: v.optional(v.instance(AbortSignal)),
+  timeoutMs: v.optional(v.pipe(v.number(), v.minValue(1), v.finite())),
+});
+
+/**
+ * Repeats `attempt` until it has a result, also after errors that are retryable. Calls with one `line` take turns.
+ *
+ * @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED, QUEUE_FULL, INVALID_ARGUMENT
+ */
+export async function waitFor<Result>(
+  link: Link,
+  options: PatienceOptions & { readonly line?: string },
+  attempt: Attempt<Result>,
+): Promise<Result> {
+  checkPatience(options);
+  if (link.waiterCount >= waitersMax)
+    throw new KommanderError(`${waitersMax} calls of recipes wait, the maximum; try again later`, {
+      code: 'QUEUE_FULL',
+    });
+  const { line: name = Symbol(), signal, timeoutMs } = options;
+  const line = link.lines.get(name) ?? new Set();
+  const waiter: Waiter = { isDue: line.size === 0, resume: undefined };
+  link.lines.set(name, line.add(waiter));
+  link.waiterCount += 1;
+
+  const ending = new AbortController();
+  const end = (reason: unknown): void => {
+    ending.abort(reason);
+    wake(waiter);
+  };
+  let lastError: unknown;
+  const timer =
+    timeoutMs === undefined
+      ? undefined
+      : link.clock.setTimer(timeoutMs, () => end(timedOut(timeoutMs, lastError)));
+  const listenings = [
+    onAbort(signal, () => end(aborted(signal))),
+    onAbort(link.closed, () => end(link.closed.reason)),
+  ];
+  try {
+    for (;;) {
+      await turnOf(waiter);
+      ending.signal.throwIfAborted();
+      try {
+        const result = await attempt(ending.signal);
+        if (result !== undefined) return result;
+      } catch (error) {
+        ending.signal.throwIfAborted();
+        if (!isKommanderError(error) || !(error.retryable || lostAnswers.has(error.code)))
+          throw error;
+        lastError = error;
+        // A refused command is an entry too, which would wake this call at once.
+        await sleep(link.clock, pollMs, ending.signal);
+      }
+    }
+  } finally {
+    timer?.cancel();
+    for (const stopListening of listenings) stopListening();
+    link.waiterCount -= 1;
+    line.delete(waiter);
+    if (line.size === 0) link.lines.delete(name);
+    wake(line.values().next().value);
+  }
+}
+
+/** Lets the first call of every line look again. */
+export function wakeAll(link: Link): void {
+  for (const [first] of link.lines.values()) wake(first);
+}
+
+function wake(waiter: Waiter | undefined): void {
+  if (waiter === undefined) return;
+  waiter.isDue = true;
+  waiter.resume?.();
+}
+
+async function turnOf(waiter: Waiter): Promise<void> {
+  if (!waiter.isDue) {
+    await new Promise<void>((resolve) => {
+      waiter.resume = resolve;
+    });
+  }
+  waiter.isDue = false;
+  waiter.resume = undefined;
+}
+
+function timedOut(timeoutMs: number, cause: unknown): KommanderError {
+  return new KommanderError(
+    `the lock or item was not to be had within ${timeoutMs} ms; try again, or wait longer`,
+    {
+      code: 'WAIT_TIMEOUT',
+      details: { timeoutMs },
+      cause,
+    },
+  );
+}

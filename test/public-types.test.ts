@@ -1,0 +1,39 @@
+// No declaration that users can reach has the type `any`. It reads the built package: `npm test` builds first.
+
+import assert from 'node:assert/strict';
+import path from 'node:path';
+import { test } from 'node:test';
+import { parseSync, Visitor } from 'oxc-parser';
+import { read } from './support/pages.ts';
+
+function anyCount(source: string): number {
+  let count = 0;
+  const visitor = new Visitor({
+    TSAnyKeyword() {
+      count += 1;
+    },
+  });
+  visitor.visit(parseSync('source.d.ts', source).program);
+  return count;
+}
+
+test('no public type is any', () => {
+  assert.equal(anyCount('/** any */ export type Loose = Map<"any", any>;'), 1);
+  const { exports } = JSON.parse(read('package.json')) as { exports: Record<string, string> };
+  const declarationOf = (...parts: string[]) =>
+    path.posix.join(...parts).replace(/\.[jt]s$/, '.d.ts');
+  const files = new Set(
+    Object.values(exports)
+      .filter((file) => file.endsWith('.js'))
+      .map((file) => declarationOf(file)),
+  );
+  for (const file of files) {
+    for (const [, target = ''] of read(file).matchAll(/(?:from |import\()["'](\.[^"']+)/g))
+      files.add(declarationOf(file, '..', target));
+  }
+  assert.ok(files.has('dist/node/typed/api.d.ts'), 'imports are followed');
+  assert.deepEqual(
+    [...files].filter((file) => /\bany\b/.test(read(file)) && anyCount(read(file)) > 0),
+    [],
+  );
+});
