@@ -1,10 +1,11 @@
 // Watches of the key-value store in virtual time: every change once, whatever happens to partitions, replicas and readers.
 
+import { linksMax } from '../../src/server/watch/history.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { KommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { hashEnd } from '../../src/cluster/hash-ranges.ts';
+import { evenRanges, hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { KeyValueMachine } from '../../src/server/key-value.ts';
 import { pageBytes } from '../../src/server/watch/queries.ts';
 import { formatRevision } from '../../src/server/watch/revision.ts';
@@ -143,7 +144,7 @@ test('a reader that falls out of the history is told, and one of a quiet prefix 
   await assert.rejects(cluster.watch('a', { from: quiet.events[0]?.id }), gone);
 });
 
-test('a node that is behind a revision catches up, and a revision from the future is refused', async () => {
+test('a node that is behind a revision catches up, and an impossible revision is refused', async () => {
   await using cluster = await watchCluster();
   await cluster.makeLeader('a');
   const first = (await cluster.watch('a')).flow();
@@ -156,6 +157,8 @@ test('a node that is behind a revision catches up, and a revision from the futur
   const { clusterId } = cluster.node('a').status();
   const from = formatRevision([{ endHash: hashEnd, version: 1_000 }], clusterId);
   await assert.rejects(cluster.watch('c', { from }), gone);
+  const spans = evenRanges(2 * linksMax).map(({ endHash }) => ({ endHash, version: 0 }));
+  await assert.rejects(cluster.watch('c', { from: formatRevision(spans, clusterId) }), gone);
 });
 
 test('a watch ends when its node is cut off, or its credentials are withdrawn', async () => {

@@ -231,6 +231,30 @@ export const modelBugs: readonly SeededBug[] = [
     places: [{ function: 'tryWithin', change: { condition: 'never', at: 2 } }],
   },
   // Change feed
+  {
+    id: 'feed-hides-moves',
+    says: 'A feed passes a split or merge without telling its consumer.',
+    profile: 'ranges',
+    model: 'feed',
+    seed: 1,
+    places: [{ function: 'announce', beside: 'feedOf', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'feed-skips-its-first-entry',
+    says: 'A consumer that continues from an index does not get the entry at that index.',
+    profile: 'quick',
+    model: 'feed',
+    seed: 1,
+    places: [{ function: 'feedOf', change: { replace: '>=', by: '>' } }],
+  },
+  {
+    id: 'feed-shows-uncommitted',
+    says: 'A page of a feed goes beyond the applied entries, to those that a new leader may replace.',
+    profile: 'quick',
+    model: 'feed',
+    seed: 1,
+    places: [{ function: 'appliedEntries', change: { replace: 'min', by: 'max' } }],
+  },
   // Recipes
   {
     id: 'lease-by-wall-clock',

@@ -24,7 +24,8 @@ export async function* feedOf(
   const { from = 1, signal, onMove } = options;
   if (!Number.isSafeInteger(from) || from < 1) throw badArgument('from', from);
   if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
-  const cursor: Cursor = { partitionId, options, nextIndex: from, peer: undefined };
+  const peer = host.partitions.get(partitionId)?.leadership.found;
+  const cursor: Cursor = { partitionId, options, nextIndex: from, peer };
   for (;;) {
     for (const entry of await nextPage(host, cursor)) {
       assert(entry.index === cursor.nextIndex, 'a feed passes every entry of the log once');

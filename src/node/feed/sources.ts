@@ -27,7 +27,7 @@ export interface Cursor {
   readonly partitionId: PartitionId;
   readonly options: WaitOptions;
   nextIndex: LogIndex;
-  /** The peer that has served the last page. */
+  /** The peer to ask first: it has served the last page, or leads. */
   peer: NodeId | undefined;
 }
 
@@ -42,7 +42,11 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
   for (let attempt = 0; ; attempt++) {
     checkPartition(host, partitionId);
     const own = await servePage(host, request, signal);
-    const answer = own.kind === 'page' ? own : await askPeers(host, cursor, request, own);
+    if (own.kind === 'page') {
+      cursor.peer = undefined;
+      return own.entries;
+    }
+    const answer = await askPeers(host, cursor, request, own);
     if (answer.kind === 'page') return answer.entries;
     checkPartition(host, partitionId);
     checkComing(host, request, answer.firstIndex);
@@ -66,7 +70,7 @@ function checkPartition(host: Host, partitionId: PartitionId): void {
 async function askPeers(
   host: Host,
   cursor: Cursor,
-  request: PageRequest,
+  waiting: PageRequest,
   own: Extract<PageAnswer, { kind: 'missing' }>,
 ): Promise<PageAnswer> {
   const peers = [...host.reachable].filter((peer) => peerLevel(host, peer) >= 1);
@@ -74,7 +78,10 @@ async function askPeers(
   while (peers.length > 0) {
     const known = cursor.peer === undefined ? -1 : peers.indexOf(cursor.peer);
     const [peer = ''] = peers.splice(known >= 0 ? known : host.random.below(peers.length), 1);
-    const limits = limitsOf(host, { ...cursor.options, timeoutMs: 1.5 * request.waitMs });
+    // An untried peer must answer at once, so that a dead one is soon told from an idle one.
+    const request = known >= 0 ? waiting : { ...waiting, waitMs: 0 };
+    const timeoutMs = request.waitMs + waiting.waitMs / 2;
+    const limits = limitsOf(host, { ...cursor.options, timeoutMs });
     cursor.peer = undefined;
     try {
       const answer = await callPeer(host, peer, { topic: pageTopic, request, limits });

@@ -128,12 +128,17 @@ export class ChangeSource {
   }
 
   async #pageOf(owner: Owner, query: ChangesQuery): Promise<ChangesPage> {
-    const levels = query.after === undefined ? [{}] : [{ consistency: 'local' } as const, {}];
-    for (const level of levels) {
-      const { answer, index } = await this.#query(owner, { kind: 'changes', ...query }, level);
-      const page = decode(pageCodec, answer) ?? (await this.#pageElsewhere(owner, query));
-      // The replica may only be behind the one that made the revision; a linearizable read tells.
-      if (Math.max(page.through, index) < (query.after ?? 0)) continue;
+    // A node that seems to lack the revision may only be behind, or cut off from the other replicas.
+    for (const consistency of ['local', 'linearizable'] as const) {
+      if (consistency === 'local' && query.after === undefined) continue;
+      const { answer, index } = await this.#query(
+        owner,
+        { kind: 'changes', ...query },
+        { consistency },
+      );
+      let page = decode(pageCodec, answer);
+      if (consistency !== 'local') page ??= await this.#pageElsewhere(owner, query);
+      if (page === undefined || page.through < (query.after ?? 0)) continue;
       if (page.isLast) void this.#setAlarm(owner, index);
       return { ...page, changes: this.#within({ ...query, endHash: page.endHash }, page.changes) };
     }

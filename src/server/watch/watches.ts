@@ -1,10 +1,11 @@
 // The open watches of a server: their number, their keep-alives and their end. Without a watch, nothing runs.
 
+import { linksMax } from './history.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { KommanderNode } from '../../index.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import { failureEvent, markEvent } from './events.ts';
-import { firstRevision, parseRevision } from './revision.ts';
+import { firstRevision, parseRevision, revisionGone } from './revision.ts';
 import { ChangeSource } from './source.ts';
 import { addRange, checkKept, eventsOf, idOf, skipToPresent, type Watcher } from './watcher.ts';
 
@@ -74,6 +75,9 @@ export class Watches {
     }
     const { clusterId } = this.#node.status({ limit: 0 });
     const revision = from === undefined ? firstRevision() : parseRevision(from, clusterId);
+    // Each span costs a query, and ends where a partition ends now or did before a merge.
+    if (revision.length > 2 * this.#node.partitionIds().length + linksMax)
+      throw revisionGone('too many partitions were merged since');
     this.#source ??= this.#start();
     const watcher: Watcher = {
       ...{ source: this.#source, clusterId, prefix, revision, due: new Map() },
