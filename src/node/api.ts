@@ -209,7 +209,7 @@ export interface NodeEvents {
   rosterChanged: { readonly version: number; readonly members: readonly ClusterMember[] };
   /** This node has a newer partition map. A node that was behind may skip versions. */
   partitionsChanged: { readonly version: number };
-  /** A replica of this node has applied its part of a split or merge, perhaps again after a restart. */
+  /** A replica of this node is about to give keys away, or has taken them in a merge; perhaps again after a restart. */
   keysMoved: KeyMove;
   /**
    * This node has given up its data of a partition. `isFinal`: the partition no longer exists, and its state machine is not

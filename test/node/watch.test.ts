@@ -35,7 +35,7 @@ test('a watch shows the later writes to its prefix that took effect, and continu
   }
 });
 
-for (const seed of seedsOf(2, 100)) {
+for (const seed of seedsOf(1, 100)) {
   test(`each key keeps its order through splits and merges, with or without a replica (seed ${seed})`, async () => {
     await using cluster = await watchCluster({ nodes: 4, partitions: 2, seed });
     const random = seededRandom(seed);
@@ -81,6 +81,35 @@ for (const seed of seedsOf(2, 100)) {
       assert.deepEqual(changesIn(events), changesIn(cluster.written));
   });
 }
+
+test('the new partition of a split knows its past before its parent has finished', async (t) => {
+  await using cluster = await watchCluster({ nodes: 1 });
+  await cluster.writeAll(keys, '1');
+  const slowly = () => new Promise<void>((resolve) => cluster.time.setTimer(500, resolve));
+  t.mock.method(KeyValueMachine.prototype, 'restoreRange', slowly);
+  const split = cluster.node('a').splitPartition(1);
+  await cluster.run(100);
+  const { events } = (await cluster.watch('a', { from: '0' })).flow();
+  await cluster.drive(split);
+  await cluster.run(10);
+  assert.deepEqual(changesIn(events), changesIn(cluster.written));
+});
+
+test('a watch follows a partition that moves to another node for a merge', async () => {
+  await using cluster = await watchCluster({ partitions: 2, settings: { trailingEntries: 0 } });
+  const node = cluster.node('a');
+  const readers = [];
+  for (const nodeId of cluster.nodeIds) readers.push((await cluster.watch(nodeId)).flow());
+  await cluster.drive(node.setMembers({ a: 'none', b: 'none' }, { partitions: [1] }));
+  await cluster.drive(node.setMembers({ a: 'none', c: 'none' }, { partitions: [2] }));
+  await cluster.writeAll(keys, '1');
+  await cluster.drive(cluster.node('b').checkpoint(2));
+  const merge = node.mergePartitions(1, 2);
+  for (const value of '2345') await cluster.writeAll(keys, value);
+  await cluster.drive(merge);
+  await cluster.run(1_000);
+  for (const { events } of readers) assert.deepEqual(changesIn(events), changesIn(cluster.written));
+});
 
 test('a restart keeps the history since the last checkpoint, and other replicas supply the rest', async () => {
   await using cluster = await watchCluster();

@@ -34,6 +34,8 @@ export async function tryApplyStep(
   // Readers that were just answered go first, and so does a snapshot that still reads the state.
   await new Promise<void>((resolve) => host.settings.clock.defer(resolve));
   await partition.snapshots.taking;
+  // Listeners hear of it before the new owner serves the keys.
+  if (step.kind !== 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
   // A machine with its own store may have this step already.
   if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
     // Its index does not show the step, so a restart must get here again before anybody sees its state.
@@ -53,7 +55,7 @@ export async function tryApplyStep(
   ranging.applied = { version: step.version, sealedFor, isReleased: false };
   ranging.sinceIndex = entry.index;
   ranging.isChanging = false;
-  host.events.emit('keysMoved', moveOf(step, entry.index));
+  if (step.kind === 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
   // A merge waits for the stored state of its source, and the source is kept until the target has stored its own. During a
   // restart, a machine with its own store may already lack the keys of a later split: `repeatMergeSnapshots` does it then.
   if (step.kind !== 'split' && applying.isRestored)

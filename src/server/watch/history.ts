@@ -76,7 +76,7 @@ export class History {
     track.version = version;
   }
 
-  /** @param version of the partition in whose log the move is, after it */
+  /** @param version of the partition in whose log the move is, at its entry */
   noteMove(move: KeyMove, version: number): void {
     const { kind, range, rangeVersion } = move;
     const source = this.trackOf(move.sourceId);
