@@ -13,6 +13,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeStatus } from '../src/node/api.ts';
+import { singleServer } from './server-in-process.ts';
 import {
   endOf,
   fencesOf,
@@ -25,7 +26,7 @@ import {
 import { freePorts } from './support/ports.ts';
 
 const guides = globSync('docs/guides/**/*.md', { cwd: root }).sort();
-const pages = [...guides, 'docs/reference/security.md'];
+const pages = [...guides, 'docs/reference/security.md', 'docs/reference/client.md'];
 
 /** Guides with fragments that are compiled only. */
 const withFragments = /\/(?:backup|discovery|partitions|simulate-your-service|state-machines)\.md$/;
@@ -55,9 +56,13 @@ for (const guide of pages) {
     .map(({ text }) => text);
   if (program.length === 0) continue;
   const expected = fences.filter(({ mark }) => mark === 'output').map(({ text }) => text);
-  test(`the code of ${guide} runs, and prints what the page says`, async () => {
+  test(`the code of ${guide} runs, and prints what the page says`, async (t) => {
     await inDirectory(async (directory) => {
-      const text = await withFreePorts(program.join('\n'));
+      let text = program.join('\n');
+      // One server stands for the cluster that the page's reader has started.
+      if (text.includes("'kommander/client'"))
+        text = text.replace(/http:\/\/127\.0\.0\.1:710\d/g, await singleServer(t));
+      text = await withFreePorts(text);
       await writeFile(path.join(directory, 'program.ts'), text);
       const printed = await runProgram(directory, 'program.ts');
       // A program of tests prints a report with times; it has failed if one of them has.

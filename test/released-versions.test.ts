@@ -11,6 +11,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { createClient } from '../src/client/index.ts';
 import { openServer, type Server } from '../src/server/serve.ts';
 import { allReady, assertKeys, entryFile, NodeProcess, writeKeys } from './server-node-process.ts';
 import { eventually, isReady, serveOptions } from './server-support.ts';
@@ -159,6 +160,7 @@ test(
         );
         assert.match(refused.stderr, /^kommander: .*earlier (version|release).*upgrade/m);
       }
+      for (const node of nodes) await assertClientServed(node, `client-${nodeId}-${node.nodeId}`);
       await writeKeys(nodes[at], `before-${nodeId}`, 20);
       await succeed(['backup', '--out', path.join(directory, `backup-${nodeId}`)], nodes[0]);
       assert.equal(await nodes[at]?.end('SIGTERM'), 0);
@@ -166,6 +168,7 @@ test(
       await allReady(nodes);
     }
 
+    await createClient({ urls: nodes.map(({ url }) => url) }).put('k', '', { idempotencyKey: 'k' });
     await succeed(['partitions', 'split', '1'], nodes[0]);
     await succeed(['partitions', 'merge', '2', '5'], nodes[2]);
     const d = start('d', joining(0));
@@ -197,6 +200,19 @@ test(
     }
   },
 );
+
+/** In a cluster that has a node without idempotency keys. */
+async function assertClientServed({ url }: NodeProcess, key: string): Promise<void> {
+  const client = createClient({ urls: [url] });
+  await assert.rejects(client.put(key, '', { idempotencyKey: key }), { code: 'UPGRADE_NEEDED' });
+  const { index } = await client.put(key, '', { ifIndex: 0 });
+  assert.equal((await client.get(key, { consistency: 'lease' }))?.index, index);
+  assert.equal(
+    (await client.get(key, { consistency: 'bounded', maxStalenessMs: 0 }))?.index,
+    index,
+  );
+  assert.equal((await client.list({ prefix: key }).next()).value?.index, index);
+}
 
 async function succeed(command: readonly string[], node: NodeProcess | undefined): Promise<void> {
   const { code, stderr } = await runCommand([...command, '--http', `${node?.url}`]);

@@ -279,6 +279,7 @@ export function fakeService(partitionCount = 2): FakeService {
         }));
       },
     },
+    sessionMs: 300_000,
     calls,
     state: 'running',
     leader: 'a',

@@ -1,8 +1,11 @@
 // Servers inside the process of the test, with the options of `kommander serve`: for nodes that only have to be there and to
 // answer. Nodes that are killed are processes: `server-node-process.ts`.
 
+import type { TestContext } from 'node:test';
 import { openServer, type Server } from '../src/server/serve.ts';
-import { readServeOptions } from '../src/server/serve-options.ts';
+import { readServeOptions, type ServeOptions } from '../src/server/serve-options.ts';
+import { eventually, isReady, serveOptions } from './server-support.ts';
+import { freePorts } from './support/ports.ts';
 
 /** Where a server of a test is asked, wherever it runs. */
 export interface ServerPlace {
@@ -25,4 +28,17 @@ export class ServersInProcess implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all(this.#opened.splice(0).map((server) => server.close()));
   }
+}
+
+/** A cluster of one server, until the test ends. @returns its URL, when it is ready */
+export async function singleServer(
+  t: TestContext,
+  changes: Partial<ServeOptions> = {},
+): Promise<string> {
+  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
+  const server = await openServer(serveOptions('a', members, changes), () => {});
+  t.after(() => server.close());
+  const url = `http://${server.http}`;
+  await eventually('the server is ready', () => isReady(url));
+  return url;
 }

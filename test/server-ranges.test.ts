@@ -170,7 +170,9 @@ test('a listing has every key once, whatever is split or merged between its ques
       return node.query(...given);
     };
     const selection = { prefix: '', after: undefined, limit };
-    const listed = await finish(listAllKeys({ ...node, query }, selection, t.signal));
+    const listed = await finish(
+      listAllKeys({ ...node, query }, selection, { signal: t.signal, consistency: 'local' }),
+    );
     assert.equal(changes.length, 0);
     return listed.map(({ key }) => key);
   };
@@ -191,10 +193,14 @@ test('a listing fails when the map never rests, or a partition does not answer',
     partitions: map.partitions.map((each) => ({ ...each, rangeVersion: calls.length })),
   });
   const selection = { prefix: '', after: undefined, limit: 1 };
-  await assert.rejects(listAllKeys(node, selection, t.signal), { code: 'PARTITION_MOVED' });
+  await assert.rejects(listAllKeys(node, selection, { signal: t.signal, consistency: 'local' }), {
+    code: 'PARTITION_MOVED',
+  });
   assert.equal(calls.length, listingRoundsMax);
   fail(fakeError('NO_LEADER'));
-  await assert.rejects(listAllKeys(node, selection, t.signal), { code: 'NO_LEADER' });
+  await assert.rejects(listAllKeys(node, selection, { signal: t.signal, consistency: 'local' }), {
+    code: 'NO_LEADER',
+  });
 });
 
 test('a survey ends with what it has when its time is over', async (t) => {

@@ -20,6 +20,8 @@ export function serveOptions(
     data: undefined,
     wal: 'memory',
     partitions: 4,
+    sessionMs: 300_000,
+    sessionsMax: 100_000,
     tickMs: 20,
     electionTicks: 20,
     watchesMax: 1_024,

@@ -11,6 +11,7 @@ const root = path.dirname(import.meta.dirname);
 
 /** Files and folders that may read the time, set timers or draw randomness outside of `src/time`, and why. */
 const timeExceptions: Readonly<Record<string, string>> = {
+  'src/client/runtime.ts': 'is to the web platform what src/time is to Node.js',
   'src/server/demo/': 'drives real processes from outside, and measures them',
   'src/server/http-api.ts': 'bounds how long real sockets may take to drain',
   'src/server/serve.ts': 'bounds the end of a real process',
@@ -32,14 +33,25 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   raft: ['base'],
   ports: ['base', 'raft/types'],
   cluster: ['base', 'raft/types', 'ports'],
+  client: ['base', 'cluster/hash-ranges'],
   time: ['base', 'ports'],
   wal: ['base', 'raft/types', 'ports'],
   transport: ['base', 'raft/types', 'ports'],
   discovery: ['base', 'ports'],
   node: ['base', 'raft', 'cluster', 'ports', 'time'],
   index: ['base', 'node', 'ports', 'raft/types', 'time'],
-  server: ['base', 'index', 'ports', 'raft/types', 'time', 'wal', 'transport', 'discovery'],
   recipes: ['index'],
+  server: [
+    'base',
+    'client',
+    'index',
+    'ports',
+    'raft/types',
+    'time',
+    'wal',
+    'transport',
+    'discovery',
+  ],
   testing: [
     'base',
     'raft',
@@ -54,8 +66,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'index',
   ],
 };
-/** Folders without I/O: they import nothing of Node. */
-const pureFolders = ['base', 'raft', 'cluster'];
+/** Folders that run anywhere: they import nothing of Node. */
+const pureFolders = ['base', 'raft', 'cluster', 'client'];
 
 interface SourceFile {
   /** From the project's root, with `/`. */

@@ -127,7 +127,7 @@ export const errorDetailNames = {
   PROPOSAL_LOST: ['partitionId', 'index'],
   PROPOSAL_TIMEOUT: ['partitionId'],
   OUTCOME_UNKNOWN: ['partitionId?', 'leader?', 'status?'],
-  SESSION_EXPIRED: ['partitionId', 'reason'],
+  SESSION_EXPIRED: ['partitionId?', 'reason'],
   IDEMPOTENCY_KEY_REUSED: ['partitionId'],
   TOO_MANY_SESSIONS: ['partitionId', 'sessionsMax'],
   RESULT_UNAVAILABLE: ['partitionId', 'index'],

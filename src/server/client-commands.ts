@@ -2,14 +2,8 @@
 // (`key-commands.ts`) and members (`members-commands.ts`). They use the HTTP API and print its errors unchanged.
 
 import type { Command } from 'commander';
-import {
-  FreeKommanderError,
-  isErrorCode,
-  isErrorDetails,
-  isKommanderError,
-  KommanderError,
-} from '../base/errors.ts';
-import type { HttpErrorBody } from '../base/http-errors.ts';
+import { FreeKommanderError, isKommanderError, KommanderError } from '../base/errors.ts';
+import { errorIn } from '../client/answers.ts';
 import { partitionCountMax, partitionIn, valueIn } from './command-arguments.ts';
 import {
   addCredentialOptions,
@@ -141,26 +135,12 @@ export async function callRoute<Json>(
   }
 }
 
-/** The server's error. Where the answer is not a node's, a proxy may have answered after the node did what was asked. */
 async function failureOf(url: string, reply: HttpReply): Promise<KommanderError> {
-  let body: unknown;
   try {
-    body = JSON.parse(new TextDecoder().decode(await bytesOf(reply, answerBytesMax)));
+    return errorIn(url, reply.status, (await bytesOf(reply, answerBytesMax)).toString());
   } catch (error) {
-    if (!(error instanceof SyntaxError)) return cutShort(url, error);
+    return cutShort(url, error);
   }
-  const { code, message, details } = (body ?? {}) as {
-    readonly [Name in keyof HttpErrorBody]?: unknown;
-  };
-  if (isErrorCode(code) && typeof message === 'string')
-    return new FreeKommanderError(message, {
-      code,
-      details: isErrorDetails(details) ? details : {},
-    });
-  return new KommanderError(
-    `${url} answered with status ${reply.status}, but not as a node does: check the address, and any proxy in front of the node`,
-    { code: 'OUTCOME_UNKNOWN', details: { status: reply.status } },
-  );
 }
 
 function cutShort(url: string, cause: unknown): KommanderError {

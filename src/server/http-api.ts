@@ -18,6 +18,7 @@ import { type RouteContext, RouteServer } from '../transport/http/route-server.t
 import { openRouter } from '../transport/http/router.ts';
 import { listenAt } from '../transport/inbound/listen-at.ts';
 import { openTlsMaterial, type TlsMaterial } from '../transport/security/tls-material.ts';
+import { shareWithOrigins } from './http-cors.ts';
 import { challengeOf, checkHttpListen, HttpGuard } from './http-guard.ts';
 import { defaultHttpLimits, type HttpLimits } from './http-limits.ts';
 import { httpParameters, httpRoutes } from './http-routes.ts';
@@ -37,6 +38,8 @@ export interface HttpApiOptions {
   readonly tls?: HttpTlsOptions | undefined;
   /** Allow unauthenticated access from other machines. */
   readonly insecure?: boolean;
+  /** Origins of the web pages that may use the API. Absent: none. */
+  readonly origins?: readonly string[] | undefined;
   /** Until a service is attached: why the node has no cluster yet; undefined while it restores its data. */
   readonly waitReason?: () => string | undefined;
   /** For refusals and tokens. */
@@ -91,7 +94,7 @@ async function openApi(
   options: HttpApiOptions & { readonly observer: Observer; readonly clock: Clock },
   tls: TlsMaterial | undefined,
 ): Promise<HttpApi> {
-  const { tokens, observer, clock, waitReason } = options;
+  const { tokens, observer, clock, waitReason, origins } = options;
   const limits = { ...defaultHttpLimits, ...options.limits };
   const certificateProblem =
     options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
@@ -118,6 +121,7 @@ async function openApi(
   });
   server.on('request', (request, response) => {
     if (state.isClosing) response.setHeader('connection', 'close');
+    if (origins !== undefined && shareWithOrigins(origins, request, response)) return;
     void routes.take(request, response);
   });
   server.on('checkContinue', (request, response) => {

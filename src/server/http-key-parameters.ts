@@ -2,6 +2,8 @@
 // error that names it.
 
 import { badArgument } from '../base/http-errors.ts';
+import type { ReadOptions } from '../index.ts';
+import { consistencies } from '../ports/calls.ts';
 import type { LogIndex } from '../raft/types.ts';
 import {
   parseChoice,
@@ -53,4 +55,21 @@ export function parseIfIndex(text: string | undefined): LogIndex | undefined {
 /** @throws INVALID_ARGUMENT */
 export function parseForward(text: string | undefined): boolean {
   return parseChoice('forward', text, ['true', 'false']) !== 'false';
+}
+
+export const consistencyNames = ['consistency', 'max-staleness-ms'] as const;
+
+/** @throws INVALID_ARGUMENT */
+export function parseConsistency(
+  parameters: Readonly<Partial<Record<(typeof consistencyNames)[number], string>>>,
+  byDefault: 'linearizable' | 'local',
+): ReadOptions {
+  const consistency =
+    parseChoice('consistency', parameters.consistency, consistencies) ?? byDefault;
+  const name = 'max-staleness-ms';
+  const maxStalenessMs = parseInteger(name, parameters[name], { min: 0, max: 2_147_483_647 });
+  if (consistency === 'bounded' && maxStalenessMs !== undefined)
+    return { consistency, maxStalenessMs };
+  if (consistency !== 'bounded' && maxStalenessMs === undefined) return { consistency };
+  throw badArgument(name, `"${name}" belongs to consistency=bounded, which requires it`);
 }

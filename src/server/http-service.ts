@@ -14,6 +14,8 @@ export interface KeyValueService {
   readonly watches: Watches;
   /** The node's log store. */
   readonly log: Pick<Wal, 'read'>;
+  /** The node's option of this name. */
+  readonly sessionMs: number;
 }
 
 export interface HttpRoute extends BoundedRoute {

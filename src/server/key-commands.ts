@@ -6,12 +6,10 @@ import type { Command } from 'commander';
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
 import { harmless } from '../base/shown-json.ts';
+import { keyPath, pageKeys, queryOf } from '../client/paths.ts';
 import { addCommand, answerOf, type Target, textOf } from './client-commands.ts';
 import { keyValueLimits } from './key-value-command.ts';
 import { endWithReader, print } from './output.ts';
-
-/** Keys in one request of a listing. */
-const pageKeys = 1_000;
 
 interface KeyFlags extends Target {
   readonly encoded?: true;
@@ -19,6 +17,11 @@ interface KeyFlags extends Target {
 
 interface WriteFlags extends KeyFlags {
   readonly ifIndex?: string;
+}
+
+interface GetFlags extends KeyFlags {
+  readonly consistency: string;
+  readonly maxStalenessMs?: string;
 }
 
 interface ListFlags extends KeyFlags {
@@ -42,11 +45,12 @@ export function addKeyCommands(program: Command): void {
 
   addCommand(program, 'get', 'print the value of a key, byte by byte')
     .argument('<KEY>')
-    .option('--consistency <LEVEL>', 'linearizable or local', 'linearizable')
+    .option('--consistency <LEVEL>', 'linearizable, lease, bounded or local', 'linearizable')
+    .option('--max-staleness-ms <MS>', 'with bounded: how old the value may be')
     .option(...encoded)
-    .action(async (given: string, flags: KeyFlags & { consistency: string }) => {
-      const { consistency } = flags;
-      print(await answerOf(flags, keyPath(keyOf(given, flags), { consistency })));
+    .action(async (given: string, flags: GetFlags) => {
+      const query = { consistency: flags.consistency, 'max-staleness-ms': flags.maxStalenessMs };
+      print(await answerOf(flags, keyPath(keyOf(given, flags), query)));
     });
 
   addCommand(program, 'delete', 'delete a key')
@@ -79,7 +83,7 @@ async function listKeys(prefix: string, flags: ListFlags): Promise<void> {
   endWithReader();
   let after: string | undefined;
   for (;;) {
-    const query = queryOf({ prefix, after, limit: `${pageKeys}` });
+    const query = queryOf({ prefix, after, limit: pageKeys });
     const page = JSON.parse(await textOf(flags, `/v1/kv${query}`)) as {
       readonly keys: readonly ListedKey[];
       readonly truncated: boolean;
@@ -136,24 +140,6 @@ function isCommandLineUtf8(): boolean {
       return false;
     throw error;
   }
-}
-
-/** Clients and proxies remove the parts `.` and `..` from a path, encoded or not, but never from a parameter. */
-export function keyPath(
-  key: string,
-  parameters: Readonly<Record<string, string | undefined>>,
-): string {
-  const isPathPart = key !== '' && !key.split('/').some((part) => part === '.' || part === '..');
-  return isPathPart
-    ? `/v1/kv/${encodeURIComponent(key)}${queryOf(parameters)}`
-    : `/v1/kv/${queryOf({ key, ...parameters })}`;
-}
-
-function queryOf(parameters: Readonly<Record<string, string | undefined>>): string {
-  const parts = Object.entries(parameters).flatMap(([name, value]) =>
-    value === undefined ? [] : [`${name}=${encodeURIComponent(value)}`],
-  );
-  return parts.length === 0 ? '' : `?${parts.join('&')}`;
 }
 
 /** One byte more than a value may have is enough to be refused. */

@@ -4,7 +4,7 @@
 import { setMaxListeners } from 'node:events';
 import { decode, encode } from '../base/codec.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
-import type { KommanderNode } from '../index.ts';
+import type { KommanderNode, ReadOptions } from '../index.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import {
   answeredKeysMax,
@@ -23,21 +23,21 @@ type FoundKey = ListedKey & { readonly partitionId: PartitionId };
 interface Listing {
   readonly node: Pick<KommanderNode, 'partitionMap' | 'query'>;
   readonly selection: Omit<KeySelection, 'before'>;
-  readonly signal: AbortSignal;
+  readonly read: ReadOptions & { readonly signal: AbortSignal };
   found: FoundKey[];
   /** Enough keys up to this one were found. */
   before: string | undefined;
 }
 
-/** The selected keys, ascending. @throws PARTITION_MOVED, and as a local read */
+/** The selected keys, ascending. @throws PARTITION_MOVED, and as a read */
 export async function listAllKeys(
   node: Listing['node'],
   selection: Listing['selection'],
-  signal: AbortSignal,
+  read: Listing['read'],
 ): Promise<readonly FoundKey[]> {
-  const listing: Listing = { node, selection, signal, found: [], before: undefined };
+  const listing: Listing = { node, selection, read, found: [], before: undefined };
   // Each open question listens to it, which Node.js would take for a leak.
-  setMaxListeners(0, signal);
+  setMaxListeners(0, read.signal);
   const askedVersions = new Map<PartitionId, number>();
   for (let round = 0; ; round++) {
     const missing = node
@@ -75,12 +75,12 @@ function ownsKeys(node: Listing['node'], partitionId: PartitionId): boolean {
 }
 
 async function addKeys(listing: Listing, partitionId: PartitionId): Promise<void> {
-  const { node, selection, signal } = listing;
+  const { node, selection, read } = listing;
   let { after } = selection;
   for (let limit = selection.limit; limit > 0; limit -= answeredKeysMax) {
     const { before } = listing;
     const request = encode(requestCodec, { kind: 'keys', ...selection, after, before, limit });
-    const { answer } = await node.query(partitionId, request, { consistency: 'local', signal });
+    const { answer } = await node.query(partitionId, request, read);
     const keys = decode(keysCodec, answer);
     for (const key of keys) listing.found.push({ ...key, partitionId });
     if (listing.found.length >= 2 * selection.limit) keepFirst(listing);

@@ -104,22 +104,32 @@ export const replicationFactor: OptionValue<number> = integer('N', 0, 1_024);
 const labelsMax = 16;
 const labelsExpected = `expected up to ${labelsMax} labels, such as ssd,eu, each of ${nodeIdRule}`;
 
-export const labels: OptionValue<readonly string[]> = {
-  placeholder: 'LIST',
-  schema: v.pipe(
-    v.union(
-      [
-        v.pipe(
-          v.string(),
-          v.transform((text) => text.split(',').map((part) => part.trim())),
-        ),
-        v.array(v.string()),
-      ],
-      labelsExpected,
-    ),
-    v.check((list) => list.length <= labelsMax && list.every(isNodeId), labelsExpected),
-  ),
-};
+export const labels: OptionValue<readonly string[]> = listOf(labelsMax, isNodeId, labelsExpected);
+
+const originsMax = 100;
+
+export const origins: OptionValue<readonly string[]> = listOf(
+  originsMax,
+  (text) => /^https?:[^*]*$/.test(text) && URL.parse(text)?.origin === text,
+  `expected up to ${originsMax} origins as browsers send them, such as https://app.example.com: in small letters, without *, a default port or a slash at the end`,
+);
+
+/** Texts with commas between them, or an array in the file. */
+function listOf(
+  countMax: number,
+  isValid: (text: string) => boolean,
+  expected: string,
+): OptionValue<readonly string[]> {
+  const separated = v.pipe(
+    v.string(),
+    v.transform((text) => text.split(',').map((part) => part.trim())),
+  );
+  const schema = v.pipe(
+    v.union([separated, v.array(v.string())], expected),
+    v.check((list) => list.length <= countMax && list.every(isValid), expected),
+  );
+  return { placeholder: 'LIST', schema };
+}
 
 const discoveryExpected = `expected one of ${discoveryForms.join(', ')}`;
 

@@ -8,6 +8,7 @@ import { KommanderError } from '../base/errors.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import { protocolVersionMax, protocolVersionMin } from '../transport/handshake/handshake.ts';
 import { isIdList } from './discovery-option.ts';
+import { sessionMsMin } from './http-idempotency.ts';
 import {
   badOptions,
   checkOptions,
@@ -29,6 +30,7 @@ import {
   labels,
   members,
   nodeId,
+  origins,
   replicationFactor,
   secret,
   switched,
@@ -124,6 +126,11 @@ export const serveOptionTable = {
     help: 'tokens for the HTTP API, one per line: clients need one of them (or: KOMMANDER_HTTP_TOKEN)',
   },
   httpToken: { value: secret, help: 'instead of --http-token-file: one token' },
+  httpOrigins: {
+    value: origins,
+    help: 'origins of the web pages that may use the keys of the HTTP API (CORS): https://app.example.com,…',
+    otherwise: 'none',
+  },
   httpKeepAliveMs: {
     value: integer('MS', 1_000, 86_400_000),
     help: 'milliseconds that an idle connection to the HTTP API stays open',
@@ -185,6 +192,18 @@ export const serveOptionTable = {
     help: 'number of partitions that automatic merges leave',
     note: 'the same on every node',
     otherwise: `--partitions, or ${usualPartitionCount}`,
+  },
+  sessionMs: {
+    value: integer('MS', sessionMsMin, 2_147_483_647),
+    help: 'milliseconds for which an Idempotency-Key is remembered after its write',
+    note: 'the same on every node',
+    byDefault: 300_000,
+  },
+  sessionsMax: {
+    value: integer('N', 1, 1_000_000),
+    help: 'idempotency keys that a partition remembers; writes with further ones are refused',
+    note: 'the same on every node',
+    byDefault: 100_000,
   },
   tickMs: { value: integer('MS', 5, 10_000), help: 'milliseconds of a tick', byDefault: 50 },
   electionTicks: {

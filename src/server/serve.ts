@@ -69,6 +69,7 @@ export async function openServer(
   const api = await openHttpApi({
     listen: options.http,
     observer,
+    origins: options.httpOrigins,
     waitReason: () => start.waitReason,
     limits: { connectionsMax: shares.http, keepAliveTimeoutMs: options.httpKeepAliveMs },
     ...httpSecurityOf(options),
@@ -77,7 +78,7 @@ export async function openServer(
     const logger = notingWaits(observer, start);
     const { node, machines, log, removed } = await openService(options, transport, logger);
     const watches = new Watches(node, systemClock, options.watchesMax);
-    api.attach({ node, machines, watches, log: log.wal });
+    api.attach({ node, machines, watches, log: log.wal, sessionMs: options.sessionMs });
     const closing = new AbortController();
     const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
     const limits = { ...options, partitionsMin };
@@ -127,6 +128,8 @@ async function openService(
     tickMs: options.tickMs,
     electionTicks: options.electionTicks,
     checkpointBytes: options.checkpointBytes,
+    sessionMs: options.sessionMs,
+    sessionsMax: options.sessionsMax,
     snapshotsFrom: options.snapshotsFrom,
     ...(options.wal === 'memory'
       ? {}

@@ -5,7 +5,9 @@ import { crc32 } from 'node:zlib';
 import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
 import { readDemoOptions } from '../../src/server/demo/demo-options.ts';
+import { parseIdempotency } from '../../src/server/http-idempotency.ts';
 import {
+  parseConsistency,
   parseForward,
   parseIfIndex,
   parseKey,
@@ -25,12 +27,7 @@ import {
   formatTimestamp,
   parseTimestamp,
 } from '../../src/time/timestamp.ts';
-import {
-  parseChoice,
-  parseInteger,
-  parseQuery,
-  parseTarget,
-} from '../../src/transport/http/request-target.ts';
+import { parseInteger, parseQuery, parseTarget } from '../../src/transport/http/request-target.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
 
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
@@ -110,23 +107,32 @@ export const serverDecoders: readonly Decoder[] = [
       'transport/http/request-target.ts#parseInteger',
       'server/http-key-parameters.ts#parseIfIndex',
       'server/http-key-parameters.ts#parseForward',
+      'server/http-key-parameters.ts#parseConsistency',
       'transport/http/request-target.ts#parseChoice',
     ],
     form: 'text',
     samples: [
       '/v1/kv/a%2Fb?if-index=12&forward=false',
       '/v1/kv?limit=10000&prefix=%C3%BC&after=a',
-      '/v1/kv/key?consistency=local',
+      '/v1/kv/key?consistency=bounded&max-staleness-ms=50',
       '/v1/kv/?key=..%2F%F0%9F%A6%8A&forward=true',
     ].map(textSample),
     decode(bytes) {
       const { path, query } = parseTarget(textOf(bytes));
-      const names = ['if-index', 'forward', 'limit', 'prefix', 'after', 'consistency'] as const;
+      const names = [
+        'if-index',
+        'forward',
+        'limit',
+        'prefix',
+        'after',
+        'consistency',
+        'max-staleness-ms',
+      ] as const;
       const values = parseQuery(query, [...names, 'key']);
       parseIfIndex(values['if-index']);
       parseInteger('limit', values.limit, { min: 1, max: 10_000 });
       parseForward(values.forward);
-      parseChoice('consistency', values.consistency, ['linearizable', 'local']);
+      parseConsistency(values, 'local');
       if (!path.startsWith('/v1/kv/')) return;
       const captured = path.slice('/v1/kv/'.length);
       if (captured !== '') parseKey(captured);
@@ -148,6 +154,18 @@ export const serverDecoders: readonly Decoder[] = [
     decode: (bytes) => parseRevision(Buffer.from(bytes).toString('base64url'), 'one'),
     encode: (revision) => Buffer.from(formatRevision(revision, 'one'), 'base64url'),
     throws: ['INVALID_ARGUMENT', 'REVISION_GONE'],
+    bytesPerByte: 200,
+  }),
+  decoderOf({
+    name: 'http-idempotency',
+    covers: ['server/http-idempotency.ts#parseIdempotency'],
+    form: 'text',
+    samples: ['"a \\"b\\""\n7\n100', '8e03978e-40d5'].map(textSample),
+    decode(bytes) {
+      const [key, sequence, age] = textOf(bytes).split('\n');
+      parseIdempotency({ 'idempotency-key': key, 'idempotency-sequence': sequence }, age, 20_000);
+    },
+    throws: ['INVALID_ARGUMENT', 'SESSION_EXPIRED'],
     bytesPerByte: 200,
   }),
   decoderOf({

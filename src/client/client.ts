@@ -1,0 +1,32 @@
+// Puts a client together from its options. Nothing is sent before its first call, and nothing between calls.
+
+import { isKommanderError } from '../base/errors.ts';
+import type { Client, ClientOptions } from './api.ts';
+import { checkedUrls, checkedValue, checkOptions, clientRules } from './arguments.ts';
+import { getStatus, getValue, listKeys } from './reading.ts';
+import { serversAt } from './servers.ts';
+import { watchKeys } from './watching.ts';
+import { type Writer, writeOnce } from './writing.ts';
+
+/** A client of the cluster at `urls`. Keep it: it learns where the leaders are. @throws INVALID_OPTION */
+export function createClient(clientOptions: ClientOptions): Client {
+  checkOptions(clientOptions, clientRules);
+  // A server gives up after five seconds, and says why.
+  const { urls, token, fetch, timeoutMs = 30_000, attemptMs = 6_000 } = clientOptions;
+  const servers = serversAt(checkedUrls(urls));
+  const state: Writer = { servers, token, fetch, timeoutMs, attemptMs, idleSessions: [] };
+  return {
+    get: (key, options = {}) => getValue(state, key, options).catch(absence),
+    put: async (key, value, options = {}) =>
+      await writeOnce(state, { method: 'PUT', key, body: checkedValue(value) }, options),
+    delete: (key, options = {}) =>
+      writeOnce(state, { method: 'DELETE', key }, options).catch(absence),
+    list: (options = {}) => listKeys(state, options),
+    watch: (options = {}) => watchKeys(state, options),
+    status: (options = {}) => getStatus(state, options),
+  };
+}
+
+function absence(error: unknown): undefined {
+  if (!isKommanderError(error, 'KEY_NOT_FOUND')) throw error;
+}

@@ -1,0 +1,10 @@
+// `kommander/client`: the key-value store of `kommander serve`, for programs that run no node. It needs only what browsers,
+// edge runtimes and Node.js have in common.
+
+export {
+  type ErrorCode,
+  FreeKommanderError as KommanderError,
+  isKommanderError,
+} from '../base/errors.ts';
+export type * from './api.ts';
+export { createClient } from './client.ts';

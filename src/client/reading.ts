@@ -1,0 +1,90 @@
+// Reads of the client: a key, a listing, the status. They may be repeated at will.
+
+import { invalidOption } from '../base/errors.ts';
+import { fieldsIn, withText } from './answers.ts';
+import type {
+  CallOptions,
+  Found,
+  GetOptions,
+  ListedKey,
+  ListOptions,
+  ServerStatus,
+} from './api.ts';
+import { callRules, checkKey, checkOptions, getRules, listRules } from './arguments.ts';
+import { type Caller, callServers, type Request } from './calling.ts';
+import { keyPath, pageKeys, type Query, queryOf } from './paths.ts';
+
+/** @throws KEY_NOT_FOUND */
+export async function getValue(caller: Caller, key: string, options: GetOptions): Promise<Found> {
+  checkKey(key);
+  checkOptions(options, getRules);
+  const path = keyPath(key, consistencyQuery(options));
+  const needsLeader = options.consistency !== 'local' && options.consistency !== 'bounded';
+  const request: Request<Found> = {
+    method: 'GET',
+    path: () => path,
+    // A linearizable read keeps the promises of all others.
+    earlierPath: keyPath(key, {}),
+    key: needsLeader ? key : undefined,
+    take: foundIn,
+  };
+  return await callServers(caller, request, options);
+}
+
+async function foundIn(response: Response): Promise<Found | undefined> {
+  const value = new Uint8Array(await response.arrayBuffer());
+  const [partition, index, term] = ['partition', 'index', 'term'].map((name) =>
+    Number(response.headers.get(`kommander-${name}`)),
+  );
+  return partition && index && term ? { partition, index, term, ...withText(value) } : undefined;
+}
+
+interface Page {
+  readonly keys: readonly ListedKey[];
+  readonly truncated: boolean;
+}
+
+export async function* listKeys(
+  caller: Caller,
+  options: ListOptions,
+): AsyncGenerator<ListedKey, void> {
+  checkOptions(options, listRules);
+  const { prefix, consistency } = options;
+  const freshness = { ...consistencyQuery(options), consistency: consistency ?? 'linearizable' };
+  // Earlier releases list only locally.
+  const mayBeLocal = consistency === undefined || consistency === 'local';
+  let { after } = options;
+  do {
+    const selection = { prefix, after, limit: pageKeys };
+    const request: Request<Page> = {
+      method: 'GET',
+      path: () => `/v1/kv${queryOf({ ...selection, ...freshness })}`,
+      earlierPath: mayBeLocal ? `/v1/kv${queryOf(selection)}` : undefined,
+      take: jsonWith('keys'),
+    };
+    const page = await callServers(caller, request, options);
+    yield* page.keys;
+    after = page.truncated ? page.keys.at(-1)?.key : undefined;
+  } while (after !== undefined);
+}
+
+export async function getStatus(caller: Caller, options: CallOptions): Promise<ServerStatus> {
+  checkOptions(options, callRules);
+  const take = jsonWith<ServerStatus>('partitions');
+  return await callServers(caller, { method: 'GET', path: () => '/v1/status', take }, options);
+}
+
+/** @throws INVALID_OPTION */
+function consistencyQuery({ consistency, maxStalenessMs }: GetOptions): Query {
+  if ((consistency === 'bounded') !== (maxStalenessMs !== undefined))
+    throw invalidOption('maxStalenessMs', "belongs to consistency 'bounded', which requires it");
+  return { consistency, 'max-staleness-ms': maxStalenessMs };
+}
+
+/** Takes a JSON object that has this list. */
+function jsonWith<Json>(list: keyof Json & string): Request<Json>['take'] {
+  return async (response) => {
+    const fields = fieldsIn(await response.text());
+    return Array.isArray(fields[list]) ? (fields as Json) : undefined;
+  };
+}

@@ -1,0 +1,29 @@
+// Headers from which a client learns where to send its next requests: who has answered, who leads the key's partition, and
+// which keys that partition owns. They are hints: a request that follows an old one is forwarded.
+
+import type { KommanderNode } from '../index.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { AnswerHeaders } from '../transport/http/answers.ts';
+
+/** Values of `kommander-range`, until the map changes: a copy of the map for each request would cost more than the request. */
+const rangesByNode = new WeakMap<KommanderNode, Map<PartitionId, string>>();
+
+export function leaderHeaders(node: KommanderNode, key: string): AnswerHeaders {
+  const partitionId = node.partitionOf(key);
+  const leader = node.leaderOf(partitionId);
+  const range = rangesOf(node).get(partitionId);
+  return leader === undefined || range === undefined
+    ? { 'kommander-node': node.nodeId }
+    : { 'kommander-node': node.nodeId, 'kommander-leader': leader, 'kommander-range': range };
+}
+
+function rangesOf(node: KommanderNode): ReadonlyMap<PartitionId, string> {
+  const ranges = rangesByNode.get(node) ?? new Map<PartitionId, string>();
+  if (ranges.size > 0) return ranges;
+  if (!rangesByNode.has(node)) node.on('partitionsChanged', () => ranges.clear());
+  rangesByNode.set(node, ranges);
+  const { keyRouting, partitions } = node.partitionMap();
+  for (const { partitionId, range } of partitions)
+    if (range) ranges.set(partitionId, `${keyRouting} ${range.fromHash} ${range.endHash}`);
+  return ranges;
+}
