@@ -135,7 +135,7 @@ test('during an upgrade a write goes without a key, but never before or after an
       assert.equal(
         await finish(call).then(
           () => 'written',
-          ({ code }) => code,
+          (error: unknown) => (error as { code: string }).code,
         ),
         outcome,
       );

@@ -32,7 +32,9 @@ export async function* sentEvents(
   try {
     while (!signal?.aborted) {
       const reading = reader.read().finally(alarm(silenceMsMax, undefined, hangUp));
-      const { value } = await reading.catch((error) => Promise.reject(noAnswer(url, error)));
+      const { value } = await reading.catch((error: unknown) =>
+        Promise.reject(noAnswer(url, error)),
+      );
       if (value === undefined) return;
       const lines = decoder.decode(value, { stream: true }).split('\n');
       lines[0] = unfinished + lines[0];
