@@ -37,6 +37,10 @@ export class LazyMap<Key, Value> {
     this.#map = undefined;
   }
 
+  keys(): Iterable<Key> {
+    return this.#map?.keys() ?? none;
+  }
+
   values(): Iterable<Value> {
     return this.#map?.values() ?? none;
   }
@@ -65,6 +69,10 @@ export class LazySet<Value> {
 
   delete(value: Value): boolean {
     return this.#set?.delete(value) ?? false;
+  }
+
+  clear(): void {
+    this.#set?.clear();
   }
 
   [Symbol.iterator](): Iterator<Value> {

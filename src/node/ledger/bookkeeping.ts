@@ -1,5 +1,6 @@
 // How entries, splits and merges change a ledger. Nothing here looks at a clock or an option, so all replicas agree.
 
+import { LazyMap } from '../../base/lazy-collections.ts';
 import type { Hashes } from '../../cluster/hash-ranges.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampAfter } from '../../time/timestamp.ts';
@@ -139,8 +140,8 @@ export function halfOf(
     ...newLedger(),
     index: place.index,
     horizon,
-    writes: new Map(ledger.writes),
-    decided: new Map(ledger.decided),
+    writes: new LazyMap(ledger.writes),
+    decided: new LazyMap(ledger.decided),
     resultBytes,
     marks: [...ledger.marks],
   };
@@ -208,7 +209,7 @@ function dropResults(ledger: Ledger): void {
   }
 }
 
-function tableOf({ writes, decided }: Ledger, { id }: Receipt): Map<string, Receipt> {
+function tableOf({ writes, decided }: Ledger, { id }: Receipt): LazyMap<string, Receipt> {
   return id === undefined ? decided : writes;
 }
 

@@ -1,6 +1,7 @@
 // The ledger: the state that the library replicates beside a partition's state machine. It has the last write of every
 // session (dissertation 6.3) and the tickets. A partition gets one when it first needs it.
 
+import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
@@ -56,10 +57,10 @@ export interface Ledger {
   /** The last run of placeholders, inclusive. */
   placeholders: { readonly fromIndex: LogIndex; readonly throughIndex: LogIndex };
   /** By session. */
-  readonly writes: Map<string, Receipt>;
+  readonly writes: LazyMap<string, Receipt>;
   /** By ticket, oldest first. */
-  readonly decided: Map<string, Receipt>;
-  readonly open: Map<string, Ticket>;
+  readonly decided: LazyMap<string, Receipt>;
+  readonly open: LazyMap<string, Ticket>;
 
   // The rest is not replicated.
   /** Of the results in all receipts. */
@@ -68,9 +69,9 @@ export interface Ledger {
   fenceTerm: Term;
   fenceIndex: LogIndex;
   /** The sessions and tickets for which that leader has appended an entry that is not applied yet. */
-  readonly claimed: Set<string>;
+  readonly claimed: LazySet<string>;
   /** The bytes of the tickets that those entries open, by session. */
-  readonly opening: Map<string, number>;
+  readonly opening: LazyMap<string, number>;
   /** When this replica had reached which index, on its monotonic clock; oldest first, at most 6. */
   readonly marks: { readonly index: LogIndex; readonly atMs: number }[];
   /** No receipt is kept since this entry or an earlier one. */
@@ -83,14 +84,14 @@ export function newLedger(): Ledger {
     index: 0,
     horizon: 0,
     placeholders: { fromIndex: 1, throughIndex: 0 },
-    writes: new Map(),
-    decided: new Map(),
-    open: new Map(),
+    writes: new LazyMap(),
+    decided: new LazyMap(),
+    open: new LazyMap(),
     resultBytes: 0,
     fenceTerm: 0,
     fenceIndex: 0,
-    claimed: new Set(),
-    opening: new Map(),
+    claimed: new LazySet(),
+    opening: new LazyMap(),
     marks: [],
     expiredIndex: 0,
     isExpiring: false,
