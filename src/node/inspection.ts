@@ -3,6 +3,7 @@
 
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
 import { decode } from '../base/codec.ts';
+import { harmless } from '../base/shown-json.ts';
 import { mapCommandCodec, type RangeStep, rangeStepCodec } from '../cluster/map-format.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { Timestamp } from '../ports/clock.ts';
@@ -12,6 +13,7 @@ import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
 import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
 import { systemTypes } from './apply/system-types.ts';
 import { clusterIdOf, decodeGenesis, storedMap, storedRoster } from './formation/genesis-record.ts';
+import { type LedgerEntry, ledgerEntryCodec } from './ledger/entries.ts';
 import { checkRestored, decodeMetadata, decodeNumber, metaKeys } from './meta.ts';
 import { decodePayload } from './proposals/payload.ts';
 import { firstRangeState } from './ranges/state.ts';
@@ -139,6 +141,7 @@ type Content = Pick<EntryFacts, 'data' | 'neededBase'>;
 
 function contentOf(type: string, data: Uint8Array): Content {
   if (type === systemTypes.range) return stepContent(decode(rangeStepCodec, data));
+  if (type === systemTypes.ledger) return { data: ledgerText(decode(ledgerEntryCodec, data)) };
   if (type !== systemTypes.map) return { data };
   const { kind, ...fields } = decode(mapCommandCodec, data);
   const given = Object.entries(fields).filter(([, value]) => value !== undefined);
@@ -152,6 +155,23 @@ function stepContent({ kind, range, sourceId, targetId, version }: RangeStep): C
   const data = `${kind}: hashes ${range.fromHash} … ${range.endHash - 1} go from partition ${sourceId} to ${targetId}, version ${version}`;
   if (kind !== 'merge') return { data };
   return { data, neededBase: { partitionId: sourceId, rangeVersion: version } };
+}
+
+/** Bytes that are shown of each command. */
+const shownBytesMax = 256;
+
+function ledgerText(entry: LedgerEntry): string {
+  const shown = (bytes: Uint8Array): string =>
+    Buffer.from(bytes.subarray(0, shownBytesMax)).toString();
+  const commands =
+    'commands' in entry ? entry.commands.map(({ type, data }) => `${type} ${shown(data)}`) : [];
+  const rest = commands.length === 0 ? '' : `: ${commands.join(', ')}`;
+  if ('id' in entry)
+    return harmless(`${entry.kind} ${entry.id.session} #${entry.id.sequence}${rest}`);
+  if (entry.kind === 'decide') return harmless(`decide ${entry.ticket} ${entry.decision}${rest}`);
+  if (entry.kind === 'expire')
+    return `expire receipts through entry ${entry.throughIndex}, and overdue tickets`;
+  return harmless(Object.values(entry).join(' '));
 }
 
 function changeText(payload: Uint8Array): string {

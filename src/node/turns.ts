@@ -29,6 +29,11 @@ export function scheduleTurn(host: Host): void {
   });
 }
 
+/** Resolves when the input that is already waiting was handled. */
+export function nextTurn(host: Host): Promise<void> {
+  return new Promise((resolve) => host.settings.clock.defer(resolve));
+}
+
 /** Passes a message to a partition's core. */
 export function stepPartition(host: Host, partition: Partition, message: Message): void {
   guard(host, partition, () => {

@@ -47,8 +47,8 @@ export const ledgerDecoders: readonly Decoder[] = [
     ...shared,
     name: 'ledger',
     covers: ['node/ledger/ledger-format.ts#decodeLedger'],
-    samples: [encodeLedger(ledger)],
-    decode: decodeLedger,
-    encode: encodeLedger,
+    samples: [Buffer.concat([...encodeLedger(ledger)])],
+    decode: (bytes) => [...decodeLedger(bytes)].at(-1) ?? newLedger(),
+    encode: (value) => Buffer.concat([...encodeLedger(value)]),
   }),
 ];

@@ -161,7 +161,7 @@ test('a full table refuses new keys until old ones have had their time, and stil
   assert.equal(await codeOfFailure(cluster, put(cluster, 'c', retry)), 'TOO_MANY_SESSIONS');
   await cluster.run(900);
   assert.equal((await cluster.drive(put(cluster, 'c', keyed))).repeated, true);
-  await cluster.run(600);
+  await cluster.run(800);
   assert.equal((await cluster.drive(put(cluster, 'b', other))).repeated, false);
 });
 
@@ -265,4 +265,32 @@ test('options that contradict each other or are out of range are refused', async
   await assert.rejects(cluster.node('a').replicate(1, list, retry), {
     details: { argument: 'entries' },
   });
+});
+
+test('a repetition that begins within sessionMs has no second effect, however late it arrives', async () => {
+  await using cluster = await ledCluster({ sessionMs: 500 });
+  await cluster.drive(put(cluster, 'a', keyed));
+  cluster.isolate(['b']);
+  await cluster.run(450);
+  const repetition = put(cluster, 'b', keyed);
+  await cluster.run(600);
+  cluster.network.heal();
+  assert.equal(await codeOfFailure(cluster, repetition), 'SESSION_EXPIRED');
+  assert.deepEqual(textsOf(cluster, 'b'), ['x']);
+});
+
+test('a large ledger beside an own store is not stored for every few bytes of log', async () => {
+  await using cluster = await ledCluster(
+    { checkpointEntries: 2 },
+    { nodes: 1, machine: ownStores() },
+  );
+  await cluster.drive(put(cluster, 'a', { autoCommit: false }, 'x'.repeat(10_000)));
+  for (let count = 0; count < 10; count++) {
+    await cluster.run(30);
+    await cluster.drive(put(cluster, 'a', retry));
+  }
+  const made = cluster
+    .seat('a')
+    .observed.filter(({ name, fields }) => name === 'checkpoint-made' && fields.partitionId === 1);
+  assert.equal(made.length, 1);
 });

@@ -4,10 +4,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import type { WriteOptions } from '../../src/node/call-types.ts';
+import { describeEntry } from '../../src/node/inspection.ts';
+import { ledgerPayload } from '../../src/node/ledger/entries.ts';
 import { ticketLimits } from '../../src/node/ledger/judging.ts';
+import { encodePayload } from '../../src/node/proposals/payload.ts';
+import { EntryKind, proposedEntry } from '../../src/raft/types.ts';
 import { timestampAfter } from '../../src/time/timestamp.ts';
 import { textsOf, write } from '../support/backups.ts';
 import { counterCluster, keys } from '../support/counter-cluster.ts';
+import { withoutLevel } from '../support/earlier-version.ts';
 import {
   codeOfFailure,
   compactAndRestart,
@@ -65,7 +70,7 @@ test('the next leader rolls a ticket back at its deadline, and forgets it after 
   assert.deepEqual(await cluster.drive(node.tickets(1)), []);
   assert.equal(await decisionAgainst(cluster, node.commit(ticket)), 'expired');
   await cluster.drive(node.rollback(ticket));
-  await cluster.run(1_500);
+  await cluster.run(1_700);
   assert.equal(await codeOfFailure(cluster, node.commit(ticket)), 'UNKNOWN_TICKET');
   assert.deepEqual(textsOf(cluster, 'c'), []);
 });
@@ -163,4 +168,30 @@ test('a ticket can be committed before the leader has applied it', async () => {
   const commit = cluster.node('b').commit(await prepare(cluster, { idempotencyKey: 'k' }));
   cluster.time.setTimer(50, gate.resolve);
   assert.equal((await cluster.drive(commit)).repeated, false);
+});
+
+test('a member that goes back to an earlier release does not keep others from deciding a ticket', async () => {
+  await using cluster = await ledCluster();
+  await cluster.drive(cluster.node('a').setMembers({ b: 'none' }, { partitions: [1] }));
+  await cluster.run(100);
+  const ticket = await prepare(cluster);
+  await cluster.restart('c', { transport: withoutLevel(cluster.network.transport()) });
+  await cluster.run(100);
+  await cluster.drive(cluster.node('b').commit(ticket));
+  assert.deepEqual(textsOf(cluster, 'a'), ['p', 'q']);
+});
+
+test('the inspection of a log says what became of a ticket', () => {
+  const content = {
+    kind: 'decide',
+    ticket: 't1-2-3',
+    decision: 'committed',
+    isBatch: true,
+    commands: pair,
+  } as const;
+  const entry = proposedEntry(EntryKind.normal, encodePayload(ledgerPayload(content)));
+  assert.equal(
+    describeEntry({ ...entry, index: 4, term: 1 }).data,
+    'decide t1-2-3 committed: put p, put q',
+  );
 });

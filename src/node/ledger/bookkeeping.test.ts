@@ -35,11 +35,24 @@ function add(ledger: Ledger, entry: LedgerEntry, result = '7'): Ledger {
   return ledger;
 }
 
-test('above the limit, the oldest decision is forgotten', () => {
+test('above the limit, the oldest decision is forgotten, also in a merge; many receipts are stored in slices', () => {
   const ledger = newLedger();
   for (let at = 0; at <= decidedMax; at++)
     add(ledger, { kind: 'decide', ticket: `t${at}`, decision: 'rolledBack', ...noCommands });
   assert.deepEqual([ledger.decided.size, ledger.decided.has('t0')], [decidedMax, false]);
+  const target = newLedger();
+  enter(
+    target,
+    { kind: 'decide', ticket: 'young', decision: 'rolledBack', ...noCommands },
+    { place: { partitionId: 2, index: 1, term: 1, timestamp: 6 }, results: [] },
+  );
+  absorb(target, ledger, 2);
+  const pieces = [...encodeLedger(target)];
+  const decided = [...decodeLedger(Buffer.concat(pieces))].at(-1)?.decided;
+  assert.deepEqual(
+    [pieces.length, decided?.size, decided?.has('young'), decided?.has('t1')],
+    [4, decidedMax, true, false],
+  );
 });
 
 test('above their budget, large old results go, and their receipts stay', () => {
@@ -49,7 +62,7 @@ test('above their budget, large old results go, and their receipts stay', () => 
     [...ledger.writes.values()].map(({ results }) => results !== undefined),
     [true, false, false, true, true],
   );
-  assert.equal(add(ledger, { kind: 'expire', throughIndex: 5 }).resultBytes, 0);
+  assert.equal(add(ledger, { kind: 'expire', throughIndex: 5, throughStamp: 0 }).resultBytes, 0);
 });
 
 test('a merge keeps the higher sequence, and its expiry moves the horizon past both stamps', () => {
@@ -60,15 +73,19 @@ test('a merge keeps the higher sequence, and its expiry moves the horizon past b
   ] as const) {
     const ledger = add(newLedger(), own);
     absorb(ledger, add(newLedger(), taken), 8);
-    assert.equal(add(ledger, { kind: 'expire', throughIndex: 7 }).writes.get('a')?.id?.sequence, 2);
-    assert.equal(add(ledger, { kind: 'expire', throughIndex: 8 }).horizon, 90);
+    assert.equal(
+      add(ledger, { kind: 'expire', throughIndex: 7, throughStamp: 0 }).writes.get('a')?.id
+        ?.sequence,
+      2,
+    );
+    assert.equal(add(ledger, { kind: 'expire', throughIndex: 8, throughStamp: 0 }).horizon, 90);
   }
 });
 
 test('placeholders do not count as delivered before their commands, also after a snapshot', () => {
   const entries = [write('a'), { kind: 'placeholder' }, { kind: 'placeholder' }] as const;
-  const ledger = decodeLedger(
-    encodeLedger(entries.reduce((sum, entry) => add(sum, entry), newLedger())),
+  const [ledger] = decodeLedger(
+    Buffer.concat([...encodeLedger(entries.reduce((sum, entry) => add(sum, entry), newLedger()))]),
   );
   assert.equal(deliveredIndex({ ledger, applying: newApplying(3, 3) }), 1);
   assert.equal(deliveredIndex({ ledger, applying: newApplying(4, 4) }), 4);
@@ -76,7 +93,7 @@ test('placeholders do not count as delivered before their commands, also after a
 
 test('a peer cannot ask for what only a leader may append', () => {
   const entries: readonly LedgerEntry[] = [
-    { kind: 'expire', throughIndex: 9 },
+    { kind: 'expire', throughIndex: 9, throughStamp: 0 },
     { kind: 'decide', ticket: 't', decision: 'committed', isBatch: false, commands },
     { ...write('a'), commands: [] },
     { ...write('a'), commands: [{ type: '_map', data: Uint8Array.of() }] },
@@ -91,7 +108,7 @@ test('entries and ledgers keep their bytes', () => {
     [write('a'), '0100 0161010203 00 01017001ff'],
     [prepare, '0101 0162010203 01 0106 01 00 01017001ff'],
     [{ kind: 'decide', ticket: 't', decision: 'expired', ...noCommands }, '0102 0174 02 00 00'],
-    [{ kind: 'expire', throughIndex: 1 }, '0103 01'],
+    [{ kind: 'expire', throughIndex: 1, throughStamp: 0 }, '0103 01 00'],
     [{ kind: 'recallWrite', session: 'a' }, '0104 0161'],
     [{ kind: 'recallDecision', ticket: 't' }, '0105 0174'],
     [{ kind: 'placeholder' }, '0106'],
@@ -104,15 +121,19 @@ test('entries and ledgers keep their bytes', () => {
     add(ledger, entry);
   }
   const ticket = `08${Buffer.from('t1-2-5-6').toString('hex')}`;
-  const receipts = `02 01020405 02 010162010203 01${ticket} 00 00 0101000137 01030405 03 00 010174 0102 00 0101000137`;
+  const receipts = `01020405 02 010162010203 01${ticket} 00 00 0101000137 01030405 03 00 010174 0102 00 0101000137`;
   check(
-    encodeLedger(ledger),
-    `01 07 02 0707 ${receipts} 01 ${ticket} 05 8520 0106 01 02 00 01017001ff`,
+    Buffer.concat([...encodeLedger(ledger)]),
+    `01 07 02 0707 01 ${ticket} 05 8520 0106 01 02 00 01017001ff ${receipts}`,
   );
 });
 
 test('a ledger that is ahead of an entry stays as it is, and still gives its receipt', () => {
-  const ledger = add(add(newLedger(), write('a')), { kind: 'expire', throughIndex: 1 });
+  const ledger = add(add(newLedger(), write('a')), {
+    kind: 'expire',
+    throughIndex: 1,
+    throughStamp: 0,
+  });
   const place = { partitionId: 1, index: 1, term: 4, timestamp: 5 };
   assert.deepEqual(enter(ledger, write('a'), { place, results: [] })?.place, place);
   assert.deepEqual([ledger.index, ledger.writes.size], [2, 0]);

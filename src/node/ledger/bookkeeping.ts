@@ -7,11 +7,12 @@ import { timestampAfter } from '../../time/timestamp.ts';
 import {
   bytesOfCommands,
   type Decision,
+  type Expiry,
   type LedgerEntry,
   type LedgerRequest,
   type WriteId,
 } from './entries.ts';
-import { type EntryPlace, type Ledger, newLedger, type Receipt } from './state.ts';
+import { type EntryPlace, keyPrefix, type Ledger, newLedger, type Receipt } from './state.ts';
 import { ticketName } from './ticket-names.ts';
 
 /** Decisions that a ledger remembers. To forget one early is safe: a ticket that is not open cannot be decided. */
@@ -45,7 +46,7 @@ export function enter(ledger: Ledger, content: LedgerEntry, applied: Applied): R
     case 'recallDecision':
       return ledger.decided.get(content.ticket);
     case 'expire':
-      expire(changed, content.throughIndex, applied.place);
+      expire(changed, content, applied.place);
       return undefined;
     case 'placeholder':
       return undefined;
@@ -111,10 +112,13 @@ function decide(
   return receipt;
 }
 
-function expire(ledger: Ledger, throughIndex: LogIndex, place: EntryPlace): void {
+function expire(ledger: Ledger, { throughIndex, throughStamp }: Expiry, place: EntryPlace): void {
   if (throughIndex > ledger.expiredIndex) {
     for (const receipt of receiptsOf(ledger)) {
-      if (receipt.sinceIndex <= throughIndex) forget(ledger, receipt);
+      if (receipt.sinceIndex > throughIndex) continue;
+      forget(ledger, receipt);
+      if (nameOf(receipt).startsWith(keyPrefix))
+        ledger.horizon = Math.max(ledger.horizon, throughStamp);
     }
     ledger.expiredIndex = throughIndex;
   }
@@ -158,7 +162,12 @@ export function halfOf(
 export function absorb(ledger: Ledger, source: Ledger, index: LogIndex): void {
   ledger.index = index;
   ledger.horizon = Math.max(ledger.horizon, source.horizon);
-  for (const receipt of receiptsOf(source)) keep(ledger, { ...receipt, sinceIndex: index });
+  const own = [...ledger.decided.values()];
+  const taken = receiptsOf(source).map((receipt) => ({ ...receipt, sinceIndex: index }));
+  // Of too many decisions, the oldest of both must go.
+  for (const receipt of own) forget(ledger, receipt);
+  for (const receipt of [...own, ...taken].sort((a, b) => a.place.timestamp - b.place.timestamp))
+    keep(ledger, receipt);
   for (const [ticket, open] of source.open) ledger.open.set(ticket, open);
 }
 

@@ -68,6 +68,8 @@ export type LedgerRequest =
 export interface Expiry {
   readonly kind: 'expire';
   readonly throughIndex: LogIndex;
+  /** Calls with stamps up to this one may have begun while a key among them was promised to be known. */
+  readonly throughStamp: number;
 }
 
 export type LedgerEntry =
@@ -105,7 +107,7 @@ export const ledgerEntryCodec: Codec<LedgerEntry> = versioned(
       ...commands,
     },
     decide: { ticket: text, decision: choice(decisions), ...commands },
-    expire: { throughIndex: whole },
+    expire: { throughIndex: whole, throughStamp: whole },
     recallWrite: { session: text },
     recallDecision: { ticket: text },
     placeholder: {},

@@ -2,18 +2,22 @@
 // monotonic clock, from when this replica had them: a wall clock that jumps, or a restart, never shortens it.
 
 import { isKommanderError } from '../../base/errors.ts';
-import type { LogIndex } from '../../raft/types.ts';
 import { limitsOf } from '../arguments.ts';
 import { type Host, isLeading, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { askHere } from './asking.ts';
-import { ledgerPayload } from './entries.ts';
+import { type Expiry, ledgerPayload } from './entries.ts';
 import type { Ledger } from './state.ts';
 
 /** Ticks between two looks. */
 const reviewTicks = 4;
-/** Marks per `sessionMs`. A receipt outlives that time by at most the distance of two. */
-const marksPerSession = 4;
+/** Marks per `sessionMs`. */
+const marksPerSession = 12;
+
+/** How long a call may take without the risk that its receipt is forgotten meanwhile. */
+export function graceMs({ settings }: Host): number {
+  return settings.sessionMs / 4;
+}
 
 /** Called at every tick. */
 export function tickLedgers(host: Host): void {
@@ -33,38 +37,33 @@ function isEmpty({ writes, decided, open }: Ledger): boolean {
 }
 
 function review(host: Host, partition: Partition, ledger: Ledger): void {
-  const throughIndex = agedIndex(host, ledger);
+  const expiry = dueExpiry(host, ledger);
   if (ledger.isExpiring || !isLeading(host, partition)) return;
   const now = host.hybridClock.now();
   const hasAged =
-    throughIndex > ledger.expiredIndex && ledger.writes.size + ledger.decided.size > 0;
+    expiry.throughIndex > ledger.expiredIndex && ledger.writes.size + ledger.decided.size > 0;
   if (!hasAged && ![...ledger.open.values()].some(({ deadline }) => deadline <= now)) return;
   ledger.isExpiring = true;
-  void proposeExpiry(host, partition, throughIndex).then(() => {
+  void proposeExpiry(host, partition, expiry).then(() => {
     ledger.isExpiring = false;
   });
 }
 
-/** The last index that this replica had reached `sessionMs` ago, or 0. */
-function agedIndex(host: Host, { marks, index }: Ledger): LogIndex {
+/** Forgets what was `sessionMs` old when the grace began. */
+function dueExpiry(host: Host, { marks, index }: Ledger): Expiry {
   const { sessionMs } = host.settings;
   const atMs = nowMs(host);
   const last = marks.at(-1);
   if (last === undefined || atMs - last.atMs >= sessionMs / marksPerSession)
-    marks.push({ index, atMs });
-  const agedAt = marks.findLastIndex((mark) => atMs - mark.atMs >= sessionMs);
-  const aged = marks[agedAt]?.index ?? 0;
-  if (agedAt > 0) marks.splice(0, agedAt);
-  return aged;
+    marks.push({ index, stamp: host.hybridClock.now(), atMs });
+  const grace = marks.findLast((mark) => atMs - mark.atMs >= graceMs(host));
+  const aged = grace && marks.findLast((mark) => grace.atMs - mark.atMs >= sessionMs);
+  if (aged !== undefined) marks.splice(0, marks.indexOf(aged));
+  return { kind: 'expire', throughIndex: aged?.index ?? 0, throughStamp: grace?.stamp ?? 0 };
 }
 
 /** Never rejects: the next look tries again. */
-async function proposeExpiry(
-  host: Host,
-  partition: Partition,
-  throughIndex: LogIndex,
-): Promise<void> {
-  const request = { kind: 'expire', throughIndex } as const;
+async function proposeExpiry(host: Host, partition: Partition, request: Expiry): Promise<void> {
   try {
     await askHere(host, partition, {
       request,

@@ -44,10 +44,9 @@ export function unknownTicket(ticket: string): KommanderError {
 
 const explanations: Readonly<Record<Decision, string>> = {
   committed: 'was committed; undo its entries by another write',
-  rolledBack: 'was rolled back; replicate its entries again if they are still wanted',
-  expired:
-    'was rolled back at its deadline; replicate its entries again, perhaps with a longer ticketMs',
-  split: 'was rolled back by a split of its partition; replicate its entries again, with a key',
+  rolledBack: 'was rolled back; open a new one if its entries are still wanted',
+  expired: 'was rolled back at its deadline; open a new one, perhaps with a longer ticketMs',
+  split: 'was rolled back by a split of its partition; open a new one, with a key',
 };
 
 export function ticketDecided(ticket: string, decision: Decision): KommanderError {

@@ -1,10 +1,9 @@
 // A ledger as bytes: the part `ledger` of a snapshot (docs/internals/ledger.md, "Formats").
 
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import {
   type Codec,
   choice,
-  decode,
-  encode,
   flag,
   list,
   optional,
@@ -18,8 +17,8 @@ import { keep, receiptsOf } from './bookkeeping.ts';
 import { commandsCodec, commandsMax, decisions, writeIdCodec } from './entries.ts';
 import { type EntryPlace, type Ledger, newLedger, type Receipt, type Ticket } from './state.ts';
 
-interface StoredLedger extends Pick<Ledger, 'index' | 'horizon' | 'placeholders'> {
-  readonly receipts: readonly Receipt[];
+/** The receipts follow it, up to the end of the part. */
+interface Head extends Pick<Ledger, 'index' | 'horizon' | 'placeholders'> {
   readonly tickets: readonly Ticket[];
 }
 
@@ -47,30 +46,45 @@ const ticketCodec = record<Ticket>({
   commands: commandsCodec,
 });
 
-const ledgerCodec = versioned(
+const headCodec = versioned(
   1,
-  record<StoredLedger>({
+  record<Head>({
     index: whole,
     horizon: whole,
     placeholders: record<Ledger['placeholders']>({ fromIndex: whole, throughIndex: whole }),
-    receipts: list(receiptCodec, tableSizeMax),
     tickets: list(ticketCodec, tableSizeMax),
   }),
 );
 
-export function encodeLedger(ledger: Ledger): Uint8Array {
-  return encode(ledgerCodec, {
-    ...ledger,
-    receipts: receiptsOf(ledger),
-    tickets: [...ledger.open.values()],
-  });
+/** Receipts that are encoded or decoded before the node may answer its peers again. */
+const sliceReceiptsMax = 4_096;
+
+/** The ledger as it is now, in pieces that are encoded when they are asked for. */
+export function encodeLedger(ledger: Ledger): Iterable<Uint8Array> {
+  const head = { ...ledger, tickets: [...ledger.open.values()] };
+  const receipts = receiptsOf(ledger);
+  return {
+    *[Symbol.iterator]() {
+      const writer = new ByteWriter();
+      headCodec.write(writer, head);
+      for (const [at, receipt] of receipts.entries()) {
+        if (at > 0 && at % sliceReceiptsMax === 0) yield writer.finish();
+        receiptCodec.write(writer, receipt);
+      }
+      yield writer.finish();
+    },
+  };
 }
 
-/** Open tickets keep views of `bytes`. @throws MalformedBytesError */
-export function decodeLedger(bytes: Uint8Array): Ledger {
-  const { receipts, tickets, ...rest } = decode(ledgerCodec, bytes);
+/** Yields the growing ledger after each slice. Open tickets keep views of `bytes`. @throws MalformedBytesError */
+export function* decodeLedger(bytes: Uint8Array): Generator<Ledger, void> {
+  const reader = new ByteReader(bytes);
+  const { tickets, ...rest } = headCodec.read(reader);
   const ledger = { ...newLedger(), ...rest };
-  for (const receipt of receipts) keep(ledger, receipt);
   for (const open of tickets) ledger.open.set(open.ticket, open);
-  return ledger;
+  for (let count = 1; reader.remaining > 0; count++) {
+    keep(ledger, receiptCodec.read(reader));
+    if (count % sliceReceiptsMax === 0) yield ledger;
+  }
+  yield ledger;
 }

@@ -11,6 +11,7 @@ import { packResult } from '../results.ts';
 import { ledgerPart, partOf, type SnapshotDescriptor } from '../snapshots/snapshot-descriptor.ts';
 import { storedData } from '../snapshots/snapshot-stream.ts';
 import { damagedBase } from '../snapshots/stored-snapshots.ts';
+import { nextTurn } from '../turns.ts';
 import { absorb, enter, halfOf } from './bookkeeping.ts';
 import type { LedgerEntry } from './entries.ts';
 import { ledgerOf, releaseClaim } from './judging.ts';
@@ -55,7 +56,7 @@ function placeOf({ id }: Partition, entry: Entry): EntryPlace {
 }
 
 /** The part of a snapshot, if one is needed. */
-export function ledgerBytes(ledger: Ledger | undefined): Uint8Array | undefined {
+export function ledgerBytes(ledger: Ledger | undefined): Iterable<Uint8Array> | undefined {
   return isInUse(ledger) ? encodeLedger(ledger) : undefined;
 }
 
@@ -101,11 +102,15 @@ async function storedLedger(
   const { name, ...metadata } = descriptor.stored;
   try {
     const reader = await host.wal.snapshots.open(name, metadata);
-    return decodeLedger(
-      await storedData(reader, part)
-        .bytes()
-        .finally(() => reader.close()),
-    );
+    const bytes = await storedData(reader, part)
+      .bytes()
+      .finally(() => reader.close());
+    let ledger: Ledger | undefined;
+    for (const grown of decodeLedger(bytes)) {
+      if (ledger !== undefined) await nextTurn(host);
+      ledger = grown;
+    }
+    return ledger;
   } catch (cause) {
     if (!(cause instanceof MalformedBytesError)) throw damagedBase(partitionId, index, cause);
     throw new KommanderError(

@@ -4,7 +4,7 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import { partitionOfHash } from '../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkOpen } from '../arguments.ts';
-import { checkClusterLevel, outdatedMember } from '../features.ts';
+import { checkClusterLevel, outdatedMember, ownLevel, peerLevel } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
@@ -61,6 +61,7 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
     const { version } = host.map;
     try {
       const partition = readyPartition(host, to);
+      if (request.kind !== 'decide') checkUnderstood(host, partition);
       const rangeVersion =
         to.hash === undefined ? errand.rangeVersion : routedVersion(host, partition.id);
       const ask = !mayForward || isServedHere(host, partition) ? askHere : askThere;
@@ -87,7 +88,7 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
   }
 }
 
-/** @throws NODE_CLOSED, UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER, UPGRADE_NEEDED */
+/** @throws NODE_CLOSED, UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER */
 function readyPartition(host: Host, { partitionId, hash }: Destination): Partition {
   checkOpen(host);
   const { ranges, entries, mergedIds } = host.map;
@@ -95,8 +96,13 @@ function readyPartition(host: Host, { partitionId, hash }: Destination): Partiti
   if (!entries.has(id) && mergedIds.includes(id)) throw partitionMoved(id);
   const partition = partitionOf(host, id);
   if (host.state === 'forming') throw noLeader(partition);
-  if (!isInUse(partition.ledger)) checkClusterLevel(host);
   return partition;
+}
+
+/** A leader of this release checks for itself; an earlier one could not say what is wrong. @throws UPGRADE_NEEDED */
+function checkUnderstood(host: Host, { ledger, leadership: { found } }: Partition): void {
+  if (!isInUse(ledger) && (found === undefined || peerLevel(host, found) < ownLevel))
+    checkClusterLevel(host);
 }
 
 function mayRepeat(

@@ -11,6 +11,7 @@ import { dropped } from '../proposals/proposal-errors.ts';
 import { routedVersion } from '../ranges/fence.ts';
 import type { RoutedCommit } from '../routing/api.ts';
 import { commandsCodec, type LedgerRequest, type WriteId } from './entries.ts';
+import { graceMs } from './expiry.ts';
 import { keyReused, sessionExpired } from './ledger-errors.ts';
 import { commitOf, type Destination, insist } from './retrying.ts';
 import { keyPrefix, type OwnSession } from './state.ts';
@@ -57,6 +58,7 @@ async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise
   const work = host.ledgerWork;
   const rangeVersion = routedVersion(host, to.partitionId);
   const errand = { to, rangeVersion, mayForward: write.mayForward, limits: write };
+  const begunMs = nowMs(host);
   for (;;) {
     const request = stampedRequest(host, session, routed);
     const answer = await insist(host, request, errand);
@@ -68,7 +70,11 @@ async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise
     }
     if ((receipt?.id?.sequence ?? 0) > session.sequence)
       throw sessionExpired(partitionId, 'its key was used with a higher sequence');
-    if (answer.wasUncertain) throw sessionExpired(partitionId, 'it began more than sessionMs ago');
+    // An earlier call with this key may have been forgotten while this one was under way.
+    const isLate =
+      write.once?.idempotencyKey !== undefined && nowMs(host) - begunMs >= graceMs(host);
+    if (answer.wasUncertain || isLate)
+      throw sessionExpired(partitionId, 'the call took too long for sessionMs');
     // The stamp was below the horizon, but no attempt can have had an effect: the write may begin anew.
     work.lastStamp = Math.max(work.lastStamp, horizon);
     if (nowMs(host) >= write.deadlineMs) throw dropped(answer.partition);

@@ -52,7 +52,7 @@ export interface Outcome {
 export interface Ledger {
   /** The last entry that it includes; 0 if there was none. After a start, it may be ahead of a machine with its own store. */
   index: LogIndex;
-  /** The highest stamp of a forgotten write. A write without a receipt is certainly new only if its stamp is above. */
+  /** Not below the stamp of any forgotten write. A write without a receipt is certainly new only if its stamp is above. */
   horizon: number;
   /** The last run of placeholders, inclusive. */
   placeholders: { readonly fromIndex: LogIndex; readonly throughIndex: LogIndex };
@@ -72,8 +72,8 @@ export interface Ledger {
   readonly claimed: LazySet<string>;
   /** The bytes of the tickets that those entries open, by session. */
   readonly opening: LazyMap<string, number>;
-  /** When this replica had reached which index, on its monotonic clock; oldest first, at most 6. */
-  readonly marks: { readonly index: LogIndex; readonly atMs: number }[];
+  /** When this replica had reached which index, on its monotonic clock; oldest first, at most 20. */
+  readonly marks: { readonly index: LogIndex; readonly stamp: Timestamp; readonly atMs: number }[];
   /** No receipt is kept since this entry or an earlier one. */
   expiredIndex: LogIndex;
   isExpiring: boolean;

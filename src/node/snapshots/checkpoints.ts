@@ -40,9 +40,9 @@ function isDue(host: Host, partition: Partition): boolean {
     (checkpointEntries > 0 && entries >= checkpointEntries) ||
     (checkpointBytes > 0 && bytes >= checkpointBytes);
   // Write at most one byte of snapshot per byte of log: a large state gets fewer checkpoints.
-  return (
-    isLong && bytes >= (descriptorOf(partition.snapshots.latest?.data)?.stored?.byteLength ?? 0)
-  );
+  if (!isLong) return false;
+  const last = descriptorOf(partition.snapshots.latest?.data) ?? partition.storage.durableBase;
+  return bytes >= (last?.stored?.byteLength ?? 0);
 }
 
 /**

@@ -1,6 +1,7 @@
 // Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
 
 import type { Host } from '../host.ts';
+import { nextTurn } from '../turns.ts';
 import {
   ledgerPart,
   machinePart,
@@ -15,7 +16,7 @@ const writesMax = 4;
 
 /** What a snapshot is made of. */
 export interface SnapshotSource {
-  readonly ledger: Uint8Array | undefined;
+  readonly ledger: Iterable<Uint8Array> | undefined;
   readonly stream: StateStream | undefined;
 }
 
@@ -37,8 +38,11 @@ export async function writeState(
   try {
     const parts: SnapshotPart[] = [];
     if (ledger !== undefined) {
-      await writer.append(ledger);
-      parts.push({ name: ledgerPart, byteLength: ledger.byteLength });
+      for (const piece of ledger) {
+        if (writer.byteLength > 0) await nextTurn(host);
+        await writer.append(piece);
+      }
+      parts.push({ name: ledgerPart, byteLength: writer.byteLength });
     }
     const byteLength = stream === undefined ? 0 : await appendAll(writer, stream, isOver);
     if (byteLength !== undefined) {

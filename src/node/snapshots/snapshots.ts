@@ -170,7 +170,8 @@ export async function store(
   place: Place,
   source: SnapshotSource & { readonly use: (snapshot: Snapshot) => void },
 ): Promise<KommanderError | undefined> {
-  await takeSlot(host);
+  // A ledger alone is small, and entries wait for it: it does not queue behind large states.
+  if (source.stream !== undefined) await takeSlot(host);
   try {
     const data = await write(host, partition, place, source);
     if (data === undefined) return undefined;
@@ -185,8 +186,10 @@ export async function store(
     host.observe({ level: 'error', name: 'snapshot-not-stored', fields });
     return error;
   } finally {
-    leaveSlot(host);
-    if (source.stream !== undefined) await closeStateStream(source.stream);
+    if (source.stream !== undefined) {
+      leaveSlot(host);
+      await closeStateStream(source.stream);
+    }
   }
 }
 
