@@ -68,4 +68,4 @@ export async function readmeProgram(): Promise<string> {
 
 /** What it prints. */
 export const readmeOutput =
-  /^(?:entry \d+ is on a quorum of disks; the total is (?:14|28|42)\n){3}$/;
+  /^(?:the addition is on a quorum of disks; the total is (?:14|28|42)\n){3}$/;
