@@ -41,6 +41,7 @@ test('help names every command, and a command’s help every option', async () =
       'get',
       'delete',
       'list',
+      'watch',
       'transfer',
       'members',
       'replay',

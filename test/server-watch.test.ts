@@ -6,6 +6,7 @@ import { openServer } from '../src/server/serve.ts';
 import type { ServeOptions } from '../src/server/serve-options.ts';
 import { assertError } from './server-http-support.ts';
 import { eventually, serveOptions } from './server-support.ts';
+import { runCommand } from './support/command-line.ts';
 import { freePorts } from './support/ports.ts';
 import { eventsIn, type SeenEvent } from './support/watch-cluster.ts';
 
@@ -98,4 +99,26 @@ test('a reader that hangs up makes room for another', async (t) => {
   await assertError(await watch(), 429, 'QUEUE_FULL');
   await take(first, 1);
   await eventually('there is room', async () => (await watch()).ok);
+});
+
+test('the command prints lines of JSON and continues from a revision; a watch needs the token', async (t) => {
+  const token = 'a-token-for-this-test-of-watches-only';
+  const { url, watch } = await open(t, { httpToken: token });
+  await assertError(await watch(), 401, 'NOT_AUTHENTICATED');
+  const run = (...words: string[]) =>
+    runCommand([...words, '--http', url], { KOMMANDER_HTTP_TOKEN: token });
+  const lastOf = async (...words: string[]) => {
+    const { stdout, stderr } = await run('watch', 'a/', '--count', '1', ...words);
+    assert.equal(stderr, '');
+    return JSON.parse(stdout.split('\n').at(-2) ?? '');
+  };
+  await run('put', 'other', '');
+  const { index } = JSON.parse((await run('put', 'a/1', 'one')).stdout);
+  assert.deepEqual(await lastOf('--list'), { type: 'put', key: 'a/1', index, value: 'one' });
+  await run('delete', 'a/1');
+  const { revision } = await lastOf('--from', '0');
+  assert.equal((await lastOf('--from', revision)).type, 'delete');
+  assert.match((await run('watch', '--from', '7')).stderr, /a revision is the id of an event/);
+  assert.match((await run('watch', '--count', '0')).stderr, /--count/);
+  assert.match((await runCommand(['watch', '--http', url])).stderr, /--token-file/);
 });

@@ -17,6 +17,7 @@ import { addPartitionsCommands } from './partitions-commands.ts';
 import { addReplay } from './replay.ts';
 import { configOption, readServeOptions, serveOptionTable } from './serve-options.ts';
 import { addWalCommands } from './wal-commands.ts';
+import { addWatchCommand } from './watch/command.ts';
 
 const exitCodes = { done: 0, failed: 1, usage: 2, removed: 3 } as const;
 
@@ -46,6 +47,7 @@ function buildProgram(entryFile: string): Command {
   addServe(program);
   addDemo(program, entryFile);
   addKeyCommands(program);
+  addWatchCommand(program);
   addClientCommands(program);
   addMembersCommands(program);
   addPartitionsCommands(program);
