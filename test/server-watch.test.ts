@@ -22,7 +22,7 @@ async function open(t: TestContext, changes: Partial<ServeOptions> = {}) {
     server,
     url,
     watch: (query = '', init: RequestInit = {}) => fetch(`${url}/v1/watch${query}`, init),
-    async put(key: string, body: string | Uint8Array<ArrayBuffer>) {
+    put: async (key: string, body: string | Uint8Array<ArrayBuffer>) => {
       const response = await fetch(`${url}/v1/kv/${encodeURIComponent(key)}`, {
         method: 'PUT',
         body,
@@ -58,8 +58,8 @@ test('keys and values arrive unchanged, whatever they contain, until the server 
     { name: 'put', key: 'a', index: await put('a', '\0'), valueBase64: 'AA==' },
   ];
   assert.deepEqual(
-    (await take(response, 5)).map(({ id: _, ...rest }) => rest),
-    wanted,
+    (await take(response, 5)).map((event) => ({ ...event, id: '' })),
+    wanted.map((event) => ({ ...event, id: '' })),
   );
   const last = await watch();
   await server.close();
@@ -110,10 +110,10 @@ test('the command prints lines of JSON and continues from a revision; a watch ne
   const lastOf = async (...words: string[]) => {
     const { stdout, stderr } = await run('watch', 'a/', '--count', '1', ...words);
     assert.equal(stderr, '');
-    return JSON.parse(stdout.split('\n').at(-2) ?? '');
+    return JSON.parse(stdout.split('\n').at(-2) ?? '') as { type: string; revision: string };
   };
   await run('put', 'other', '');
-  const { index } = JSON.parse((await run('put', 'a/1', 'one')).stdout);
+  const { index } = JSON.parse((await run('put', 'a/1', 'one')).stdout) as { index: number };
   assert.deepEqual(await lastOf('--list'), { type: 'put', key: 'a/1', index, value: 'one' });
   await run('delete', 'a/1');
   const { revision } = await lastOf('--from', '0');

@@ -112,7 +112,7 @@ export interface HttpReply {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   /** Throws when the connection is lost before its end. */
-  readonly body: AsyncIterable<Uint8Array> & IncomingMessage;
+  readonly body: AsyncIterable<Uint8Array>;
 }
 
 /**

@@ -1,12 +1,12 @@
 // Watches of the key-value store in virtual time: every change once, whatever happens to partitions, replicas and readers.
 
-import { linksMax } from '../../src/server/watch/history.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { KommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { evenRanges, hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { KeyValueMachine } from '../../src/server/key-value.ts';
+import { linksMax } from '../../src/server/watch/history.ts';
 import { pageBytes } from '../../src/server/watch/queries.ts';
 import { formatRevision } from '../../src/server/watch/revision.ts';
 import { patienceMs } from '../../src/server/watch/source.ts';

@@ -88,7 +88,7 @@ export async function watchCluster(
       };
       const reader: Reader = {
         events,
-        step: async () => take((await base.drive(stream.next())).value),
+        step: async () => take((await base.drive(stream.next())).value as Uint8Array),
         flow() {
           void (async () => {
             for await (const piece of stream) take(piece);
@@ -116,7 +116,7 @@ export function eventsIn(stream: string): SeenEvent[] {
       const [, name, json = '', id] =
         /^event: (\w+)\ndata: (.*)(?:\nid: ([\w-]+))?$/.exec(block) ?? [];
       assert.ok(name, block);
-      return { name, id, ...JSON.parse(json) };
+      return { name, id, ...(JSON.parse(json) as object) };
     });
 }
 

@@ -27,7 +27,7 @@ export const feedLimits = {
   pageEntriesMax: 1_024,
   /** A larger entry is a page of its own. */
   pageBytesMax: 262_144,
-  /** Election timeouts that a request waits for an entry. The next one notices if the replica has lost its leader. */
+  /** Election timeouts after which a waiting feed notices that its replica has lost the leader. */
   waitElections: 4,
   /** Election timeouts after the last request for which the log of a merged partition stays. */
   keptElections: 60,
@@ -44,6 +44,12 @@ export type PageAnswer =
   | { readonly kind: 'page'; readonly entries: readonly Entry[] }
   /** This node lacks the entry and does not expect it. `firstIndex`: where its log begins, if it has one. */
   | { readonly kind: 'missing'; readonly firstIndex: LogIndex | undefined };
+
+interface Waiting {
+  readonly signal: AbortSignal | undefined;
+  /** Waits on for as long as the replica has a leader, which keeps idle feeds cheap. A peer must get its answer in time. */
+  readonly isPatient: boolean;
+}
 
 const entryKind = choice([EntryKind.normal, EntryKind.confChange]);
 const entryCodec: Codec<Entry> = {
@@ -68,14 +74,14 @@ export const pageTopic: Topic<PageRequest, PageAnswer> = {
     missing: { firstIndex: optional(whole) },
   }),
   isReadOnly: true,
-  answer: (host, request) => servePage(host, request, undefined),
+  answer: (host, request) => servePage(host, request, { signal: undefined, isPatient: false }),
 };
 
 /** @throws QUEUE_FULL, ABORTED, NODE_CLOSED, WAL_CORRUPT */
 export async function servePage(
   host: Host,
   { partitionId, fromIndex, waitMs }: PageRequest,
-  signal: AbortSignal | undefined,
+  waiting: Waiting,
 ): Promise<PageAnswer> {
   checkOpen(host);
   const partition = withLog(host, partitionId);
@@ -85,7 +91,7 @@ export async function servePage(
   if (fromIndex <= log.compactedIndex) return missing;
   if (fromIndex > partition.applying.lastApplied) {
     if (partition.stopped !== undefined || !isLed(host, partition)) return missing;
-    await untilApplied(host, partition, { waitMs, signal });
+    await untilApplied(host, partition, { ...waiting, waitMs });
   }
   feedingOf(host, partition);
   return { kind: 'page', entries: await appliedEntries(host, partition, fromIndex) };
@@ -105,7 +111,7 @@ export function withLog(host: Host, partitionId: PartitionId): Partition | undef
 export async function untilApplied(
   host: Host,
   partition: Partition,
-  { waitMs, signal }: { readonly waitMs: number; readonly signal: AbortSignal | undefined },
+  { waitMs, signal, isPatient }: Waiting & { readonly waitMs: number },
 ): Promise<void> {
   const { clock, queuedEntriesMax } = host.settings;
   const { sleepers } = feedingOf(host, partition);
@@ -116,7 +122,11 @@ export async function untilApplied(
     );
   }
   let wake = (): void => {};
-  const timer = clock.setTimer(waitMs, () => wake());
+  const look = (): void => {
+    if (isPatient && isLed(host, partition)) timer = clock.setTimer(waitMs, look);
+    else wake();
+  };
+  let timer = clock.setTimer(waitMs, look);
   try {
     await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
       wake = () => wait.succeed();

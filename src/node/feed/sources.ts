@@ -41,7 +41,7 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
   const request = { partitionId, fromIndex, waitMs: feedLimits.waitElections * electionMs };
   for (let attempt = 0; ; attempt++) {
     checkPartition(host, partitionId);
-    const own = await servePage(host, request, signal);
+    const own = await servePage(host, request, { signal, isPatient: true });
     if (own.kind === 'page') {
       cursor.peer = undefined;
       return own.entries;
@@ -55,7 +55,7 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
     const partition = withLog(host, partitionId);
     if (partition === undefined) await backOff(host, { signal, deadlineMs }, attempt);
     else if (!isServed(partition, fromIndex))
-      await untilApplied(host, partition, { waitMs, signal });
+      await untilApplied(host, partition, { waitMs, signal, isPatient: false });
   }
 }
 

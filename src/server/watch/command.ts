@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { Readable } from 'node:stream';
 import type { Command } from 'commander';
-import { must } from '../../base/assert.ts';
+import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { harmless } from '../../base/shown-json.ts';
 import { type ClientOptions, createClient, type WatchEvent } from '../../client/index.ts';
@@ -68,6 +68,7 @@ function fetchWith(credentials: Credentials): ClientOptions['fetch'] {
     const signal = must(init.signal ?? undefined, 'the client limits every request');
     const reply = await send(url, { method: init.method, body, signal, credentials });
     const headers = { 'content-type': reply.headers['content-type'] ?? '' };
+    assert(reply.body instanceof Readable, 'a body is a stream');
     // Cancelling this stream closes the connection even while a read is waiting.
     const stream = Readable.toWeb(reply.body, {
       strategy: { highWaterMark: 1 },

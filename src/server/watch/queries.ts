@@ -19,7 +19,7 @@ export const watchFormat = 3;
 /** An answer ends with the change that reaches this size. */
 export const pageBytes = 131_072;
 /** About the memory of a change besides its key and value. */
-export const changeOverheadBytes = 256;
+const changeOverheadBytes = 256;
 export const pageChangesMax: number = pageBytes / changeOverheadBytes;
 
 /** A write that took effect. */

@@ -1,10 +1,10 @@
 // The open watches of a server: their number, their keep-alives and their end. Without a watch, nothing runs.
 
-import { linksMax } from './history.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { KommanderNode } from '../../index.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import { failureEvent, markEvent } from './events.ts';
+import { linksMax } from './history.ts';
 import { firstRevision, parseRevision, revisionGone } from './revision.ts';
 import { ChangeSource } from './source.ts';
 import { addRange, checkKept, eventsOf, idOf, skipToPresent, type Watcher } from './watcher.ts';
