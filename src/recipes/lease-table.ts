@@ -2,8 +2,8 @@
 // `leaseMs` on its monotonic clock, and the entry does nothing if another renewal came first. No wall clock is read, so
 // none can end a lease early or late. The holder's side is `lease.ts`.
 
-import * as v from 'valibot';
-import { type Link, send } from './link.ts';
+import type * as v from 'valibot';
+import { ignoreFailure, type Link, send } from './link.ts';
 import { aName, aNumber, type Operation, type Operations, operation } from './operation.ts';
 import { limits, type State, type StoredLease, stateFull } from './state.ts';
 
@@ -16,9 +16,6 @@ export const aLeaseRequest: {
   nodeId: aName,
   leaseMs: aNumber(100, 86_400_000),
 };
-
-/** Leases that one entry ends. */
-const expiriesMax = 1_000;
 
 /** Returns the token of the new lease. Must come before any other change of a command. @throws STATE_FULL */
 export function addLease(state: State, lease: Omit<StoredLease, 'renewalCount'>): number {
@@ -48,18 +45,13 @@ export const release: Operation<{ token: number }, void> = operation(
 
 const expire = operation(
   'lease.expire',
-  { seen: v.array(v.tuple([aNumber(), aNumber()])) },
-  (state, { seen }) => {
-    for (const [token, renewalCount] of seen)
-      if (isUnrenewed(state, token, renewalCount)) endLease(state, token);
+  { token: aNumber(), renewalCount: aNumber() },
+  (state, { token, renewalCount }) => {
+    if (state.leases.get(token)?.renewalCount === renewalCount) endLease(state, token);
   },
 );
 
 export const leaseOperations: Operations = { commands: [renew, release, expire], queries: [] };
-
-function isUnrenewed(state: State, token: number, renewalCount: number): boolean {
-  return state.leases.get(token)?.renewalCount === renewalCount;
-}
 
 /** A lock passes to the next in its line. An item goes to the end of its queue, where it holds up no other. */
 function endLease(state: State, token: number): void {
@@ -87,15 +79,16 @@ export async function expireLeases(
   link: Link,
   seenAtMs: WeakMap<StoredLease, number>,
 ): Promise<void> {
-  const seen: [token: number, renewalCount: number][] = [];
+  const due: { token: number; renewalCount: number }[] = [];
   const collect = (state: State): void => {
     const nowMs = link.clock.monotonicMs();
     for (const [token, lease] of state.leases) {
       const sinceMs = seenAtMs.get(lease);
       if (sinceMs === undefined) seenAtMs.set(lease, nowMs);
-      else if (nowMs - sinceMs >= lease.leaseMs) seen.push([token, lease.renewalCount]);
+      else if (nowMs - sinceMs >= lease.leaseMs)
+        due.push({ token, renewalCount: lease.renewalCount });
     }
   };
   await link.partition.read(collect, { consistency: 'local' });
-  if (seen.length > 0) await send(link, expire, { seen: seen.slice(0, expiriesMax) });
+  await Promise.all(due.map((seen) => send(link, expire, seen).catch(ignoreFailure)));
 }

@@ -28,9 +28,12 @@ export interface Link {
   /** The calls that wait, by what they wait for, in their order. Only the first of a line looks at the state. */
   readonly lines: Map<string | symbol, Set<Waiter>>;
   waiterCount: number;
+  /** Writes that have no answer yet. */
+  writeCount: number;
 }
 
 export interface Waiter {
+  readonly line: string | symbol;
   /** Something has happened since it last looked. */
   isDue: boolean;
   /** Ends its pause, if it has one. */
@@ -40,6 +43,9 @@ export interface Waiter {
 /** Milliseconds between two looks at the state while nothing is known to have changed. */
 export const pollMs = 100;
 
+/** Work that ends after the recipes were closed may still say so. */
+const endingKinds: ReadonlySet<string> = new Set(['lease.release', 'queue.finish']);
+
 /** Writes a command, and resolves with its result. */
 export async function send<Fields, Result>(
   link: Link,
@@ -48,11 +54,14 @@ export async function send<Fields, Result>(
   options?: RecipeWriteOptions,
 ): Promise<Result> {
   check(fields);
-  link.closed.throwIfAborted();
-  return (await link.partition.replicate(
-    { kind, ...fields },
-    { ...options, retry: true },
-  )) as Result;
+  if (!endingKinds.has(kind)) link.closed.throwIfAborted();
+  link.writeCount += 1;
+  try {
+    const result = await link.partition.replicate({ kind, ...fields }, { ...options, retry: true });
+    return result as Result;
+  } finally {
+    link.writeCount -= 1;
+  }
 }
 
 /** Resolves with the answer to a query. */
@@ -67,15 +76,30 @@ export async function ask<Fields, Result>(
   return (await link.partition.query('run', { kind, ...fields }, options)) as Result;
 }
 
+/** A signal itself takes time for each listener that it already has, and warns of more than ten. */
+const listenersOf = new WeakMap<AbortSignal, Set<() => void>>();
+
 /** Calls `listener` when `signal` is aborted, at once if it is already. Returns the function that stops listening. */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
   if (signal?.aborted) listener();
-  else signal?.addEventListener('abort', listener, { once: true });
-  return () => signal?.removeEventListener('abort', listener);
+  if (signal === undefined || signal.aborted) return () => {};
+  const listeners = listenersOf.get(signal) ?? new Set();
+  if (!listenersOf.has(signal)) {
+    listenersOf.set(signal, listeners);
+    signal.addEventListener(
+      'abort',
+      () => {
+        for (const each of listeners) each();
+      },
+      { once: true },
+    );
+  }
+  listeners.add(listener);
+  return () => listeners.delete(listener);
 }
 
 /** Resolves after `ms`, or as soon as `signal` is aborted. */
-export async function sleep(clock: Clock, ms: number, signal: AbortSignal): Promise<void> {
+export async function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const timer = clock.setTimer(Math.max(0, ms), resolve);
   const stopListening = onAbort(signal, resolve);

@@ -112,10 +112,14 @@ export function queueOf<Value>(
     return holding && jobOf(link, holding);
   }
 
-  async function takeIfReady(signal: AbortSignal): Promise<Job<Value> | undefined> {
+  async function takeIfReady(
+    signal: AbortSignal,
+    stepAside: () => void,
+  ): Promise<Job<Value> | undefined> {
     const { ready } = await ask(link, size, { name }, { consistency: 'local', signal });
     if (ready <= takingCount) return undefined;
     takingCount += 1;
+    stepAside();
     try {
       return await tryTake({ signal });
     } finally {
@@ -125,7 +129,7 @@ export function queueOf<Value>(
 
   return {
     push: (value, options) => send(link, push, { name, value }, options),
-    take: (options) => waitFor(link, { ...options }, takeIfReady),
+    take: (options) => waitFor(link, { ...options, line: `queue ${name}` }, takeIfReady),
     tryTake,
     size: (options) => ask(link, size, { name }, options),
   };

@@ -1,7 +1,6 @@
 // One state machine for all recipes, so that one partition holds any number of each. And the life of the recipes on a
 // node: while they are open, they wake the calls that wait and end the leases of silent holders.
 
-import { setMaxListeners } from 'node:events';
 import {
   type Clock,
   defineMachine,
@@ -46,8 +45,8 @@ export interface Recipes extends AsyncDisposable {
   /** Runs `task` whenever this node leads the partition, under the lock `name`. Call it on every node. */
   leaderTask(name: string, task: Task, options?: LeaderTaskOptions): LeaderTask;
   /**
-   * Stops the leader tasks and waits for them, then ends all waits with NODE_CLOSED. Other leases are left to expire,
-   * because their work may still run. Idempotent.
+   * Stops the leader tasks and waits for them, then ends all waits with NODE_CLOSED. Held leases are no longer renewed,
+   * but not released, because their work may still run. Idempotent.
    */
   close(): Promise<void>;
 }
@@ -75,7 +74,6 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
   }
   const partition = node.partition(partitionId, recipeMachine);
   const closing = new AbortController();
-  setMaxListeners(0, closing.signal);
   const link: Link = {
     node,
     partition,
@@ -83,6 +81,7 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
     closed: closing.signal,
     lines: new Map(),
     waiterCount: 0,
+    writeCount: 0,
   };
   const tasks = new Set<LeaderTask>();
   const end = (): void =>
@@ -133,6 +132,10 @@ async function keepExpiring(link: Link): Promise<void> {
   }
 }
 
+/** How long closing waits for the answers to writes. */
+const closingMsMax = 1_000;
+
+/** Resolves when the recipes are closed, and their last writes are done. */
 async function keepWaking(link: Link): Promise<void> {
   const { node, clock, closed, partition } = link;
   let isDue = false;
@@ -154,6 +157,9 @@ async function keepWaking(link: Link): Promise<void> {
     await sleep(clock, pollMs, closed);
     wakeAll(link);
   }
+  // The calls that waited now leave their lines, where they would block a lock until their leases expire.
+  await new Promise<void>((resolve) => clock.defer(resolve));
+  for (let ms = 0; link.writeCount > 0 && ms < closingMsMax; ms += 10) await sleep(clock, 10);
   life?.cancel();
   node.off('entryReplicated', onEntry);
   node.off('leaderChanged', onChange);

@@ -14,8 +14,11 @@ export interface PatienceOptions {
   readonly timeoutMs?: number;
 }
 
-/** Gives what is waited for, or undefined if it is not there yet. */
-type Attempt<Result> = (signal: AbortSignal) => Promise<Result | undefined> | Result | undefined;
+/** Gives what is waited for, or undefined if it is not there yet. `stepAside` lets the next in the line begin. */
+type Attempt<Result> = (
+  signal: AbortSignal,
+  stepAside: () => void,
+) => Promise<Result | undefined> | Result | undefined;
 
 /** Calls that wait at one time. */
 const waitersMax = 10_000;
@@ -42,10 +45,8 @@ export async function waitFor<Result>(
     throw new KommanderError(`${waitersMax} calls of recipes wait, the maximum; try again later`, {
       code: 'QUEUE_FULL',
     });
-  const { line: name = Symbol(), signal, timeoutMs } = options;
-  const line = link.lines.get(name) ?? new Set();
-  const waiter: Waiter = { isDue: line.size === 0, resume: undefined };
-  link.lines.set(name, line.add(waiter));
+  const { line = Symbol(), signal, timeoutMs } = options;
+  const waiter: Waiter = { line, isDue: false, resume: undefined };
   link.waiterCount += 1;
 
   const ending = new AbortController();
@@ -64,10 +65,11 @@ export async function waitFor<Result>(
   ];
   try {
     for (;;) {
+      enter(link, waiter);
       await turnOf(waiter);
       ending.signal.throwIfAborted();
       try {
-        const result = await attempt(ending.signal);
+        const result = await attempt(ending.signal, () => leave(link, waiter));
         if (result !== undefined) return result;
       } catch (error) {
         ending.signal.throwIfAborted();
@@ -82,15 +84,26 @@ export async function waitFor<Result>(
     timer?.cancel();
     for (const stopListening of listenings) stopListening();
     link.waiterCount -= 1;
-    line.delete(waiter);
-    if (line.size === 0) link.lines.delete(name);
-    wake(line.values().next().value);
+    leave(link, waiter);
   }
 }
 
 /** Lets the first call of every line look again. */
 export function wakeAll(link: Link): void {
   for (const [first] of link.lines.values()) wake(first);
+}
+
+function enter({ lines }: Link, waiter: Waiter): void {
+  const line = lines.get(waiter.line) ?? new Set();
+  if (line.size === 0) wake(waiter);
+  lines.set(waiter.line, line.add(waiter));
+}
+
+function leave({ lines }: Link, waiter: Waiter): void {
+  const line = lines.get(waiter.line);
+  if (!line?.delete(waiter)) return;
+  if (line.size === 0) lines.delete(waiter.line);
+  wake(line.values().next().value);
 }
 
 function wake(waiter: Waiter | undefined): void {

@@ -268,6 +268,29 @@ recipeTest(
   },
 );
 
+recipeTest(
+  'a node that shuts down leaves its lines, and can release what it holds',
+  async ({ a, b, cluster, sleep }) => {
+    const held = await b.lock('l').acquire();
+    const wait = (name: string) => assert.rejects(b.lock(name).acquire(), { code: 'NODE_CLOSED' });
+    const inLine = wait('l');
+    await sleep(20);
+    const joining = wait('other');
+    await Promise.resolve();
+    await Promise.all([b.close(), inLine, joining]);
+    await Promise.all([held.release(), cluster.node('b').close()]);
+    for (const name of ['l', 'other']) assert.equal(await a.lock(name).holder(), undefined);
+  },
+);
+
+recipeTest(
+  'closing does not wait for ever for a write that gets no answer',
+  async ({ b, cluster }) => {
+    cluster.isolate(['b']);
+    assert.equal(await Promise.race([b.sequence('s').next(), b.close()]), undefined);
+  },
+);
+
 recipeTest('bad arguments are refused by name', async ({ a, cluster }) => {
   const calls = {
     name: () => a.map(''),
@@ -289,9 +312,9 @@ test('an expiry does nothing to a lease that was renewed meanwhile', () => {
   const { run, state } = alone();
   run('lock.join', asked);
   run('lease.renew', { token: 1 });
-  run('lease.expire', { seen: [[1, 0]] });
+  run('lease.expire', { token: 1, renewalCount: 0 });
   assert.equal(state.locks.size, 1);
-  run('lease.expire', { seen: [[1, 1]] });
+  run('lease.expire', { token: 1, renewalCount: 1 });
   assert.equal(state.locks.size, 0);
 });
 

@@ -261,7 +261,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Replicas measure a lease by their wall clocks.',
     profile: 'pauses',
     model: 'lock',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'expireLeases', change: { replace: 'monotonicMs', by: 'wallMs' } }],
   },
   {
@@ -273,12 +273,12 @@ export const modelBugs: readonly SeededBug[] = [
     places: [{ function: 'hold', beside: 'obtain', change: { condition: 'never' } }],
   },
   {
-    id: 'no-time-to-stop',
-    says: 'A leader task is told to stop only when its lease has expired.',
+    id: 'task-skips-the-line',
+    says: 'A new leader starts its task without waiting for the lock of the last run.',
     profile: 'pauses',
     model: 'leader-task',
     seed: 1,
-    places: [{ function: 'restMs', beside: 'obtain', change: { only: 'left', of: '/' } }],
+    places: [{ function: 'lockOf', change: { only: 'left', of: '&&' } }],
   },
   {
     id: 'sequence-forgets-count',

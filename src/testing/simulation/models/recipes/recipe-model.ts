@@ -54,7 +54,10 @@ export function recipeModel<Counter extends string>(
 }
 
 function workerOf(process: ModelProcess): Worker {
-  return { ...process, recipes: openRecipes(process.node, { clock: process.clock }) };
+  // The jumps of the profiles are too rare to show that no recipe depends on the wall clock.
+  const wallMs = (): number => process.clock.wallMs() + process.random.below(3_600_000);
+  const clock = { ...process.clock, wallMs };
+  return { ...process, recipes: openRecipes(process.node, { clock }) };
 }
 
 const mistakes: ReadonlySet<string> = new Set([
