@@ -6,9 +6,11 @@ import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { utf8Text } from '../../src/base/bytes.ts';
 import { openRecipes, type Recipes, recipeMachine } from '../../src/recipes/index.ts';
+import type { Link } from '../../src/recipes/link.ts';
 import { limits, sizeOf } from '../../src/recipes/state.ts';
+import { waitFor } from '../../src/recipes/waiting.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
-import { type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
+import { codeOf, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 import { read, root } from '../support/pages.ts';
 
 const lease = { leaseMs: 600 };
@@ -254,19 +256,17 @@ recipeTest(
   },
 );
 
-recipeTest(
-  'at most 10,000 calls wait, and closing the node ends them and its leases',
-  async ({ b, cluster }) => {
-    const lock = b.lock('l');
-    const held = await lock.acquire();
-    const waits = Array.from({ length: 10_000 }, () => lock.acquire().catch(({ code }) => code));
-    await assert.rejects(lock.acquire(), { code: 'QUEUE_FULL' });
-    await cluster.node('b').close();
-    assert.deepEqual(new Set(await Promise.all(waits)), new Set(['NODE_CLOSED']));
-    if (!held.signal.aborted) await abortOf(held.signal);
-    assert.match(String(held.signal.reason), /were closed/);
-  },
-);
+recipeTest('closing the node ends the calls that wait, and the leases', async ({ b, cluster }) => {
+  const lock = b.lock('l');
+  const held = await lock.acquire();
+  const waits = [lock.acquire(), lock.acquire(), b.queue('q').take()].map((wait) =>
+    wait.catch(codeOf),
+  );
+  await cluster.node('b').close();
+  assert.deepEqual(new Set(await Promise.all(waits)), new Set(['NODE_CLOSED']));
+  if (!held.signal.aborted) await abortOf(held.signal);
+  assert.match(String(held.signal.reason), /were closed/);
+});
 
 recipeTest(
   'a node that shuts down leaves its lines, and can release what it holds',
@@ -306,6 +306,13 @@ recipeTest('bad arguments are refused by name', async ({ a, cluster }) => {
   assert.throws(() => openRecipes(cluster.node('a'), { partition: 2 } as never), {
     code: 'INVALID_OPTION',
   });
+});
+
+test('at most 10,000 calls wait, and one that ends leaves nothing behind', async () => {
+  const link = { waiterCount: 9_999, lines: new Map() } as Link;
+  const wait = () => waitFor(link, {}, () => 'done').catch(codeOf);
+  assert.deepEqual(await Promise.all([wait(), wait()]), ['done', 'QUEUE_FULL']);
+  assert.deepEqual(link, { waiterCount: 9_999, lines: new Map() });
 });
 
 test('an expiry does nothing to a lease that was renewed meanwhile', () => {

@@ -31,7 +31,7 @@ const same =
   <Expected>(expected: Expected) =>
   <Actual>(
     actual: Actual,
-    ..._: [Actual, Expected, 0] extends [Expected, Actual, 0 extends 1 & Actual ? 1 : 0]
+    ..._mismatch: [Actual, Expected, 0] extends [Expected, Actual, 0 extends 1 & Actual ? 1 : 0]
       ? []
       : [never]
   ) =>
@@ -191,7 +191,7 @@ clusterTest('a ticket knows the type of its result', scores, async (cluster) => 
 
 clusterTest('a route follows its key through a split and a merge', scores, async (cluster) => {
   const node = cluster.node('b');
-  const routes = [...'abcdefgh'].map((name) => ({ name, route: node.route(name, scores) }));
+  const routes = 'abcdefgh'.split('').map((name) => ({ name, route: node.route(name, scores) }));
   const round = async (points: bigint) => {
     for (const { name, route } of routes) {
       same({ points })(await route.replicate({ name, add: 1 }));
