@@ -187,7 +187,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A leader keeps its lease when it has told another replica to campaign.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'sendTimeoutNow', change: { without: 'isLeaseForfeited' } }],
   },
   {
@@ -203,7 +203,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A voter that has promised votes for another replica.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'breaksPromise', change: { returns: 'false' } }],
   },
   {

@@ -29,6 +29,8 @@ export const promiseTopic: Topic<PromiseRequest, number> = {
   name: 'lease-promise',
   request: record<PromiseRequest>({ partitionId: whole, term: whole, voter: whole }),
   response: whole,
+  // A promise that nobody hears of just runs out.
+  isReadOnly: true,
   answer(host, { partitionId, term, voter }, from) {
     const partition = host.partitions.get(partitionId);
     if (partition?.raft.id !== voter) return 0;

@@ -115,6 +115,7 @@ export const leaseIndexTopic: Topic<PartitionId, LogIndex> = {
   name: 'lease-index',
   request: whole,
   response: whole,
+  isReadOnly: true,
   async answer(host, partitionId) {
     const partition = ledPartition(host, partitionId);
     if (tryLease(host, partition)) return partition.raft.log.commitIndex;
