@@ -219,7 +219,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A lease read does not wait until the commit index is applied.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'knownIndex', change: { replace: 'commitIndex', by: 'appliedIndex' } }],
   },
   {
