@@ -129,6 +129,25 @@ test('a voter that has promised does not vote for one that has not', async () =>
   assert.ok((await msUntilSuccessor(cluster)) >= promiseMs);
 });
 
+test('a voter that misses heartbeats but still promises does not vote for itself', async () => {
+  await using cluster = await led();
+  await cluster.restart('a', { electionTicks: 60 });
+  await cluster.restart('c', { electionPriority: 0 });
+  await cluster.converge();
+  await cluster.makeLeader('a');
+  await askForLease(cluster, electionMs);
+  assert.ok(await isAtOnce(cluster));
+  cluster.network.dropWhen(({ from, to, lane, frame }) => {
+    if (from !== 'a' && to !== 'a') return false;
+    return from === 'c' || to === 'c' || lane !== 'bulk' || frame.items[0]?.kind === 'raft';
+  });
+  cluster.node('c').forgetLeader(1);
+  while (await isAtOnce(cluster)) {
+    assert.ok(!cluster.node('b').isLeader(1));
+    await cluster.run(2);
+  }
+});
+
 for (const isSuspended of [false, true]) {
   const how = isSuspended ? 'its monotonic clock stands still' : 'its wall clock is set back';
   test(`a pause ends a lease and a bound, even if ${how} and promises have waited through it`, async () => {

@@ -211,7 +211,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A restart ends the promises of a voter.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'isPromised', change: { only: 'left', of: '||' } }],
   },
   {

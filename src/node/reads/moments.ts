@@ -10,7 +10,7 @@ export interface Moment {
 }
 
 /** A monotonic clock may be fast or slow by this fraction. */
-export const clockDriftMax = 0.05;
+const clockDriftMax = 0.05;
 const fastestToSlowest = (1 + clockDriftMax) / (1 - clockDriftMax);
 
 export function momentOf(clock: Clock): Moment {

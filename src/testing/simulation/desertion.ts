@@ -1,6 +1,7 @@
 // The fault that leases fear: a leader is replaced as quickly as possible, and is the last to learn of it.
 
 import type { Random } from '../../base/random.ts';
+import { skipElectionTimeout } from '../../raft/raft.ts';
 import { disturbLinks, leaderOf, pairsBetween, someMs, transfer } from './interventions.ts';
 import { beginLater, endLife } from './lives.ts';
 import { oneOf } from './options.ts';
@@ -28,6 +29,12 @@ export function desert(world: World, random: Random): void {
       endLife(world, life, 'power');
       beginLater(world, life.seat, 0);
     }
+    // One of them campaigns early, as a node with many partitions does after its start.
+    const { seat } = oneOf(random, others);
+    world.time.setTimer(random.unit() * 0.2 * world.settings.electionMs, () => {
+      const raft = seat.life?.host?.partitions.get(partitionId)?.raft;
+      if (raft !== undefined) seat.life?.clock.input(() => skipElectionTimeout(raft));
+    });
   } else if (way !== 'cut') {
     leader.clock.pause({ isSuspended: way === 'suspend' });
     world.time.setTimer(random.below(forMs), () => {
