@@ -17,7 +17,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A new leader judges a write before it has applied the entries of earlier leaders.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -25,7 +25,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write takes effect after a later one of its session.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'hasReceipt', change: { replace: '>=', by: '===' } }],
   },
   {
@@ -33,7 +33,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is repeated after its receipt has expired.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 17,
     places: [{ function: 'forget', beside: 'absorb', change: { without: 'horizon' } }],
   },
   {
@@ -49,7 +49,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A key that is used for other data is answered with the first result.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'stampedRequest', change: { property: 'fingerprint', is: '0' } }],
   },
   {
@@ -65,7 +65,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Receipts are kept for ever.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'agedIndex', change: { returns: '0' } }],
   },
   {
@@ -73,7 +73,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A partition takes any number of sessions.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'checkSessionRoom', change: { returns: 'undefined' } }],
   },
   {
@@ -89,7 +89,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The halves of a split begin without sessions.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 1,
+    seed: 2,
     places: [
       { function: 'halfOf', beside: 'absorb', change: { property: 'writes', is: 'new Map()' } },
     ],
@@ -99,7 +99,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A merge leaves out the sessions of its source.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'absorb', beside: 'halfOf', change: { without: 'keep' } }],
   },
   // Tickets

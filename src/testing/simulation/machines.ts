@@ -12,8 +12,8 @@ import { lastPlace } from './applied-order.ts';
 import type { MachineWork } from './machine-on-disk.ts';
 import { type MachineStore, newMachineStore } from './machine-store.ts';
 import { oneOf, streamOf } from './options.ts';
-import { newLedger } from './ranges/ledger.ts';
 import { checkCounted, checkForgetting } from './ranges/rules.ts';
+import { newTally } from './ranges/tally.ts';
 import { partitionRecord } from './safety.ts';
 import { ViolationError } from './violation.ts';
 import { watchedLog } from './watched-log.ts';
@@ -31,9 +31,9 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
   const inner = world.play?.machine(partitionId) ?? world.makeMachine(partitionId);
   const watched = watchedMachine({
     inner,
-    ledger:
+    tally:
       world.ranges &&
-      newLedger(world, inner, {
+      newTally(world, inner, {
         counted: (entry, count) => checkCounted(world, life, entry, count),
         forgets: () => checkForgetting(world, life, partitionId),
       }),

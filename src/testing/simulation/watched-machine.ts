@@ -29,7 +29,7 @@ import {
 import { type MachineWork, machineOnDisk } from './machine-on-disk.ts';
 import type { MachineStore } from './machine-store.ts';
 import type { ProcessClock } from './process-clock.ts';
-import type { Ledger } from './ranges/state.ts';
+import type { Tally } from './ranges/state.ts';
 import { callUsers, ViolationError } from './violation.ts';
 
 export interface WatchedMachine {
@@ -38,7 +38,7 @@ export interface WatchedMachine {
   /** The user's. */
   readonly inner: StateMachine;
   /** Around the user's, in a run whose partitions change. */
-  readonly ledger: Ledger | undefined;
+  readonly tally: Tally | undefined;
   /** How far it was given entries. */
   readonly place: AppliedPlace;
 }
@@ -52,7 +52,7 @@ export type MachineFate = 'goesOn' | 'dies' | 'fails';
 export interface WatchOptions {
   readonly inner: StateMachine;
   /** Around the user's, in a run whose partitions change. */
-  readonly ledger: Ledger | undefined;
+  readonly tally: Tally | undefined;
   readonly order: AppliedOrder;
   readonly clock: ProcessClock;
   /** Milliseconds that `apply` and `snapshot` take; 0: they answer at once. */
@@ -83,8 +83,8 @@ const pieceBytes = 100_000;
 const checksumBytes = 4;
 
 export function watchedMachine(options: WatchOptions): WatchedMachine {
-  const { ledger, order, clock } = options;
-  const inner = ledger ?? options.inner;
+  const { tally, order, clock } = options;
+  const inner = tally ?? options.inner;
   let place: AppliedPlace = appliedNothing;
   let isGiving = false;
   let isOpened = false;
@@ -102,9 +102,9 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
           },
         });
 
-  /** Splits and merges change a state without an entry, so there the ledger compares. */
+  /** Splits and merges change a state without an entry, so there the tally compares. */
   function compareState(index: LogIndex, state: Uint8Array): void {
-    if (ledger === undefined) noteState(order, index, state);
+    if (tally === undefined) noteState(order, index, state);
   }
 
   async function pass(work: MachineWork): Promise<void> {
@@ -176,7 +176,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   async function snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
-    const source = must(await inner.snapshotRange?.(range), 'a ledger gives ranges');
+    const source = must(await inner.snapshotRange?.(range), 'a tally gives ranges');
     return give(appliedNothing, await bytesOfSnapshot(source));
   }
 
@@ -248,11 +248,11 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       concurrentSnapshots: options.giving === 'concurrently',
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
-      ...(ledger === undefined ? {} : { snapshotRange, restoreRange }),
+      ...(tally === undefined ? {} : { snapshotRange, restoreRange }),
       ...(inner.query === undefined ? {} : { query: inner.query.bind(inner) }),
     },
     inner: options.inner,
-    ledger,
+    tally,
     get place() {
       return place;
     },

@@ -59,6 +59,8 @@ interface Book {
   readonly run: ModelRun<Counter>;
   readonly writes: Write[];
   readonly tickets: Map<Write, Ticket>;
+  /** Calls that may have opened a ticket without learning its name. */
+  unnamedCount: number;
 }
 
 export const model: Model<StateMachine, Counter> = {
@@ -67,7 +69,7 @@ export const model: Model<StateMachine, Counter> = {
   worksWithoutMachines: true,
   cluster: (random) => ({ settings: { sessionMs: oneOf(random, [300, 3_000, 300_000]) } }),
   begin(run) {
-    const book: Book = { run, writes: [], tickets: new Map() };
+    const book: Book = { run, writes: [], tickets: new Map(), unnamedCount: 0 };
     return {
       ...recording(run, book.writes, (write, entry) => checkEffect(book, write, entry)),
       client: (client) => oneOf(client.random, [open, open, decideEarlier, list])(book, client),
@@ -86,7 +88,10 @@ async function open(book: Book, client: ModelClient): Promise<void> {
   const answer = await client.call((process) =>
     send(process.node, write, { way, autoCommit: false, ticketMs, ...drawWait(process) }),
   );
-  if (answer.kind !== 'done') return;
+  if (answer.kind !== 'done') {
+    if (answer.kind === 'lost' || answer.error.mayHaveCommitted) book.unnamedCount += 1;
+    return;
+  }
   run.count('opened');
   const { ticket: name, partitionId, timestamp } = answer.value;
   const deadlineMs = ticketMs === ticketMsMax ? undefined : timestampWallMs(timestamp) + ticketMs;
@@ -231,6 +236,8 @@ async function finish(book: Book, processes: readonly ModelProcess[]): Promise<v
       const rule = 'Liveness: its deadline rolls a ticket back';
       run.check(timestampWallMs(deadline) > dueMs, rule, () => `${name} is open`, partitionId);
       const ticket = byName.get(name);
+      if (ticket === undefined) book.unnamedCount -= 1;
+      run.check(book.unnamedCount >= 0, 'A call opens at most one ticket', () => name, partitionId);
       if (ticket?.openUntilMs !== Infinity) {
         await node.rollback(name, wait);
         continue;

@@ -7,8 +7,8 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { isMember } from '../../../raft/membership.ts';
 import { leaderOf } from '../interventions.ts';
 import { type Life, openLives, rangesOf, type Unrest, type World } from '../world.ts';
-import { countsIn } from './ledger.ts';
 import { placementUnrest } from './placement.ts';
+import { countsIn } from './tally.ts';
 
 /** What is not yet as it must become, or undefined. Every partition has its leader. */
 export function rangesUnrest(world: World): Unrest | undefined {
@@ -32,7 +32,7 @@ function replicaUnrest(world: World, life: Life, partitionId: PartitionId): stri
   const { map, counts, keylessCounts } = rangesOf(world);
   const partition = life.host?.partitions.get(partitionId);
   const members = leaderOf(world, partitionId)?.host?.partitions.get(partitionId)?.raft.confState;
-  const found = countsIn(life.machines.get(partitionId)?.ledger?.counts ?? new Map());
+  const found = countsIn(life.machines.get(partitionId)?.tally?.counts ?? new Map());
   if (partition !== undefined && isRetired(map, partitionId))
     return 'keeps a partition that has left the map';
   if (partition !== undefined && members !== undefined && isMember(members, partition.raft.id)) {

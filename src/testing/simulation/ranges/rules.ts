@@ -10,7 +10,7 @@ import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { ViolationError } from '../violation.ts';
 import { type Life, rangesOf, tellMoment, type World } from '../world.ts';
-import type { Count } from './ledger.ts';
+import type { Count } from './tally.ts';
 
 /** Maps are immutable, so each is compared once. */
 const checkedMaps = new WeakSet<PartitionMap>();

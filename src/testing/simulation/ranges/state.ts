@@ -10,8 +10,8 @@ import { oneOf, type SimulationSettings, streamOf } from '../options.ts';
 /** How many writes each hash has had. */
 export type Counts = Map<number, number>;
 
-/** A state machine that counts the writes of each hash (`ledger.ts`). */
-export interface Ledger extends StateMachine {
+/** A state machine that counts the writes of each hash (`tally.ts`). */
+export interface Tally extends StateMachine {
   readonly counts: Counts;
 }
 

@@ -13,14 +13,14 @@ import type {
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { contentOf } from '../applied-order.ts';
 import { rangesOf, type World } from '../world.ts';
-import type { Counts, Ledger } from './state.ts';
+import type { Counts, Tally } from './state.ts';
 
 export interface Count {
   readonly hash: number;
   readonly count: number;
 }
 
-export interface LedgerListeners {
+export interface TallyListeners {
   readonly counted: (entry: CommittedEntry, count: Count) => void;
   /** The machine deletes the range that it has just given for a split. */
   readonly forgets: () => void;
@@ -33,7 +33,7 @@ const stateCodec = record<{ readonly rows: readonly Count[]; readonly state: Uin
   state: block,
 });
 
-export function newLedger(world: World, inner: StateMachine, listeners: LedgerListeners): Ledger {
+export function newTally(world: World, inner: StateMachine, listeners: TallyListeners): Tally {
   const ranges = rangesOf(world);
   const play = world.play?.hasMachine ? world.play : undefined;
   const counts: Counts = new Map();
