@@ -23,13 +23,15 @@ export function strangeAnswer(url: string, status: number): KommanderError {
 }
 
 /** Codes with which the `fetch` of Node.js fails before it has sent anything. Browsers do not tell. */
-const unsentCodes = /^(?:ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT|_LEAF_/;
+const unsentCodes =
+  /^(?:ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$|CERT|_LEAF_/;
 
 /** The error for what `fetch` or the body of its answer has thrown. */
 export function noAnswer(url: string, cause: unknown): KommanderError {
   const inner = (cause instanceof Error && cause.cause) || cause;
   const code = inner instanceof Error && 'code' in inner ? String(inner.code) : '';
-  if (unsentCodes.test(code)) {
+  const isConnecting = inner instanceof Error && 'syscall' in inner && inner.syscall === 'connect';
+  if (isConnecting || unsentCodes.test(code)) {
     const message = `${url} cannot be reached (${code}); nothing was sent`;
     return new KommanderError(message, { code: 'TRANSPORT_FAILED', details: { url }, cause });
   }

@@ -40,6 +40,9 @@ interface Call<Result> {
   ageMs: (() => number) | undefined;
 }
 
+/** An attempt that is aborted sooner says nothing about its server. */
+const hangMsMin = 50;
+
 /** Repeats a request until it has a final answer or the time is over. @throws KommanderError */
 export async function callServers<Result>(
   caller: Caller,
@@ -97,8 +100,12 @@ async function attempt<Result>(
   }
   const isWrite = request.method === 'PUT' || request.method === 'DELETE';
   if (isWrite && outcome.mayHaveCommitted) call.ageMs ??= ageMs;
-  if (signal?.aborted) throw aborted(signal, call.ageMs !== undefined);
-  if (isPassing(outcome) || isSilence(outcome)) noteFailure(server);
+  if (signal?.aborted) {
+    // A caller with a short time-out of its own must get past a server that hangs.
+    if (ageMs() >= hangMsMin) noteFailure(server);
+    throw aborted(signal, call.ageMs !== undefined);
+  }
+  if (isPassing(outcome) || isSilence(outcome)) noteFailure(server, isSilence(outcome));
   else if (outcome.code !== 'UPGRADE_NEEDED') throw ending(call, outcome);
   if (earlierPath && call.ageMs) throw ending(call, outcome);
   return outcome;
@@ -170,6 +177,6 @@ function ending<Result>({ ageMs }: Call<Result>, cause: KommanderError): Kommand
     return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });
   }
   if (cause.code === 'OUTCOME_UNKNOWN' || cause.code === 'RESULT_UNAVAILABLE') return cause;
-  const message = `an attempt of the write may have committed, and the call ended with ${cause.code}: read the key to find out`;
+  const message = `an attempt of the write may have committed, and the call ended with ${cause.code}: repeat it only with the same idempotencyKey, or with ifIndex`;
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }

@@ -59,6 +59,7 @@ test('a failed write may have committed if any attempt may have, unless the stat
   const finish = virtualTime(t);
   for (const [steps, code, mayHaveCommitted, attempts] of [
     [[refused], 'TRANSPORT_FAILED', false, 9],
+    [[broken('ERR_SSL_WRONG_VERSION_NUMBER')], 'TRANSPORT_FAILED', false, 9],
     [[noLeader, refused], 'NO_LEADER', false, 9],
     [[failing('NOT_AUTHENTICATED')], 'NOT_AUTHENTICATED', false, 1],
     [[lost, failing('CONDITION_FAILED')], 'CONDITION_FAILED', false, 2],
@@ -279,4 +280,17 @@ test('bad options and arguments are refused before anything is sent, and no mess
   ])
     await assert.rejects(client.put(...(bad as [string, string])), { code: 'INVALID_ARGUMENT' });
   assert.deepEqual(sent, []);
+});
+
+test('a silent server is avoided also when the caller gives up first, and more than a busy one', async (t) => {
+  const finish = virtualTime(t);
+  const { client, sent } = scripted([silent, noLeader, noLeader, written]);
+  const end = new AbortController();
+  setTimeout(() => end.abort(), 500);
+  await assert.rejects(finish(client.put('k', '', { signal: end.signal })), { code: 'ABORTED' });
+  await finish(client.put('k', ''));
+  assert.equal(serversOf(sent), 'abca');
+  const busy = scripted([silent, written, noLeader, noLeader, lost, written]);
+  for (const key of ['k', 'l']) await finish(busy.client.put(key, ''));
+  assert.equal(serversOf(busy.sent), 'abbcab');
 });

@@ -14,6 +14,8 @@ export interface Server {
   readonly url: string;
   /** Empty if it does not say; undefined until it has answered for a key. */
   nodeId?: string;
+  /** Its last failure was that it did not answer. */
+  wasSilent?: boolean;
   failure?: { readonly ageMs: () => number; readonly avoidedMs: number } | undefined;
 }
 
@@ -33,7 +35,7 @@ export function serversAt(urls: readonly string[]): Servers {
 export function ranked(servers: Servers, key: string | undefined): readonly Server[] {
   const leader = key && servers.leaders[slotOf(hashOfKey(key, servers.keyRouting))];
   const rankOf = (server: Server): number => {
-    if (isAvoided(server)) return 3;
+    if (isAvoided(server)) return server.wasSilent ? 4 : 3;
     if (leader === undefined || server.nodeId === leader) return 0;
     return server.nodeId === undefined ? 1 : 2;
   };
@@ -50,7 +52,8 @@ export function noteLeader(servers: Servers, server: Server, headers: Headers): 
   servers.leaders.fill(leader, slotOf(Number(range[2])), slotOf(Number(range[3]) - 1) + 1);
 }
 
-export function noteFailure(server: Server): void {
+export function noteFailure(server: Server, wasSilent = true): void {
+  server.wasSilent = wasSilent;
   // Calls that fail together count once.
   if (isAvoided(server)) return;
   const avoidedMs = server.failure ? 2 * server.failure.avoidedMs : avoidedMsMin;

@@ -102,11 +102,11 @@ async function storedLedger(
   const { name, ...metadata } = descriptor.stored;
   try {
     const reader = await host.wal.snapshots.open(name, metadata);
-    const bytes = await storedData(reader, part)
-      .bytes()
-      .finally(() => reader.close());
+    const bytes = storedData(reader, part).bytes();
+    await Promise.allSettled([bytes]);
+    await reader.close();
     let ledger: Ledger | undefined;
-    for (const grown of decodeLedger(bytes)) {
+    for (const grown of decodeLedger(await bytes)) {
       if (ledger !== undefined) await nextTurn(host);
       ledger = grown;
     }
