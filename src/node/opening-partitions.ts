@@ -17,6 +17,7 @@ import { restoreBase } from './snapshots/restoring.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
 import { baseDescriptor, openSnapshots } from './snapshots/stored-snapshots.ts';
 import { guard, markDirty, watch } from './turns.ts';
+import { instanceOf } from './typed/machine.ts';
 
 /** Receives the trace events of the cores. */
 export type CoreTrace = (partitionId: PartitionId, event: TraceEvent) => void;
@@ -154,6 +155,8 @@ function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefi
       `returned a state machine for partition ${partitionId} with appliedIndex() but without snapshot() and restore(): new replicas, and those far behind, could not get its state`,
     );
   }
+  const typed = instanceOf(machine);
+  if (typed !== undefined) typed.observe = host.observe;
   return machine;
 }
 

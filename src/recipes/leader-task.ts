@@ -3,9 +3,9 @@
 
 import * as v from 'valibot';
 import type { Lease, LeaseOptions } from './lease.ts';
-import { type Link, onAbort, sleep } from './link.ts';
+import { type Link, onAbort, pollMs, sleep } from './link.ts';
 import { type Lock, lockOf } from './lock.ts';
-import { checkOf } from './operation.ts';
+import { optionsCheck } from './operation.ts';
 import { waitFor } from './waiting.ts';
 
 /**
@@ -28,7 +28,7 @@ export interface LeaderTask extends AsyncDisposable {
 }
 
 const restartMs = 1_000;
-const checkFunctions = checkOf({ task: v.function(), onError: v.function() });
+const checkFunctions = optionsCheck({ task: v.function(), onError: v.function() });
 
 /** @throws INVALID_ARGUMENT, NODE_CLOSED */
 export function startLeaderTask(
@@ -41,10 +41,10 @@ export function startLeaderTask(
 ): LeaderTask {
   const warn = (error: unknown): void =>
     process.emitWarning(`the leader task "${name}" failed: ${String(error)}`);
-  const { name, task, onError = warn } = options;
+  const { name, task, onStopped, onError = warn, ...leaseOptions } = options;
   checkFunctions({ task, onError });
   link.closed.throwIfAborted();
-  const lock = lockOf(link, name, options);
+  const lock = lockOf(link, name, leaseOptions);
   const stopping = new AbortController();
   const { signal } = stopping;
   let isRunning = false;
@@ -66,13 +66,15 @@ export function startLeaderTask(
       try {
         await waitFor(link, { signal }, () => isLeader(link) || undefined);
         await runWhileLeading(link, { lock, task: watchedTask, stopped: signal });
+        // A node that is closing still leads, and ends every round at once.
+        await sleep(link.clock, pollMs, signal);
       } catch (error) {
         if (!isDueTo(signal, error)) await Promise.resolve(error).then(onError).catch(warn);
         await sleep(link.clock, restartMs, signal);
       }
     }
     stopListening();
-    options.onStopped();
+    onStopped();
   }
 
   const supervising = supervise();

@@ -2,10 +2,10 @@
 // thirds of `leaseMs`. The others count all of `leaseMs` from a later moment (`lease-table.ts`). The third between is for
 // the work to stop, and for clocks of different speed.
 
-import { KommanderError, type Timer } from '../index.ts';
+import { KommanderError, type Timer, type WaitOptions } from '../index.ts';
 import { aLeaseRequest, type LeaseRequest, release, renew } from './lease-table.ts';
 import { aborted, ignoreFailure, type Link, onAbort, send, sleep } from './link.ts';
-import { checkOf } from './operation.ts';
+import { anOption, optionsCheck } from './operation.ts';
 import { checkPatience } from './waiting.ts';
 
 export interface LeaseOptions {
@@ -32,10 +32,12 @@ export interface Holding<Grant> {
   readonly forget: () => void;
 }
 
-const checkRequest = checkOf(aLeaseRequest);
+const checkRequest = optionsCheck(aLeaseRequest);
+const checkOptions = optionsCheck({ leaseMs: anOption });
 
 /** @throws INVALID_ARGUMENT */
 export function leaseRequest(link: Link, name: string, options?: LeaseOptions): LeaseRequest {
+  checkOptions(options);
   const request = { name, nodeId: link.node.nodeId, leaseMs: options?.leaseMs ?? 10_000 };
   checkRequest(request);
   return request;
@@ -44,13 +46,18 @@ export function leaseRequest(link: Link, name: string, options?: LeaseOptions): 
 /** Holds the lease that `write` obtains, if any. One that arrives after `signal` has ended the wait is released. */
 export async function obtain<Grant extends { readonly token: number }>(
   link: Link,
-  { leaseMs, signal }: { readonly leaseMs: number; readonly signal: AbortSignal | undefined },
-  write: () => Promise<Grant | undefined>,
+  {
+    leaseMs,
+    options = {},
+  }: { readonly leaseMs: number; readonly options: WaitOptions | undefined },
+  write: (limits: WaitOptions) => Promise<Grant | undefined>,
 ): Promise<Holding<Grant> | undefined> {
-  checkPatience({ signal });
+  // With an idempotency key, two callers would get one lease.
+  checkPatience(options);
+  const { signal, ...limits } = options;
   if (signal?.aborted) throw aborted(signal);
   let sentMs = link.clock.monotonicMs();
-  const obtaining = write().then(async (grant) => {
+  const obtaining = write(limits).then(async (grant) => {
     if (grant === undefined) return undefined;
     // The write has waited, for a leader perhaps, and too little of the lease is certain.
     if (link.clock.monotonicMs() - sentMs > leaseMs / 4) {

@@ -9,7 +9,7 @@ import {
   type TypedPartition,
   type WriteOptions,
 } from '../index.ts';
-import type { Call, Operation } from './operation.ts';
+import { anOption, type Call, type Operation, optionsCheck } from './operation.ts';
 import type { State } from './state.ts';
 
 /** Every write is retried until `timeoutMs` (default 30_000), and takes effect once. */
@@ -28,6 +28,8 @@ export interface Link {
   /** The calls that wait, by what they wait for, in their order. Only the first of a line looks at the state. */
   readonly lines: Map<string | symbol, Set<Waiter>>;
   waiterCount: number;
+  /** Writes of `take` that are under way, by queue. One item must not make every idle worker write. */
+  readonly takingCounts: Map<string, number>;
   /** Writes that have no answer yet. */
   writeCount: number;
 }
@@ -46,6 +48,12 @@ export const pollMs = 100;
 /** Work that ends after the recipes were closed may still say so. */
 const endingKinds: ReadonlySet<string> = new Set(['lease.release', 'queue.finish']);
 
+const checkWrite = optionsCheck({
+  signal: anOption,
+  timeoutMs: anOption,
+  idempotencyKey: anOption,
+});
+
 /** Writes a command, and resolves with its result. */
 export async function send<Fields, Result>(
   link: Link,
@@ -54,6 +62,7 @@ export async function send<Fields, Result>(
   options?: RecipeWriteOptions,
 ): Promise<Result> {
   check(fields);
+  checkWrite(options);
   if (!endingKinds.has(kind)) link.closed.throwIfAborted();
   link.writeCount += 1;
   try {

@@ -57,12 +57,9 @@ export const lockOperations: Operations = { commands: [join], queries: [holder] 
 export function lockOf(link: Link, name: string, leaseOptions?: LeaseOptions): Lock {
   const request = leaseRequest(link, name, leaseOptions);
 
-  async function joinLine(
-    mayWait: boolean,
-    { signal, ...options }: WaitOptions = {},
-  ): Promise<Lease | undefined> {
-    const write = () => send(link, join, { ...request, mayWait }, options);
-    return (await obtain(link, { ...request, signal }, write))?.lease;
+  async function joinLine(mayWait: boolean, options?: WaitOptions): Promise<Lease | undefined> {
+    const write = (limits: WaitOptions) => send(link, join, { ...request, mayWait }, limits);
+    return (await obtain(link, { ...request, options }, write))?.lease;
   }
 
   async function acquire(options?: PatienceOptions): Promise<Lease> {

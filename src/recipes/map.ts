@@ -4,7 +4,15 @@
 import * as v from 'valibot';
 import { KommanderError, type ReadOptions } from '../index.ts';
 import { aborted, ask, type Link, type RecipeWriteOptions, send } from './link.ts';
-import { aName, aNumber, aValue, type Operations, operation } from './operation.ts';
+import {
+  aName,
+  aNumber,
+  anOption,
+  aValue,
+  type Operations,
+  operation,
+  optionsCheck,
+} from './operation.ts';
 import { grow, limits, type State, type StoredChange, sizeOf } from './state.ts';
 import { waitFor } from './waiting.ts';
 
@@ -46,6 +54,7 @@ export interface ReplicatedMap<Value> {
 
 /** A watcher gets no further change with one query once it has this much. */
 const pageSizeMax = 262_144;
+const checkWatch = optionsCheck({ prefix: anOption, after: anOption, signal: anOption });
 const aKey = { name: aName, key: v.string() };
 const aWrite = { ...aKey, ifRevision: v.optional(aNumber()) };
 const aRange = { name: aName, prefix: v.string() };
@@ -68,11 +77,11 @@ const since = operation(
   { ...aRange, after: aNumber() },
   (state, { name, prefix, after }) => {
     const changes: StoredChange[] = [];
-    let revision = after;
+    if (after < horizonOf(state, name)) return undefined;
+    let revision = Math.max(after, state.revision - state.history.size);
     for (let size = 0; revision < state.revision && size < pageSizeMax; revision++) {
       const change = state.history.get(revision + 1);
-      if (change === undefined) return undefined;
-      if (change.name !== name || !change.key.startsWith(prefix)) continue;
+      if (change?.name !== name || !change.key.startsWith(prefix)) continue;
       changes.push(change);
       size += changeSize(change);
     }
@@ -95,17 +104,28 @@ function tryChange(
   grow(state, (json === undefined ? 0 : changeSize(change)) - changeSize(old));
   map.delete(key);
   if (json !== undefined) map.set(key, change);
-  if (map.size > 0) state.maps.set(name, map);
-  else state.maps.delete(name);
+  state.maps.set(name, map);
+  state.horizons.set(name, horizonOf(state, name));
+  if (map.size === 0) for (const table of [state.maps, state.horizons]) table.delete(name);
+  remember(state, change);
+  return change.revision;
+}
+
+function remember(state: State, change: StoredChange): void {
+  const { history, horizons } = state;
   state.revision = change.revision;
-  state.history.set(change.revision, change);
+  history.set(change.revision, change);
   state.historySize += changeSize(change);
   while (state.historySize > limits.historySizeMax) {
-    const oldest = state.revision - state.history.size + 1;
-    state.historySize -= changeSize(state.history.get(oldest));
-    state.history.delete(oldest);
+    const oldest = history.get(state.revision - history.size + 1) as StoredChange;
+    state.historySize -= changeSize(oldest);
+    history.delete(oldest.revision);
+    if (horizons.has(oldest.name)) horizons.set(oldest.name, oldest.revision);
   }
-  return change.revision;
+}
+
+function horizonOf(state: State, name: string): number {
+  return state.horizons.get(name) ?? state.revision - state.history.size;
 }
 
 function changeSize(change: StoredChange | undefined): number {
@@ -137,6 +157,7 @@ async function* watchMap<Value>(
   name: string,
   options: WatchOptions = {},
 ): AsyncGenerator<MapChange<Value>, void, undefined> {
+  checkWatch(options);
   const { prefix = '' } = options;
   let { after } = options;
   async function nextChanges(signal: AbortSignal): Promise<StoredChange[] | undefined> {

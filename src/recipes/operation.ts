@@ -23,6 +23,8 @@ export interface Call {
 }
 
 export const aName: v.GenericSchema<string> = v.pipe(v.string(), v.minLength(1), v.maxLength(256));
+/** An option that is checked where it is used. */
+export const anOption: v.OptionalSchema<v.UnknownSchema, undefined> = v.optional(v.unknown());
 export const aValue: v.GenericSchema<unknown> = v.nonOptional(v.unknown());
 
 export function aNumber(min = 0, max: number = Number.MAX_SAFE_INTEGER): v.GenericSchema<number> {
@@ -34,12 +36,16 @@ export function operation<Shape extends v.ObjectEntries, Result>(
   shape: Shape,
   run: (state: State, fields: v.InferOutput<v.ObjectSchema<Shape, undefined>>) => Result,
 ): Operation<v.InferOutput<v.ObjectSchema<Shape, undefined>>, Result> {
-  return { kind, check: checkOf(shape), run };
+  return { kind, check: checkOf(v.object(shape)), run };
 }
 
-/** A function that throws INVALID_ARGUMENT for fields of another shape. */
-export function checkOf(shape: v.ObjectEntries): (fields: unknown) => void {
-  const schema = v.object(shape);
+/** A function that throws INVALID_ARGUMENT for bad or unknown options: a misspelt condition must not be ignored. */
+export function optionsCheck(shape: v.ObjectEntries): (options: unknown) => void {
+  const message = `the options are ${Object.keys(shape).join(', ')}`;
+  return checkOf(v.optional(v.strictObject(shape, message)));
+}
+
+function checkOf(schema: v.GenericSchema): (fields: unknown) => void {
   return (fields) => {
     const [issue] = v.safeParse(schema, fields).issues ?? [];
     if (issue === undefined) return;
@@ -56,8 +62,17 @@ export function runnerOf(operations: readonly Operation[]): (state: State, call:
   const byKind = new Map(operations.map((each) => [each.kind, each]));
   return (state, call) => {
     const found = byKind.get(call?.kind);
-    if (found === undefined) throw new Error('no recipe has such an operation');
+    if (found === undefined) throw unknownOperation(call?.kind);
     found.check(call);
     return found.run(state, call as never);
   };
+}
+
+/** One that is named like ours stops the replica: those of a later release apply it, and this one would differ from them. */
+function unknownOperation(kind: unknown): Error {
+  if (typeof kind !== 'string' || !/^(?:lease|lock|map|queue|sequence)\.\w+$/.test(kind))
+    return new Error('no recipe has such an operation');
+  return new KommanderError(`the recipes of this release lack ${kind}; upgrade this node`, {
+    code: 'APPLY_FAILED',
+  });
 }

@@ -99,16 +99,17 @@ export function queueOf<Value>(
   leaseOptions?: LeaseOptions,
 ): Queue<Value> {
   const request = leaseRequest(link, name, leaseOptions);
-  /** Writes of `take` that are under way. One item must not make every idle worker of this node write. */
-  let takingCount = 0;
+  const { takingCounts } = link;
 
-  async function tryTake({
-    signal,
-    ...options
-  }: WaitOptions = {}): Promise<Job<Value> | undefined> {
-    const holding = await obtain(link, { ...request, signal }, () =>
-      send(link, take, request, options),
-    );
+  function countTaking(change: number): void {
+    const count = (takingCounts.get(name) ?? 0) + change;
+    if (count > 0) takingCounts.set(name, count);
+    else takingCounts.delete(name);
+  }
+
+  async function tryTake(options?: WaitOptions): Promise<Job<Value> | undefined> {
+    const write = (limits: WaitOptions) => send(link, take, request, limits);
+    const holding = await obtain(link, { ...request, options }, write);
     return holding && jobOf(link, holding);
   }
 
@@ -117,13 +118,13 @@ export function queueOf<Value>(
     stepAside: () => void,
   ): Promise<Job<Value> | undefined> {
     const { ready } = await ask(link, size, { name }, { consistency: 'local', signal });
-    if (ready <= takingCount) return undefined;
-    takingCount += 1;
+    if (ready <= (takingCounts.get(name) ?? 0)) return undefined;
+    countTaking(1);
     stepAside();
     try {
       return await tryTake({ signal });
     } finally {
-      takingCount -= 1;
+      countTaking(-1);
     }
   }
 

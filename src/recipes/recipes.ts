@@ -81,6 +81,7 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
     closed: closing.signal,
     lines: new Map(),
     waiterCount: 0,
+    takingCounts: new Map(),
     writeCount: 0,
   };
   const tasks = new Set<LeaderTask>();

@@ -32,6 +32,8 @@ export interface State {
   /** The latest changes by revision, without gaps. */
   readonly history: Map<number, StoredChange>;
   historySize: number;
+  /** For each of `maps`: the history has all its changes after this revision. */
+  readonly horizons: Map<string, number>;
 }
 
 export interface StoredLease {
@@ -78,6 +80,7 @@ export function emptyState(): State {
     revision: 0,
     history: new Map(),
     historySize: 0,
+    horizons: new Map(),
   };
 }
 

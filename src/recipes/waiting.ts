@@ -4,7 +4,7 @@
 import * as v from 'valibot';
 import { isKommanderError, KommanderError } from '../index.ts';
 import { aborted, type Link, onAbort, pollMs, sleep, type Waiter } from './link.ts';
-import { checkOf } from './operation.ts';
+import { optionsCheck } from './operation.ts';
 
 /** How long a call waits. Without either, it waits until the recipes are closed. */
 export interface PatienceOptions {
@@ -25,7 +25,7 @@ const waitersMax = 10_000;
 /** A lease whose grant is lost in these ways expires, so the call may ask for another. */
 const lostAnswers: ReadonlySet<string> = new Set(['SESSION_EXPIRED', 'RESULT_UNAVAILABLE']);
 
-export const checkPatience: (options: unknown) => void = checkOf({
+export const checkPatience: (options: unknown) => void = optionsCheck({
   signal: v.optional(v.instance(AbortSignal)),
   timeoutMs: v.optional(v.pipe(v.number(), v.minValue(1), v.finite())),
 });
@@ -37,7 +37,7 @@ export const checkPatience: (options: unknown) => void = checkOf({
  */
 export async function waitFor<Result>(
   link: Link,
-  options: PatienceOptions & { readonly line?: string },
+  { line = Symbol(), ...options }: PatienceOptions & { readonly line?: string | symbol },
   attempt: Attempt<Result>,
 ): Promise<Result> {
   checkPatience(options);
@@ -45,7 +45,7 @@ export async function waitFor<Result>(
     throw new KommanderError(`${waitersMax} calls of recipes wait, the maximum; try again later`, {
       code: 'QUEUE_FULL',
     });
-  const { line = Symbol(), signal, timeoutMs } = options;
+  const { signal, timeoutMs } = options;
   const waiter: Waiter = { line, isDue: false, resume: undefined };
   link.waiterCount += 1;
 

@@ -200,7 +200,7 @@ recipeTest(
     let count = 0;
     cluster.node('a').on('entryReplicated', () => count++);
     const queue = a.queue('q');
-    const taking = Promise.any([1, 2, 3].map(() => queue.take()));
+    const taking = Promise.any([1, 2, 3].map(() => a.queue('q').take()));
     await sleep(250);
     await queue.push(null);
     assert.equal((await taking).value, null);
@@ -235,6 +235,7 @@ recipeTest(
 recipeTest(
   'a watcher gets what the history keeps, page by page, and is told of a gap',
   async ({ a, cluster }) => {
+    await a.map('quiet').set('k', 1);
     // Only in this replica's state: the log would take its time over these megabytes.
     const set = {
       kind: 'map.set',
@@ -248,9 +249,11 @@ recipeTest(
       .read((state) => {
         for (const _ of [1, 2, 3]) recipeMachine.definition.apply(state, set, undefined as never);
       });
-    await assert.rejects(a.map('m').watch({ after: 0 }).next(), { code: 'REVISION_GONE' });
-    const watch = a.map('m').watch({ after: 1 });
-    assert.equal((await watch.next()).value?.revision, 2);
+    await assert.rejects(a.map('m').watch({ after: 1 }).next(), { code: 'REVISION_GONE' });
+    await a.map('quiet').set('k', 2);
+    assert.equal((await a.map('quiet').watch({ after: 1 }).next()).value?.value, 2);
+    const watch = a.map('m').watch({ after: 2 });
+    assert.equal((await watch.next()).value?.revision, 3);
     await a.close();
     await assert.rejects(watch.next(), { code: 'NODE_CLOSED' });
   },
@@ -291,6 +294,23 @@ recipeTest(
   },
 );
 
+recipeTest(
+  'a leader task that waits for its lock ends with its node',
+  async ({ a, b, cluster, sleep }) => {
+    await b.lock('t').acquire();
+    const node = cluster.node('a');
+    const isLeader = node.isLeader.bind(node);
+    let lookCount = 0;
+    // Otherwise a loop that never waits would hang the test.
+    node.isLeader = (id) => ++lookCount < 100 && isLeader(id);
+    const task = a.leaderTask('t', () => {});
+    await node.close();
+    await sleep(200);
+    await task.stop();
+    assert.ok(lookCount < 100);
+  },
+);
+
 recipeTest('bad arguments are refused by name', async ({ a, cluster }) => {
   const calls = {
     name: () => a.map(''),
@@ -299,6 +319,14 @@ recipeTest('bad arguments are refused by name', async ({ a, cluster }) => {
     value: () => a.map('m').set('k', undefined),
     command: () => a.queue('q').push(new Date(0)),
     count: () => a.sequence('s').reserve(0.5),
+    idempotencyKey: () => a.lock('l').tryAcquire({ idempotencyKey: 'twice' } as never),
+    ifIndex: () => a.map('m').set('k', 1, { ifIndex: 1 } as never),
+    ttl: () => a.queue('q', { ttl: 1 } as never),
+    from: () =>
+      a
+        .map('m')
+        .watch({ from: 1 } as never)
+        .next(),
     task: () => a.leaderTask('t', 1 as never),
   };
   for (const [argument, call] of Object.entries(calls))
@@ -313,6 +341,14 @@ test('at most 10,000 calls wait, and one that ends leaves nothing behind', async
   const wait = () => waitFor(link, {}, () => 'done').catch(codeOf);
   assert.deepEqual(await Promise.all([wait(), wait()]), ['done', 'QUEUE_FULL']);
   assert.deepEqual(link, { waiterCount: 9_999, lines: new Map() });
+});
+
+test('an operation of a later release stops the replica, and other bytes do not', () => {
+  const place = { partitionId: 1, index: 1, term: 1, timestamp: 1, restored: false };
+  const apply = (kind: string) =>
+    recipeMachine().apply([{ ...place, ...recipeMachine.encode({ kind }) }]);
+  assert.throws(() => apply('map.clear'), { code: 'APPLY_FAILED' });
+  assert.match(JSON.stringify(apply('nonsense')), /COMMAND_FAILED/);
 });
 
 test('an expiry does nothing to a lease that was renewed meanwhile', () => {
@@ -359,7 +395,7 @@ test('the state of the recipes has its golden bytes', async () => {
     run(kind, { ...asked, key: 'k', value: 1, count: 1 });
   assert.equal(
     utf8Text(await bytesOfSnapshot((await machine.snapshot?.()) ?? [])),
-    '[1,[0],["Object","size",1032,"leases",[1],"lastToken",2,"locks",[2],"sequences",[3],"queues",[4],"lastItemId",2,"maps",[5],"revision",1,"history",[6],"historySize",259],["Map",1,[7],2,[8]],["Map","n",[9]],["Map","n",1],["Map","n",[10]],["Map","n",[11]],["Map",1,[12]],["Object","name","n","nodeId","a","leaseMs",100,"item",[13],"renewalCount",0],["Object","name","n","nodeId","a","leaseMs",100,"renewalCount",0],["Array",2],["Object","ready",[14],"head",1,"takenCount",1],["Map","k",[12]],["Object","name","n","key","k","json","1","revision",1],["Object","id",1,"json","1","attempt",1],["Map",1,[15]],["Object","id",2,"json","1","attempt",0]]',
+    '[1,[0],["Object","size",1032,"leases",[1],"lastToken",2,"locks",[2],"sequences",[3],"queues",[4],"lastItemId",2,"maps",[5],"revision",1,"history",[6],"historySize",259,"horizons",[7]],["Map",1,[8],2,[9]],["Map","n",[10]],["Map","n",1],["Map","n",[11]],["Map","n",[12]],["Map",1,[13]],["Map","n",0],["Object","name","n","nodeId","a","leaseMs",100,"item",[14],"renewalCount",0],["Object","name","n","nodeId","a","leaseMs",100,"renewalCount",0],["Array",2],["Object","ready",[15],"head",1,"takenCount",1],["Map","k",[13]],["Object","name","n","key","k","json","1","revision",1],["Object","id",1,"json","1","attempt",1],["Map",1,[16]],["Object","id",2,"json","1","attempt",0]]',
   );
 });
 

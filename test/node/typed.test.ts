@@ -39,7 +39,7 @@ const same =
 
 function clusterTest(
   name: string,
-  stateMachine: () => StateMachine,
+  stateMachine: (partitionId: number) => StateMachine,
   body: (cluster: NodeCluster) => Promise<void>,
 ): void {
   test(name, async () => {
@@ -133,6 +133,10 @@ clusterTest(
         JSON.stringify((await node.replicate(1, type, text(data))).result),
         /COMMAND_FAILED/,
       );
+    assert.equal(
+      cluster.seat('b').observed.filter(({ name }) => name === 'entry-skipped').length,
+      2,
+    );
     for (const nodeId of cluster.nodeIds)
       assert.deepEqual(await cluster.node(nodeId).partition(1, scores).query('of', 'ada'), {
         points: 1n,
@@ -221,6 +225,38 @@ clusterTest(
   },
 );
 
+test('keys do not move between two different machines', async () => {
+  const other = defineMachine(scores.definition);
+  await using cluster = nodeCluster({
+    nodes: 1,
+    partitions: 2,
+    machine: (_, id) => (id === 1 ? scores : other)(),
+  });
+  const node = await cluster.open('a');
+  for (const change of [() => node.splitPartition(1), () => node.mergePartitions(1, 2)])
+    await assert.rejects(cluster.drive(change()), {
+      code: 'PARTITION_REFUSED',
+      message: /another machine/,
+    });
+});
+
+test('replicas share nothing of their first state', () => {
+  const defaults = { list: [0] };
+  const machine = defineMachine({
+    initial: () => ({ ...defaults }),
+    apply: ({ list }) => list.push(0),
+  });
+  assert.deepEqual([applyTo(machine()), applyTo(machine())], [[2], [2]]);
+});
+
+test('a check passes a command only by returning nothing, the command or a truthy value', () => {
+  const encode = (check: () => unknown) =>
+    defineMachine({ initial: () => [], apply: (_, count: number) => count, check }).encode(0);
+  for (const verdict of [undefined, 0, true]) encode(() => verdict);
+  for (const check of [() => null, () => '', () => Promise.reject(new Error('late'))])
+    assert.throws(() => encode(check), { code: 'INVALID_ARGUMENT' });
+});
+
 class Word {
   letters: string;
   constructor(letters: string) {
@@ -295,19 +331,17 @@ test('clients of the network may write only what check and accepts allow', () =>
 });
 
 test('a mistake in a definition is named', () => {
-  const shared = {};
   for (const mistake of [
     { apply: async () => {} },
     { initial: {} },
     { initial: () => 0 },
-    { initial: () => shared },
     { merge: undefined },
     { codec: JSON },
     { queries: null },
     { onError: 'ignore' },
     { snapshot() {} },
   ]) {
-    const use = () => [1, 2].map(defineMachine({ ...scores.definition, ...mistake } as never));
+    const use = () => defineMachine({ ...scores.definition, ...mistake } as never)();
     assert.throws(use, { code: 'INVALID_OPTION', details: { option: Object.keys(mistake)[0] } });
   }
 });

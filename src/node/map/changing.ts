@@ -26,6 +26,7 @@ import {
 } from '../membership/leader-calls.ts';
 import { planPartitions } from '../membership/partition-steps.ts';
 import { askReplica } from '../ranges/range-calls.ts';
+import { checkSameMachine } from '../typed/same-machine.ts';
 import type { WaitLimits } from '../wait.ts';
 import { backOff } from './adoption.ts';
 import type {
@@ -100,6 +101,9 @@ async function change(
   checkNoEarlierMember(host);
   const command = await commandOf(asking);
   const planned = plannedChange(nextMap(host.map, command, host.roster), command);
+  if (command.kind === 'merge') checkSameMachine(host, command);
+  if (command.kind === 'split')
+    checkSameMachine(host, { sourceId: command.partitionId, targetId: planned.partitionId });
   const members = await plannedMembers(asking, command);
   if (isPlan) return { ...planned, ...members };
   const committed = await commitMap(host, command, limits);

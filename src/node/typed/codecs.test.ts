@@ -91,6 +91,14 @@ test('the key __proto__ is kept, as a property and as the prototype that assigni
   }
 });
 
+test('what could not be changed cannot be changed afterwards', () => {
+  const value = [Object.freeze({ a: 1 }), Object.seal([1]), Object.preventExtensions({ a: 1 })];
+  assert.equal(
+    utf8Text(dataCodec.encode(around(value))),
+    '[1,[0],["Array",[1],[2],[3]],["frozen","Object","a",1],["sealed","Array",1],["closed","Object","a",1]]',
+  );
+});
+
 test('values of another realm are data', () => {
   assert.deepEqual(around(runInNewContext('({ a: [new Map()] })')), { a: [new Map()] });
   assert.equal(utf8Text(jsonCodec.encode(runInNewContext('({ a: [] })'))), '{"a":[]}');

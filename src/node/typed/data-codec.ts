@@ -23,6 +23,13 @@ const namedValues = new Map<string, unknown>([
   ['-0', -0],
 ]);
 
+/** They precede the kind of a row. A write that throws on one replica must throw on a restored one too. */
+const protections = new Map<unknown, (object: object) => unknown>([
+  ['frozen', Object.freeze],
+  ['sealed', Object.seal],
+  ['closed', Object.preventExtensions],
+]);
+
 /** The value has a part that is not data, such as a function or an instance of a class. */
 export class NotDataError extends TypeError {
   constructor(what: string) {
@@ -78,11 +85,16 @@ function* linesOf(root: unknown): Generator<unknown[]> {
       size = 0;
     }
     const [kind, parts] = partsOf(object);
-    const row: Row = [kind];
+    const row: Row = Object.isExtensible(object) ? [kind] : [protectionOf(object), kind];
     for (const part of parts) row.push(cellOf(part));
     line.push(row);
   }
   yield line;
+}
+
+function protectionOf(object: object): string {
+  if (ArrayBuffer.isView(object) || !Object.isSealed(object)) return 'closed';
+  return Object.isFrozen(object) ? 'frozen' : 'sealed';
 }
 
 function primitiveCell(value: unknown): Cell {
@@ -138,6 +150,10 @@ function valueIn(lines: readonly unknown[]): unknown {
   const table = lines.flat();
   expect(table[0] === version, `a table of version ${version}`);
   const rows = table.slice(2) as Row[];
+  const protectors = rows.map((row) => {
+    expect(Array.isArray(row), 'a row');
+    return protections.has(row[0]) ? protections.get(row.shift()) : undefined;
+  });
   const objects = rows.map(emptyObject);
   const cellValue = (cell: unknown): unknown => {
     if (typeof cell !== 'object' || cell === null) return cell;
@@ -148,13 +164,17 @@ function valueIn(lines: readonly unknown[]): unknown {
     expect(/^-?\d+n$/.test(name), 'a primitive');
     return BigInt(name.slice(0, -1));
   };
-  for (const [place, row] of rows.entries()) fill(objects[place] as object, row.map(cellValue));
+  for (const [place, object] of objects.entries()) {
+    fill(object, (rows[place] as Row).map(cellValue));
+    const protect = protectors[place];
+    if (protect === undefined) continue;
+    expect(!ArrayBuffer.isView(object) || protect === Object.preventExtensions, 'writable bytes');
+    protect(object);
+  }
   return cellValue(table[1]);
 }
 
-function emptyObject(row: Row): object {
-  expect(Array.isArray(row), 'a row');
-  const [kind, first] = row;
+function emptyObject([kind, first]: Row): object {
   if (kind === 'Object' || kind === 'Derived') return {};
   if (kind === 'Array' || kind === 'Sparse') return [];
   if (kind === 'Map') return new Map();

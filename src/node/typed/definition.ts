@@ -15,13 +15,13 @@ export type MachineQueries<State> = Readonly<
 
 /** The argument of `defineMachine`. All its functions are synchronous, and depend on nothing but their arguments. */
 export interface MachineDefinition<State, Command, Result, Queries = unknown> {
-  /** Creates the state of an empty partition: a new object at every call. */
+  /** Creates the state of an empty partition, which is an object. */
   readonly initial: () => State;
   /** Changes `state` in place, on every replica, and returns what the caller gets. */
   readonly apply: (state: State, command: Command, entry: CommandEntry) => Result;
   /** Reads that work on every node, also without a replica. Clients of the gRPC API can call them too. */
   readonly queries?: Queries & MachineQueries<State>;
-  /** Refuses a command before it is written, by throwing or by returning `false`. The `parse` of a schema fits. */
+  /** Refuses a command before it is written, by throwing or by returning `false`. It cannot change the command. */
   readonly check?: (command: NoInfer<Command>) => unknown;
   /** Whether a client of the gRPC API may write this command, which has passed `check`. Default: none. */
   readonly accepts?: (command: NoInfer<Command>) => boolean;

@@ -79,7 +79,7 @@ function typedCalls<State, Command, Result, Queries>(
   machine: Machine<State, Command, Result, Queries>,
   target: Target,
 ): TypedRoute<State, Command, Result, Queries> {
-  // Once is enough for a key too: a range passes only to partitions that restore this machine's snapshots.
+  // Once is enough for a key too: a range passes only to partitions of the same machine.
   stateOf(host, target.partitionId(), machine);
   const placed = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId(),

@@ -1,8 +1,9 @@
 // Makes a state machine of bytes from one of commands and results. The node knows nothing of types: it gets an
 // ordinary `StateMachine`, and `handles.ts` stands between it and the caller.
 
-import { invalidOption, KommanderError } from '../../base/errors.ts';
+import { invalidOption, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { watch } from '../../base/thenables.ts';
+import type { Observer } from '../../ports/observer.ts';
 import type {
   Codec,
   CommittedEntry,
@@ -31,6 +32,8 @@ export interface Machine<State, Command, Result, Queries = unknown> {
 export interface Instance<State> {
   readonly machine: object;
   state: State;
+  /** The log of its node. */
+  observe?: Observer;
 }
 
 /** A property rather than a table beside the machines, so that it survives `{ ...machine }`. */
@@ -52,19 +55,17 @@ export function defineMachine<State extends object, Command, Result, Queries>(
 ): Machine<State, Command, Result, Queries> {
   checkDefinition(definition);
   const { codec } = definition;
-  const usedStates = new WeakSet<State>();
   const create = (): StateMachine & { readonly state: State } => {
     const state = definition.initial();
-    if (typeof state !== 'object' || state === null || usedStates.has(state))
-      throw invalidOption('initial', 'of a machine must return a new object, such as { total: 0 }');
-    usedStates.add(state);
+    if (typeof state !== 'object' || state === null)
+      throw invalidOption('initial', 'of a machine must return an object, such as { total: 0 }');
     return stateMachineOf(machine, { machine, state });
   };
   const machine: Machine<State, Command, Result, Queries> = Object.assign(create, {
     definition,
     encode(command: Command) {
       try {
-        if (definition.check?.(command) === false) throw new Error('check() returned false');
+        if (!passes(definition.check, command)) throw new Error('check() refused it');
         return { type: commandType, data: (codec ?? jsonCodec).encode(command) };
       } catch (cause) {
         throw refusedArgument('command', cause);
@@ -95,6 +96,19 @@ export function refusedArgument(argument: string, cause: unknown): KommanderErro
   });
 }
 
+/** The `parse` of a schema returns the command, which may be 0, empty or null. */
+function passes<Command>(
+  check: ((command: Command) => unknown) | undefined,
+  command: Command,
+): boolean {
+  const verdict = check?.(command);
+  if (verdict instanceof Promise) {
+    watch(verdict, () => {});
+    throw new Error('check() returned a promise, but must be synchronous');
+  }
+  return verdict === undefined || Boolean(verdict) || (verdict === command && verdict !== false);
+}
+
 function stateMachineOf<State, Command, Result>(
   machine: Machine<State, Command, Result>,
   instance: Instance<State>,
@@ -102,10 +116,11 @@ function stateMachineOf<State, Command, Result>(
   const { queries, check, accepts, split, merge, stateCodec, resultCodec } = machine.definition;
   const states = stateCodec ?? (dataCodec as Codec<State>);
   const bytesOf = (state: State): SnapshotBytes => stateCodec?.encode(state) ?? statePieces(state);
-  const encodeOnTrial = (): unknown =>
-    stateCodec?.encode(instance.state) ?? [...statePieces(instance.state)];
+  const encodeOnTrial = (): Uint8Array =>
+    stateCodec?.encode(instance.state) ?? Buffer.concat([...statePieces(instance.state)]);
   let appliedCount = 0;
-  encodeOnTrial();
+  // As if from a snapshot: `initial` may have used objects that all partitions would share.
+  instance.state = states.decode(encodeOnTrial());
   return {
     [instanceKey]: instance,
     get state() {
@@ -113,7 +128,7 @@ function stateMachineOf<State, Command, Result>(
     },
     apply: (entries) =>
       entries.map((entry) => {
-        const outcome = outcomeOf(machine, instance.state, entry);
+        const outcome = outcomeOf(machine, instance, entry);
         if (appliedCount < trialCountMax && Number.isInteger(Math.log2(++appliedCount)))
           encodeOnTrial();
         return outcome;
@@ -128,7 +143,7 @@ function stateMachineOf<State, Command, Result>(
     ...(accepts && {
       accepts(type, data) {
         const command = machine.decode({ type, data });
-        return check?.(command) !== false && accepts(command);
+        return passes(check, command) && accepts(command);
       },
     }),
     ...(split &&
@@ -155,16 +170,16 @@ function* statePieces(state: unknown): Generator<Uint8Array, void> {
 
 function outcomeOf<State, Command, Result>(
   machine: Machine<State, Command, Result>,
-  state: State,
+  { state, observe }: Instance<State>,
   entry: CommittedEntry,
 ): unknown {
   const { apply, resultCodec, onError } = machine.definition;
-  let problem = 'the entry is not a command';
+  const { partitionId, index, term, timestamp } = entry;
+  let problem: string | undefined;
   try {
     const command = machine.decode(entry);
     problem = 'the command failed';
     // Without `restored`, which differs between replicas and must not get into a state.
-    const { partitionId, index, term, timestamp } = entry;
     const result = apply(state, command, { partitionId, index, term, timestamp });
     problem = 'the command took effect, but its result needs a resultCodec that can keep it';
     // A promise is refused below; its rejection must not end the process too.
@@ -174,8 +189,11 @@ function outcomeOf<State, Command, Result>(
       ? copyOf(result)
       : resultCodec.decode(resultCodec.encode(result));
   } catch (error) {
-    if (onError === 'stop' || isExhaustion(error)) throw error;
-    return failureOf(problem, error);
+    if (onError === 'stop' || isKommanderError(error, 'APPLY_FAILED') || isExhaustion(error))
+      throw error;
+    if (problem !== undefined) return failureOf(problem, error);
+    observe?.({ level: 'warn', name: 'entry-skipped', fields: { partitionId, index, error } });
+    return failureOf('the entry is not a command', error);
   }
 }
 
