@@ -2,7 +2,13 @@
 
 import type { Job } from '../../../recipes/queue.ts';
 import type { Model } from '../model.ts';
-import { leaseMs, patience, recipeModel, type Worker } from './recipes/recipe-model.ts';
+import {
+  expectFault,
+  leaseMs,
+  patience,
+  recipeModel,
+  type Worker,
+} from './recipes/recipe-model.ts';
 
 const counters = { done: 'items that were done', again: 'items that were taken again' };
 
@@ -64,13 +70,14 @@ export const model: Model = recipeModel(counters, (run) => {
       for (let ms = 0; ms < patience.timeoutMs; ms += 100) {
         const { ready, taken } = await queue.size(patience);
         if (ready + taken === 0) break;
-        const jobs = await Promise.all(
-          Array.from({ length: ready }, () => queue.tryTake(patience)),
-        );
-        await Promise.all([
-          run.sleep(100),
-          ...jobs.filter((job) => job !== undefined).map(complete),
-        ]);
+        for (let count = 0; count < ready; count++) {
+          // The expiries of many leases may fill the small proposal queues of some seeds.
+          await queue
+            .tryTake(patience)
+            .then((job) => job && complete(job))
+            .catch(expectFault);
+        }
+        await run.sleep(100);
       }
       const lost = [...pushed].filter((value) => !perhapsDone.has(value));
       run.check(
