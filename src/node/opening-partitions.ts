@@ -14,6 +14,7 @@ import { type Host, isCrowded, ownReplicaId } from './host.ts';
 import { openPartition, type Partition } from './partition.ts';
 import { machineFailed } from './ranges/range-machine.ts';
 import { restoreBase } from './snapshots/restoring.ts';
+import type { SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
 import { baseDescriptor, openSnapshots } from './snapshots/stored-snapshots.ts';
 import { guard, markDirty, watch } from './turns.ts';
@@ -169,23 +170,48 @@ export async function restoreAll(host: Host): Promise<void> {
   const bases = [...host.partitions.values()].map(
     (each) => [each, each.storage.durableBase] as const,
   );
-  for (const [at, [partition, descriptor]] of bases.entries()) {
-    if (isCrowded(host) && at % readAheadCount === 0)
-      await Promise.all(bases.slice(at, at + readAheadCount).map(([each]) => readAhead(each)));
-    host.events.emit('restoreStarted', { partitionId: partition.id });
-    // A split that was applied again has just given it a state, which it restores by itself.
-    const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
-    if (!isSeeded) await restoreBase(host, partition, descriptor);
-    if (partition.applying.isRestored) {
-      const { lastApplied } = partition.applying;
-      host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
-    } else {
-      await restored(host, partition);
+  for (let at = 0; at < bases.length; at += readAheadCount) {
+    const group = bases.slice(at, at + readAheadCount);
+    const early = new Set(isCrowded(host) ? group.filter(isSmall) : []);
+    if (isCrowded(host)) await Promise.all(group.map(([each]) => readAhead(each)));
+    const restoring = [...early].map((base) => beginRestore(host, base));
+    // Nothing still runs when a failure is reported.
+    await Promise.allSettled(restoring);
+    await Promise.all(restoring);
+    // Entries are applied in the order of the partitions, since a split gives a later one its state.
+    for (const base of group) {
+      if (!early.has(base)) await beginRestore(host, base);
+      await endRestore(host, base[0]);
     }
-    if (!isCrowded(host)) continue;
-    partition.pages.clear();
-    shrink(partition.raft);
   }
+}
+
+/** A partition, and the base that it had in the store. */
+type FirstBase = readonly [Partition, SnapshotDescriptor | undefined];
+
+/** Snapshots up to this size are restored together. */
+const smallSnapshotBytesMax = 65_536;
+
+function isSmall([{ id, machine }, descriptor]: FirstBase): boolean {
+  // Stores of the application's own may share one connection.
+  if (id === 0 || machine?.appliedIndex !== undefined) return false;
+  return (descriptor?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
+}
+
+async function beginRestore(host: Host, [partition, descriptor]: FirstBase): Promise<void> {
+  host.events.emit('restoreStarted', { partitionId: partition.id });
+  // A split that was applied again has just given it a state, which it restores by itself.
+  const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
+  if (!isSeeded) await restoreBase(host, partition, descriptor);
+}
+
+async function endRestore(host: Host, partition: Partition): Promise<void> {
+  const { isRestored, lastApplied } = partition.applying;
+  if (isRestored) host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
+  else await restored(host, partition);
+  if (!isCrowded(host)) return;
+  partition.pages.clear();
+  shrink(partition.raft);
 }
 
 function readAhead({ pages, raft: { log } }: Partition): Promise<void> {

@@ -129,3 +129,25 @@ test('a start keeps and restores the snapshots of all partitions', async () => {
   await cluster.restart('a');
   for (const id of ids) assert.equal(cluster.journal('a', id).restoreCount, 1);
 });
+
+test('a crowded node restores small snapshots, large ones and plain logs, each before its later entries', async () => {
+  await using cluster = nodeCluster({ nodes: 1, partitions });
+  await cluster.openAll();
+  const node = cluster.node('a');
+  const firstOf = (id: number): string => String(id).repeat(id === 2 ? 70_000 : 1);
+  const ids = [1, 2, 3, 63, 64, partitions];
+  for (const id of ids) {
+    await cluster.drive(node.replicate(id, 'put', text(firstOf(id))));
+    if (id !== 3) await cluster.drive(node.checkpoint(id));
+    await cluster.drive(node.replicate(id, 'put', text('later')));
+  }
+  await cluster.close('a');
+  await cluster.open('a');
+  for (const id of ids) {
+    const { entries, restoreCount } = cluster.journal('a', id);
+    assert.deepEqual(
+      [restoreCount, ...entries.map((entry) => entry.text)],
+      [id === 3 ? 0 : 1, firstOf(id), 'later'],
+    );
+  }
+});

@@ -69,17 +69,27 @@ export function isNeeded(partition: Partition, name: string): boolean {
  */
 export async function openSnapshots(host: Host): Promise<void> {
   const { snapshots } = host.wal;
-  const partitions = [...host.partitions.values()];
+  const all = [...host.partitions.values()];
+  for (const { storage, snapshots: own } of all) {
+    if (storage.durableBase?.stored !== undefined) own.names.add(storage.durableBase.stored.name);
+  }
+  const needed = new Set(all.flatMap((each) => [...each.snapshots.names]));
+  const unneeded = (await snapshots.list()).filter(
+    ({ name }) => !needed.has(name) && !canResume(host, name),
+  );
+  // Restoring finds the same damage, but nothing may be removed from a damaged store.
+  const partitions = unneeded.length > 0 ? all : all.filter((each) => !isRestoredAtStart(each));
   for (let at = 0; at < partitions.length; at += checksMax) {
     const checks = partitions.slice(at, at + checksMax).map((each) => checkBase(host, each));
     // No file stays open after a failure, and the first partition's failure is reported.
     await Promise.allSettled(checks);
     await Promise.all(checks);
   }
-  const needed = new Set(partitions.flatMap((each) => [...each.snapshots.names]));
-  for (const { name } of await snapshots.list()) {
-    if (!needed.has(name) && !canResume(host, name)) await snapshots.remove(name);
-  }
+  for (const { name } of unneeded) await snapshots.remove(name);
+}
+
+function isRestoredAtStart({ machine }: Partition): boolean {
+  return machine !== undefined && machine.appliedIndex === undefined;
 }
 
 async function checkBase(host: Host, partition: Partition): Promise<void> {
@@ -92,7 +102,6 @@ async function checkBase(host: Host, partition: Partition): Promise<void> {
   } catch (error) {
     throw damagedBase(partition.id, baseIndex, error);
   }
-  partition.snapshots.names.add(name);
 }
 
 function canResume(host: Host, name: string): boolean {
