@@ -219,7 +219,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'snapshot-damage-not-noticed',
     says: 'Damage of a stored snapshot is given to a state machine, or to a peer.',
     profile: 'snapshots',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'decodeBlock', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -276,7 +276,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'changes-overlap',
     says: 'A change of the members is taken while another one is not applied yet.',
     profile: 'membership',
-    seed: 3,
+    seed: 4,
     places: [{ function: 'confChangeRefusal', change: { condition: 'never' } }],
   },
   {
@@ -363,7 +363,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-before-first-commit',
     says: 'A new leader answers reads before an entry of its own term is committed.',
     profile: 'quick',
-    seed: 12,
+    seed: 15,
     places: [{ function: 'hasCommittedInTerm', change: { returns: 'true' } }],
   },
   {
@@ -377,7 +377,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'old-answer-confirms-read',
     says: 'The answer of one peer confirms a read for all.',
     profile: 'moments',
-    seed: 30,
+    seed: 12,
     places: [{ function: 'confirmRounds', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -407,7 +407,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 22,
+    seed: 24,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -428,7 +428,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'merge-without-source',
     says: 'A log takes a merge although the sealed source is not on its disk.',
     profile: 'ranges',
-    seed: 3,
+    seed: 4,
     places: [
       {
         function: 'firstMergeWithoutSource',
@@ -441,7 +441,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'source-dropped-early',
     says: 'The source of a merge is deleted before the target beside it has stored its state.',
     profile: 'ranges',
-    seed: 3,
+    seed: 19,
     places: [{ function: 'dependentTarget', change: { returns: 'undefined' } }],
   },
   {
