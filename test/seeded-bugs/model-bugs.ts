@@ -58,7 +58,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'sessions',
     seed: 1,
-    places: [{ function: 'agedIndex', change: { replace: '>=', by: '<', at: 2 } }],
+    places: [{ function: 'dueExpiry', change: { replace: '>=', by: '<', at: 3 } }],
   },
   {
     id: 'sessions-never-expire',
@@ -66,7 +66,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'sessions',
     seed: 2,
-    places: [{ function: 'agedIndex', change: { returns: '0' } }],
+    places: [{ function: 'dueExpiry', change: { property: 'throughIndex', is: '0' } }],
   },
   {
     id: 'sessions-without-limit',
@@ -101,6 +101,14 @@ export const modelBugs: readonly SeededBug[] = [
     model: 'sessions',
     seed: 5,
     places: [{ function: 'absorb', beside: 'halfOf', change: { without: 'keep' } }],
+  },
+  {
+    id: 'late-repetition-is-new',
+    says: 'A repetition that began in time takes effect again if it arrives after its key was forgotten.',
+    profile: 'moments',
+    model: 'sessions',
+    seed: 1,
+    places: [{ function: 'dueExpiry', change: { property: 'throughStamp', is: '0' } }],
   },
   // Tickets
   {
@@ -149,7 +157,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'tickets',
     seed: 1,
-    places: [{ function: 'expire', beside: 'absorb', change: { condition: 'always', at: 3 } }],
+    places: [{ function: 'expire', beside: 'absorb', change: { condition: 'always', at: 4 } }],
   },
   {
     id: 'ticket-in-both-halves',

@@ -23,6 +23,7 @@ const counters = {
   retried: 'a call with retry got the result of an earlier attempt',
   acknowledged: 'a write was acknowledged',
   repeatedAfterMove: 'a result came from a partition that no longer owns the key',
+  withoutReplica: 'a node without a replica had a write acknowledged',
   forgotten: 'a key took effect again after sessionMs',
   superseded: 'a write was refused because its key had a higher sequence',
   expired: 'a write was not repeated because it may have been forgotten',
@@ -36,6 +37,8 @@ interface Use {
   readonly session: Session;
   readonly sequence: number;
   readonly write: Write;
+  /** When its latest call began. */
+  calledMs: number;
 }
 
 interface Session {
@@ -50,6 +53,7 @@ interface Book {
   readonly uses: Map<Write, Use>;
   /** By client. */
   readonly sessions: Map<number, Session>;
+  startCount: number;
 }
 
 export const model: Model<StateMachine, Counter> = {
@@ -63,12 +67,15 @@ export const model: Model<StateMachine, Counter> = {
     },
   }),
   begin(run) {
-    const book: Book = { run, writes: [], uses: new Map(), sessions: new Map() };
+    const book: Book = { run, writes: [], uses: new Map(), sessions: new Map(), startCount: 0 };
     return {
       ...recording(run, book.writes, (write, { partitionId }) =>
         checkEffect(book, write, partitionId),
       ),
       client: (client) => oneOf(client.random, operations)(book, client),
+      async actor() {
+        book.startCount += 1;
+      },
       finish() {
         for (const write of book.writes) checkWhole(run, write);
       },
@@ -98,7 +105,7 @@ async function writeKeyed(book: Book, client: ModelClient): Promise<void> {
   const session = kept ?? { idempotencyKey: `from ${write.id}`, uses: [] };
   book.sessions.set(client.id, session);
   const sequence = (session.uses.at(-1)?.sequence ?? 0) + random.below(8);
-  const use = { session, sequence, write };
+  const use = { session, sequence, write, calledMs: 0 };
   session.uses.push(use);
   book.uses.set(write, use);
   const calls = Array.from({ length: 1 + random.below(3) }, async () => {
@@ -122,9 +129,12 @@ async function attempt(book: Book, client: ModelClient, write: Write): Promise<v
   const way = oneOf(client.random, ways);
   const effectCount = write.effects.length;
   const answer = await callFor(run, { client, write }, async (process) => {
+    if (use) use.calledMs = run.nowMs();
     const ownerId = process.node.partitionOf(write.key);
     const commit = await send(process.node, write, { way, ...once, ...drawWait(process) });
     if (commit.repeated && commit.partitionId !== ownerId) run.count('repeatedAfterMove');
+    const [owner] = process.node.status({ fromPartition: ownerId, limit: 1 }).partitions;
+    if (owner?.hasReplica === false) run.count('withoutReplica');
     return commit;
   });
   if (answer.kind === 'failed') checkRefusal(book, write, answer.error.code);
@@ -164,16 +174,20 @@ function checkRefusal({ run, uses }: Book, write: Write, code: ErrorCode): void 
 }
 
 /** A session is one of a partition: only writes to the same key of the state are certain to meet. */
-function checkEffect({ run, uses }: Book, write: Write, partitionId: number): void {
+function checkEffect({ run, uses, startCount }: Book, write: Write, partitionId: number): void {
   const use = uses.get(write);
   if (use === undefined) return;
+  const { hasClockFaults, profile, nodeIds, isFleet } = run.settings;
+  // While hybrid clocks agree, the beginning of a call counts. A restart sets one ahead.
+  const mayDisagree =
+    hasClockFaults || 'wallJump' in profile.weights || isFleet || startCount > nodeIds.length;
   for (const other of use.session.uses) {
     const earlier = other.write.effects.at(other === use ? -2 : -1);
     if (earlier === undefined || other.sequence < use.sequence || other.write.key !== write.key)
       continue;
     run.count('forgotten');
     run.check(
-      mayBeForgotten(run, earlier.atMs),
+      mayBeForgotten(run, earlier.atMs, mayDisagree ? run.nowMs() : use.calledMs),
       'For sessionMs after a write, its key takes effect only with a higher sequence',
       () =>
         `${textOf(write)} with sequence ${use.sequence}; ${textOf(other.write)} with ${other.sequence}`,

@@ -191,9 +191,9 @@ export function checkWhole(run: Run, write: Write): void {
 }
 
 /** Whether `sessionMs` have passed since then on the fastest clock of a simulation. */
-export function mayBeForgotten(run: Run, sinceMs: number): boolean {
+export function mayBeForgotten(run: Run, sinceMs: number, atMs: number = run.nowMs()): boolean {
   const sessionMs = must(run.settings.nodeSettings.sessionMs, 'the model sets sessionMs');
-  return (run.nowMs() - sinceMs) * 1.05 >= sessionMs;
+  return (atMs - sinceMs) * 1.05 >= sessionMs;
 }
 
 export function textOf({ id, key, commandCount, effects }: Write): string {
