@@ -57,7 +57,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Receipts are forgotten before sessionMs have passed.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'dueExpiry', change: { replace: '>=', by: '<', at: 3 } }],
   },
   {
@@ -107,7 +107,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A repetition that began in time takes effect again if it arrives after its key was forgotten.',
     profile: 'moments',
     model: 'sessions',
-    seed: 1,
+    seed: 14,
     places: [{ function: 'dueExpiry', change: { property: 'throughStamp', is: '0' } }],
   },
   // Tickets
@@ -124,7 +124,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A leader calls a ticket unknown that a follower has applied before it.',
     profile: 'ranges',
     model: 'tickets',
-    seed: 1,
+    seed: 8,
     places: [{ function: 'mustWait', beside: 'judge', change: { replace: '>', by: '<' } }],
   },
   {
@@ -140,7 +140,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A ticket can be committed until its expiry is in the log.',
     profile: 'quick',
     model: 'tickets',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'judgeDecision', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -148,7 +148,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A ticket that nobody decides stays open.',
     profile: 'quick',
     model: 'tickets',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'expire', beside: 'absorb', change: { without: 'decide' } }],
   },
   {
@@ -164,7 +164,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Both halves of a split keep every open ticket.',
     profile: 'ranges',
     model: 'tickets',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'halfOf', beside: 'absorb', change: { condition: 'always', at: 3 } }],
   },
   {
@@ -172,7 +172,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A merge leaves out the open tickets of its source.',
     profile: 'ranges',
     model: 'tickets',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'absorb', beside: 'halfOf', change: { without: 'set' } }],
   },
   // Reads
