@@ -164,6 +164,8 @@ export interface NodeStatus {
     readonly reachable: boolean;
     /** The member's replica id in every group; each readmission changes it. */
     readonly replicaId: ReplicaId;
+    /** A hash that stands for the data directory of that replica; undefined until it is known. */
+    readonly directoryId?: number | undefined;
     /**
      * The member presented a data directory that the cluster does not know, and its messages are ignored.
      */

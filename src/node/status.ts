@@ -1,5 +1,6 @@
 // The status of a node as plain values, for operators and programs.
 
+import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { RosterMember } from '../cluster/roster.ts';
 import type { ClusterMember, NodeStatus, PartitionStatus, StatusOptions } from './api.ts';
@@ -38,6 +39,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
           : (host.endpoints.get(member.nodeId) ?? member.endpoint),
       reachable: member.nodeId === nodeId || host.reachable.has(member.nodeId),
       replicaId: host.replicaIds.get(member.nodeId) ?? member.replicaId,
+      directoryId: directoryIdOf(host, member.nodeId),
       refused:
         member.nodeId === nodeId
           ? host.state === 'refused'
@@ -53,6 +55,11 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
     diskFull: isDiskFull(host),
     timerLatenessMsMax: host.timerLatenessMsMax,
   };
+}
+
+function directoryIdOf({ genesis }: Host, nodeId: string): number | undefined {
+  const admission = genesis.admissions.get(nodeId);
+  return admission && hashOfKey(admission.nonce);
 }
 
 export function shownMember(member: RosterMember): ClusterMember {

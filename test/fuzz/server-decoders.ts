@@ -147,12 +147,17 @@ export const serverDecoders: readonly Decoder[] = [
     form: 'bytes',
     samples: [
       Buffer.from(
-        formatRevision([{ endHash: 9, version: 300 }, ...firstRevision()], 'one'),
+        formatRevision([{ endHash: 9, version: 300 }, ...firstRevision()], {
+          clusterId: 'one',
+          roster: [],
+        }),
         'base64url',
       ),
     ],
-    decode: (bytes) => parseRevision(Buffer.from(bytes).toString('base64url'), 'one'),
-    encode: (revision) => Buffer.from(formatRevision(revision, 'one'), 'base64url'),
+    decode: (bytes) =>
+      parseRevision(Buffer.from(bytes).toString('base64url'), { clusterId: 'one', roster: [] }),
+    encode: (revision) =>
+      Buffer.from(formatRevision(revision, { clusterId: 'one', roster: [] }), 'base64url'),
     throws: ['INVALID_ARGUMENT', 'REVISION_GONE'],
     bytesPerByte: 200,
   }),

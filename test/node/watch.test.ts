@@ -183,11 +183,11 @@ test('a node that is behind a revision catches up, and an impossible revision is
   const { events } = (await cluster.watch('c', { from: first.leave() })).flow();
   await cluster.writeAll(['last'], '2');
   assert.deepEqual(changesIn(events), changesIn(cluster.written.slice(-1)));
-  const { clusterId } = cluster.node('a').status();
-  const from = formatRevision([{ endHash: hashEnd, version: 1_000 }], clusterId);
+  const issuer = cluster.node('a').status();
+  const from = formatRevision([{ endHash: hashEnd, version: 1_000 }], issuer);
   await assert.rejects(cluster.watch('c', { from }), gone);
   const spans = evenRanges(2 * linksMax).map(({ endHash }) => ({ endHash, version: 0 }));
-  await assert.rejects(cluster.watch('c', { from: formatRevision(spans, clusterId) }), gone);
+  await assert.rejects(cluster.watch('c', { from: formatRevision(spans, issuer) }), gone);
 });
 
 test('a watch ends when its node is cut off, or its credentials are withdrawn', async () => {
@@ -229,7 +229,7 @@ test('a long revision is sent only with the last change of a page', async () => 
     version: at % 2,
   }));
   const spans = [...short, { endHash: hashEnd, version: 0 }];
-  const from = formatRevision(spans, cluster.node('a').status().clusterId);
+  const from = formatRevision(spans, cluster.node('a').status());
   const { events } = (await cluster.watch('a', { from })).flow();
   await cluster.run(10);
   assert.deepEqual(
@@ -243,4 +243,14 @@ test('a watch says so when it depends on a server without watches', async () => 
   await cluster.drive(cluster.node('a').setMembers({ b: 'none' }, { partitions: [1] }));
   await cluster.restart('a', { stateMachine: () => new KeyValueMachine() });
   await assert.rejects(cluster.watch('b'), { code: 'UPGRADE_NEEDED' });
+});
+
+test('a revision is gone in a cluster that was emptied and formed again with the same members', async () => {
+  await using former = await watchCluster({ seed: 1 });
+  const { events } = (await former.watch('a')).flow();
+  await former.writeAll(['key-0'], 'old');
+  await using cluster = await watchCluster({ seed: 2 });
+  await cluster.writeAll(keys, 'new');
+  assert.equal(cluster.node('b').status().clusterId, former.node('a').status().clusterId);
+  await assert.rejects(cluster.watch('b', { from: events.at(-1)?.id }), gone);
 });

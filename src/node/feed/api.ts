@@ -37,7 +37,7 @@ export interface FeedOptions {
 
 export interface FeedMethods {
   /**
-   * The committed entries of a partition in log order, first the kept ones and then new ones. They are the same on every node,
+   * The committed entries of a partition in log order, from the index `from` on, and new ones as they come. They are the same on every node,
    * with or without a replica. The library's own entries are left out, so indexes are not consecutive. The feed reads only
    * as fast as it is consumed, and does not delay compaction: `retain` does. It ends without an error only after a `seal`.
    *

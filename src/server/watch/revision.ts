@@ -1,7 +1,7 @@
 // A revision says for every hash up to which version a watcher has seen the changes of its keys. The versions of a hash only
 // grow, also through splits and merges, so a revision names no partition and means the same on every node.
-// As text it is base64url of: the format (u8, 1); a hash of the cluster's id (u32); for each span its width, as the difference
-// from the width before (zigzag varint), and its version (varint).
+// As text it is base64url of: the format (u8, 1); a hash of the cluster's id (u32); one member's replica id (varint) and directory
+// id (u32); for each span its width, as the difference from the width before (zigzag varint), and its version (varint).
 
 import { must } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
@@ -22,6 +22,15 @@ interface Span {
 
 /** Invariant: ascending, and the last one ends at `hashEnd`. */
 export type Revision = Span[];
+
+/** The cluster, as a node's status has it. One that is formed again has the same id, but other directories for its replica ids. */
+export interface Issuer {
+  readonly clusterId: string;
+  readonly roster: readonly {
+    readonly replicaId: number;
+    readonly directoryId?: number | undefined;
+  }[];
+}
 
 /** The revision before the first write. */
 export function firstRevision(): Revision {
@@ -49,10 +58,13 @@ export function advance(revision: Revision, { fromHash, endHash }: Hashes, versi
   revision.splice(Math.max(0, at - 1), before === undefined ? 2 : 3, ...joined);
 }
 
-export function formatRevision(revision: Revision, clusterId: string): string {
+export function formatRevision(revision: Revision, { clusterId, roster }: Issuer): string {
   const writer = new ByteWriter(64);
   writer.uint8(format);
   writer.uint32(hashOfKey(clusterId));
+  const witness = roster.find(({ directoryId }) => directoryId !== undefined);
+  writer.varint(witness?.replicaId ?? 0);
+  writer.uint32(witness?.directoryId ?? 0);
   let [fromHash, width] = [0, 0];
   for (const { endHash, version } of revision) {
     const growth = endHash - fromHash - width;
@@ -64,7 +76,7 @@ export function formatRevision(revision: Revision, clusterId: string): string {
 }
 
 /** @throws INVALID_ARGUMENT, REVISION_GONE it is from another cluster */
-export function parseRevision(text: string, clusterId: string): Revision {
+export function parseRevision(text: string, { clusterId, roster }: Issuer): Revision {
   if (text === '0') return firstRevision();
   try {
     const bytes = Buffer.from(text, 'base64url');
@@ -72,8 +84,10 @@ export function parseRevision(text: string, clusterId: string): Revision {
     if (bytes.toString('base64url') !== text || reader.uint8() !== format)
       throw new MalformedBytesError('unknown format');
     const isOwn = reader.uint32() === hashOfKey(clusterId);
+    const [replicaId, directoryId] = [reader.varint(), reader.uint32()];
+    const witness = roster.find((member) => member.replicaId === replicaId);
     const revision = spansIn(reader);
-    if (isOwn) return revision;
+    if (isOwn && (witness?.directoryId ?? directoryId) === directoryId) return revision;
   } catch (error) {
     if (!(error instanceof MalformedBytesError)) throw error;
     throw badArgument('from', 'a revision is the id of an event of a watch, or 0');

@@ -5,7 +5,14 @@ import type { Hashes } from '../../index.ts';
 import { askEach } from '../partition-survey.ts';
 import { changeEvent, markEvent } from './events.ts';
 import type { ChangesPage } from './queries.ts';
-import { advance, formatRevision, hashEnd, type Revision, spanAt } from './revision.ts';
+import {
+  advance,
+  formatRevision,
+  hashEnd,
+  type Issuer,
+  type Revision,
+  spanAt,
+} from './revision.ts';
 import type { ChangeSource } from './source.ts';
 
 /** A revision with more spans is sent once per page, not with every change. */
@@ -16,7 +23,7 @@ type Ranges = Map<number, number>;
 
 export interface Watcher {
   readonly source: ChangeSource;
-  readonly clusterId: string;
+  readonly issuer: Issuer;
   readonly prefix: string;
   /** Invariant: once it is ready, its events so far are exactly the changes up to here. */
   readonly revision: Revision;
@@ -65,8 +72,8 @@ export async function* eventsOf(watcher: Watcher, isListing: boolean): AsyncGene
   }
 }
 
-export function idOf({ isReady, revision, clusterId }: Watcher): string | undefined {
-  return isReady ? formatRevision(revision, clusterId) : undefined;
+export function idOf({ isReady, revision, issuer }: Watcher): string | undefined {
+  return isReady ? formatRevision(revision, issuer) : undefined;
 }
 
 /** @param visit returns the end of the hashes that it has dealt with */

@@ -73,14 +73,14 @@ export class Watches {
         details: { streamsMax },
       });
     }
-    const { clusterId } = this.#node.status({ limit: 0 });
-    const revision = from === undefined ? firstRevision() : parseRevision(from, clusterId);
+    const issuer = this.#node.status({ limit: 0 });
+    const revision = from === undefined ? firstRevision() : parseRevision(from, issuer);
     // Each span costs a query, and ends where a partition ends now or did before a merge.
     if (revision.length > 2 * this.#node.partitionIds().length + linksMax)
       throw revisionGone('too many partitions were merged since');
     this.#source ??= this.#start();
     const watcher: Watcher = {
-      ...{ source: this.#source, clusterId, prefix, revision, due: new Map() },
+      ...{ source: this.#source, issuer, prefix, revision, due: new Map() },
       ...{ isReady: false, isProgressDue: false, ending: new AbortController(), wake() {} },
     };
     this.#watchers.add(watcher);
