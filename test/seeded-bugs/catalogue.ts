@@ -421,14 +421,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 5,
+    seed: 6,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {
     id: 'merge-without-source',
     says: 'A log takes a merge although the sealed source is not on its disk.',
     profile: 'ranges',
-    seed: 4,
+    seed: 5,
     places: [
       {
         function: 'firstMergeWithoutSource',

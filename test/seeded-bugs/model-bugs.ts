@@ -33,7 +33,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is repeated after its receipt has expired.',
     profile: 'quick',
     model: 'sessions',
-    seed: 17,
+    seed: 61,
     places: [{ function: 'forget', beside: 'absorb', change: { without: 'horizon' } }],
   },
   {

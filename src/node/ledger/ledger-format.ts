@@ -83,7 +83,8 @@ export function* decodeLedger(bytes: Uint8Array): Generator<Ledger, void> {
   const ledger = { ...newLedger(), ...rest };
   for (const open of tickets) ledger.open.set(open.ticket, open);
   for (let count = 1; reader.remaining > 0; count++) {
-    keep(ledger, receiptCodec.read(reader));
+    const receipt = receiptCodec.read(reader);
+    keep(ledger, receipt);
     if (count % sliceReceiptsMax === 0) yield ledger;
   }
   yield ledger;

@@ -89,8 +89,9 @@ async function sealAndMerge(call: Call, change: RangeChange, isStuck: boolean): 
     if (isStuck) await handOverTo(call, targetId, holders);
     await makeStep(call, { ...change, kind: 'merge', sourceIndex: 0 });
   } catch (error) {
-    // Replicas lack the source's state: the members may have been changed since they were aligned.
-    if (isKommanderError(error, 'PARTITION_BUSY'))
+    // Replicas lack the source's state: the members may have been changed since they were aligned. If a holder
+    // was lost after the merge was appended, nobody refuses: the entry just finds no quorum.
+    if (isStuck || isKommanderError(error, 'PARTITION_BUSY'))
       await changePartitions(
         { ...call, limits: roundTripLimits(call) },
         await alignment(call, change),
