@@ -6,8 +6,10 @@ import type { GenesisItem, NodeId } from '../ports/transport.ts';
 import type { Host } from './host.ts';
 import { encodeNumber, metaKeys } from './meta.ts';
 
-/** 1: sessions, tickets and leases. Releases that tell no level have 0. */
-export const ownLevel = 1;
+/** 1: sessions, tickets and leases. 2: reports about a node. Releases that tell no level have 0. */
+export const ownLevel = 2;
+
+export const sessionsLevel = 1;
 
 /** The level of a peer; 0 if it has not been heard since this node's start. */
 export function peerLevel(host: Host, peer: NodeId): number {
@@ -33,16 +35,16 @@ function peersOf({ replicaIds, settings }: Host): NodeId[] {
   return [...replicaIds.keys()].filter((peer) => peer !== settings.nodeId);
 }
 
-/** A member that is known to run an earlier release. */
+/** A member that is known to run a release without sessions. */
 export function outdatedMember(host: Host): NodeId | undefined {
-  return peersOf(host).find((peer) => (host.peerLevels.get(peer) ?? ownLevel) < ownLevel);
+  return peersOf(host).find((peer) => (host.peerLevels.get(peer) ?? ownLevel) < sessionsLevel);
 }
 
 /** @throws UPGRADE_NEEDED */
 export function checkClusterLevel(host: Host): void {
   // The member that held it back may have been removed.
-  if (host.clusterLevel < ownLevel) reviewLevel(host, host.clusterLevel);
-  if (host.clusterLevel >= ownLevel) return;
+  if (host.clusterLevel < sessionsLevel) reviewLevel(host, host.clusterLevel);
+  if (host.clusterLevel >= sessionsLevel) return;
   const outdated = outdatedMember(host);
   const peer = outdated ?? peersOf(host).find((each) => !host.peerLevels.has(each)) ?? '';
   const reason =

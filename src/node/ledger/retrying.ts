@@ -4,7 +4,7 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import { partitionOfHash } from '../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkOpen } from '../arguments.ts';
-import { checkClusterLevel, outdatedMember, ownLevel, peerLevel } from '../features.ts';
+import { checkClusterLevel, outdatedMember, peerLevel, sessionsLevel } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
@@ -101,7 +101,7 @@ function readyPartition(host: Host, { partitionId, hash }: Destination): Partiti
 
 /** A leader of this release checks for itself; an earlier one could not say what is wrong. @throws UPGRADE_NEEDED */
 function checkUnderstood(host: Host, { ledger, leadership: { found } }: Partition): void {
-  if (!isInUse(ledger) && (found === undefined || peerLevel(host, found) < ownLevel))
+  if (!isInUse(ledger) && (found === undefined || peerLevel(host, found) < sessionsLevel))
     checkClusterLevel(host);
 }
 

@@ -1,0 +1,4 @@
+// The version of this release. It is a constant because a bundler may leave package.json out; a test compares the two.
+
+/** As in package.json. */
+export const releaseVersion = '0.1.0';
