@@ -233,6 +233,7 @@ function finish(
   const last = entries.at(-1);
   if (last === undefined) return;
   countApplied(host, partition, entries);
+  host.meters.appliedEntries += entries.length;
   settleApplied(partition, entries, results);
   noteApplied(host, partition, last.index);
 }

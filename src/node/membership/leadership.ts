@@ -67,6 +67,8 @@ export function noteSoftState(host: Host, partition: Partition, { role }: SoftSt
     host.observe({ level: 'debug', name: 'role-changed', fields });
   } else {
     partition.leadership.reported = leader;
+    if (leader !== undefined) host.meters.leaderChanges += 1;
+    if (leader === host.settings.nodeId) host.meters.electionsWon += 1;
     observeMassEvent(host, { level: 'info', name: 'leader-changed', fields });
     host.events.emit('leaderChanged', { partitionId: partition.id, leader, term });
   }

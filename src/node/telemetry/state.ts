@@ -1,0 +1,57 @@
+// What a node has counted since its start. The meters are always on, and none is kept per partition.
+
+import type { ErrorCode } from '../../base/errors.ts';
+import type { WalStats } from '../../ports/wal.ts';
+import { bucketBoundsMs, type Histogram, newHistogram } from './histogram.ts';
+
+export interface CallCounts {
+  /** Calls that have ended, including the failed ones. */
+  count: number;
+  /** `_OTHER` stands for errors without a code, as in OpenTelemetry. */
+  readonly failures: Partial<Record<ErrorCode | '_OTHER', number>>;
+}
+
+export interface Meters {
+  /** Calls of `replicate` on this node. A batch, or a write with all its attempts, is one. */
+  readonly writes: CallCounts;
+  /** Reads of this node's replicas. */
+  readonly reads: CallCounts;
+  /** Under load, `write` and `read` are of a sample of the calls (`probes.ts`). */
+  readonly durations: Readonly<Record<DurationName, Histogram>>;
+  appliedEntries: number;
+  /** Elections that replicas of this node have won. */
+  electionsWon: number;
+  /** How often a replica of this node has learned of a new leader. */
+  leaderChanges: number;
+}
+
+export type DurationName = 'write' | 'read' | 'sync' | 'timerDelay';
+
+export interface MetersJson extends Readonly<Meters> {
+  readonly bucketBoundsMs: readonly number[];
+  readonly wal: WalStats;
+}
+
+export function newMeters(): Meters {
+  return {
+    writes: { count: 0, failures: {} },
+    reads: { count: 0, failures: {} },
+    durations: {
+      write: newHistogram(),
+      read: newHistogram(),
+      sync: newHistogram(),
+      timerDelay: newHistogram(),
+    },
+    appliedEntries: 0,
+    electionsWon: 0,
+    leaderChanges: 0,
+  };
+}
+
+/** A copy of a host's meters as plain values. */
+export function metersJson(host: {
+  readonly meters: Meters;
+  readonly wal: { stats(): WalStats };
+}): MetersJson {
+  return { ...structuredClone(host.meters), bucketBoundsMs, wal: host.wal.stats() };
+}
