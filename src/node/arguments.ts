@@ -26,6 +26,7 @@ export interface Write extends WaitLimits {
   readonly mayForward: boolean;
   readonly key: string | Uint8Array | undefined;
   readonly once: Once | undefined;
+  trace: WaitLimits['trace'];
 }
 
 /** A type and data, or a list of entries; then the options. */
@@ -59,6 +60,7 @@ export function checkedWrite(
     mayForward: options.forward ?? true,
     key: options.key,
     once,
+    trace: undefined,
     deadlineMs,
     signal,
   };

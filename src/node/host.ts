@@ -35,7 +35,7 @@ import type { LeasePromises } from './reads/state.ts';
 import type { RosterWork } from './roster/state.ts';
 import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts';
 import type { StorageWriter } from './storage/requests.ts';
-import type { Meters } from './telemetry/state.ts';
+import type { Meters, Telemetry } from './telemetry/state.ts';
 
 export type NodeState = 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';
 
@@ -68,6 +68,7 @@ export interface Host {
   readonly massEvents: Map<string, number>;
   readonly events: EventHub;
   readonly meters: Meters;
+  readonly telemetry: Telemetry;
   readonly genesis: Genesis;
   readonly incarnation: number;
   /** Drawn anew at every start. It distinguishes two processes that use copies of one directory. */

@@ -51,6 +51,8 @@ import { queryReplica } from './routing/replica-query.ts';
 import { query, routeOf } from './routing/route.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
+import { writeProbe } from './telemetry/probes.ts';
+import type { Probe } from './telemetry/state.ts';
 import { guard, markDirty } from './turns.ts';
 import { typedPartition, typedRoute } from './typed/handles.ts';
 import type { Machine } from './typed/machine.ts';
@@ -85,16 +87,20 @@ export function nodeOf(host: Host): KommanderNode {
       first: WriteArguments[0],
       second?: WriteArguments[1],
       third?: WriteArguments[2],
-    ) =>
-      rejecting(() => {
+    ) => {
+      const probe = writeProbe(host);
+      return rejecting(() => {
         const write = checkedWrite(host, first, second, third);
+        write.trace = probe.trace;
+        write.trace?.routed(partitionId);
         const partition = namedPartition(host, partitionId, write.key);
         if (write.once === undefined)
-          return writeHere(host, partition, write, routedVersion(host, partitionId));
+          return writeHere(host, partition, write, routedVersion(host, partitionId), probe);
         const hash =
           write.key === undefined ? undefined : hashOfKey(write.key, host.map.keyRouting);
-        return writeOnce(host, write, { partitionId, hash });
-      })) as KommanderNode['replicate'],
+        return writeOnce(host, write, { partitionId, hash }, probe);
+      }, probe);
+    }) as KommanderNode['replicate'],
     checkpoint: (partitionId, options) =>
       waiting<CommitResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
         submitProposal(host, partition, checkpointProposal(wait, forward)),
@@ -242,10 +248,11 @@ function waiting<Result>(
 }
 
 /** Turns an exception into a rejection, without the second promise that an `async` function would cost every write. */
-function rejecting<Result>(call: () => Promise<Result>): Promise<Result> {
+function rejecting<Result>(call: () => Promise<Result>, probe?: Probe): Promise<Result> {
   try {
     return call();
   } catch (error) {
+    probe?.fail(error);
     return Promise.reject(error instanceof Error ? error : new Error(String(error)));
   }
 }

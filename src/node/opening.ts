@@ -52,7 +52,7 @@ import { baseDescriptor } from './snapshots/stored-snapshots.ts';
 import { newCheckpointSchedule, newNodeSnapshots } from './snapshots/transfers.ts';
 import { newStorageWriter } from './storage/requests.ts';
 import { partitionWrite } from './storage/storage-queue.ts';
-import { newMeters } from './telemetry/state.ts';
+import { newTelemetry } from './telemetry/probes.ts';
 
 /** Largest lead of a peer's clock whose timestamps are still accepted. */
 const driftMsMax = 60_000;
@@ -212,7 +212,7 @@ async function buildHost(
     observe: settings.logger,
     massEvents: new Map(),
     events,
-    meters: newMeters(),
+    ...newTelemetry(),
     genesis,
     incarnation,
     startId,

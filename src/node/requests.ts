@@ -22,6 +22,8 @@ import {
   submitRead,
   submitReadAt,
 } from './reads/reads.ts';
+import { readProbe } from './telemetry/probes.ts';
+import type { Probe } from './telemetry/state.ts';
 import { Wait, waited } from './wait.ts';
 
 export interface RoutedRead extends Read {
@@ -42,19 +44,21 @@ export function checkServing(host: Host, partition: Partition): void {
     throw noReplica(host, partition);
 }
 
-/** @throws as `checkServing` */
+/** @param probe ends with the promise @throws as `checkServing` */
 export function writeHere(
   host: Host,
   partition: Partition,
   write: Write,
   rangeVersion: number,
+  probe?: Probe,
 ): Promise<CommitResult> {
   checkServing(host, partition);
-  return waited(write, (wait) => {
+  const submit = (wait: Wait<CommitResult>): void => {
     const { payloads, isBatch, mayForward } = write;
     const handling = { isBatch, mayForward, origin: new LocalOrigin(wait), rangeVersion };
     submitProposal(host, partition, new Proposal(payloads, handling));
-  });
+  };
+  return waited(write, submit, probe);
 }
 
 export async function readHere(
@@ -63,21 +67,28 @@ export async function readHere(
   read: Read,
   rangeVersion: number,
 ): Promise<ReadResult> {
-  checkServing(host, partition);
-  const { consistency, mayForward, signal } = read;
-  const isAborted = signal?.aborted === true;
-  const isRefused = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
-  const index = isAborted || isRefused ? undefined : knownIndex(host, partition, read);
-  const result = isReadable(partition, index)
-    ? positionOf(partition)
-    : await waited<ReadResult>(read, (wait) => {
-        if (isRefused) throw notLeader(host, partition);
-        if (index !== undefined) submitReadAt(host, partition, wait, index);
-        else if (consistency === 'lease') submitLeaseRead(host, partition, wait);
-        else submitRead(host, partition, wait);
-      });
-  if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
-  return result;
+  const probe = readProbe(host);
+  try {
+    checkServing(host, partition);
+    const { consistency, mayForward, signal } = read;
+    const isAborted = signal?.aborted === true;
+    const isRefused = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
+    const index = isAborted || isRefused ? undefined : knownIndex(host, partition, read);
+    const result = isReadable(partition, index)
+      ? positionOf(partition)
+      : await waited<ReadResult>(read, (wait) => {
+          if (isRefused) throw notLeader(host, partition);
+          if (index !== undefined) submitReadAt(host, partition, wait, index);
+          else if (consistency === 'lease') submitLeaseRead(host, partition, wait);
+          else submitRead(host, partition, wait);
+        });
+    if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
+    probe.succeed(result);
+    return result;
+  } catch (error) {
+    probe.fail(error);
+    throw error;
+  }
 }
 
 /** Reads, then calls `use`. @throws PARTITION_MOVED also if the range has changed while `use` ran */

@@ -2,11 +2,13 @@
 // the deadlines, so a wait needs no timer of its own and expires within one tick.
 
 import { KommanderError } from '../base/errors.ts';
+import type { Probe, WriteTrace } from './telemetry/state.ts';
 
 export interface WaitLimits {
   /** On the monotonic clock. */
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
+  readonly trace?: WriteTrace | undefined;
 }
 
 export class Wait<Result> {
@@ -14,6 +16,8 @@ export class Wait<Result> {
   isSettled = false;
   /** Whether the request was submitted, so that it may take effect even if the caller gives up. */
   mayTakeEffect = false;
+  readonly trace: WriteTrace | undefined;
+  readonly #probe: Probe | undefined;
   readonly #resolve: (result: Result) => void;
   readonly #reject: (error: Error) => void;
   /** Removes the listener from the caller's signal, if there is one. */
@@ -23,7 +27,10 @@ export class Wait<Result> {
     resolve: (result: Result) => void,
     reject: (error: Error) => void,
     limits: WaitLimits,
+    probe?: Probe,
   ) {
+    this.trace = limits.trace;
+    this.#probe = probe;
     this.#resolve = resolve;
     this.#reject = reject;
     this.deadlineMs = limits.deadlineMs;
@@ -33,12 +40,14 @@ export class Wait<Result> {
   succeed(result: Result): void {
     if (this.isSettled) return;
     this.#settle();
+    this.#probe?.succeed(result);
     this.#resolve(result);
   }
 
   fail(error: Error): void {
     if (this.isSettled) return;
     this.#settle();
+    this.#probe?.fail(error);
     this.#reject(error);
   }
 
@@ -115,9 +124,10 @@ export class Waits<Result, Wanted = undefined> {
 export function waited<Result>(
   limits: WaitLimits,
   begin: (wait: Wait<Result>) => void,
+  probe?: Probe,
 ): Promise<Result> {
   return new Promise((resolve, reject) => {
-    const wait = new Wait<Result>(resolve, reject, limits);
+    const wait = new Wait<Result>(resolve, reject, limits, probe);
     if (wait.isSettled) return;
     try {
       begin(wait);

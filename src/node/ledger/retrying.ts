@@ -61,6 +61,7 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
     const { version } = host.map;
     try {
       const partition = readyPartition(host, to);
+      limits.trace?.routed(partition.id);
       if (request.kind !== 'decide') checkUnderstood(host, partition);
       const rangeVersion =
         to.hash === undefined ? errand.rangeVersion : routedVersion(host, partition.id);
@@ -70,7 +71,7 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
         payload,
         rangeVersion,
         mayForward,
-        limits: { deadlineMs, signal: limits.signal },
+        limits: { deadlineMs, signal: limits.signal, trace: limits.trace },
       };
       return { outcome: await ask(host, partition, attempt), partition, wasUncertain };
     } catch (error) {
@@ -81,6 +82,7 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
       };
       if (!mayRepeat(host, error, errand) || (overloads.has(error.code) && !wasUncertain))
         fail(error);
+      limits.trace?.attemptFailed(error);
       if (nowMs(host) >= deadlineMs) attemptMs *= 2;
       if (host.map.version === version) await backOff(host, limits, count).catch(fail);
       if (nowMs(host) >= limits.deadlineMs) fail(error);

@@ -10,6 +10,8 @@ import { typeText } from '../proposals/payload.ts';
 import { dropped } from '../proposals/proposal-errors.ts';
 import { routedVersion } from '../ranges/fence.ts';
 import type { RoutedCommit } from '../routing/api.ts';
+import { probed } from '../telemetry/probes.ts';
+import type { Probe } from '../telemetry/state.ts';
 import { commandsCodec, type LedgerRequest, type WriteId } from './entries.ts';
 import { graceMs } from './expiry.ts';
 import { keyReused, sessionExpired } from './ledger-errors.ts';
@@ -17,15 +19,23 @@ import { commitOf, type Destination, insist } from './retrying.ts';
 import { keyPrefix, type OwnSession } from './state.ts';
 
 /** @throws as `replicate` */
-export async function writeOnce(host: Host, write: Write, to: Destination): Promise<RoutedCommit> {
+export async function writeOnce(
+  host: Host,
+  write: Write,
+  to: Destination,
+  probe: Probe,
+): Promise<RoutedCommit> {
   const { idempotencyKey, sequence } = must(write.once, 'the write is one of a session');
   if (idempotencyKey !== undefined)
-    return writeIn(host, { session: keyPrefix + idempotencyKey, sequence }, { write, to });
+    return probed(
+      probe,
+      writeIn(host, { session: keyPrefix + idempotencyKey, sequence }, { write, to }),
+    );
   const idle = idleSessions(host, to);
   const own = idle.pop() ?? newSession(host);
   own.sequence += 1;
   try {
-    return await writeIn(host, own, { write, to });
+    return await probed(probe, writeIn(host, own, { write, to }));
   } finally {
     // If an attempt is still under way, it takes effect before the session's next write or never.
     if (idle.length < host.settings.queuedEntriesMax) idle.push(own);

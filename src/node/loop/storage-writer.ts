@@ -25,6 +25,7 @@ import {
   noteBase,
   partitionWrite,
 } from '../storage/storage-queue.ts';
+import { noteDuration } from '../telemetry/probes.ts';
 import { markDirty, sendMessage, stepPartition } from '../turns.ts';
 
 /** Ticks between two attempts to write to a full disk. */
@@ -118,8 +119,10 @@ function store(host: Host, requests: readonly StorageRequest[]): void {
   write(host, writes, true).then(
     () => {
       writer.busySinceMs = undefined;
+      const syncMs = nowMs(host) - startMs;
       writer.syncCount += 1;
-      writer.syncMs += nowMs(host) - startMs;
+      writer.syncMs += syncMs;
+      noteDuration(host, 'sync', syncMs);
       noteRoom(host);
       if (host.state !== 'failed') complete(host, requests);
       resumeAfterWrite(host);

@@ -19,6 +19,7 @@ import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
 import { tickSnapshotReceives } from '../snapshots/snapshot-receiving.ts';
 import { tickSnapshotSends } from '../snapshots/snapshot-sending.ts';
 import { tickSnapshotServes } from '../snapshots/snapshot-serving.ts';
+import { noteDuration, renewSamplers } from '../telemetry/probes.ts';
 import { guard, markDirty } from '../turns.ts';
 import { sweepPartitions, tickPartitions } from './partition-ticks.ts';
 import { flushLazyHardStates, retryWrite } from './storage-writer.ts';
@@ -73,6 +74,8 @@ export function startTimer(host: Host): void {
 
 function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   host.tickCount += 1;
+  noteDuration(host, 'timerDelay', latenessMs);
+  renewSamplers(host);
   repeatGenesis(host);
   tickRoster(host);
   tickMap(host);

@@ -183,6 +183,7 @@ export async function persistently<Result>(
       if (!isKommanderError(error) || error.mayHaveCommitted || !retried.has(error.code))
         throw error;
       if (host.mapWork.sleepers.size >= host.settings.queuedEntriesMax) throw error;
+      limits.trace?.attemptFailed(error);
       if (host.map.version === version) await backOff(host, limits, count);
       if (nowMs(host) >= limits.deadlineMs) throw error;
     }

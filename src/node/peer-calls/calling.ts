@@ -56,6 +56,7 @@ export async function callPeer<Request, Response>(
     const requestId = host.nextRequestId++;
     const bytes = encode(topic.request, request);
     wait.mayTakeEffect = !topic.isReadOnly;
+    wait.trace?.forwarded(peer);
     host.peerCalls.set(requestId, { peer, wait });
     host.outbox.queue(peer, Lane.bulk, { kind: 'call', requestId, topic: topic.name, bytes });
     scheduleTurn(host);

@@ -20,7 +20,10 @@ export function forward(
   const requestId = host.nextRequestId;
   host.nextRequestId += 1;
   proposal.forwardedTo = leader;
-  if (proposal.origin.kind !== 'peer') proposal.origin.wait.mayTakeEffect = true;
+  if (proposal.origin.kind !== 'peer') {
+    proposal.origin.wait.mayTakeEffect = true;
+    proposal.origin.wait.trace?.forwarded(leader);
+  }
   partition.proposals.forwarded.set(requestId, proposal);
   host.outbox.queue(leader, Lane.bulk, {
     kind: 'propose',

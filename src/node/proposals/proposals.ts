@@ -120,7 +120,10 @@ export function awaitApplied(
   proposal.firstIndex = firstIndex;
   proposal.term = term;
   proposal.payloads = noPayloads;
-  if (proposal.origin.kind !== 'peer') proposal.origin.wait.mayTakeEffect = true;
+  if (proposal.origin.kind !== 'peer') {
+    proposal.origin.wait.mayTakeEffect = true;
+    proposal.origin.wait.trace?.appended(firstIndex, term);
+  }
   const { pending } = partition.proposals;
   let at = pending.length;
   while (at > 0 && (pending[at - 1] as Proposal).firstIndex > firstIndex) at -= 1;

@@ -3,7 +3,13 @@
 
 import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { checkedKey, checkedRead, checkedWrite, type WriteArguments } from '../arguments.ts';
+import {
+  checkedKey,
+  checkedRead,
+  checkedWrite,
+  type Write,
+  type WriteArguments,
+} from '../arguments.ts';
 import { badArgument } from '../bad-argument.ts';
 import type { ReadOptions } from '../call-types.ts';
 import { type Host, partitionOf } from '../host.ts';
@@ -11,6 +17,7 @@ import { writeOnce } from '../ledger/sessions.ts';
 import { persistently } from '../map/committing.ts';
 import { routedVersion } from '../ranges/fence.ts';
 import { queryHere, readAndUse, routedRead, writeHere } from '../requests.ts';
+import { probed, writeProbe } from '../telemetry/probes.ts';
 import type { Route, RoutedAnswer, RoutedCommit } from './api.ts';
 import { isServedHere, queryThere, writeThere } from './remote.ts';
 
@@ -48,11 +55,21 @@ export function routeOf(host: Host, key: unknown): Route {
 }
 
 async function replicate(host: Host, hash: number, given: WriteArguments): Promise<RoutedCommit> {
-  const write = checkedWrite(host, ...given);
+  const probe = writeProbe(host);
+  let write: Write;
+  try {
+    write = checkedWrite(host, ...given);
+  } catch (error) {
+    probe.fail(error);
+    throw error;
+  }
+  write.trace = probe.trace;
   const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
-  if (write.once !== undefined) return writeOnce(host, write, { partitionId: owner(), hash });
+  if (write.once !== undefined)
+    return writeOnce(host, write, { partitionId: owner(), hash }, probe);
   const attempt = async (): Promise<RoutedCommit> => {
     const partition = partitionOf(host, owner());
+    write.trace?.routed(partition.id);
     const submit = !write.mayForward || isServedHere(host, partition) ? writeHere : writeThere;
     const { index, term, timestamp, result } = await submit(
       host,
@@ -62,7 +79,10 @@ async function replicate(host: Host, hash: number, given: WriteArguments): Promi
     );
     return { partitionId: partition.id, index, term, timestamp, result };
   };
-  return persistently(host, write, attempt, write.mayForward ? undefined : movedRange);
+  return probed(
+    probe,
+    persistently(host, write, attempt, write.mayForward ? undefined : movedRange),
+  );
 }
 
 /** Queries the partition that `owner` names at each attempt, from any node. */

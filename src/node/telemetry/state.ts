@@ -55,3 +55,49 @@ export function metersJson(host: {
 }): MetersJson {
   return { ...structuredClone(host.meters), bucketBoundsMs, wal: host.wal.stats() };
 }
+
+/** Is told once how a call has ended. Never throws. */
+interface Ending {
+  readonly succeed: (result: unknown) => void;
+  readonly fail: (error: unknown) => void;
+}
+
+export interface Probe extends Ending {
+  readonly trace: WriteTrace | undefined;
+}
+
+/** The span of a write, with the steps on its way. */
+export interface WriteTrace extends Ending {
+  routed(partitionId: number): void;
+  forwarded(peer: string): void;
+  appended(index: number, term: number): void;
+  attemptFailed(error: unknown): void;
+}
+
+export interface Sampler {
+  /** For the calls that are neither timed nor traced. */
+  readonly counting: Probe;
+  /** Calls that have begun since the last tick. */
+  callCount: number;
+}
+
+/** A node's instruments at a meter provider of OpenTelemetry. */
+export interface Instruments {
+  record(name: DurationName, durationMs: number): void;
+  close(): void;
+}
+
+/** What the application has registered with OpenTelemetry. Only their identities are used. */
+export interface Providers {
+  readonly metrics?: unknown;
+  readonly trace?: unknown;
+}
+
+export interface Telemetry {
+  readonly writes: Sampler;
+  readonly reads: Sampler;
+  /** Those for which the next two were made. */
+  providers: Providers;
+  traceWrite: ((isTimed: boolean) => WriteTrace | undefined) | undefined;
+  instruments: Instruments | undefined;
+}
