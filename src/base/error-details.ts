@@ -191,6 +191,7 @@ export const errorDetailNames = {
     'versionMax?',
   ],
   NOT_AUTHENTICATED: ['reason?', 'nodeId?', 'peer?'],
+  PERMISSION_DENIED: ['reason'],
   NODE_WIPED: ['nodeId', 'peer?'],
   NODE_REPLACED: ['nodeId', 'peer?'],
   NODE_OUTDATED: ['nodeId', 'peer', 'incarnation'],

@@ -261,6 +261,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The other side did not authenticate, or its message was changed on the way. Nothing was done. Check secrets, certificates and clocks.',
   ),
+  PERMISSION_DENIED: entry(
+    false,
+    false,
+    'The token is read-only, or the request comes from a web page that may not make it. Nothing was done.',
+  ),
   NODE_WIPED: entry(
     false,
     false,

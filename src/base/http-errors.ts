@@ -55,6 +55,7 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
   WRONG_CERTIFICATE: 403,
   PROTOCOL_VERSION: 500,
   NOT_AUTHENTICATED: 401,
+  PERMISSION_DENIED: 403,
   NODE_WIPED: 503,
   NODE_REPLACED: 503,
   NODE_OUTDATED: 503,

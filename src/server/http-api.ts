@@ -94,12 +94,12 @@ async function openApi(
   options: HttpApiOptions & { readonly observer: Observer; readonly clock: Clock },
   tls: TlsMaterial | undefined,
 ): Promise<HttpApi> {
-  const { tokens, observer, clock, waitReason, origins } = options;
+  const { observer, clock, waitReason, origins } = options;
   const limits = { ...defaultHttpLimits, ...options.limits };
   const certificateProblem =
     options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
   const server = newServer(limits, tls);
-  const guard = new HttpGuard({ tokens, certificateProblem, clock, observer });
+  const guard = new HttpGuard({ ...options, certificateProblem });
   const state: ApiState = {
     server,
     limits,

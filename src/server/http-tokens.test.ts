@@ -33,20 +33,27 @@ function fixture(t: TestContext, text: string): Fixture {
 
 test('every token of a file is accepted, and nothing that only resembles one', (t) => {
   const { tokens } = fixture(t, `# made in May\n${first}\n\n  ${second}  \r\n`);
-  assert.equal(tokens.has(first), true);
-  assert.equal(tokens.has(second), true);
+  assert.equal(tokens.accessOf(first), 'full');
+  assert.equal(tokens.accessOf(second), 'full');
   const others = ['', first.slice(0, -1), `${first}x`, first.toUpperCase(), '# made in May'];
-  for (const token of others) assert.equal(tokens.has(token), false, token);
+  for (const token of others) assert.equal(tokens.accessOf(token), undefined, token);
+});
+
+test('a token is read-only if any of its lines says so, and a misspelt word gives no access', (t) => {
+  const { tokens } = fixture(t, `${first} \t read-only\r\n${first}\n${second}read-only`);
+  assert.equal(tokens.accessOf(first), 'read-only');
+  assert.equal(tokens.accessOf(second), undefined);
+  assert.throws(() => fixture(t, `${first} readonly`), /line 1 .* "read-only" or nothing/);
 });
 
 test('a changed file is read again after a second: new tokens are accepted, removed ones are not', (t) => {
   const { tokens, clock, events, write } = fixture(t, first);
   write(`${second}\n`);
   clock.advance(999);
-  assert.equal(tokens.has(first), true);
+  assert.equal(tokens.accessOf(first), 'full');
   clock.advance(1);
-  assert.equal(tokens.has(first), false);
-  assert.equal(tokens.has(second), true);
+  assert.equal(tokens.accessOf(first), undefined);
+  assert.equal(tokens.accessOf(second), 'full');
   assert.deepEqual(
     events.map(({ name }) => name),
     ['http-tokens-changed'],
@@ -58,12 +65,12 @@ test('a file that cannot be used any more changes nothing, and is reported once 
   for (const bad of ['', 'short', `${second}\nwith spaces in the token`]) {
     write(bad);
     clock.advance(1_000);
-    assert.equal(tokens.has(first), true, bad);
-    assert.equal(tokens.has(second), false, bad);
+    assert.equal(tokens.accessOf(first), 'full', bad);
+    assert.equal(tokens.accessOf(second), undefined, bad);
   }
   rmSync(file);
   clock.advance(1_000);
-  assert.equal(tokens.has(first), true);
+  assert.equal(tokens.accessOf(first), 'full');
   assert.deepEqual(
     events.map(({ level, name }) => [level, name]),
     [['error', 'http-tokens-not-read']],
@@ -71,7 +78,7 @@ test('a file that cannot be used any more changes nothing, and is reported once 
   assert.doesNotMatch(String(events[0]?.fields.error), /short/);
   write(second);
   clock.advance(1_000);
-  assert.equal(tokens.has(second), true);
+  assert.equal(tokens.accessOf(second), 'full');
 });
 
 test('an invalid token is refused with the number of its line and without its text', () => {

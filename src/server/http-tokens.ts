@@ -11,7 +11,8 @@ import type { Observer } from '../ports/observer.ts';
 import { readWrittenBytes } from './written-file.ts';
 
 /** The form of a token, for messages. */
-const tokenRule = '16 to 1024 printable ASCII characters without spaces';
+const tokenRule =
+  '16 to 1024 printable ASCII characters without spaces, and after them "read-only" or nothing';
 /** Tokens in one file. Every request is compared with all of them. */
 export const tokensMax = 100;
 /** Milliseconds after which the file is read again. */
@@ -20,10 +21,18 @@ const freshMs = 1_000;
 /** A file with one token per line, or a single token. */
 export type TokenSource = { readonly file: string } | { readonly token: string };
 
+/** What a caller may do. `read-only` shows the state of the cluster, but not its data. */
+export type Access = 'full' | 'read-only';
+
+interface Grant {
+  readonly token: string;
+  readonly access: Access;
+}
+
 /** The tokens that are accepted now. */
 export interface Tokens {
-  /** Takes the same time for every wrong token. */
-  has(token: string): boolean;
+  /** Undefined for a wrong token; all of those take the same time. */
+  accessOf(token: string): Access | undefined;
 }
 
 /**
@@ -37,12 +46,12 @@ export function openTokens(
   { clock, observer }: { readonly clock: Clock; readonly observer: Observer },
 ): Tokens {
   if ('token' in source) {
-    const digests = digestsOf(parseTokens(source.token, 'KOMMANDER_HTTP_TOKEN'));
-    return { has: (token) => isAmong(digests, token) };
+    const digests = digestsOf(grantsIn(source.token, 'KOMMANDER_HTTP_TOKEN'));
+    return { accessOf: (token) => accessAmong(digests, token) };
   }
   const { file } = source;
   let text = readTokenFile(file);
-  let digests = digestsOf(parseTokens(text, file));
+  let digests = digestsOf(grantsIn(text, file));
   let readMs = clock.monotonicMs();
   let isReadable = true;
 
@@ -52,7 +61,7 @@ export function openTokens(
     readMs = nowMs;
     try {
       const now = readTokenFile(file);
-      if (now !== text) digests = digestsOf(parseTokens(now, file));
+      if (now !== text) digests = digestsOf(grantsIn(now, file));
       if (now !== text) observer({ level: 'info', name: 'http-tokens-changed', fields: { file } });
       text = now;
       isReadable = true;
@@ -63,27 +72,32 @@ export function openTokens(
   }
 
   return {
-    has(token) {
+    accessOf(token) {
       refresh();
-      return isAmong(digests, token);
+      return accessAmong(digests, token);
     },
   };
 }
 
 /**
- * The tokens in a text, one per line. Empty lines and lines that begin with `#` are ignored.
+ * The tokens in a text, one per line, each with `read-only` after it or not. Empty lines and lines that begin with `#` are ignored.
  *
  * @param origin what the text is called in the error
  * @throws INVALID_OPTION there are none or too many, or a line is not a token; the message has the number of the line, not its text
  */
 export function parseTokens(text: string, origin: string): readonly string[] {
-  const tokens: string[] = [];
+  return grantsIn(text, origin).map(({ token }) => token);
+}
+
+function grantsIn(text: string, origin: string): readonly Grant[] {
+  const tokens: Grant[] = [];
   for (const [at, line] of text.split('\n').entries()) {
-    const token = line.trim();
+    const whole = line.trim();
+    const token = whole.replace(/[ \t]read-only$/, '').trimEnd();
     if (token === '' || token.startsWith('#')) continue;
     if (!/^[\x21-\x7e]{16,1024}$/.test(token))
       throw badTokens(origin, `line ${at + 1} is not a token: expected ${tokenRule}`);
-    tokens.push(token);
+    tokens.push({ token, access: token === whole ? 'full' : 'read-only' });
   }
   if (tokens.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
   if (tokens.length > tokensMax) throw badTokens(origin, `it has more than ${tokensMax} tokens`);
@@ -108,20 +122,22 @@ export function readTokenFile(file: string): string {
 }
 
 /** All digests have the same length, and do not reveal where two tokens differ. */
-function digestsOf(tokens: readonly string[]): readonly Buffer[] {
-  return tokens.map(digestOf);
+function digestsOf(grants: readonly Grant[]): ReadonlyMap<Buffer, Access> {
+  return new Map(grants.map(({ token, access }) => [digestOf(token), access]));
 }
 
 function digestOf(token: string): Buffer {
   return hash('sha256', token, 'buffer');
 }
 
-function isAmong(digests: readonly Buffer[], token: string): boolean {
-  assert(digests.length > 0, 'without tokens every request would be refused');
+/** A token that is listed twice has the lesser access. */
+function accessAmong(digests: ReadonlyMap<Buffer, Access>, token: string): Access | undefined {
+  assert(digests.size > 0, 'without tokens every request would be refused');
   const digest = digestOf(token);
-  let isFound = false;
-  for (const each of digests) if (timingSafeEqual(each, digest)) isFound = true;
-  return isFound;
+  let found: Access | undefined;
+  for (const [each, access] of digests)
+    if (timingSafeEqual(each, digest) && found !== 'read-only') found = access;
+  return found;
 }
 
 function badTokens(origin: string, problem: string, cause?: unknown): KommanderError {

@@ -10,6 +10,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2';
 import type { Socket } from 'node:net';
+import { KommanderError } from '../base/errors.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import { type LoadedCalls, loadedCalls } from './calls/call-loader.ts';
 import { nodeRouteServer } from './calls/node-routes.ts';
@@ -111,6 +112,13 @@ export class NetworkServer {
 /** Certificates were checked when the connection was made; a shared secret signs every call. */
 function authorizeBy({ security }: NetworkNode): (request: HttpRequest, body: Uint8Array) => void {
   return ({ method = '', url = '', headers }, body) => {
+    // Any page can make a browser send a POST, with its client certificate. Only a signature shows that the call is meant.
+    if (security.requests === undefined && headers.origin !== undefined) {
+      throw new KommanderError('web pages may not call this port; nothing was done', {
+        code: 'PERMISSION_DENIED',
+        details: { reason: 'foreign-page' },
+      });
+    }
     const problem = security.requests?.check({ method, path: url, headers, body });
     if (problem !== undefined) throw problem;
   };

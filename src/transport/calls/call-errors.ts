@@ -75,6 +75,7 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   EVIDENCE_MALFORMED: Code.InvalidArgument,
   REPAIR_REFUSED: Code.FailedPrecondition,
   NOT_AUTHENTICATED: Code.Unauthenticated,
+  PERMISSION_DENIED: Code.PermissionDenied,
   WRONG_CERTIFICATE: Code.Unauthenticated,
   COMMAND_FAILED: Code.FailedPrecondition,
   LEASE_LOST: Code.FailedPrecondition,

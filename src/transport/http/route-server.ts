@@ -190,7 +190,7 @@ export class RouteServer<Route extends BoundedRoute> {
   async #send(request: HttpRequest, response: HttpResponse, answer: Answer): Promise<void> {
     const { limits } = this.#options;
     if (!request.complete && request.listenerCount('data') === 0) {
-      const isAuthenticated = answer.status !== 401;
+      const isAuthenticated = answer.status !== 401 && answer.status !== 403;
       const { bodyBytesDiscardedMax, unauthenticatedBytesDiscardedMax } = limits;
       discardBody(
         request,
