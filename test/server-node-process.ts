@@ -2,7 +2,12 @@
 // asks of them.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import {
+  type ChildProcess,
+  type ChildProcessWithoutNullStreams,
+  type SpawnOptions,
+  spawn,
+} from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -15,13 +20,16 @@ import { freePorts } from './support/ports.ts';
 
 export const entryFile: string = fileURLToPath(new URL('../src/server/main.ts', import.meta.url));
 
+/** More variables for a process, and its group. */
+type Setting = Pick<SpawnOptions, 'env' | 'gid'>;
+
 /** One server of a test; it can be started again on the same directory. */
 export class NodeProcess {
   readonly nodeId: string;
   readonly url: string;
   stdout = '';
   stderr = '';
-  readonly #flags: readonly string[];
+  #flags: readonly string[];
   readonly #entryFile: string;
   #child: ChildProcess;
 
@@ -42,9 +50,19 @@ export class NodeProcess {
     return this.#child.exitCode !== null || this.#child.signalCode !== null;
   }
 
-  restart(): void {
+  /** The options of `serve` that it was last started with. */
+  get flags(): readonly string[] {
+    return this.#flags;
+  }
+
+  /** Other `flags` also count for later starts. */
+  restart({
+    flags = this.#flags,
+    ...setting
+  }: Setting & { readonly flags?: readonly string[] } = {}): void {
     assert.ok(this.hasEnded);
-    this.#child = this.#spawn();
+    this.#flags = flags;
+    this.#child = this.#spawn(setting);
   }
 
   /** Sends a signal; resolves with the exit code, or with the signal that ended the process. */
@@ -77,8 +95,8 @@ export class NodeProcess {
     return outcome;
   }
 
-  #spawn(): ChildProcess {
-    const child = spawnServer(this.#flags, this.#entryFile);
+  #spawn(setting?: Setting): ChildProcess {
+    const child = spawnServer(this.#flags, this.#entryFile, setting);
     child.stdout.on('data', (text) => {
       this.stdout += text;
     });
@@ -90,10 +108,14 @@ export class NodeProcess {
 }
 
 /** Variables that say how tests run are no options of a server, which would refuse them. */
-function spawnServer(flags: readonly string[], entry: string): ChildProcessWithoutNullStreams {
+function spawnServer(
+  flags: readonly string[],
+  entry: string,
+  setting: Setting = {},
+): ChildProcessWithoutNullStreams {
   const others = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
-  const env = Object.fromEntries(others);
-  return spawn(process.execPath, [entry, 'serve', ...flags], { stdio: 'pipe', env });
+  const env = { ...Object.fromEntries(others), ...setting.env };
+  return spawn(process.execPath, [entry, 'serve', ...flags], { ...setting, stdio: 'pipe', env });
 }
 
 /** Opens a cluster in directories of its own. `directoryOf` puts a node's data elsewhere. */

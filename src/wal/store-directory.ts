@@ -42,25 +42,42 @@ export function storePath(options: { readonly path: string }): string {
  * @throws WAL_FAILED the directory cannot be created, read or synced
  */
 export async function claimStoreDirectory(path: string, format: StoreFormat): Promise<void> {
-  const text = `kommander log store\nengine ${format.engine}\nversion ${format.version}\n`;
   try {
     // If the working directory was removed, Node.js would try forever. This call fails instead.
     const firstMade = await mkdir(resolve(path), { recursive: true, mode: 0o700 });
-    await access(path, constants.R_OK | constants.W_OK | constants.X_OK);
-    const names = await dataNamesIn(path);
-    if (names.includes(markName)) {
-      checkMark(path, { found: await readFile(join(path, markName), 'utf8'), format, text });
-      return;
-    }
-    if (names.includes(unfinishedName)) throw unfinished(path);
-    const foreign = names.filter((name) => name !== draftName);
-    if (foreign.length > 0) throw notOurs(path, foreign);
-    await writeMark(path, text);
+    if (await holdsStore(path, format)) return;
+    await writeMark(path, markOf(format));
     if (firstMade !== undefined) await syncParents(path, firstMade);
   } catch (cause) {
     if (cause instanceof KommanderError) throw cause;
     throw unusable(path, cause);
   }
+}
+
+/**
+ * Whether the existing directory `path` holds a store; false if one can begin there. Writes nothing.
+ *
+ * @throws WAL_VERSION, WAL_FAILED as `claimStoreDirectory`
+ */
+export async function holdsStore(path: string, format: StoreFormat): Promise<boolean> {
+  try {
+    await access(path, constants.R_OK | constants.W_OK | constants.X_OK);
+    const names = await dataNamesIn(path);
+    if (names.includes(markName)) {
+      checkMark(path, { found: await readFile(join(path, markName), 'utf8'), format });
+      return true;
+    }
+    if (names.includes(unfinishedName)) throw unfinished(path);
+    const foreign = names.filter((name) => name !== draftName);
+    if (foreign.length > 0) throw notOurs(path, foreign);
+    return false;
+  } catch (cause) {
+    throw cause instanceof KommanderError ? cause : unusable(path, cause);
+  }
+}
+
+function markOf({ engine, version }: StoreFormat): string {
+  return `kommander log store\nengine ${engine}\nversion ${version}\n`;
 }
 
 /** Advice for common errors. The system's own message explains the others. */
@@ -162,9 +179,9 @@ function unfinished(path: string): KommanderError {
 
 function checkMark(
   path: string,
-  mark: { readonly found: string; readonly format: StoreFormat; readonly text: string },
+  mark: { readonly found: string; readonly format: StoreFormat },
 ): void {
-  if (mark.found === mark.text) return;
+  if (mark.found === markOf(mark.format)) return;
   const found = mark.found.trim().split('\n').join(', ');
   const engine = formatIn(mark.found)?.engine;
   if (engine === undefined || engine === mark.format.engine) throw wrongVersion(path, found);

@@ -37,7 +37,7 @@ const silentPart = 1 / 4;
 
 /** Opens a session; no callback is called before this has returned. */
 export function openPeerSession(
-  node: NetworkNode,
+  node: Pick<NetworkNode, 'settings' | 'security' | 'sessions'>,
   { peer, endpoint, addresses }: SessionTarget,
   events: SessionEvents,
 ): ClientHttp2Session {

@@ -3,7 +3,13 @@
 
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
-import { type Endpoint, type NodeAnswer, questionBytesMax } from '../../ports/transport.ts';
+import type { Clock } from '../../ports/clock.ts';
+import {
+  type Endpoint,
+  type NodeAnswer,
+  type NodeId,
+  questionBytesMax,
+} from '../../ports/transport.ts';
 import { drawProofNonce } from '../handshake/challenge.ts';
 import { malformed } from '../malformed.ts';
 import type { NetworkNode } from '../network-node.ts';
@@ -46,14 +52,19 @@ const certificateCodes = /CERT|UNABLE_TO_VERIFY|(?:UNKNOWN|INVALID)_CA|INVALID_P
 /** Codes with which it says that no connection was made. */
 const unreachedCodes = /^E(?:CONNREFUSED|NOTFOUND|AI_AGAIN|HOSTUNREACH|NETUNREACH|TIMEDOUT)$/;
 
+/** What it takes to ask: no port of one's own, and no cluster. */
+interface AskingNode extends Pick<NetworkNode, 'settings' | 'security' | 'sessions'> {
+  readonly context: { readonly clock: Clock; readonly identity: { readonly nodeId: NodeId } };
+}
+
 /** Asks the questions of one transport. */
 export class QuestionClient {
-  readonly #node: NetworkNode;
+  readonly #node: AskingNode;
   readonly #questions: OpenQuestions;
   /** Kept between questions, so that a name has one lookup at a time and its addresses take turns. */
   readonly #addresses: Map<Endpoint, PeerAddresses> = new Map();
 
-  constructor(node: NetworkNode) {
+  constructor(node: AskingNode) {
     this.#node = node;
     this.#questions = new OpenQuestions(node.context.clock, questionTimeoutMs(node.settings));
   }
@@ -97,7 +108,7 @@ export class QuestionClient {
 }
 
 interface Conversation {
-  readonly node: NetworkNode;
+  readonly node: AskingNode;
   readonly session: ClientHttp2Session;
   readonly endpoint: Endpoint;
   readonly secret: Secret | undefined;
