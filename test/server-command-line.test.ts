@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
+import dns from 'node:dns';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -178,7 +179,7 @@ test('a key that paths do not have is written and listed; one that is no text is
   assert.equal(service.calls.length, callCount);
 });
 
-test('a client command says that nothing listens', async () => {
+test('a client command says that nothing listens', async (t) => {
   const api = await openHttpApi({ listen: '127.0.0.1:0' });
   await api.close();
   const { code, stderr } = await runCommand(['get', 'k', '--http', api.endpoint]);
@@ -187,6 +188,9 @@ test('a client command says that nothing listens', async () => {
     new RegExp(`no server listens at http://${api.endpoint}; is a node running`),
   );
   assert.equal(code, 1);
+  t.mock.method(dns, 'lookup', (_name: string, _options: object, done: (error: Error) => void) => {
+    setImmediate(done, Object.assign(new Error('ENOTFOUND'), { syscall: 'getaddrinfo' }));
+  });
   const nowhere = await runCommand(['put', 'k', 'v', '--http', 'kommander.invalid:7101']);
   assert.match(nowhere.stderr, /kommander.invalid:7101 cannot be reached: .*TRANSPORT_FAILED/);
   assert.doesNotMatch(nowhere.stderr, /cause/, 'the message says it');

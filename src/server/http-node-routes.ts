@@ -10,10 +10,10 @@ import { jsonOf } from '../transport/http/request-body.ts';
 import { parseQuery, percentDecoded } from '../transport/http/request-target.ts';
 import type { RouteContext } from '../transport/http/route-server.ts';
 import { beginBackup } from './backup-stream.ts';
+import type { StepsJson } from './cli/members-table.ts';
 import { parseForward } from './http-key-parameters.ts';
 import { jsonBytesMax, membersBytesMax } from './http-limits.ts';
 import type { KeyValueService } from './http-service.ts';
-import type { StepsJson } from './members-table.ts';
 import { type Members, surveyMembers } from './partition-survey.ts';
 
 const transferSchema = v.strictObject({ to: v.pipe(v.string(), v.minLength(1), v.maxLength(64)) });

@@ -9,7 +9,7 @@ import type {
   PartitionChange,
   RangeChange,
 } from '../index.ts';
-import type { StepsJson } from './members-table.ts';
+import type { StepsJson } from './cli/members-table.ts';
 
 /** Hashes of keys are below this. */
 export const hashEnd = 4_294_967_296;

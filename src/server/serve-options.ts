@@ -7,6 +7,7 @@
 import { KommanderError } from '../base/errors.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import { protocolVersionMax, protocolVersionMin } from '../transport/handshake/handshake.ts';
+import { clientVariables } from './cli/variables.ts';
 import { isIdList } from './discovery-option.ts';
 import { sessionMsMin } from './http-idempotency.ts';
 import {
@@ -283,7 +284,8 @@ const help = 'kommander serve --help';
 export function readServeOptions(sources: OptionSources): ServeOptions {
   const { flags, environment, readText = readWrittenText } = sources;
   const rows: readonly (readonly [string, OptionRow])[] = Object.entries(serveOptionTable);
-  checkVariables(environment, [...rows.map(([name]) => name), configName].map(variableOf));
+  const variables = [...rows.map(([name]) => name), configName].map(variableOf);
+  checkVariables(environment, [...variables, ...Object.values(clientVariables)]);
   const given = new Map<string, GivenOption>();
   const configPath = flags[configName]?.toString() ?? environment[variableOf(configName)];
   if (configPath !== undefined) {

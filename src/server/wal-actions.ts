@@ -1,6 +1,6 @@
 // What the commands of `kommander wal` do with the store of a stopped node.
 
-import { print } from './output.ts';
+import { print } from './cli/output.ts';
 import { type ClosedStore, openClosedStore } from './wal-engines.ts';
 import {
   inspectText,

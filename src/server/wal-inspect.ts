@@ -7,7 +7,7 @@ import type { Entry, LogIndex } from '../raft/types.ts';
 import { formatTimestamp } from '../time/timestamp.ts';
 import { type StoreDamage, wholeDamage } from '../wal/store-reader.ts';
 import { type StoreSurvey, type SurveyedPartition, surveyStore } from '../wal/store-survey.ts';
-import { alignedLines } from './table.ts';
+import { alignedLines } from './cli/table.ts';
 import type { ClosedStore } from './wal-engines.ts';
 import { checkedBases, type StoredBases, withBasesNoted } from './wal-snapshots.ts';
 

@@ -15,8 +15,8 @@ import {
   credentialAdvice,
   type HttpReply,
   send,
-} from './http-client.ts';
-import { nodeUrl } from './urls.ts';
+} from './cli/http-client.ts';
+import { nodeUrl } from './cli/urls.ts';
 
 /** Timeout of a request in milliseconds. */
 const requestMsMax = 30_000;
@@ -52,7 +52,7 @@ const statusSchema = v.object({
 export function parsePeerUrls(list: string): string[] {
   return list.split(',').map((given) => {
     const text = given.trim();
-    if (/^https?:\/\//i.test(text) && URL.canParse(text)) return nodeUrl(text, 'from');
+    if (/^https?:\/\//i.test(text) && URL.canParse(text)) return nodeUrl(text, '--from');
     throw new KommanderError(
       `--from: "${text}" is not a URL of a node's HTTP API, such as http://127.0.0.1:7101`,
       { code: 'INVALID_OPTION', details: { option: 'from', value: text } },

@@ -9,7 +9,7 @@ import { describeEntry } from '../index.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 import { syncDirectory } from '../wal/store-directory.ts';
 import type { StoreSurvey } from '../wal/store-survey.ts';
-import type { Credentials } from './http-client.ts';
+import type { Credentials } from './cli/http-client.ts';
 import {
   buildStore,
   differences,

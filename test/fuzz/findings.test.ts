@@ -26,7 +26,8 @@ import {
 } from '../../src/node/snapshots/snapshot-descriptor.ts';
 import { encodeRuns, layOutRun } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
-import { request } from '../../src/server/client-commands.ts';
+import { request } from '../../src/server/cli/requests.ts';
+import { targetAt } from '../../src/server/cli/target.ts';
 import { readState } from '../../src/server/key-value-snapshot.ts';
 import { readServeOptions } from '../../src/server/serve-options.ts';
 import { askPeer, parsePeerUrls } from '../../src/server/wal-peers.ts';
@@ -313,7 +314,7 @@ test('a peer that answers with something else than the status of a node is said 
 
 test('a server that refuses a command as no node does may have done what was asked', async () => {
   await using server = await stranger(502);
-  await assert.rejects(request({ http: server.url }, '/v1/kv/a', { method: 'PUT' }), {
+  await assert.rejects(request(targetAt(server.url), '/v1/kv/a', { method: 'PUT' }), {
     code: 'OUTCOME_UNKNOWN',
     message: /answered with status 502/,
   });

@@ -4,6 +4,7 @@
 import { crc32 } from 'node:zlib';
 import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
+import { parseProfiles } from '../../src/server/cli/profiles.ts';
 import { readDemoOptions } from '../../src/server/demo/demo-options.ts';
 import { parseIdempotency } from '../../src/server/http-idempotency.ts';
 import {
@@ -247,6 +248,15 @@ export const serverDecoders: readonly Decoder[] = [
     ),
     decode: (bytes) => parseTokens(textOf(bytes), 'tokens'),
     encode: (tokens) => textSample(tokens.join('\n')),
+    throws: ['INVALID_OPTION'],
+    bytesPerByte: 200,
+  }),
+  decoderOf({
+    name: 'profiles',
+    covers: ['server/cli/profiles.ts#parseProfiles'],
+    form: 'text',
+    samples: [textSample('{"p":{"url":["a:7101","https://b/"],"ca":"~/ca"},"q":{"url":"c,d"}}')],
+    decode: (bytes) => parseProfiles(textOf(bytes), '/profiles.json'),
     throws: ['INVALID_OPTION'],
     bytesPerByte: 200,
   }),

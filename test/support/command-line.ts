@@ -7,7 +7,7 @@ import { spawn } from 'node:child_process';
 import type { EventEmitter } from 'node:events';
 import process from 'node:process';
 import { fileURLToPath } from 'node:url';
-import { runCommandLine } from '../../src/server/command-line.ts';
+import { runCommandLine } from '../../src/server/cli/command-line.ts';
 
 /** The script that users start. */
 export const entryFile: string = fileURLToPath(

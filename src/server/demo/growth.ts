@@ -3,7 +3,8 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../base/assert.ts';
-import { textOf } from '../client-commands.ts';
+import { textOf } from '../cli/requests.ts';
+import { targetAt } from '../cli/target.ts';
 import type { Availability } from './availability.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';
@@ -74,7 +75,7 @@ async function remove({ cluster, signal }: Growth, node: NodeProcess): Promise<v
   node.phase = 'leaving';
   const { httpPort } = must(cluster.nodes.at(-1), 'the newest node stays');
   const body = JSON.stringify({ members: { [node.nodeId]: 'removed' }, timeoutMs: changeMsMax });
-  await textOf({ http: `http://127.0.0.1:${httpPort}` }, '/v1/members', {
+  await textOf(targetAt(`http://127.0.0.1:${httpPort}`), '/v1/members', {
     method: 'POST',
     body,
     signal,

@@ -5,8 +5,9 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { type Hashes, hashOfKey } from '../../index.ts';
-import { callRoute, type Target } from '../client-commands.ts';
-import { fetchPartitions } from '../partitions-commands.ts';
+import { fetchPartitions } from '../cli/partitions-commands.ts';
+import { callRoute } from '../cli/requests.ts';
+import { type Target, targetAt } from '../cli/target.ts';
 import type { BalanceJson, PartitionsJson } from '../partitions-json.ts';
 import type { Cluster } from './cluster.ts';
 import { join, timeOf } from './growth.ts';
@@ -160,5 +161,5 @@ function post(run: Splitting, path: string, body: object): Promise<unknown> {
 }
 
 function targetOf({ cluster }: Splitting): Target {
-  return { http: `http://127.0.0.1:${cluster.nodes[0]?.httpPort}` };
+  return targetAt(`http://127.0.0.1:${cluster.nodes[0]?.httpPort}`);
 }

@@ -1,6 +1,5 @@
 // Partitions, their changes and the balancer on a terminal. In a table, `-` is nothing and `?` is not known now.
 
-import { stepsTable } from './members-table.ts';
 import type {
   BalanceJson,
   ChangeJson,
@@ -8,8 +7,9 @@ import type {
   PartitionJson,
   PartitionsJson,
   PlacementJson,
-} from './partitions-json.ts';
-import { hashEnd } from './partitions-json.ts';
+} from '../partitions-json.ts';
+import { hashEnd } from '../partitions-json.ts';
+import { stepsTable } from './members-table.ts';
 import { alignedLines } from './table.ts';
 
 /** In the order of the hashes, so that neighbours stand together. */
@@ -45,13 +45,20 @@ export function partitionsTable({
     ]);
   return textOf([
     ...alignedLines([columns, ...rows]),
-    ...changes.map(({ kind, source, target, phase }) =>
-      kind === 'split'
-        ? `partition ${target} is being split off ${source} (${phase})`
-        : `partition ${source} is being merged into ${target} (${phase})`,
-    ),
+    ...changes.map(rangeChangeLine),
     `version ${version}, routed by ${keyRouting}`,
   ]);
+}
+
+export function rangeChangeLine({
+  kind,
+  source,
+  target,
+  phase,
+}: PartitionsJson['changes'][number]): string {
+  return kind === 'split'
+    ? `partition ${target} is being split off ${source} (${phase})`
+    : `partition ${source} is being merged into ${target} (${phase})`;
 }
 
 /** @param source of a merge */

@@ -11,7 +11,7 @@ test('the address of a node is taken with and without scheme, in capitals, with 
     ['HTTPS://Node-A.Example:7101//', 'https://node-a.example:7101'],
     ['http://proxy/kommander/', 'http://proxy/kommander'],
   ] as const) {
-    assert.equal(nodeUrl(text, 'http'), url);
+    assert.equal(nodeUrl(text, '--http'), url);
   }
 });
 
@@ -21,6 +21,6 @@ test('what is more than an address is refused with what to leave out', () => {
     ['ftp://h', /is not a URL such as http:/],
     ['http://a:b@h', /^--http: the URL of a node has no name or password/],
   ] as const) {
-    assert.throws(() => nodeUrl(text, 'http'), { code: 'INVALID_OPTION', message });
+    assert.throws(() => nodeUrl(text, '--http'), { code: 'INVALID_OPTION', message });
   }
 });

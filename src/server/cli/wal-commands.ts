@@ -2,9 +2,11 @@
 // the files beside it do the work, and are loaded when a command needs them.
 
 import type { Command } from 'commander';
-import { KommanderError } from '../base/errors.ts';
-import { addCredentialOptions, type CredentialFlags, credentialsOf } from './http-client.ts';
-import type { EntryRange } from './wal-actions.ts';
+import { KommanderError } from '../../base/errors.ts';
+import type { EntryRange } from '../wal-actions.ts';
+import { addClusterCommand, addCommand, jsonOption } from './command.ts';
+import { reportFailure } from './failure.ts';
+import { type CredentialFlags, credentialsOf } from './http-client.ts';
 
 const verifyExitCodes = { whole: 0, damaged: 1, notChecked: 2 } as const;
 const countDefault = 20;
@@ -21,82 +23,90 @@ interface RepairOptions extends CredentialFlags {
   readonly from: string;
 }
 
-/** Adds the commands. `exit` sets the exit code of `verify`, and `report` prints an error. */
-export function addWalCommands(
-  program: Command,
-  outcome: { readonly exit: (code: number) => void; readonly report: (error: unknown) => void },
-): void {
-  const wal = program
-    .command('wal')
-    .summary('look into, check, convert and repair the log of a stopped node')
-    .description(
+export function addWalCommands(program: Command): void {
+  const wal = addCommand(program, {
+    name: 'wal',
+    summary: 'inspect, convert or repair the log of a stopped node',
+    description:
       'Looks after the log store of a stopped node. inspect, verify and convert only read it.',
-    )
-    .helpCommand(false);
+    examples: { 'Check the store of a node that does not start': 'kommander wal verify ./data/a' },
+  });
 
-  wal
-    .command('inspect')
-    .summary('show what a store holds')
-    .description(
+  addCommand(wal, {
+    name: 'inspect',
+    summary: 'show what a store holds',
+    description:
       'Shows which node the store belongs to and what it holds of each partition, or entries of one partition. Writes nothing.',
-    )
+    examples: {
+      'Show all partitions': 'kommander wal inspect ./data/a',
+      'Show five entries': 'kommander wal inspect ./data/a --partition 1 --from 100 --count 5',
+    },
+  })
     .argument('<DIR>')
     .option('--partition <P>', 'print entries of this partition')
     .option('--from <I>', 'begin with this index (default: the first)')
     .option('--count <N>', `number of entries (default: ${countDefault})`)
-    .option('--json', 'as JSON')
+    .addOption(jsonOption())
     .action(async (path: string, options: InspectOptions) => {
       const range = entryRange(options);
-      const { inspectStore } = await import('./wal-actions.ts');
+      const { inspectStore } = await import('../wal-actions.ts');
       await inspectStore(path, range, options.json === true);
     });
 
-  wal
-    .command('verify')
-    .summary('read and check all of a store')
-    .description(
+  addCommand(wal, {
+    name: 'verify',
+    summary: 'read and check all of a store',
+    description:
       'Reads and checks everything in the store and lists every damaged place. Writes nothing. Exits with 0 ' +
-        'if it is intact, with 1 if it is damaged, and with 2 if it could not be checked.',
-    )
+      'if it is intact, with 1 if it is damaged, and with 2 if it could not be checked.',
+    examples: { 'Check the store of node a': 'kommander wal verify ./data/a' },
+  })
     .argument('<DIR>')
-    .option('--json', 'as JSON')
+    .addOption(jsonOption())
     .action(async (path: string, options: { readonly json?: true }) => {
       try {
-        const { verifyStore } = await import('./wal-actions.ts');
+        const { verifyStore } = await import('../wal-actions.ts');
         const isWhole = await verifyStore(path, options.json === true);
-        outcome.exit(isWhole ? verifyExitCodes.whole : verifyExitCodes.damaged);
+        process.exitCode = isWhole ? verifyExitCodes.whole : verifyExitCodes.damaged;
       } catch (error) {
-        outcome.report(error);
-        outcome.exit(verifyExitCodes.notChecked);
+        reportFailure(wal, error);
+        process.exitCode = verifyExitCodes.notChecked;
       }
     });
 
-  wal
-    .command('convert')
-    .summary('copy a store to another engine')
-    .description(
+  addCommand(wal, {
+    name: 'convert',
+    summary: 'copy a store to another engine',
+    description:
       'Copies the store in FROM into the new directory TO in the format of another engine, reads both again and ' +
-        'compares everything. FROM is only read. TO appears when everything is done.',
-    )
+      'compares everything. FROM is only read. TO appears when everything is done.',
+    examples: {
+      'Copy a store to SQLite': 'kommander wal convert ./data/a ./data/a-new --engine sqlite',
+    },
+  })
     .argument('<FROM>')
     .argument('<TO>')
     .requiredOption('--engine <NAME>', 'the engine of the new store')
     .action(async (from: string, to: string, options: { readonly engine: string }) => {
-      const { convertStore, say } = await import('./wal-actions.ts');
+      const { convertStore, say } = await import('../wal-actions.ts');
       await convertStore({ from, to }, options.engine, say);
     });
 
-  const repair = wal
-    .command('repair')
-    .summary('repair a damaged store with what its peers have committed')
-    .description(
+  const repair = addClusterCommand(wal, {
+    name: 'repair',
+    summary: 'repair a damaged store with what its peers have committed',
+    description:
       'Replaces damaged entries in the store of a stopped node with those that its running peers have committed. The ' +
-        'damaged store is kept as DIR.damaged-1. If a safe repair is not possible, nothing is changed.',
-    )
+      'damaged store is kept as DIR.damaged-1. If a safe repair is not possible, nothing is changed.',
+    examples: {
+      'Repair node a with the logs of b and c':
+        'kommander wal repair ./data/a --url http://b:7101,http://c:7101',
+    },
+  })
     .argument('<DIR>')
     .requiredOption('--from <URLS>', 'HTTP APIs of running peers: http://10.0.0.2:7101,http://…');
-  addCredentialOptions(repair).action(async (path: string, options: RepairOptions) => {
-    const { parsePeerUrls, repairStore, say } = await import('./wal-actions.ts');
+  repair.action(async (path: string, options: RepairOptions) => {
+    const { parsePeerUrls, repairStore, say } = await import('../wal-actions.ts');
     const peers = { urls: parsePeerUrls(options.from), credentials: credentialsOf(options) };
     await repairStore(path, peers, say);
   });

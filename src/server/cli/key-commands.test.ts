@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { keyPath } from '../client/paths.ts';
-import { parseTarget } from '../transport/http/request-target.ts';
-import { parseKeyed } from './http-key-parameters.ts';
+import { keyPath } from '../../client/paths.ts';
+import { parseTarget } from '../../transport/http/request-target.ts';
+import { parseKeyed } from '../http-key-parameters.ts';
 import { keyOf, lineOf } from './key-commands.ts';
 
 const keys = [

@@ -1,23 +1,33 @@
 // Reads URLs of the HTTP API that operators write.
 
-import { KommanderError } from '../base/errors.ts';
+import { KommanderError } from '../../base/errors.ts';
 
 /** Where `kommander serve` listens by default. */
 export const defaultUrl = 'http://127.0.0.1:7101';
+const hasPassword = 'the URL of a node has no name or password: give --token-file FILE';
+
+/** The URLs in a list with commas or blanks, each once. @throws INVALID_OPTION */
+export function nodeUrls(list: string, option: string): string[] {
+  // Before the list is split: a part of a password must not appear in a message.
+  if (/(?:^|\/\/|[\s,])[^/]{0,1024}@/.test(list)) throw badUrl(option, hasPassword);
+  const urls = (list.match(/[^\s,]+/g) ?? []).map((text) => nodeUrl(text, option));
+  if (urls.length === 0) throw badUrl(option, `it is empty: expected a URL such as ${defaultUrl}`);
+  return [...new Set(urls)];
+}
 
 /**
  * The URL of a node without slashes at its end; `http://` may be left out.
  *
- * @param option the flag that it comes from, for the error
+ * @param option where it comes from, for the error: `--url`
  * @throws INVALID_OPTION
  */
 export function nodeUrl(text: string, option: string): string {
   const url = text.includes('://') ? text.trim() : `http://${text.trim()}`;
-  if (!/^https?:/i.test(url) || !URL.canParse(url))
+  // `URL` takes a bare port for an IPv4 address.
+  if (!/^https?:\/\/(?!\d{2,5}$)/i.test(url) || !URL.canParse(url))
     throw badUrl(option, `"${text}" is not a URL such as ${defaultUrl}`);
   const { username, password, origin, pathname, search, hash } = new URL(url);
-  if (username !== '' || password !== '')
-    throw badUrl(option, 'the URL of a node has no name or password: give --token-file FILE');
+  if (username !== '' || password !== '') throw badUrl(option, hasPassword);
   if (search === '' && hash === '') return withoutSlashes(origin + pathname);
   throw badUrl(
     option,
@@ -33,8 +43,8 @@ function withoutSlashes(url: string): string {
 }
 
 function badUrl(option: string, problem: string): KommanderError {
-  return new KommanderError(`--${option}: ${problem}`, {
+  return new KommanderError(`${option}: ${problem}`, {
     code: 'INVALID_OPTION',
-    details: { option },
+    details: { option: option.replace(/^--/, '') },
   });
 }

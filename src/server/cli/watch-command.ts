@@ -6,15 +6,16 @@ import type { Command } from 'commander';
 import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { harmless } from '../../base/shown-json.ts';
-import { type ClientOptions, createClient, type WatchEvent } from '../../client/index.ts';
-import { addCommand, type Target, textOf } from '../client-commands.ts';
-import { type Credentials, credentialsOf, send } from '../http-client.ts';
-import { keyOf } from '../key-commands.ts';
-import { endWithReader } from '../output.ts';
-import { nodeUrl } from '../urls.ts';
-import { valueField } from './events.ts';
+import type { ClientOptions, WatchEvent } from '../../client/index.ts';
+import { valueField } from '../watch/events.ts';
+import { addClusterCommand } from './command.ts';
+import { type Credentials, send } from './http-client.ts';
+import { keyOf } from './key-commands.ts';
+import { endWithReader } from './output.ts';
+import { askedUrl, textOf } from './requests.ts';
+import { type Target, targetOf } from './target.ts';
 
-interface WatchFlags extends Target {
+interface WatchFlags {
   readonly from?: string;
   readonly list?: true;
   readonly count?: string;
@@ -23,28 +24,33 @@ interface WatchFlags extends Target {
 
 /** Adds the command to the program. */
 export function addWatchCommand(program: Command): void {
-  addCommand(
-    program,
-    'watch',
-    'print the changes of the keys that begin with PREFIX, as lines of JSON',
-  )
+  addClusterCommand(program, {
+    name: 'watch',
+    summary: 'print the changes of keys',
+    description: 'Print the changes of the keys that begin with PREFIX, as lines of JSON.',
+    examples: {
+      'The present keys, and then every change': 'kommander watch users/ --list',
+      'Wait for one change': 'kommander watch jobs/ --count 1',
+    },
+  })
     .argument('[PREFIX]')
     .option('--from <REVISION>', 'continue after this revision (0: from the first write)')
     .option('--list', 'begin with the present keys whenever there is no revision to continue from')
     .option('--count <N>', 'end after this many puts and deletes')
     .option('--encoded', 'PREFIX is URL-encoded')
-    .action((given: string | undefined, flags: WatchFlags) =>
-      printChanges(keyOf(given ?? '', flags), flags),
+    .action((given: string | undefined, flags: WatchFlags, command: Command) =>
+      printChanges(targetOf(command), keyOf(given ?? '', flags), flags),
     );
 }
 
-async function printChanges(prefix: string, flags: WatchFlags): Promise<void> {
+async function printChanges(target: Target, prefix: string, flags: WatchFlags): Promise<void> {
   let rest = countOf(flags);
   // A wrong address or token fails at once, with the advice that other commands give.
-  await textOf(flags, '/v1/status?limit=1');
+  await textOf(target, '/v1/status?limit=1');
   endWithReader();
-  const urls = [nodeUrl(flags.http, 'http')];
-  const client = createClient({ urls, fetch: fetchWith(credentialsOf(flags)) });
+  const urls = [...new Set([askedUrl(target), ...target.urls])];
+  const { createClient } = await import('../../client/index.ts');
+  const client = createClient({ urls, fetch: fetchWith(target.credentials) });
   for await (const event of client.watch({ prefix, from: flags.from, list: flags.list })) {
     if (!process.stdout.write(lineOf(event))) await once(process.stdout, 'drain');
     if ('key' in event) rest -= 1;

@@ -1,8 +1,8 @@
 // Checks the arguments and options that several client commands have. A bad one ends the command before any request.
 
 import * as v from 'valibot';
-import { KommanderError } from '../base/errors.ts';
-import type { OptionValue } from './option-table.ts';
+import { KommanderError } from '../../base/errors.ts';
+import type { OptionValue } from '../option-table.ts';
 
 /** Of a cluster, with partition 0. */
 export const partitionCountMax = 65_536;

@@ -1,6 +1,6 @@
 // The members of a cluster on a terminal: who has which role in which partition, and the steps to other roles.
 
-import type { ClusterMember, MembershipChange } from '../index.ts';
+import type { ClusterMember, MembershipChange } from '../../index.ts';
 import { alignedLines } from './table.ts';
 
 /** The answer of `GET /v1/members`. Released nodes do not send the optional fields. */

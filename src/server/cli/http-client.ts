@@ -10,14 +10,12 @@ import {
 } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { createSecureContext } from 'node:tls';
-import type { Command } from 'commander';
-import { KommanderError } from '../base/errors.ts';
-import { writtenPem } from '../base/written-text.ts';
-import { parseTokens, readTokenFile } from './http-tokens.ts';
-import { readWrittenBytes } from './written-file.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { writtenPem } from '../../base/written-text.ts';
+import { parseTokens, readTokenFile } from '../http-tokens.ts';
+import { readWrittenBytes } from '../written-file.ts';
+import { type Environment, tokenVariable } from './variables.ts';
 
-/** Variable with the token, instead of a file. */
-const tokenVariable = 'KOMMANDER_HTTP_TOKEN';
 /** Milliseconds after which TCP probes an idle connection. */
 const keepAliveMs = 30_000;
 
@@ -40,15 +38,6 @@ export interface Credentials {
   readonly key?: string | undefined;
 }
 
-/** Adds the flags to a command. */
-export function addCredentialOptions(command: Command): Command {
-  return command
-    .option('--token-file <FILE>', `file with the token of the HTTP API (or: ${tokenVariable})`)
-    .option('--ca <FILE>', 'https: authority that signed the certificate of the node')
-    .option('--certificate <FILE>', 'https: certificate of the caller, where the node requires one')
-    .option('--key <FILE>', 'https: key of that certificate');
-}
-
 /**
  * Reads the credentials that flags and environment name.
  *
@@ -56,7 +45,7 @@ export function addCredentialOptions(command: Command): Command {
  */
 export function credentialsOf(
   flags: CredentialFlags,
-  environment: Readonly<Record<string, string | undefined>> = process.env,
+  environment: Environment = process.env,
 ): Credentials {
   const { tokenFile } = flags;
   const text = tokenFile === undefined ? environment[tokenVariable] : readTokenFile(tokenFile);

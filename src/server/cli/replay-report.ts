@@ -1,24 +1,24 @@
 // Replays the crash report of a stopped replica on a fresh core and shows the core's decision for each input. At the end, it
 // says whether the failure occurred again.
 
-import { KommanderError } from '../base/errors.ts';
-import { writtenText } from '../base/written-text.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { writtenText } from '../../base/written-text.ts';
 import {
   type EvidenceBundle,
   type EvidenceOutcome,
   type EvidenceRound,
   parseEvidence,
   replayEvidence,
-} from '../index.ts';
+} from '../../index.ts';
+import { readWrittenBytes } from '../written-file.ts';
 import { print } from './output.ts';
-import { readWrittenBytes } from './written-file.ts';
 
 /** Size limit of a crash report: many times what a replica records. */
 const reportBytesMax = 268_435_456;
 
 export interface ReplayOptions {
   readonly from?: string;
-  readonly json?: true;
+  readonly json?: boolean;
 }
 
 /** @returns whether the replay matched the recording */

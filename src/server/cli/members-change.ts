@@ -2,12 +2,15 @@
 // A change that takes long is continued by further requests, so that no connection has to last.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { FreeKommanderError, isKommanderError } from '../base/errors.ts';
-import type { MemberRole, WantedRole } from '../index.ts';
-import { systemClock } from '../time/system-clock.ts';
-import { callRoute, type Target, textOf } from './client-commands.ts';
+import type { Command } from 'commander';
+import { FreeKommanderError, isKommanderError } from '../../base/errors.ts';
+import type { MemberRole, WantedRole } from '../../index.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import { type MembersJson, type StepsJson, stepsTable } from './members-table.ts';
-import { print } from './output.ts';
+import { isJson, note, print, show } from './output.ts';
+import { type Progress, withPolling } from './progress.ts';
+import { callRoute, jsonOf } from './requests.ts';
+import type { Target } from './target.ts';
 
 /** Milliseconds of one request for a change; the next one continues. Less than a request may take. */
 const requestMs = 15_000;
@@ -22,6 +25,8 @@ type PartitionJson = StepsJson['partitions'][number];
 
 /** One run of a command. */
 export interface Change {
+  readonly command: Command;
+  readonly progress: Progress;
   readonly target: Target;
   /** Undefined: all. */
   readonly partitions: readonly number[] | undefined;
@@ -60,7 +65,7 @@ export async function switchRole(
     roleIn(each, [node]) === from ? each.partition : [],
   );
   if (partitions.length === 0)
-    print(`nothing to change: there is no partition where ${node} is a ${from}\n`);
+    showUnchanged(change, `there is no partition where ${node} is a ${from}`);
   else await fulfil(change, roster, { wishes: [{ members: { [node]: to }, partitions }] });
 }
 
@@ -69,7 +74,7 @@ export async function removeNode(change: Change, node: string): Promise<void> {
   const { partitions } = change;
   const roster = await rosterFor(change, { [node]: 'removed' });
   const members: Roles = { [node]: partitions === undefined ? 'removed' : 'none' };
-  if (roster.every((each) => each.node !== node)) print(noMemberText(roster, node));
+  if (roster.every((each) => each.node !== node)) showUnchanged(change, noMemberText(roster, node));
   else await fulfil(change, roster, { wishes: [{ members, partitions }] });
 }
 
@@ -80,7 +85,7 @@ export async function replaceNode(
 ): Promise<void> {
   const roster = await rosterFor(change, { [old]: 'removed', [next]: 'voter' });
   const replaced = roster.find(({ node }) => node === old);
-  if (replaced === undefined) return print(noMemberText(roster, old));
+  if (replaced === undefined) return showUnchanged(change, noMemberText(roster, old));
   const isForGood = change.partitions === undefined;
   const groups = Map.groupBy(await presentMembers(change), (each) => roleIn(each, [old, next]));
   if (isForGood && groups.size === 1) {
@@ -123,8 +128,9 @@ async function rosterFor(change: Change, named: Roles): Promise<Roster> {
   for (const { node, phase, reachable } of roster) {
     if (phase !== 'joining' || !Object.hasOwn(wish.members, node)) continue;
     const effect = change.isPlan ? 'the steps may be others afterwards' : 'waiting for it';
-    process.stderr.write(
-      `${node} is still joining${reachable ? '' : ', and not connected'}; ${effect}\n`,
+    note(
+      change.command,
+      `${node} is still joining${reachable ? '' : ', and not connected'}; ${effect}`,
     );
     if (!change.isPlan) await carryOut(change, { members: { [node]: 'none' }, partitions: [] });
   }
@@ -145,7 +151,7 @@ async function awaitSpares(change: Change, nodes: readonly string[]): Promise<vo
 }
 
 async function readRoster({ target }: Change): Promise<Roster> {
-  return (JSON.parse(await textOf(target, '/v1/members')) as MembersJson).members;
+  return (await jsonOf<MembersJson>(target, '/v1/members')).members;
 }
 
 function removalOf(nodes: readonly string[]): Wish {
@@ -155,7 +161,15 @@ function removalOf(nodes: readonly string[]): Wish {
 
 function noMemberText(roster: Roster, node: string): string {
   const members = roster.map((each) => each.node).join(', ');
-  return `nothing to change: ${node} is not a member; the members are ${members}\n`;
+  return `${node} is not a member; the members are ${members}`;
+}
+
+function showUnchanged({ command }: Change, reason?: string): void {
+  show(
+    command,
+    { outcome: 'unchanged', steps: [], removed: [], kept: [], reason },
+    () => `nothing to change${reason === undefined ? '' : `: ${reason}`}\n`,
+  );
 }
 
 async function presentMembers(change: Change): Promise<readonly PartitionJson[]> {
@@ -181,17 +195,38 @@ async function fulfil(
   const removed = [...plans.flatMap((plan) => plan.removed), ...removedLast];
   const kept = roster
     .filter(({ node, phase }) => phase === 'leaving' && !removed.includes(node))
-    .filter(({ node }) => wishes.some(({ members }) => Object.hasOwn(members, node)));
+    .filter(({ node }) => wishes.some(({ members }) => Object.hasOwn(members, node)))
+    .map(({ node }) => node);
   const text = [
-    ...kept.map(({ node }) => `${node} stays in the cluster\n`),
+    ...kept.map((node) => `${node} stays in the cluster\n`),
     steps.length === 0 ? '' : stepsTable(steps),
     ...removed.map((node) => `${node} leaves the cluster for good\n`),
   ].join('');
-  print(text || 'nothing to change\n');
-  if (text === '' || change.isPlan) return;
-  for (const wish of wishes) await carryOut(change, wish);
+  if (text === '') return showUnchanged(change);
+  const { command } = change;
+  if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept }, () => text);
+  if (!isJson(command)) print(text);
+  for (const wish of wishes)
+    await withPolling(carryOut(change, wish), async (signal) => {
+      const restCount = await countSteps(change, wishes, signal);
+      change.progress(`${Math.max(0, steps.length - restCount)} of ${steps.length} steps done`);
+    });
   if (removedLast.length > 0) await carryOut(change, removalOf(removedLast));
-  print('done\n');
+  show(command, { outcome: 'done', steps, removed, kept }, () => 'done\n');
+}
+
+/** The steps that remain. */
+async function countSteps(
+  { target }: Change,
+  wishes: readonly Wish[],
+  signal: AbortSignal,
+): Promise<number> {
+  let count = 0;
+  for (const wish of wishes) {
+    const init = { body: { ...wish, plan: true }, signal };
+    count += (await callRoute<StepsJson>({ ...target }, '/v1/members', init)).steps.length;
+  }
+  return count;
 }
 
 /** Sends requests until the wish is fulfilled or the time is over. */
@@ -217,7 +252,7 @@ async function carryOut(change: Change, wish: Wish): Promise<void> {
       const reason = isLate ? error.details.reason : 'no leader answers';
       const isNews = reason !== told && wish.partitions?.length !== 0;
       if (isNews && systemClock.monotonicMs() < change.deadlineMs)
-        process.stderr.write(`partition ${error.details.partitionId}: ${reason}\n`);
+        note(change.command, `partition ${error.details.partitionId}: ${reason}`);
       told = reason;
     }
   } while (systemClock.monotonicMs() < change.deadlineMs);
@@ -233,7 +268,7 @@ function interrupted(error: unknown): unknown {
   const codes: readonly string[] = ['OUTCOME_UNKNOWN', 'TRANSPORT_FAILED', 'SERVER_CLOSING'];
   if (!isKommanderError(error) || !codes.includes(error.code)) return error;
   return new FreeKommanderError(
-    'the node stopped answering during the change; what was done stays: run the same command again, with --http of a running node',
+    'the node stopped answering during the change; what was done stays: run the same command again, with --url of a running node',
     { code: 'OUTCOME_UNKNOWN', cause: error },
   );
 }

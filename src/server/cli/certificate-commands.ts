@@ -1,9 +1,10 @@
 // `kommander certs`: what the command takes and prints. The certificates are made in certificates.ts.
 
 import type { Command } from 'commander';
-import type { DirectoryCertificate } from './certificates.ts';
-import { print } from './output.ts';
-import { checkDirectory } from './written-file.ts';
+import type { DirectoryCertificate } from '../certificates.ts';
+import { checkDirectory } from '../written-file.ts';
+import { addCommand } from './command.ts';
+import { show } from './output.ts';
 
 interface DevelopmentFlags {
   readonly nodes: string;
@@ -14,32 +15,39 @@ interface DevelopmentFlags {
 
 /** Adds the command. */
 export function addCertificateCommands(program: Command): void {
-  program
-    .command('certs')
-    .summary('make certificates for trying mutual TLS')
-    .description('Makes certificates for trying mutual TLS between nodes.')
-    .helpCommand(false)
-    .command('dev')
-    .summary('write an authority and a certificate for each node')
-    .description(
+  const certs = addCommand(program, {
+    name: 'certs',
+    summary: 'make certificates for trying mutual TLS',
+    description: 'Makes certificates for trying mutual TLS between nodes.',
+    examples: { 'For three nodes on this machine': 'kommander certs dev --nodes a,b,c' },
+  });
+  addCommand(certs, {
+    name: 'dev',
+    summary: 'write an authority and a certificate for each node',
+    description:
       'Writes an authority (ca.pem, ca.key), a certificate and a key for each node, and one for clients. An existing ' +
-        'authority is used to sign missing certificates; nothing is overwritten. For development only: the key of the ' +
-        'authority is stored next to the others.',
-    )
+      'authority is used to sign missing certificates; nothing is overwritten. For development only: the key of the ' +
+      'authority is stored next to the others.',
+    examples: {
+      'For three nodes on this machine': 'kommander certs dev --nodes a,b,c',
+      'Add one for a node on another machine': 'kommander certs dev --nodes d --hosts 10.0.0.4',
+    },
+  })
     .requiredOption('--nodes <IDS>', 'node ids: a,b,c')
     .option('--hosts <NAMES>', 'host names and addresses of the nodes', '127.0.0.1,::1,localhost')
     .option('--out <DIR>', 'directory to write to', './certs')
     .option('--days <N>', 'days until they expire, 1 to 3650', '365')
-    .action(async ({ nodes, hosts, out, days }: DevelopmentFlags) => {
+    .action(async ({ nodes, hosts, out, days }: DevelopmentFlags, command: Command) => {
       checkDirectory(out, 'out');
-      const { writeCertificates } = await import('./certificates.ts');
+      const { writeCertificates } = await import('../certificates.ts');
       const certificates = await writeCertificates({
         directory: out,
         nodes: listOf(nodes),
         hosts: hosts === '' ? [] : listOf(hosts),
         days: Number(days),
       });
-      print(summary(certificates, out.replace(/(?<=.)\/+$/, '')));
+      const directory = out.replace(/(?<=.)\/+$/, '');
+      show(command, { directory, certificates }, () => summary(certificates, directory));
     });
 }
 

@@ -1,0 +1,107 @@
+// How a command is declared: its help, its examples, and the options that name a cluster.
+
+import { type Command, Option } from 'commander';
+import { flagOf, helpOf, type OptionTable } from '../option-table.ts';
+import { defaultUrl } from './urls.ts';
+import { clientVariables, tokenVariable } from './variables.ts';
+
+export interface CommandText {
+  readonly name: string;
+  /** One line in small letters, for lists of commands. */
+  readonly summary: string;
+  /** Sentences for the command's own help. Default: the summary. */
+  readonly description?: string;
+  /** Whole command lines, by what they do. */
+  readonly examples: Readonly<Record<string, string>>;
+}
+
+export function addCommand(parent: Command, text: CommandText): Command {
+  const { name, summary } = text;
+  return parent
+    .command(name)
+    .summary(summary)
+    .description(text.description ?? `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`)
+    .helpCommand(false)
+    .addHelpText('after', examplesText(text.examples));
+}
+
+export function examplesText(examples: CommandText['examples']): string {
+  const texts = Object.entries(examples).map(
+    ([purpose, line]) => `  # ${purpose}\n  ${line.replaceAll('\n', '\n    ')}`,
+  );
+  return `\nExamples:\n${texts.join('\n\n')}`;
+}
+
+/** Adds a command that has a cluster for `targetOf`, as have the commands below it. */
+export function addClusterCommand(parent: Command, text: CommandText): Command {
+  const command = addCommand(parent, text);
+  const { url, profile } = clientVariables;
+  const options = [
+    new Option(
+      '--url <URLS>',
+      `nodes of the cluster, with commas; the first that answers is asked (default: ${url}, the profile, ${defaultUrl})`,
+    ),
+    new Option('--http <URLS>', 'the same as --url').conflicts('url').hideHelp(),
+    new Option(
+      '--profile <NAME>',
+      `addresses and credentials from the profile file (or: ${profile}); see: kommander profiles --help`,
+    ),
+    new Option('--token-file <FILE>', `file with the token of the HTTP API (or: ${tokenVariable})`),
+    new Option('--ca <FILE>', 'https: authority that signed the certificate of the node'),
+    new Option(
+      '--certificate <FILE>',
+      'https: certificate of the caller, where the node requires one',
+    ),
+    new Option('--key <FILE>', 'https: key of that certificate'),
+  ];
+  for (const option of options) command.addOption(option.helpGroup(clusterHeading));
+  return command;
+}
+
+export const clusterHeading = 'Cluster:';
+
+/** `--json`, for the commands that had it before `--output`. It leaves standard error as text. */
+export function jsonOption(): Option {
+  return new Option('--json', 'the result as JSON').hideHelp();
+}
+
+const tableChoices = new WeakMap<Option, readonly string[]>();
+
+/** Adds the options of a table, which checks their values itself. */
+export function addOptions(command: Command, table: OptionTable): void {
+  for (const [name, row] of Object.entries(table)) {
+    const { placeholder, isSecret, isOptional, choices = [] } = row.value;
+    if (isSecret) continue;
+    const named = isOptional ? ` [${placeholder}]` : ` <${placeholder}>`;
+    const value = placeholder === undefined ? '' : named;
+    command.addOption(suggesting(new Option(`${flagOf(name)}${value}`, helpOf(row)), choices));
+  }
+}
+
+/** Gives completion the values of an option that is checked elsewhere. */
+export function suggesting(option: Option, choices: readonly string[]): Option {
+  tableChoices.set(option, choices);
+  return option;
+}
+
+export function choicesOf(option: Option): readonly string[] {
+  return option.argChoices ?? tableChoices.get(option) ?? [];
+}
+
+/** A command, and those above it up to the program. */
+export function lineageOf(command: Command): Command[] {
+  return command.parent === null ? [command] : [command, ...lineageOf(command.parent)];
+}
+
+/** A command, and all below it. */
+export function treeOf(command: Command): Command[] {
+  return [command, ...command.commands.flatMap(treeOf)];
+}
+
+/** `kommander members set` */
+export function pathOf(command: Command): string {
+  return lineageOf(command)
+    .map((each) => each.name())
+    .reverse()
+    .join(' ');
+}

@@ -1,0 +1,53 @@
+// How a command ends with an error: what it prints, as text or JSON, and its exit code.
+
+import { type Command, CommanderError } from 'commander';
+import { FreeKommanderError, KommanderError } from '../../base/errors.ts';
+import { errorBody } from '../../base/http-errors.ts';
+import { harmless } from '../../base/shown-json.ts';
+import { isAllJson, printError } from './output.ts';
+
+export const exitCodes = { done: 0, failed: 1, usage: 2, removed: 3 } as const;
+
+/** Prints what went wrong and returns the exit code. */
+export function reportFailure(command: Command, error: unknown): number {
+  const isJson = isAllJson(command);
+  if (error instanceof CommanderError) {
+    if (error.exitCode === 0) return exitCodes.done;
+    // Commander has printed the text.
+    if (isJson) printError(errorBody(usageError(error)));
+    return exitCodes.usage;
+  }
+  if (error instanceof KommanderError) {
+    printError(isJson ? jsonOf(error) : textOf(error));
+    return error.code === 'INVALID_OPTION' ? exitCodes.usage : exitCodes.failed;
+  }
+  const trace = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  const bug = new KommanderError(`unexpected error: ${trace}`, { code: 'INTERNAL_ERROR' });
+  printError(isJson ? errorBody(bug) : `kommander: ${bug.message}\n`);
+  return exitCodes.failed;
+}
+
+function usageError({ code, message }: CommanderError): KommanderError {
+  const problem = code === 'commander.help' ? 'a command is missing' : message;
+  return new FreeKommanderError(`${problem.replace(/^error: /, '')}; see --help`, {
+    code: 'INVALID_OPTION',
+  });
+}
+
+function jsonOf(error: KommanderError): string {
+  const { code, details, mayHaveCommitted } = error;
+  const cause = causeOf(error);
+  const message = cause === undefined ? error.message : `${error.message} (cause: ${cause})`;
+  return errorBody(new FreeKommanderError(message, { code, details, mayHaveCommitted }));
+}
+
+function textOf(error: KommanderError): string {
+  const cause = causeOf(error);
+  const causeLine = cause === undefined ? '' : `  cause: ${cause}\n`;
+  return harmless(`kommander: ${error.message} (${error.code})\n${causeLine}`);
+}
+
+/** Undefined where the message contains it already. */
+function causeOf({ cause, message }: KommanderError): string | undefined {
+  return cause instanceof Error && !message.includes(cause.message) ? cause.message : undefined;
+}

@@ -1,0 +1,82 @@
+// Standard output and standard error of every command. Either may be a pipe whose reader has exited
+// (`kommander get KEY | head -1`) or a file on a full disk. Neither stops a command in the middle of its work.
+
+import type { Command } from 'commander';
+import { FreeKommanderError } from '../../base/errors.ts';
+import { errorBody } from '../../base/http-errors.ts';
+import { harmless } from '../../base/shown-json.ts';
+
+/** Whether the terminal's last line shows progress, and must be erased before anything is printed. */
+let hasStatusLine = false;
+
+/**
+ * From now on, the command ignores that the reader of its output has exited. When the output cannot be written for another
+ * reason, it is incomplete, and the exit code is 1.
+ */
+export function guardOutput(program: Command): void {
+  process.stderr.on('error', () => {});
+  let isWhole = true;
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code === 'EPIPE' || !isWhole) return;
+    isWhole = false;
+    const message = `the output could not be written: ${error.message}`;
+    const code = error.code === 'ENOSPC' ? 'DISK_FULL' : 'INTERNAL_ERROR';
+    printError(
+      isAllJson(program)
+        ? errorBody(new FreeKommanderError(message, { code }))
+        : `kommander: ${message}\n`,
+    );
+    process.once('exit', () => {
+      process.exitCode ||= 1;
+    });
+  });
+}
+
+/** Ends the process when the reader of its output has exited: for commands that only print. */
+export function endWithReader(): void {
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code === 'EPIPE') process.exit();
+  });
+}
+
+/** Whether results are printed as JSON. */
+export function isJson(command: Command): boolean {
+  return isAllJson(command) || command.optsWithGlobals().json === true;
+}
+
+/** Whether standard error is JSON as well: with `--output json`, but not with `--json`. */
+export function isAllJson(command: Command): boolean {
+  return command.optsWithGlobals().output === 'json';
+}
+
+/** Prints a result as one line of JSON, or as its text, which ends with a newline. */
+export function show<Json>(command: Command, json: Json, textOf: (json: Json) => string): void {
+  print(isJson(command) ? jsonLine(json) : textOf(json));
+}
+
+/** Prints a remark, given without a newline, on standard error. */
+export function note(command: Command, text: string): void {
+  printError(isAllJson(command) ? jsonLine({ note: text }) : `${harmless(text)}\n`);
+}
+
+export function jsonLine(json: unknown): string {
+  return `${harmless(JSON.stringify(json))}\n`;
+}
+
+export function print(output: string | Uint8Array): void {
+  setStatusLine(undefined);
+  process.stdout.write(output);
+}
+
+export function printError(text: string): void {
+  setStatusLine(undefined);
+  process.stderr.write(text);
+}
+
+/** Replaces or erases the last line of the terminal. The text is cut to fit: a wrapped line could not be erased. */
+export function setStatusLine(text: string | undefined): void {
+  if (text === undefined && !hasStatusLine) return;
+  hasStatusLine = text !== undefined;
+  const line = (text ?? '').replaceAll(/\s/g, ' ').slice(0, (process.stderr.columns || 80) - 1);
+  process.stderr.write(`\r${line}\u001b[K`);
+}

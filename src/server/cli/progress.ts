@@ -1,0 +1,76 @@
+// Progress of long work, on standard error. A terminal gets one line that is redrawn and disappears; a log gets a line now and
+// then. Quick work shows nothing.
+
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Command } from 'commander';
+import { isKommanderError } from '../../base/errors.ts';
+import { harmless } from '../../base/shown-json.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { isAllJson, jsonLine, printError, setStatusLine } from './output.ts';
+
+const redrawMs = 500;
+const logMs = 10_000;
+const pollMs = 2_000;
+
+/** Says how far the work is: `3 of 8 partitions`. It is cheap. */
+export type Progress = (state: string) => void;
+
+/** Shows `task`, the latest state and the time that has passed, until `work` ends. */
+export async function withProgress<Result>(
+  command: Command,
+  task: string,
+  work: (progress: Progress) => Promise<Result>,
+): Promise<Result> {
+  const isJson = isAllJson(command);
+  const isRedrawn = !isJson && process.stderr.isTTY && process.env.TERM !== 'dumb';
+  const everyMs = isRedrawn ? redrawMs : logMs;
+  const startMs = systemClock.monotonicMs();
+  let dueMs = startMs + everyMs;
+  let timer = systemClock.setTimer(everyMs, draw);
+  let text = task;
+
+  function draw(): void {
+    const nowMs = systemClock.monotonicMs();
+    const seconds = Math.floor((nowMs - startMs) / 1_000);
+    const line = harmless(`${text} (${seconds} s)`);
+    if (isRedrawn) setStatusLine(line);
+    else printError(isJson ? jsonLine({ progress: text, seconds }) : `${line}\n`);
+    dueMs = nowMs + everyMs;
+    timer.cancel();
+    timer = systemClock.setTimer(everyMs, draw);
+  }
+
+  try {
+    return await work((state) => {
+      text = `${task}: ${state}`;
+      // Work that never waits for input keeps timers from firing.
+      if (systemClock.monotonicMs() >= dueMs) draw();
+    });
+  } finally {
+    dueMs = Number.POSITIVE_INFINITY;
+    timer.cancel();
+    setStatusLine(undefined);
+  }
+}
+
+/** Calls `poll` now and then until `work` ends, for work that a node does. A poll that gets no answer is skipped. */
+export async function withPolling<Result>(
+  work: Promise<Result>,
+  poll: (signal: AbortSignal) => Promise<void>,
+): Promise<Result> {
+  const ended = new AbortController();
+  const { signal } = ended;
+  const polling = async (): Promise<never> => {
+    for (;;) {
+      await pause(pollMs, undefined, { signal });
+      await poll(signal).catch((error: unknown) => {
+        if (!isKommanderError(error)) throw error;
+      });
+    }
+  };
+  try {
+    return await Promise.race([work, polling()]);
+  } finally {
+    ended.abort();
+  }
+}

@@ -1,0 +1,172 @@
+// Requests of commands to a cluster. Its addresses are tried in turn, each once; a request that may have had an effect is never
+// repeated. The errors of nodes are passed on unchanged.
+
+import { must } from '../../base/assert.ts';
+import {
+  type ErrorCode,
+  FreeKommanderError,
+  isKommanderError,
+  KommanderError,
+} from '../../base/errors.ts';
+import { httpStatusOf } from '../../base/http-errors.ts';
+import { errorIn, strangeAnswer } from '../../client/answers.ts';
+import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';
+import type { Target } from './target.ts';
+
+/** Milliseconds for one of several nodes to show that it is alive. */
+const probeMsMax = 3_000;
+/** Milliseconds until a request is abandoned: longer than any wait inside the server. */
+const requestMsMax = 30_000;
+/** Bytes of one answer: enough for the status of the largest number of partitions. */
+const answerBytesMax = 67_108_864;
+
+/** After these, a change of the cluster has not begun. */
+const unbegunCodes: readonly ErrorCode[] = [
+  'TRANSPORT_FAILED',
+  'SERVER_STARTING',
+  'SERVER_CLOSING',
+];
+
+interface RequestInput {
+  readonly method?: string;
+  readonly body?: string | Uint8Array;
+  /** Default: aborts after 30 seconds. */
+  readonly signal?: AbortSignal;
+}
+
+/** @throws KommanderError the server's error, or TRANSPORT_FAILED / OUTCOME_UNKNOWN when there is no answer */
+export async function request(
+  target: Target,
+  path: string,
+  init: RequestInput = {},
+): Promise<HttpReply> {
+  const { urls, answering } = target;
+  const errors: KommanderError[] = [];
+  for (const url of new Set(answering === undefined ? urls : [answering, ...urls])) {
+    try {
+      if (urls.length > 1 && url !== answering) await probe(target, url, init.signal);
+      target.answering = url;
+      return await requestAt(target, url, { ...init, path });
+    } catch (error) {
+      if (!isKommanderError(error) || init.signal?.aborted || !mayTryNext(error, init)) throw error;
+      errors.push(error);
+    }
+  }
+  const telling = errors.find(({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1);
+  const reasons = errors.map(({ message }) => `\n  ${message}`).join('');
+  throw telling ?? new KommanderError(`no node answers:${reasons}`, { code: 'TRANSPORT_FAILED' });
+}
+
+/**
+ * Checks that a node answers at all. A frozen one would take a write and leave its outcome unknown.
+ *
+ * @throws TRANSPORT_FAILED
+ */
+export async function probe(
+  { credentials }: Target,
+  url: string,
+  ended?: AbortSignal,
+): Promise<void> {
+  const late = AbortSignal.timeout(probeMsMax);
+  const signal = ended === undefined ? late : AbortSignal.any([late, ended]);
+  try {
+    await bytesOf(await send(`${url}/healthz`, { signal, credentials }), answerBytesMax);
+  } catch (error) {
+    if (!(error instanceof Error)) throw error;
+    const message = late.aborted ? `${url} did not answer within ${probeMsMax} ms` : error.message;
+    throw new KommanderError(message, { code: 'TRANSPORT_FAILED' });
+  }
+}
+
+function mayTryNext(
+  { code, mayHaveCommitted }: KommanderError,
+  { method = 'GET' }: RequestInput,
+): boolean {
+  const isUnavailable = httpStatusOf[code] >= 503;
+  if (method === 'GET') return isUnavailable;
+  return !mayHaveCommitted && (method === 'POST' ? unbegunCodes.includes(code) : isUnavailable);
+}
+
+async function requestAt(
+  { credentials, profile }: Target,
+  url: string,
+  { path, ...init }: RequestInput & { readonly path: string },
+): Promise<HttpReply> {
+  const signal = init.signal ?? AbortSignal.timeout(requestMsMax);
+  const reply = await send(url + path, { ...init, signal, credentials });
+  if (reply.status >= 200 && reply.status < 300) return reply;
+  const error = await failureOf(url, reply);
+  if (error.code !== 'NOT_AUTHENTICATED') throw error;
+  const { code, details } = error;
+  const advice =
+    profile === undefined
+      ? credentialAdvice(details.reason, credentials)
+      : `it refuses the caller (${String(details.reason)}): check "tokenFile", "certificate" and "key" of profile "${profile}"`;
+  throw new FreeKommanderError(`${url} did nothing: ${advice}`, { code, details });
+}
+
+/** The address that the last request went to. */
+export function askedUrl({ answering }: Target): string {
+  return must(answering, 'a request was sent');
+}
+
+/** The whole body of the answer to the last request. @throws OUTCOME_UNKNOWN */
+export async function bodyOf(target: Target, reply: HttpReply): Promise<Buffer> {
+  try {
+    return await bytesOf(reply, answerBytesMax);
+  } catch (cause) {
+    throw cutShort(askedUrl(target), cause);
+  }
+}
+
+export async function textOf(target: Target, path: string, init?: RequestInput): Promise<string> {
+  return (await bodyOf(target, await request(target, path, init))).toString();
+}
+
+export async function jsonOf<Json>(
+  target: Target,
+  path: string,
+  init?: RequestInput,
+): Promise<Json> {
+  const text = await textOf(target, path, init);
+  try {
+    return JSON.parse(text) as Json;
+  } catch (error) {
+    throw error instanceof SyntaxError ? strangeAnswer(askedUrl(target), 200) : error;
+  }
+}
+
+/** Gets JSON from a route that earlier versions lack, or posts `body` to it. @throws as `request` */
+export async function callRoute<Json>(
+  target: Target,
+  path: string,
+  { body, ...init }: { readonly body?: object; readonly signal?: AbortSignal } = {},
+): Promise<Json> {
+  try {
+    const post = body && { method: 'POST', body: JSON.stringify(body) };
+    return await jsonOf<Json>(target, path, { ...init, ...post });
+  } catch (error) {
+    const isUnknown =
+      isKommanderError(error, 'METHOD_NOT_ALLOWED') || isKommanderError(error, 'ROUTE_NOT_FOUND');
+    if (!isUnknown) throw error;
+    throw new FreeKommanderError(
+      `the node at ${askedUrl(target)} runs an earlier version, which cannot do this: upgrade it and all other nodes first`,
+      { code: error.code },
+    );
+  }
+}
+
+async function failureOf(url: string, reply: HttpReply): Promise<KommanderError> {
+  try {
+    return errorIn(url, reply.status, (await bytesOf(reply, answerBytesMax)).toString());
+  } catch (error) {
+    return cutShort(url, error);
+  }
+}
+
+function cutShort(url: string, cause: unknown): KommanderError {
+  return new KommanderError(`the answer of ${url} ended before it was complete`, {
+    code: 'OUTCOME_UNKNOWN',
+    cause,
+  });
+}
