@@ -1,6 +1,6 @@
 // Opens the partitions of a node with their state machines: those of its store at the start, and new ones while it runs.
 
-import { invalidOption, isKommanderError } from '../base/errors.ts';
+import { invalidOption } from '../base/errors.ts';
 import { seededRandom } from '../base/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
@@ -13,10 +13,8 @@ import { systemMachine } from './apply/system-entries.ts';
 import { type Host, isCrowded, ownReplicaId } from './host.ts';
 import { openPartition, type Partition } from './partition.ts';
 import { machineFailed } from './ranges/range-machine.ts';
-import { restoreBase } from './snapshots/restoring.ts';
-import type { SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
-import { baseDescriptor, openSnapshots } from './snapshots/stored-snapshots.ts';
+import { baseDescriptor } from './snapshots/stored-snapshots.ts';
 import { guard, markDirty, watch } from './turns.ts';
 import { instanceOf } from './typed/machine.ts';
 
@@ -159,91 +157,4 @@ function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefi
   const typed = instanceOf(machine);
   if (typed !== undefined) typed.observe = host.observe;
   return machine;
-}
-
-/** Partitions whose first entries are read together: one after the other, most of the time would be waiting. */
-const readAheadCount = 64;
-
-/** Restores every state machine from its snapshot and the committed entries after it. */
-export async function restoreAll(host: Host): Promise<void> {
-  await openSnapshots(host);
-  const bases = [...host.partitions.values()].map(
-    (each) => [each, each.storage.durableBase] as const,
-  );
-  for (let at = 0; at < bases.length; at += readAheadCount) {
-    const group = bases.slice(at, at + readAheadCount);
-    const early = new Set(isCrowded(host) ? group.filter(isSmall) : []);
-    if (isCrowded(host)) await Promise.all(group.map(([each]) => readAhead(each)));
-    const restoring = [...early].map((base) => beginRestore(host, base));
-    // Nothing still runs when a failure is reported.
-    await Promise.allSettled(restoring);
-    await Promise.all(restoring);
-    // Entries are applied in the order of the partitions, since a split gives a later one its state.
-    for (const base of group) {
-      if (!early.has(base)) await beginRestore(host, base);
-      await endRestore(host, base[0]);
-    }
-  }
-}
-
-/** A partition, and the base that it had in the store. */
-type FirstBase = readonly [Partition, SnapshotDescriptor | undefined];
-
-/** Snapshots up to this size are restored together. */
-const smallSnapshotBytesMax = 65_536;
-
-function isSmall([{ id, machine }, descriptor]: FirstBase): boolean {
-  // Stores of the application's own may share one connection.
-  if (id === 0 || machine?.appliedIndex !== undefined) return false;
-  return (descriptor?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
-}
-
-async function beginRestore(host: Host, [partition, descriptor]: FirstBase): Promise<void> {
-  host.events.emit('restoreStarted', { partitionId: partition.id });
-  // A split that was applied again has just given it a state, which it restores by itself.
-  const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
-  if (!isSeeded) await restoreBase(host, partition, descriptor);
-}
-
-async function endRestore(host: Host, partition: Partition): Promise<void> {
-  const { isRestored, lastApplied } = partition.applying;
-  if (isRestored) host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
-  else await restored(host, partition);
-  if (!isCrowded(host)) return;
-  partition.pages.clear();
-  shrink(partition.raft);
-}
-
-function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
-  return pages.readAhead(log.appliedIndex + 1, Math.min(log.commitIndex + 1, log.tailFirstIndex));
-}
-
-/**
- * Restores one partition at a time: this reads the store sequentially and limits the memory in use.
- */
-function restored(host: Host, partition: Partition): Promise<void> {
-  // It stopped while other partitions were being restored.
-  if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
-  return new Promise((resolve, reject) => {
-    const finished = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
-      if (partitionId === partition.id) settle(resolve);
-    };
-    const failed = (event: { readonly partitionId: PartitionId; readonly error: Error }): void => {
-      if (event.partitionId === partition.id) settle(() => reject(reasonOf(event.error)));
-    };
-    const settle = (end: () => void): void => {
-      host.events.off('restoreFinished', finished);
-      host.events.off('replicationError', failed);
-      end();
-    };
-    host.events.on('restoreFinished', finished);
-    host.events.on('replicationError', failed);
-    markDirty(host, partition);
-  });
-}
-
-/** The original error, which tells the caller of `openNode` more than REPLICA_STOPPED. */
-function reasonOf(error: Error): Error {
-  const isWrapped = isKommanderError(error, 'REPLICA_STOPPED');
-  return isWrapped && isKommanderError(error.cause) ? error.cause : error;
 }

@@ -32,13 +32,7 @@ import { startTimer } from './loop/ticker.ts';
 import { noteRetired } from './map/adoption.ts';
 import { newMapWork } from './map/state.ts';
 import { decodeNumber, encodeNumber, metaKeys } from './meta.ts';
-import {
-  type CoreTrace,
-  openAdded,
-  openStored,
-  restoreAll,
-  stopReplica,
-} from './opening-partitions.ts';
+import { type CoreTrace, openAdded, openStored, stopReplica } from './opening-partitions.ts';
 import type { NodeOptions } from './option-types.ts';
 import { checkFixedNodes, checkOptions, type NodeSettings } from './options.ts';
 import { Outbox } from './outbox.ts';
@@ -46,6 +40,7 @@ import { failUnsentCalls } from './peer-calls/calling.ts';
 import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { failUnsent } from './proposals/forwarded.ts';
 import { storedPromises } from './reads/state.ts';
+import { restoreAll } from './replaying.ts';
 import { checkJoinOption } from './roster/lookups.ts';
 import { newRosterWork } from './roster/state.ts';
 import { baseDescriptor } from './snapshots/stored-snapshots.ts';

@@ -13,6 +13,13 @@ export function markDirty(host: Host, partition: Partition): void {
   scheduleTurn(host);
 }
 
+/** Lets a replica apply entries again, after `applying.isBusy`. */
+export function resumeApplying(host: Host, partition: Partition): void {
+  partition.applying.isBusy = false;
+  host.toApply.add(partition);
+  markDirty(host, partition);
+}
+
 /** Makes the timer visit the partition, for as long as that is needed. */
 export function watch(host: Host, partition: Partition): void {
   if (partition.quiet.isWatched) return;

@@ -96,6 +96,15 @@ export interface StateMachine {
     sourceIndex?: LogIndex,
   ): void | Promise<void>;
   /**
+   * Shortens the pause of splits and merges: takes the keys in `range` from `source`, the machine of another partition in this
+   * process, instead of from a snapshot. It must not change `source`, which may be giving a snapshot, and may share with it only
+   * what neither changes later. Requires the two methods above; not called for machines with `appliedIndex`.
+   *
+   * @param sourceIndex undefined in a split: this machine is new, and must end as by `restore` of the source's `snapshotRange`.
+   *   In a merge, it must end as by `restoreRange` with the source's `snapshot`. Other replicas may take those ways
+   */
+  copyRange?(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): void | Promise<void>;
+  /**
    * For state machines that store their state themselves: the index of the last entry whose effects survive a power loss,
    * or 0. After a restart, later entries are applied again and no snapshot is restored; snapshots are taken only for
    * replicas that need one. Called at the start and at checkpoints, which compact the log up to this index. Requires

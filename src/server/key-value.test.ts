@@ -250,6 +250,24 @@ test('a snapshot after a merge has the merged keys, and nothing that happens whi
   assert.deepEqual([machine.keyCount, machine.stateBytes], [0, 0]);
 });
 
+test('a range that is copied in memory gives the same bytes as one that is restored', async () => {
+  const upper = keyRange({ fromHash: hashEnd / 2, endHash: hashEnd }, 'key');
+  const bytesOf = (machine: KeyValueMachine) => bytesOfSnapshot(machine.snapshot());
+  for (const source of [new KeyValueMachine(), await mergedFrom(new KeyValueMachine(), 300)]) {
+    applyAll(source, ...Array.from({ length: 20 }, (_, at) => put(`${at}`, 'v')));
+    const [copied, restored] = [new KeyValueMachine(), new KeyValueMachine()];
+    await copied.copyRange(upper, source);
+    await restored.restore(
+      snapshotDataOf(await bytesOfSnapshot(await source.snapshotRange(upper))),
+    );
+    assert.deepEqual(await bytesOf(copied), await bytesOf(restored));
+    await copied.copyRange(allKeys, source, 30);
+    await restored.restoreRange(allKeys, snapshotDataOf(await bytesOf(source)), 30);
+    assert.deepEqual(await bytesOf(copied), await bytesOf(restored));
+    assert.equal(copied.stateBytes, source.stateBytes);
+  }
+});
+
 test('other work goes on while a large range is forgotten', async () => {
   const machine = new KeyValueMachine();
   applyAll(machine, ...Array.from({ length: keysPerTurn + 1 }, (_, at) => put(`${at}`, '')));

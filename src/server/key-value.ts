@@ -3,7 +3,7 @@
 // linearizable is decided by the caller (`node.read` first), not here.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { must } from '../base/assert.ts';
+import { assert, must } from '../base/assert.ts';
 import { decode, encode } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
 import type {
@@ -44,6 +44,14 @@ interface Watching {
   /** Called for every command; one without effect has no change. */
   note(version: number, change: Change | undefined): void;
   answer(request: Uint8Array): Uint8Array;
+}
+
+/** The state from which a range is taken. */
+interface OtherState {
+  /** Ascending. */
+  readonly keys: Iterable<string>;
+  readonly values: ReadonlyMap<string, StoredValue>;
+  readonly versionFloor: number;
 }
 
 /** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
@@ -198,6 +206,25 @@ export class KeyValueMachine implements StateMachine {
     sourceIndex = 0,
   ): Promise<void> {
     const taken = data && (await readState(data));
+    const other = taken && { keys: taken.keys(), values: taken, versionFloor: taken.versionFloor };
+    await this.#replace(range, other, sourceIndex);
+  }
+
+  /** Values never change, so both machines share them. */
+  async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
+    assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
+    const { versionFloor } = source;
+    const other = { keys: source.#keys.from(''), values: source.#values, versionFloor };
+    await this.#replace(range, other, sourceIndex ?? 0);
+    // The log of a split continues that of its source.
+    if (sourceIndex === undefined) this.#versionFloor = versionFloor;
+  }
+
+  async #replace(
+    range: KeyRange,
+    other: OtherState | undefined,
+    sourceIndex: LogIndex,
+  ): Promise<void> {
     // Unfinished snapshots keep the former state.
     if (this.#views.size > 0) this.#values = new Map(this.#values);
     this.#views.clear();
@@ -206,19 +233,21 @@ export class KeyValueMachine implements StateMachine {
       if (range.has(key)) this.#forget(key);
       else keys.push(key);
     });
-    if (taken !== undefined) {
+    const keptCount = keys.length;
+    if (other !== undefined) {
       // Deleted keys have left no version, but none was above the source's index and floor.
-      this.#versionFloor = Math.max(this.#versionFloor, taken.versionFloor, sourceIndex);
-      await visitInTurns(taken, ([key, stored]) => {
-        // A program that names partitions itself may have written a key to the wrong one.
+      this.#versionFloor = Math.max(this.#versionFloor, other.versionFloor, sourceIndex);
+      await visitInTurns(other.keys, (key) => {
+        // In a merge too: a program that names partitions itself may have written a key to the wrong one.
         if (!range.has(key)) return;
+        const stored = must(other.values.get(key), 'every key has a value');
         keys.push(key);
         this.#values.set(key, stored);
         this.#count(key, stored);
         this.#versionFloor = Math.max(this.#versionFloor, stored.index);
       });
       // Two ascending runs, which are sorted in one pass.
-      keys.sort();
+      if (keptCount > 0) keys.sort();
     }
     this.#keys = sortedKeys(keys);
   }

@@ -315,6 +315,22 @@ function defineRanges(rule: Rule): void {
       }
     },
   );
+
+  rule('copyRange, if there is one, ends as the way through a snapshot does', async (bench) => {
+    const source = await applied(bench, [bench.entries()]);
+    const [whole, copied, restored] = [await source.state(), bench.trial(), bench.trial()];
+    if (copied.machine.copyRange === undefined) return;
+    await copied.machine.copyRange(upper, source.machine);
+    assert.deepStrictEqual(await source.state(), whole, 'the source does not change');
+    const given = (await source.machine.snapshotRange?.(upper)) ?? [];
+    await restoreOf(restored.machine, await bytesOfSnapshot(given));
+    await source.machine.restoreRange?.(upper, undefined);
+    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a split');
+    await copied.machine.copyRange(lower, source.machine, otherFirstIndex);
+    const rest = snapshotDataOf(await snapshotOf(source.machine));
+    await restored.machine.restoreRange?.(lower, rest, otherFirstIndex);
+    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a merge');
+  });
 }
 
 function defineNoSnapshots(rule: Rule): void {

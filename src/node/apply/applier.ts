@@ -15,7 +15,6 @@ import {
 import { failCallersOfRemoved } from '../failure.ts';
 import { wakeFeeds } from '../feed/state.ts';
 import type { Host } from '../host.ts';
-import { restoreLedger } from '../ledger/replica.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { payloadType } from '../proposals/payload.ts';
@@ -26,11 +25,11 @@ import { tryApplyStep } from '../ranges/steps.ts';
 import { releaseReads } from '../reads/reads.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
 import { beginCheckpoint, countApplied, noteCheckpoint } from '../snapshots/checkpoints.ts';
-import { restoreMachine } from '../snapshots/restoring.ts';
+import { restoreState } from '../snapshots/restoring.ts';
 import { descriptorOf, storedName } from '../snapshots/snapshot-descriptor.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { releaseSnapshot } from '../snapshots/stored-snapshots.ts';
-import { markDirty, stepPartition } from '../turns.ts';
+import { markDirty, resumeApplying, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
 import type { ApplyUnit } from './state.ts';
 import { applySystemEntry, proposeGenesis } from './system-entries.ts';
@@ -90,11 +89,7 @@ export function runApplier(host: Host, partition: Partition): void {
     if (waiting === undefined) continue;
     partition.applying.isBusy = true;
     waiting.then(
-      () => {
-        partition.applying.isBusy = false;
-        host.toApply.add(partition);
-        markDirty(host, partition);
-      },
+      () => resumeApplying(host, partition),
       (error: unknown) => {
         partition.applying.isBusy = false;
         host.loop.stopPartition(partition, error);
@@ -204,14 +199,14 @@ function applySystem(
 
 async function restore(host: Host, partition: Partition, snapshot: Snapshot): Promise<void> {
   settleSkipped(partition, snapshot.index);
-  // An older snapshot may still be reading the state that this one replaces.
+  // An older snapshot, or a merge, may still be reading the state that this one replaces.
   await partition.snapshots.taking;
+  if (partition.ranging.copying !== undefined) await partition.ranging.copying;
   // Stays set on failure: a half-restored state must not be read.
   partition.applying.isRestoring = true;
   partition.ranging.applied = descriptorOf(snapshot.data)?.range ?? firstRangeState;
   partition.ranging.sinceIndex = snapshot.index;
-  await restoreLedger(host, partition, descriptorOf(snapshot.data));
-  await restoreMachine(host, partition, snapshot);
+  await restoreState(host, partition, snapshot);
   partition.applying.isRestoring = false;
   releaseSnapshot(host, partition, storedName(snapshot.data));
   // Late answers from an earlier leader may have reported indexes below the snapshot in the meantime.

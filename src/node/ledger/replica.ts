@@ -80,19 +80,18 @@ export function ledgerAfterSplit(
   return halfOf(source.ledger, half, { place: placeOf(source, entry), range: step.range });
 }
 
-/** Adds the stored ledger of a merge's source to the target's. @throws WAL_CORRUPT */
-export async function mergeLedger(
+/** Adds the ledger of a merge's source to the target's. */
+export function mergeLedger(
   host: Host,
-  { source, target }: { readonly source: Partition; readonly target: Partition },
-  index: LogIndex,
-): Promise<void> {
-  const taken = await storedLedger(host, source, source.storage.durableBase);
-  if (taken === undefined) return;
-  absorb(ledgerOf(target), taken, index);
+  target: Partition,
+  { ledger, index }: { readonly ledger: Ledger; readonly index: LogIndex },
+): void {
+  absorb(ledgerOf(target), ledger, index);
   host.ledgerWork.expiring.add(target.id);
 }
 
-async function storedLedger(
+/** @throws WAL_CORRUPT */
+export async function storedLedger(
   host: Host,
   { id: partitionId, storage: { baseIndex: index } }: Partition,
   descriptor: SnapshotDescriptor | undefined,

@@ -14,6 +14,7 @@ import { handOverAll } from '../membership/leadership.ts';
 import { encodeNumber, metaKeys } from '../meta.ts';
 import type { Partition } from '../partition.ts';
 import { noteRangeStored } from '../ranges/screening.ts';
+import { endLoan } from '../ranges/splitting.ts';
 import { enqueueRestore } from '../snapshots/restoring.ts';
 import { dropPassedDraft } from '../snapshots/snapshot-receiving.ts';
 import { noteBaseStored } from '../snapshots/stored-snapshots.ts';
@@ -257,6 +258,7 @@ function completeOne(host: Host, request: StorageRequest): void {
   if (write.base !== undefined) {
     noteBaseStored(host, partition, write.base);
     dropPassedDraft(host, partition);
+    endLoan(host, partition);
   }
   request.onDurable?.();
   if (partition.stopped !== undefined) return;

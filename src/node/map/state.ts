@@ -17,6 +17,10 @@ export interface MapWork {
   readonly retired: Set<Partition>;
   /** Replicas whose leaders are being asked whether they are still members. */
   readonly doubted: Set<Partition>;
+  /** The replicas with a borrowed base, each with the source of its split (`ranges/loans.ts`). */
+  readonly loans: Map<Partition, Partition>;
+  /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. */
+  restoreNow: ((partition: Partition) => Promise<void>) | undefined;
 }
 
 export function newMapWork(): MapWork {
@@ -28,5 +32,7 @@ export function newMapWork(): MapWork {
     eager: new Map(),
     retired: new Set(),
     doubted: new Set(),
+    loans: new Map(),
+    restoreNow: undefined,
   };
 }

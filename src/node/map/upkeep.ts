@@ -4,7 +4,7 @@
 import { sendGenesis } from '../formation/genesis-message.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { repeatCampaigns } from '../ranges/first-leader.ts';
-import { repeatMergeSnapshots } from '../ranges/merging.ts';
+import { repeatRangeSnapshots } from '../ranges/merging.ts';
 import { dropRetired, isLed, releaseStrays } from '../ranges/releasing.ts';
 import { fetchMap } from './committing.ts';
 import { driveChanges } from './driving.ts';
@@ -20,7 +20,7 @@ export function tickMap(host: Host): void {
   dropRetired(host);
   if (!isRound) return;
   repeatVersion(host);
-  repeatMergeSnapshots(host);
+  repeatRangeSnapshots(host);
   // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
   if (host.map.version > 0 || host.map.policy.isBalancing === true) releaseStrays(host);
 }

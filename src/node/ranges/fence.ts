@@ -17,6 +17,8 @@ import { isSystemType, systemTypes } from '../apply/system-types.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { decodePayload, OutgoingPayload } from '../proposals/payload.ts';
+import { isBorrowed } from '../snapshots/snapshot-descriptor.ts';
+import { durableSeal } from './loans.ts';
 
 /** The version of the partition's range in this node's map. */
 export function routedVersion(host: Host, partitionId: PartitionId): number {
@@ -95,17 +97,23 @@ function completed(host: Host, { id, raft }: Partition, step: RangeStep): RangeS
   if (step.kind === 'split') return { ...step, voters, learners };
   if (step.kind === 'seal') return step;
   const source = sealedSource(host, step);
-  if (source !== undefined) return { ...step, sourceIndex: source.storage.baseIndex };
+  if (source !== undefined)
+    return { ...step, sourceIndex: Math.max(source.storage.baseIndex, source.ranging.sinceIndex) };
   throw partitionBusy(id, `its leader lacks the state of partition ${step.sourceId}`);
 }
 
 /** The source of a merge, if its final state is on this node's disk. */
 export function sealedSource(host: Host, { sourceId, version }: RangeStep): Partition | undefined {
   const source = host.partitions.get(sourceId);
-  return source !== undefined && storedVersion(source) === version ? source : undefined;
+  return source !== undefined && securedVersion(host, source) === version ? source : undefined;
 }
 
-/** The version of the range with which the replica would begin after a crash. */
-export function storedVersion({ storage }: Partition): number {
-  return storage.durableBase?.range?.version ?? 0;
+/** The version of the range on which the driver of a split or merge may count. */
+export function securedVersion(host: Host, partition: Partition): number {
+  return durableSeal(host, partition)?.version ?? storedVersion(partition);
+}
+
+/** The version of the range in the replica's own stored state. */
+export function storedVersion({ storage: { durableBase } }: Partition): number {
+  return isBorrowed(durableBase) ? 0 : (durableBase?.range?.version ?? 0);
 }

@@ -1,32 +1,60 @@
-// Joins the source of a merge to its target on this node. The source's final state is a snapshot on this node's disk: a log
-// takes the entry of a merge only then (`screening.ts`), and the snapshot is kept while a restart could need it.
+// Joins the source of a merge to its target on this node. The source's final state is on this node's disk: a log
+// takes the entry of a merge only then (`screening.ts`), and the source is kept while a restart could need it.
 
-import { must } from '../../base/assert.ts';
+import { assert, must } from '../../base/assert.ts';
 import type { RangeStep } from '../../cluster/map-format.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
-import { mergeLedger } from '../ledger/replica.ts';
+import { mergeLedger, storedLedger } from '../ledger/replica.ts';
+import { isInUse } from '../ledger/state.ts';
 import type { Partition } from '../partition.ts';
 import { machinePart, partOf } from '../snapshots/snapshot-descriptor.ts';
 import { storedData } from '../snapshots/snapshot-stream.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { damagedBase, holdSnapshot, releaseSnapshot } from '../snapshots/stored-snapshots.ts';
-import { sealedSource, storedVersion } from './fence.ts';
-import { replaceRange } from './range-machine.ts';
+import { storedVersion } from './fence.ts';
+import { canCopy, durableSeal } from './loans.ts';
+import { copyRange, replaceRange, type Sides } from './range-machine.ts';
+
+interface Merge {
+  readonly step: Extract<RangeStep, { readonly kind: 'merge' }>;
+  readonly index: LogIndex;
+}
+
+const sourceRule = 'Invariant: a log has a merge only beside its source';
 
 /** @throws APPLY_FAILED, WAL_CORRUPT */
-export async function takeSource(
+export async function takeSource(host: Host, target: Partition, merge: Merge): Promise<void> {
+  const { sourceId, version } = merge.step;
+  const source = must(host.partitions.get(sourceId), sourceRule);
+  const { restoreNow } = host.mapWork;
+  const isInMemory = (): boolean =>
+    source.ranging.applied.version === version && !source.applying.isRestoring;
+  if (storedVersion(source) !== version) await restoreNow?.(source);
+  else if (restoreNow !== undefined || !canCopy(source, target) || !isInMemory())
+    return readSource(host, { source, target }, merge);
+  assert(isInMemory(), sourceRule);
+  await copySource(host, { source, target }, merge);
+}
+
+async function copySource(
   host: Host,
-  target: Partition,
-  {
-    step,
-    index,
-  }: { readonly step: Extract<RangeStep, { readonly kind: 'merge' }>; readonly index: LogIndex },
+  { source, target }: Sides,
+  { step, index }: Merge,
 ): Promise<void> {
-  const source = must(
-    sealedSource(host, step),
-    'Invariant: a log has a merge only beside its source',
-  );
+  if (isInUse(source.ledger)) mergeLedger(host, target, { ledger: source.ledger, index });
+  const copying = copyRange(host, { source, target }, step);
+  source.ranging.copying = Promise.allSettled([copying]);
+  await copying;
+  // Replicas and feeds that are behind need its snapshot. Until now, that would have competed with the merge.
+  wantSnapshotFrom(host, source, source.ranging.sinceIndex);
+}
+
+async function readSource(
+  host: Host,
+  { source, target }: Sides,
+  { step, index }: Merge,
+): Promise<void> {
   const { name, ...metadata } = must(
     source.storage.durableBase?.stored,
     'a sealed state is a snapshot',
@@ -37,7 +65,8 @@ export async function takeSource(
   );
   holdSnapshot(source, name);
   try {
-    await mergeLedger(host, { source, target }, index);
+    const ledger = await storedLedger(host, source, source.storage.durableBase);
+    if (ledger !== undefined) mergeLedger(host, target, { ledger, index });
     if (target.applying.machineIndex >= index) return;
     const reader = await host.wal.snapshots.open(name, metadata);
     const data = storedData(reader, part);
@@ -55,7 +84,7 @@ export async function takeSource(
 
 /** The target on this node that may still read this source's state, now or after a restart. */
 export function dependentTarget(host: Host, source: Partition): Partition | undefined {
-  const { sealedFor, version = 0 } = source.storage.durableBase?.range ?? {};
+  const { sealedFor, version = 0 } = durableSeal(host, source) ?? {};
   const target = sealedFor === undefined ? undefined : host.partitions.get(sealedFor);
   if (target === undefined || target.raft.log.lastIndex === 0) return undefined;
   if (target.storage.durableBase?.range?.isReleased === true) return undefined;
@@ -63,14 +92,15 @@ export function dependentTarget(host: Host, source: Partition): Partition | unde
   return reached < version ? target : undefined;
 }
 
-/** Takes the snapshots again that a merge waits for, if the disk has refused them. Called once per election timeout. */
-export function repeatMergeSnapshots(host: Host): void {
+/** Takes the snapshots again that a split or merge waits for, if the disk has refused them. Called once per election timeout. */
+export function repeatRangeSnapshots(host: Host): void {
   const merges = host.map.changes.filter(({ kind }) => kind === 'merge');
   const partitions = [
     ...merges
       .flatMap(({ sourceId, targetId }) => [sourceId, targetId])
       .map((id) => host.partitions.get(id)),
     ...[...host.mapWork.retired].map((source) => dependentTarget(host, source)),
+    ...host.mapWork.loans.keys(),
   ];
   for (const partition of partitions) {
     if (partition !== undefined && storedVersion(partition) < partition.ranging.applied.version)

@@ -16,7 +16,7 @@ import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { LocalOrigin, systemProposal } from '../proposals/proposal.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import { type WaitLimits, waited } from '../wait.ts';
-import { storedVersion } from './fence.ts';
+import { securedVersion } from './fence.ts';
 import { missingMethods } from './range-machine.ts';
 
 /** The partition in whose log the step stands. */
@@ -58,7 +58,7 @@ async function awaitSource(host: Host, step: RangeStep): Promise<void> {
   if (source === undefined || !hasReplica(source)) return;
   const { tickMs, electionTicks } = host.settings;
   const limits = { deadlineMs: nowMs(host) + tickMs * electionTicks, signal: undefined };
-  while (storedVersion(source) < step.version && nowMs(host) < limits.deadlineMs) {
+  while (securedVersion(host, source) < step.version && nowMs(host) < limits.deadlineMs) {
     checkOpen(host);
     await backOff(host, limits, Number.POSITIVE_INFINITY);
   }
@@ -77,7 +77,7 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined> = {
     const partition = host.partitions.get(partitionId);
     if (partition === undefined) return undefined;
     return {
-      storedVersion: storedVersion(partition),
+      storedVersion: securedVersion(host, partition),
       missingMethods: missingMethods(partition.machine),
     };
   },

@@ -6,6 +6,12 @@ import type { SnapshotData, StateMachine } from '../../ports/state-machine.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 
+/** The replicas of this node that give and take a range. */
+export interface Sides {
+  readonly source: Partition;
+  readonly target: Partition;
+}
+
 const neededMethods = ['snapshot', 'restore', 'snapshotRange', 'restoreRange'] as const;
 
 /** What the machine lacks for splits and merges, for a message; empty if nothing. */
@@ -32,6 +38,25 @@ export async function replaceRange(
     );
   } catch (cause) {
     throw machineFailed(partition, 'failed in restoreRange()', cause);
+  }
+}
+
+/** Gives the target's machine the state that the source's has within `range`. @throws APPLY_FAILED */
+export async function copyRange(
+  host: Host,
+  { source, target }: Sides,
+  { range, sourceIndex }: { readonly range: Hashes; readonly sourceIndex?: number },
+): Promise<void> {
+  if (target.machine?.copyRange === undefined || source.machine === undefined)
+    throw machineFailed(target, 'lacks copyRange(), with which its merge was begun');
+  try {
+    await target.machine.copyRange(
+      keyRange(range, host.map.keyRouting),
+      source.machine,
+      sourceIndex,
+    );
+  } catch (cause) {
+    throw machineFailed(target, 'failed in copyRange()', cause);
   }
 }
 

@@ -29,6 +29,7 @@ import { sweepSnapshots } from '../snapshots/stored-snapshots.ts';
 import { enqueueBase } from '../storage/storage-queue.ts';
 import { guard } from '../turns.ts';
 import { partitionMoved } from './fence.ts';
+import { isLending } from './loans.ts';
 import { dependentTarget } from './merging.ts';
 import { emptyMachine } from './range-machine.ts';
 import { firstRangeState, type RangeState } from './state.ts';
@@ -88,6 +89,7 @@ async function examine(host: Host, partition: Partition): Promise<void> {
     await refreshMap(host, call.limits);
     if (!host.map.entries.has(partition.id) || changeOf(host.map, partition.id) !== undefined)
       return;
+    if (isLending(host, partition)) return;
     // If its log has grown, it was added again.
     if (host.state === 'running' && endOfLog() === before && isAtRest(partition))
       guard(host, partition, () => release(host, partition));
@@ -143,6 +145,7 @@ export function dropRetired(host: Host): void {
       // The source of a merge that is just storing its final state spares its target a transfer.
       if (isBusy && host.map.mergedIds.includes(partition.id)) continue;
       if (dependentTarget(host, partition) !== undefined) continue;
+      if (isLending(host, partition)) continue;
       stopRetired(host, partition);
     }
     if (!isLogDropped(partition)) {

@@ -15,6 +15,7 @@ import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { sealedSource, stepIn } from './fence.ts';
+import { durableSeal } from './loans.ts';
 import { awaitedParent } from './splitting.ts';
 
 /** What the core gets of an append: all, its first entries, or nothing. @throws MalformedBytesError */
@@ -48,9 +49,9 @@ export function screenAppend(
     : { ...message, entries: [] };
 }
 
-/** Continues what has waited for the state of a split or merge. Called when a base of `partition` is durable. */
+/** Continues what has waited for the state of a split or merge. Called when a base or the seal of `partition` is durable. */
 export function noteRangeStored(host: Host, partition: Partition): void {
-  const targetId = partition.storage.durableBase?.range?.sealedFor;
+  const targetId = durableSeal(host, partition)?.sealedFor;
   const target = targetId === undefined ? undefined : host.partitions.get(targetId);
   resumeHeld(host, partition);
   if (target !== undefined) resumeHeld(host, target);

@@ -1,17 +1,23 @@
 // Makes the new partition of a split out of this replica's own state. The state of the range becomes a snapshot, and the new
-// replica installs it as if a leader had sent it. Its log continues from the index and term of the split.
+// replica installs it as if a leader had sent it; or it is copied in memory (`loans.ts`). The new log continues from the index
+// and term of the split.
 
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import type { RangeStep } from '../../cluster/map-format.ts';
 import { isRetired } from '../../cluster/partition-map.ts';
 import { isMember } from '../../raft/membership.ts';
 import { seedLog } from '../../raft/raft.ts';
-import { type Entry, emptyConfState } from '../../raft/types.ts';
+import { type ConfState, type Entry, emptyConfState, type Snapshot } from '../../raft/types.ts';
 import { type Host, isLeading, nowMs, retryAtMs } from '../host.ts';
 import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
 import { addPartition, backOff } from '../map/adoption.ts';
 import { hasReplica, type Partition } from '../partition.ts';
-import { encodeDescriptor } from '../snapshots/snapshot-descriptor.ts';
+import {
+  borrowedPart,
+  encodeDescriptor,
+  isBorrowed,
+  type SnapshotDescriptor,
+} from '../snapshots/snapshot-descriptor.ts';
 import {
   closeStateStream,
   openStateStream,
@@ -19,12 +25,13 @@ import {
   StateStreamError,
 } from '../snapshots/snapshot-stream.ts';
 import { type WrittenSnapshot, writeState } from '../snapshots/snapshot-writing.ts';
-import { isHostStopped } from '../snapshots/snapshots.ts';
+import { isHostStopped, takePostponedSnapshot } from '../snapshots/snapshots.ts';
 import { isStoreFailure, sweepSnapshots } from '../snapshots/stored-snapshots.ts';
-import { enqueueCommit } from '../storage/storage-queue.ts';
-import { guard, markDirty } from '../turns.ts';
+import { enqueueBase, enqueueCommit } from '../storage/storage-queue.ts';
+import { guard, markDirty, resumeApplying } from '../turns.ts';
 import { campaignEagerly } from './first-leader.ts';
-import { machineFailed } from './range-machine.ts';
+import { canCopy } from './loans.ts';
+import { copyRange, machineFailed, type Sides } from './range-machine.ts';
 import { firstRangeState } from './state.ts';
 
 interface Split {
@@ -32,39 +39,107 @@ interface Split {
   readonly step: Extract<RangeStep, { readonly kind: 'split' }>;
 }
 
-/** Resolves when the source may forget the range: the target's state is durable here, or is not needed here. */
+/** Resolves when the source may forget the range: the target's state is safe here, or is not needed here. */
 export async function seedTarget(host: Host, source: Partition, split: Split): Promise<void> {
-  const {
-    entry: { index, term },
-    step: { targetId, version, voters, learners },
-  } = split;
-  const confState = { ...emptyConfState, voters, learners };
+  const { targetId } = split.step;
+  if (isHostStopped(host)) return;
+  const known = host.partitions.get(targetId);
+  if (known !== undefined && isBorrowed(known.storage.durableBase))
+    return replaceBorrowed(host, { source, target: known }, split);
   // A replica that was added later passes the splits of the past.
-  if (isHostStopped(host) || !isMember(confState, source.raft.id) || isRetired(host.map, targetId))
-    return;
-  const target = host.partitions.get(targetId) ?? addPartition(host, targetId);
+  if (!isMember(membersOf(split), source.raft.id) || isRetired(host.map, targetId)) return;
+  const target = known ?? addPartition(host, targetId);
   if (target.storage.durableBase !== undefined) return;
+  const seed = canLend(host, { source, target }, split) ? seedInMemory : seedFromDisk;
+  await seed(host, { source, target }, split);
+}
+
+function canLend(host: Host, { source, target }: Sides, { entry }: Split): boolean {
+  // A snapshot from the leader may be replacing the source's log.
+  if (source.raft.log.compactedIndex >= entry.index || !source.applying.isRestored) return false;
+  if (source.stopped !== undefined || target.stopped !== undefined) return false;
+  return host.state === 'running' && canCopy(source, target) && isBlank(target);
+}
+
+/** The target begins with a borrowed base, and stores its state while it serves. */
+async function seedInMemory(host: Host, { source, target }: Sides, split: Split): Promise<void> {
+  host.mapWork.loans.set(target, source);
+  target.applying.isBusy = true;
+  // In one batch with the target's base: a restart that finds this base must apply the split again.
+  void enqueueCommit(host, source).then(() => {
+    if (isLeading(host, source)) campaignEagerly(host, target);
+  });
+  const parts = [{ name: borrowedPart, byteLength: 0 }];
+  guard(host, target, () =>
+    seedLog(target.raft, baseOf(host, split, { stored: undefined, parts })),
+  );
+  markDirty(host, target);
+  host.loop.runTurn();
+  target.ledger = ledgerAfterSplit(source, 'target', split);
+  if (target.ledger !== undefined) host.ledgerWork.expiring.add(target.id);
+  await copyRange(host, { source, target }, split.step).catch((error: unknown) =>
+    host.loop.stopPartition(target, error),
+  );
+  resumeApplying(host, target);
+}
+
+async function seedFromDisk(host: Host, { source, target }: Sides, split: Split): Promise<void> {
   const written = await storeRange(host, { source, target }, split);
   if (isHostStopped(host)) return;
   if (written !== undefined) {
-    const data = encodeDescriptor({
-      ...written,
-      clock: host.hybridClock.now(),
-      machineIndex: index,
-      range: { ...firstRangeState, version },
-    });
     target.snapshots.names.add(written.stored.name);
     // The target's leader may have sent a snapshot in the meantime: this one is then ignored, and removed.
-    guard(host, target, () => seedLog(target.raft, { index, term, confState, data }));
+    guard(host, target, () => seedLog(target.raft, baseOf(host, split, written)));
     sweepSnapshots(host, target);
   }
-  if (isRetired(host.map, targetId)) return;
+  if (isRetired(host.map, target.id)) return;
   // The turn queues the target's base, so the write below is not durable before it.
   markDirty(host, target);
   host.loop.runTurn();
   if (target.stopped !== undefined && target.storage.baseIndex === 0) throw target.stopped;
   await enqueueCommit(host, source);
   if (isLeading(host, source)) campaignEagerly(host, target);
+}
+
+/** At a start: the target had not stored its state yet. It keeps its log. */
+async function replaceBorrowed(host: Host, { source, target }: Sides, split: Split): Promise<void> {
+  const written = await storeRange(host, { source, target }, split);
+  if (target.stopped !== undefined) throw target.stopped;
+  if (written === undefined) return;
+  const base = baseOf(host, split, written);
+  target.snapshots.names.add(written.stored.name);
+  target.snapshots.latest = base;
+  enqueueBase(host, target, { base });
+  await enqueueCommit(host, source);
+}
+
+/** Ends the loan of a replica that has stored a base of its own. Called when any base is durable. */
+export function endLoan(host: Host, target: Partition): void {
+  const source = host.mapWork.loans.get(target);
+  const { durableBase } = target.storage;
+  if (source === undefined || durableBase === undefined || isBorrowed(durableBase)) return;
+  host.mapWork.loans.delete(target);
+  takePostponedSnapshot(host, source);
+}
+
+function baseOf(
+  host: Host,
+  split: Split,
+  state: Pick<SnapshotDescriptor, 'stored' | 'parts'>,
+): Snapshot {
+  const { index, term } = split.entry;
+  const range = { ...firstRangeState, version: split.step.version };
+  const data = encodeDescriptor({
+    ...state,
+    clock: host.hybridClock.now(),
+    machineIndex: index,
+    range,
+  });
+  return { index, term, confState: membersOf(split), data };
+}
+
+function membersOf({ step: { voters, learners } }: Split): ConfState {
+  return { ...emptyConfState, voters, learners };
 }
 
 function isBlank({ raft }: Partition): boolean {
@@ -83,12 +158,14 @@ export function awaitedParent(host: Host, partition: Partition): Partition | und
 /** Tries until the disk takes it, because the log cannot continue before. @returns undefined if it is no longer needed */
 async function storeRange(
   host: Host,
-  { source, target }: { readonly source: Partition; readonly target: Partition },
+  { source, target }: Sides,
   { entry, step }: Split,
 ): Promise<WrittenSnapshot | undefined> {
   const name = `p${target.id}-i${entry.index}-t${entry.term}-split`;
   const isOver = (): boolean =>
-    isHostStopped(host) || target.stopped !== undefined || !isBlank(target);
+    isHostStopped(host) ||
+    target.stopped !== undefined ||
+    !(isBlank(target) || isBorrowed(target.storage.durableBase));
   const ledger = ledgerBytes(ledgerAfterSplit(source, 'target', { entry, step }));
   while (!isOver()) {
     let stream: StateStream | undefined;

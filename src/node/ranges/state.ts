@@ -22,6 +22,8 @@ export interface Ranging {
   sinceIndex: LogIndex;
   /** The state machine is giving or taking a range, and must not be read. */
   isChanging: boolean;
+  /** The target of its merge is reading its state machine. Never rejects. */
+  copying: Promise<unknown> | undefined;
   /** As the leader of `fenceTerm`, this replica appends no write until it has applied `fenceIndex`. */
   fenceTerm: Term;
   fenceIndex: LogIndex;
@@ -45,6 +47,7 @@ export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
     applied,
     sinceIndex,
     isChanging: false,
+    copying: undefined,
     fenceTerm: 0,
     fenceIndex: 0,
     held: undefined,

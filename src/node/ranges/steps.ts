@@ -10,9 +10,12 @@ import type { Partition } from '../partition.ts';
 import { settleApplied } from '../proposals/proposals.ts';
 import { isHostStopped } from '../snapshots/snapshots.ts';
 import { enqueueCommit } from '../storage/storage-queue.ts';
-import { stepIn } from './fence.ts';
+import { nextTurn } from '../turns.ts';
+import { sealedSource, stepIn } from './fence.ts';
+import { canCopy } from './loans.ts';
 import { takeSource } from './merging.ts';
 import { machineFailed, missingMethods, replaceRange } from './range-machine.ts';
+import { noteRangeStored } from './screening.ts';
 import { seedTarget } from './splitting.ts';
 
 /**
@@ -32,7 +35,7 @@ export async function tryApplyStep(
   // The step is committed, so its driver may continue while the replicas apply it. The fence holds writes until they have.
   settleApplied(partition, [entry], undefined);
   // Readers that were just answered go first, and so does a snapshot that still reads the state.
-  await new Promise<void>((resolve) => host.settings.clock.defer(resolve));
+  await nextTurn(host);
   await partition.snapshots.taking;
   // Listeners hear of it before the new owner serves the keys.
   if (step.kind !== 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
@@ -48,6 +51,9 @@ export async function tryApplyStep(
   } else if (step.kind === 'merge') {
     // The ledger is not in that store.
     await takeSource(host, partition, { step, index: entry.index });
+  } else if (step.kind === 'seal' && canCopy(partition)) {
+    // From then on, the log stands in for a snapshot of the final state.
+    await enqueueCommit(host, partition);
   }
   if (step.kind === 'split')
     partition.ledger = ledgerAfterSplit(partition, 'source', { entry, step });
@@ -57,8 +63,10 @@ export async function tryApplyStep(
   ranging.isChanging = false;
   if (step.kind === 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
   // A merge waits for the stored state of its source, and the source is kept until the target has stored its own. During a
-  // restart, a machine with its own store may already lack the keys of a later split: `repeatMergeSnapshots` does it then.
-  if (step.kind !== 'split' && applying.isRestored)
-    applying.units.unshift({ kind: 'snapshot', why: 'checkpoint' });
+  // restart, a machine with its own store may already lack the keys of a later split: `repeatRangeSnapshots` does it then.
+  if (step.kind === 'split' || !applying.isRestored) return !isHostStopped(host);
+  if (step.kind === 'seal' && sealedSource(host, step) !== undefined)
+    noteRangeStored(host, partition);
+  else applying.units.unshift({ kind: 'snapshot', why: 'checkpoint' });
   return !isHostStopped(host);
 }

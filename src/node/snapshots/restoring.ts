@@ -9,6 +9,7 @@ import { emptyMachine } from '../ranges/range-machine.ts';
 import { durableIndexOf } from './bases.ts';
 import {
   descriptorOf,
+  isBorrowed,
   machinePart,
   partOf,
   receivedPlace,
@@ -16,7 +17,7 @@ import {
   storedName,
 } from './snapshot-descriptor.ts';
 import { storedData } from './snapshot-stream.ts';
-import { settleSnapshotWait } from './snapshots.ts';
+import { settleSnapshotWait, wantSnapshot } from './snapshots.ts';
 import { damagedBase, holdSnapshot } from './stored-snapshots.ts';
 
 /**
@@ -27,9 +28,23 @@ import { damagedBase, holdSnapshot } from './stored-snapshots.ts';
 export function enqueueRestore(host: Host, partition: Partition, snapshot: Snapshot): void {
   holdSnapshot(partition, storedName(snapshot.data));
   partition.applying.units.push({ kind: 'restore', snapshot });
-  partition.snapshots.latest = snapshot;
+  if (isBorrowed(descriptorOf(snapshot.data))) wantSnapshot(host, partition, 'checkpoint');
+  else partition.snapshots.latest = snapshot;
   settleSnapshotWait(host, partition);
   host.toApply.add(partition);
+}
+
+/** Brings the ledger and the state machine to a snapshot that has replaced the log. @throws WAL_CORRUPT, APPLY_FAILED */
+export async function restoreState(
+  host: Host,
+  partition: Partition,
+  snapshot: Snapshot,
+): Promise<void> {
+  const descriptor = descriptorOf(snapshot.data);
+  // The split has copied both.
+  if (isBorrowed(descriptor)) return noteRestored(host, partition, descriptor);
+  await restoreLedger(host, partition, descriptor);
+  await restoreMachine(host, partition, snapshot);
 }
 
 /**
@@ -38,11 +53,7 @@ export function enqueueRestore(host: Host, partition: Partition, snapshot: Snaps
  * @throws WAL_CORRUPT the stored snapshot is damaged or missing
  * @throws APPLY_FAILED the state machine failed in `restore()`
  */
-export async function restoreMachine(
-  host: Host,
-  partition: Partition,
-  snapshot: Snapshot,
-): Promise<void> {
+async function restoreMachine(host: Host, partition: Partition, snapshot: Snapshot): Promise<void> {
   const { machine } = partition;
   if (machine === undefined) return;
   const descriptor = descriptorOf(snapshot.data);
@@ -74,6 +85,14 @@ export async function restoreMachine(
       { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause: error },
     );
   }
+  noteRestored(host, partition, descriptor);
+}
+
+function noteRestored(
+  host: Host,
+  partition: Partition,
+  descriptor: SnapshotDescriptor | undefined,
+): void {
   partition.applying.machineIndex = descriptor?.machineIndex ?? 0;
   host.events.emit('snapshotRestored', {
     partitionId: partition.id,
@@ -100,6 +119,7 @@ export async function restoreBase(
     if (machine?.appliedIndex !== undefined) await emptyMachine(host, partition);
     return;
   }
+  if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined) await restoreLedger(host, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;
   const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
@@ -127,5 +147,15 @@ function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
   return new KommanderError(
     `the log of partition ${partitionId} is empty, but the store of its state machine is not; if the data directory was emptied, delete that store too, then restart the node`,
     { code: 'APPLY_FAILED', details: { partitionId } },
+  );
+}
+
+function splitMissing({
+  id: partitionId,
+  storage: { baseIndex: index },
+}: Partition): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} gets its state from a split at entry ${index}, which the log of its source no longer has; restore the data directory from a copy, or replace the node`,
+    { code: 'WAL_CORRUPT', details: { partitionId, index } },
   );
 }

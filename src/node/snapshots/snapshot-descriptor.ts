@@ -43,6 +43,13 @@ export interface SnapshotDescriptor {
 export const machinePart = 'machine';
 /** The partition's sessions and tickets, once it has had any. */
 export const ledgerPart = 'ledger';
+/** An empty part, which marks the base of a new partition whose state is still in the log of its split's source. */
+export const borrowedPart = 'borrowed';
+const knownParts: readonly string[] = [machinePart, ledgerPart, borrowedPart];
+
+export function isBorrowed(descriptor: SnapshotDescriptor | undefined): boolean {
+  return descriptor?.stored === undefined && partOf(descriptor, borrowedPart) !== undefined;
+}
 
 /** Where a part is in the snapshot's bytes; undefined if there is no such part. */
 export function partOf(
@@ -118,7 +125,7 @@ export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   const partBytes = parts.reduce((sum, part) => sum + part.byteLength, 0);
   if (partBytes !== metadata.byteLength)
     throw new MalformedBytesError('the sizes of the parts of a snapshot do not add up');
-  const unknown = parts.find((part) => part.name !== machinePart && part.name !== ledgerPart);
+  const unknown = parts.find((part) => !knownParts.includes(part.name));
   if (unknown !== undefined) throw newerVersion(`part "${unknown.name}"`);
   if (new Set(parts.map((part) => part.name)).size < parts.length)
     throw new MalformedBytesError('a snapshot has the same part twice');

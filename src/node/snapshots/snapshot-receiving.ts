@@ -12,6 +12,7 @@ import { refuseSnapshot } from '../../raft/raft.ts';
 import type { InstallSnapshot } from '../../raft/types.ts';
 import { type Host, nowMs, observeTimestamp, retryAtMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
+import { isLending } from '../ranges/loans.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { peerWindowBytes, pieceBytesMax } from './piece-buffers.ts';
 import {
@@ -71,7 +72,7 @@ export function beginSnapshotReceive(
     return;
   }
   endSnapshotReceive(partition);
-  if (nowMs(host) < partition.snapshots.receiveNotBeforeMs) return;
+  if (nowMs(host) < partition.snapshots.receiveNotBeforeMs || isLending(host, partition)) return;
   if (host.snapshots.receives.size >= receivesMax) return;
   const receive: SnapshotReceive = {
     ...announced,
@@ -332,11 +333,11 @@ function install(
   }
   observeTimestamp(host, from, descriptor.clock);
   const data = encodeDescriptor({ ...descriptor, stored: { name, byteLength, checksum } });
-  stepPartition(host, partition, { ...message, snapshot: { ...message.snapshot, data } });
+  if (!isLending(host, partition))
+    stepPartition(host, partition, { ...message, snapshot: { ...message.snapshot, data } });
   markDirty(host, partition);
   if (isNeeded(partition, name)) return;
-  // The core did not install it because its leader was deposed. Keep the file: the next leader may announce the same
-  // bytes.
+  // Its leader was deposed, or a loan needs the log. Keep the file: the same bytes may be announced again.
   partition.snapshots.names.delete(name);
   partition.snapshots.draft = name;
   dropPassedDraft(host, partition);

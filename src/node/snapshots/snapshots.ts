@@ -12,6 +12,7 @@ import type { ConfState, LogIndex, Snapshot, Term } from '../../raft/types.ts';
 import { type Host, nowMs, retryAtMs } from '../host.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
+import { isLending } from '../ranges/loans.ts';
 import { enqueueBase } from '../storage/storage-queue.ts';
 import { markDirty } from '../turns.ts';
 import { allowCompaction } from './retention.ts';
@@ -68,8 +69,8 @@ export function takeSnapshot(
   partition: Partition,
   position: { readonly index: LogIndex; readonly term: Term },
 ): Promise<void> | undefined {
-  if (partition.snapshots.taking !== undefined) {
-    // One snapshot at a time. When it is done, the next one covers everything applied by then.
+  if (partition.snapshots.taking !== undefined || isLending(host, partition)) {
+    // One snapshot at a time, and none that a loan forbids. The next one covers everything applied by then.
     partition.snapshots.isCheckpointDue = true;
     return undefined;
   }
@@ -91,10 +92,14 @@ export function takeSnapshot(
     resolve();
     if (failure !== undefined) noteNotStored(host, partition, failure);
     settleSnapshotWait(host, partition);
-    if (!partition.snapshots.isCheckpointDue) return;
-    partition.snapshots.isCheckpointDue = false;
-    if (partition.stopped === undefined) wantSnapshot(host, partition, 'checkpoint');
+    takePostponedSnapshot(host, partition);
   });
+}
+
+export function takePostponedSnapshot(host: Host, partition: Partition): void {
+  if (!partition.snapshots.isCheckpointDue) return;
+  partition.snapshots.isCheckpointDue = false;
+  if (partition.stopped === undefined) wantSnapshot(host, partition, 'checkpoint');
 }
 
 /**

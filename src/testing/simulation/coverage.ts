@@ -9,6 +9,8 @@ export const rangeStates = {
   mergeDone: 'a merge was finished',
   mergeCancelled: 'a merge was cancelled',
   changesOverlapped: 'several splits and merges were under way at once',
+  splitInMemory: 'a replica copied the range of a split in memory',
+  mergeInMemory: 'a replica copied the source of a merge in memory',
   splitSeeded: 'a replica made the new partition of a split out of its own state',
   splitAtRestart: 'a node did so while it started',
   splitBySnapshot: 'a replica passed a split by a snapshot',

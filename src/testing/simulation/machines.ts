@@ -45,6 +45,11 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
     giving: oneOf(streamOf(settings.seed, `giving ${of}`), ['whole', 'inPieces', 'concurrently']),
+    // Nodes that copy ranges in memory work beside nodes that do not.
+    tallyOf:
+      streamOf(settings.seed, `copying ${nodeId}`).below(3) === 0
+        ? undefined
+        : (source) => [...life.machines.values()].find(({ machine }) => machine === source)?.tally,
     store,
     random: streamOf(settings.seed, `store ${of}`),
     fate: (work) => fateOf(world, life, { partitionId, work, isOnDisk: store !== undefined }),

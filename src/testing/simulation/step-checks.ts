@@ -20,7 +20,7 @@ import {
 } from './lives.ts';
 import { noteLogOnly } from './machines.ts';
 import { noteRefused } from './operator.ts';
-import { checkMaps, checkSourceKept } from './ranges/rules.ts';
+import { checkMaps, checkSourceKept, checkSplitKept } from './ranges/rules.ts';
 import { noteStage } from './ranges/stages.ts';
 import { checkReplica, newReplicaWatch, partitionRecord, type ReplicaWatch } from './safety.ts';
 import { checkSleep } from './sleep-checks.ts';
@@ -61,6 +61,7 @@ function checkLife(world: World, life: Life): void {
     if (world.ranges !== undefined) {
       noteStage(world, life, partition);
       checkSourceKept(world, life, partition);
+      checkSplitKept(world, life, partition);
     }
     if (stopped !== undefined) {
       noteStopped(world, life, id, stopped);

@@ -58,6 +58,8 @@ export interface WatchOptions {
   /** Milliseconds that `apply` and `snapshot` take; 0: they answer at once. */
   readonly delayMs: () => number;
   readonly giving: Giving;
+  /** Finds the tally of another machine of this process. Undefined: it copies no ranges. */
+  readonly tallyOf: ((machine: StateMachine) => Tally | undefined) | undefined;
   /** Where it keeps its state; undefined for a machine in memory. */
   readonly store: MachineStore | undefined;
   /** How a machine with a store works is drawn from it. */
@@ -239,6 +241,19 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     checkInvariant();
   }
 
+  async function copyRange(
+    range: KeyRange,
+    source: StateMachine,
+    sourceIndex?: LogIndex,
+  ): Promise<void> {
+    await pass('restore');
+    const delayMs = options.delayMs();
+    if (delayMs > 0) await pause(delayMs);
+    const other = must(options.tallyOf?.(source), 'the source is a machine of this process');
+    await tally?.copyRange(range, other, sourceIndex);
+    checkInvariant();
+  }
+
   return {
     // The node must refuse a machine that lacks one of the two.
     machine: {
@@ -249,6 +264,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
       ...(tally === undefined ? {} : { snapshotRange, restoreRange }),
+      ...(tally && options.tallyOf && { copyRange }),
       ...(inner.query === undefined ? {} : { query: inner.query.bind(inner) }),
     },
     inner: options.inner,

@@ -6,6 +6,7 @@ import { brokenRuleOf, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import { changeAt, isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { Partition } from '../../../node/partition.ts';
 import { storedVersion } from '../../../node/ranges/fence.ts';
+import { descriptorOf, isBorrowed } from '../../../node/snapshots/snapshot-descriptor.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { ViolationError } from '../violation.ts';
@@ -140,6 +141,23 @@ export function checkSourceKept(world: World, { seat }: Life, target: Partition)
   throw new ViolationError(
     'The source of a merge is kept until the target beside it has stored the merged state',
     `${seat.nodeId} has deleted partition ${change.sourceId}`,
+    target.id,
+  );
+}
+
+/** A restart would have to apply the split again. @throws ViolationError */
+export function checkSplitKept(world: World, { seat }: Life, target: Partition): void {
+  if (!isBorrowed(target.storage.durableBase)) return;
+  const { partitions } = seat.durable;
+  const base = partitions.get(target.id)?.base;
+  const descriptor = descriptorOf(base?.data);
+  const split = rangesOf(world).changes.get(descriptor?.range?.version ?? 0);
+  const source = split && partitions.get(split.sourceId);
+  if (base === undefined || source === undefined || !isBorrowed(descriptor)) return;
+  if (source.base.index < base.index && base.index <= source.hardState.commitIndex) return;
+  throw new ViolationError(
+    'A borrowed base has its split on the same disk, committed and above the base of the source',
+    `the split is entry ${base.index}; ${seat.nodeId} would apply ${source.base.index + 1} to ${source.hardState.commitIndex}`,
     target.id,
   );
 }

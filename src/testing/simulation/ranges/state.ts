@@ -3,7 +3,7 @@
 
 import { evenRanges } from '../../../cluster/hash-ranges.ts';
 import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';
-import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { KeyRange, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, type SimulationSettings, streamOf } from '../options.ts';
 
@@ -13,6 +13,9 @@ export type Counts = Map<number, number>;
 /** A state machine that counts the writes of each hash (`tally.ts`). */
 export interface Tally extends StateMachine {
   readonly counts: Counts;
+  /** The user's. */
+  readonly inner: StateMachine;
+  copyRange(range: KeyRange, source: Tally, sourceIndex?: number): Promise<void>;
 }
 
 export interface Ranges {

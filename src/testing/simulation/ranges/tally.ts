@@ -39,12 +39,9 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
   const counts: Counts = new Map();
   let hasGivenRange = false;
 
-  async function give(
-    range: Hashes,
-    source: SnapshotBytes | Promise<SnapshotBytes> | undefined,
-  ): Promise<Uint8Array> {
+  async function give(range: Hashes, source: Given): Promise<Uint8Array> {
     const rows = countsIn(counts, range);
-    const state = await bytesOfSnapshot(must(await source, 'the machine gives its state'));
+    const state = await bytesOf(source);
     return encode(stateCodec, { rows, state });
   }
 
@@ -57,6 +54,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
 
   return {
     counts,
+    inner,
     apply(entries) {
       for (const entry of entries) {
         const hash = play
@@ -83,12 +81,29 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       for (const { hash } of countsIn(counts, range)) counts.delete(hash);
       await inner.restoreRange?.(range, data && (await take(data)), sourceIndex);
     },
+    async copyRange(range, source, sourceIndex) {
+      world.coverage[sourceIndex === undefined ? 'splitInMemory' : 'mergeInMemory'] += 1;
+      for (const { hash } of countsIn(counts, range)) counts.delete(hash);
+      for (const { hash, count } of countsIn(source.counts, range)) counts.set(hash, count);
+      if (inner.copyRange !== undefined) return inner.copyRange(range, source.inner, sourceIndex);
+      // The node's part is tried with every machine.
+      if (sourceIndex === undefined)
+        return inner.restore?.(snapshotDataOf(await bytesOf(source.inner.snapshotRange?.(range))));
+      const state = snapshotDataOf(await bytesOf(source.inner.snapshot?.()));
+      return inner.restoreRange?.(range, state, sourceIndex);
+    },
     query(request) {
       if (play) return must(inner.query?.(request), 'the machine of the model answers queries');
       const query = must(ranges.queries[decode(whole, request)], 'a client asked it');
       return encode(whole, ranges.answers.push(query(inner)) - 1);
     },
   };
+}
+
+type Given = SnapshotBytes | Promise<SnapshotBytes> | undefined;
+
+async function bytesOf(source: Given): Promise<Uint8Array> {
+  return bytesOfSnapshot(must(await source, 'the machine gives its state'));
 }
 
 /** Ascending by hash. */

@@ -1,0 +1,112 @@
+// Brings the state machines of a starting node to the state that its store has: the snapshots, then the committed entries.
+
+import { isKommanderError } from '../base/errors.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import { shrink } from '../raft/raft.ts';
+import { type Host, isCrowded } from './host.ts';
+import type { Partition } from './partition.ts';
+import { restoreBase } from './snapshots/restoring.ts';
+import { isBorrowed, type SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
+import { openSnapshots } from './snapshots/stored-snapshots.ts';
+import { markDirty } from './turns.ts';
+
+/** Partitions whose first entries are read together: one after the other, most of the time would be waiting. */
+const readAheadCount = 64;
+
+/** Restores every state machine from its snapshot and the committed entries after it. */
+export async function restoreAll(host: Host): Promise<void> {
+  await openSnapshots(host);
+  const bases = [...host.partitions.values()].map(
+    (each) => [each, each.storage.durableBase] as const,
+  );
+  // The split that gives it its base may be applied long before its turn.
+  for (const [each, descriptor] of bases) if (isBorrowed(descriptor)) each.applying.isBusy = true;
+  const unbegun = new Map(bases);
+  const unended = new Set(unbegun.keys());
+  const begin = async (partition: Partition): Promise<void> => {
+    const descriptor = unbegun.get(partition);
+    if (unbegun.delete(partition)) await beginRestore(host, [partition, descriptor]);
+  };
+  const restore = async (partition: Partition): Promise<void> => {
+    await begin(partition);
+    if (unended.delete(partition)) await endRestore(host, partition);
+  };
+  host.mapWork.restoreNow = restore;
+  for (let at = 0; at < bases.length; at += readAheadCount) {
+    const group = bases.slice(at, at + readAheadCount);
+    const early = isCrowded(host) ? group.filter(isSmall) : [];
+    if (isCrowded(host)) await Promise.all(group.map(([each]) => readAhead(each)));
+    const restoring = early.map(([each]) => begin(each));
+    // Nothing still runs when a failure is reported.
+    await Promise.allSettled(restoring);
+    await Promise.all(restoring);
+    // Entries are applied in the order of the partitions, since a split gives a later one its state.
+    for (const [each] of group) await restore(each);
+  }
+  host.mapWork.restoreNow = undefined;
+}
+
+/** A partition, and the base that it had in the store. */
+type FirstBase = readonly [Partition, SnapshotDescriptor | undefined];
+
+/** Snapshots up to this size are restored together. */
+const smallSnapshotBytesMax = 65_536;
+
+function isSmall([{ id, machine }, descriptor]: FirstBase): boolean {
+  // Stores of the application's own may share one connection.
+  if (id === 0 || machine?.appliedIndex !== undefined) return false;
+  return (descriptor?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
+}
+
+async function beginRestore(host: Host, [partition, descriptor]: FirstBase): Promise<void> {
+  host.events.emit('restoreStarted', { partitionId: partition.id });
+  // A split that was applied again has just given it a state, which it restores by itself.
+  const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
+  if (!isSeeded) await restoreBase(host, partition, partition.storage.durableBase);
+  if (!isBorrowed(descriptor)) return;
+  partition.applying.isBusy = false;
+  host.toApply.add(partition);
+}
+
+async function endRestore(host: Host, partition: Partition): Promise<void> {
+  const { isRestored, lastApplied } = partition.applying;
+  if (isRestored) host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
+  else await restored(host, partition);
+  if (!isCrowded(host)) return;
+  partition.pages.clear();
+  shrink(partition.raft);
+}
+
+function readAhead({ pages, raft: { log } }: Partition): Promise<void> {
+  return pages.readAhead(log.appliedIndex + 1, Math.min(log.commitIndex + 1, log.tailFirstIndex));
+}
+
+/**
+ * Restores one partition at a time: this reads the store sequentially and limits the memory in use.
+ */
+function restored(host: Host, partition: Partition): Promise<void> {
+  // It stopped while other partitions were being restored.
+  if (partition.stopped !== undefined) return Promise.reject(reasonOf(partition.stopped));
+  return new Promise((resolve, reject) => {
+    const finished = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
+      if (partitionId === partition.id) settle(resolve);
+    };
+    const failed = (event: { readonly partitionId: PartitionId; readonly error: Error }): void => {
+      if (event.partitionId === partition.id) settle(() => reject(reasonOf(event.error)));
+    };
+    const settle = (end: () => void): void => {
+      host.events.off('restoreFinished', finished);
+      host.events.off('replicationError', failed);
+      end();
+    };
+    host.events.on('restoreFinished', finished);
+    host.events.on('replicationError', failed);
+    markDirty(host, partition);
+  });
+}
+
+/** The original error, which tells the caller of `openNode` more than REPLICA_STOPPED. */
+function reasonOf(error: Error): Error {
+  const isWrapped = isKommanderError(error, 'REPLICA_STOPPED');
+  return isWrapped && isKommanderError(error.cause) ? error.cause : error;
+}
