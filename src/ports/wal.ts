@@ -85,6 +85,13 @@ export const noWalStats: WalStats = {
   bytesWritten: 0,
 };
 
+/** The disk of a store. */
+export interface DiskSpace {
+  /** What this process may still write. */
+  readonly freeBytes: number;
+  readonly totalBytes: number;
+}
+
 /** Events that a store reports. */
 export interface WalEvents {
   /**
@@ -130,6 +137,8 @@ export interface Wal {
    */
   read(range: ReadRange): Promise<readonly Entry[]>;
   stats(): WalStats;
+  /** For `explain` and metrics. Absent or undefined: the store has no disk, or cannot tell. */
+  space?(): DiskSpace | undefined;
   /** Completes pending writes first. Idempotent. */
   close(): Promise<void>;
 }

@@ -22,7 +22,7 @@ import { shareWithOrigins } from './http-cors.ts';
 import { challengeOf, checkHttpListen, HttpGuard } from './http-guard.ts';
 import { defaultHttpLimits, type HttpLimits } from './http-limits.ts';
 import { httpParameters, httpRoutes } from './http-routes.ts';
-import type { HttpRoute, KeyValueService } from './http-service.ts';
+import type { HttpRoute, KeyValueService, ServerStart } from './http-service.ts';
 import { certificateCheck, createTlsServer, type HttpTlsOptions } from './http-tls.ts';
 import type { TokenSource } from './http-tokens.ts';
 import { keyValueLimits } from './key-value-command.ts';
@@ -40,8 +40,8 @@ export interface HttpApiOptions {
   readonly insecure?: boolean;
   /** Origins of the web pages that may use the API. Absent: none. */
   readonly origins?: readonly string[] | undefined;
-  /** Until a service is attached: why the node has no cluster yet; undefined while it restores its data. */
-  readonly waitReason?: () => string | undefined;
+  /** Read at every request until a service is attached. */
+  readonly start?: ServerStart;
   /** For refusals and tokens. */
   readonly clock?: Clock;
 }
@@ -63,7 +63,7 @@ interface ApiState {
   readonly server: Server;
   readonly limits: HttpLimits;
   readonly guard: HttpGuard;
-  readonly waitReason: HttpApiOptions['waitReason'];
+  readonly start: ServerStart | undefined;
   service: KeyValueService | undefined;
   isClosing: boolean;
 }
@@ -94,7 +94,7 @@ async function openApi(
   options: HttpApiOptions & { readonly observer: Observer; readonly clock: Clock },
   tls: TlsMaterial | undefined,
 ): Promise<HttpApi> {
-  const { observer, clock, waitReason, origins } = options;
+  const { observer, clock, start, origins } = options;
   const limits = { ...defaultHttpLimits, ...options.limits };
   const certificateProblem =
     options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
@@ -104,7 +104,7 @@ async function openApi(
     server,
     limits,
     guard,
-    waitReason,
+    start,
     service: undefined,
     isClosing: false,
   };
@@ -194,13 +194,14 @@ function authorize(guard: HttpGuard, request: IncomingMessage): void {
 }
 
 function answer(
-  { service, isClosing, waitReason }: ApiState,
+  { service, isClosing, start }: ApiState,
   route: HttpRoute,
   context: RouteContext,
 ): Answer | Promise<Answer> {
   if (service === undefined) {
     if (route === httpRoutes['GET /healthz']) return jsonAnswer(200, { status: 'starting' });
-    const reason = waitReason?.();
+    if (start !== undefined && route.answerStarting) return route.answerStarting(start, context);
+    const reason = start?.waitReason;
     if (reason === undefined) throw refusal('SERVER_STARTING', 'the node is restoring its data');
     const waits = 'the node waits for its cluster';
     // The reason names nodes and addresses, and this route needs no authentication.

@@ -18,6 +18,17 @@ export interface KeyValueService {
   readonly sessionMs: number;
 }
 
+/** How far the start of a server is. */
+export interface ServerStart {
+  readonly nodeId: string;
+  /** Why the node has no cluster yet; undefined when it does not wait for one. */
+  waitReason: string | undefined;
+  /** It waits because the cluster knows it with another data directory. */
+  isRefused: boolean;
+}
+
 export interface HttpRoute extends BoundedRoute {
+  /** Answers while there is no node yet. Absent: SERVER_STARTING. */
+  readonly answerStarting?: (start: ServerStart, context: RouteContext) => Answer | Promise<Answer>;
   readonly answer: (service: KeyValueService, context: RouteContext) => Answer | Promise<Answer>;
 }

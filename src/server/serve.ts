@@ -12,7 +12,7 @@ import { systemClock } from '../time/system-clock.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../wal/durable.ts';
 import { memoryWal } from '../wal/memory.ts';
 import { type HttpApi, openHttpApi } from './http-api.ts';
-import type { KeyValueService } from './http-service.ts';
+import type { KeyValueService, ServerStart } from './http-service.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 import { startResizing } from './resizing.ts';
@@ -46,12 +46,6 @@ export interface Server {
   close(): Promise<void>;
 }
 
-/** How far the start of a server is. */
-interface Start {
-  /** Why the node has no cluster yet; undefined when it does not wait for one. */
-  waitReason: string | undefined;
-}
-
 /**
  * Opens a node and its HTTP API. The API listens first, so that a node that restores its data or waits for its cluster passes
  * liveness probes.
@@ -62,7 +56,7 @@ interface Start {
 export async function openServer(
   options: ServeOptions,
   observer: Observer,
-  start: Start = { waitReason: undefined },
+  start: ServerStart = newStart(options),
 ): Promise<Server> {
   const shares = connectionShares(openFilesMax());
   const transport = openTransport(options, { inboundSessionsMax: shares.node });
@@ -70,7 +64,7 @@ export async function openServer(
     listen: options.http,
     observer,
     origins: options.httpOrigins,
-    waitReason: () => start.waitReason,
+    start,
     limits: { connectionsMax: shares.http, keepAliveTimeoutMs: options.httpKeepAliveMs },
     ...httpSecurityOf(options),
   });
@@ -95,10 +89,15 @@ export async function openServer(
   }
 }
 
+function newStart({ nodeId }: ServeOptions): ServerStart {
+  return { nodeId, waitReason: undefined, isRefused: false };
+}
+
 /** Until `openNode` resolves, only its events tell what it waits for. */
-function notingWaits(observer: Observer, start: Start): Observer {
+function notingWaits(observer: Observer, start: ServerStart): Observer {
   return (event) => {
     const { name, fields } = event;
+    if (name === 'join-waits' || name === 'node-refused') start.isRefused = name !== 'join-waits';
     if (name === 'join-waits') start.waitReason = String(fields.reason);
     if (name === 'node-refused' && fields.error instanceof Error)
       start.waitReason = fields.error.message;
@@ -158,7 +157,7 @@ export async function runServe(options: ServeOptions): Promise<number> {
   });
   process.on('uncaughtException', (error, origin) => endBroken(log, error, origin));
   try {
-    const start: Start = { waitReason: undefined };
+    const start = newStart(options);
     const opening = openServer(options, log.observer, start);
     const isReady = await Promise.race([opening.then(() => true), stopped.then(() => false)]);
     if (isReady) announce(options, await opening, log.observer);
