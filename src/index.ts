@@ -101,6 +101,15 @@ export type {
 export type { CommandEntry, MachineDefinition } from './node/typed/definition.ts';
 export { defineMachine, type Machine } from './node/typed/machine.ts';
 export type {
+  FeatureName,
+  FeatureObstacle,
+  FeatureStatus,
+  NodeRelease,
+  RestartVerdict,
+  UpgradeStatus,
+  WayBack,
+} from './node/upgrade/api.ts';
+export type {
   ChangeMembershipCall,
   Consistency,
   MemberFacts,

@@ -224,6 +224,7 @@ export function fakeService(partitionCount = 2): FakeService {
     splitPartition: needsRealNode,
     mergePartitions: needsRealNode,
     setPlacement: needsRealNode,
+    upgradeStatus: needsRealNode,
     setBalance: needsRealNode,
     explainBalance: needsRealNode,
     partitionIds: () => [0, ...machines.keys()],

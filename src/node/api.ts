@@ -26,6 +26,7 @@ import type { PartitionMethods } from './map/api.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing/api.ts';
 import type { TypedPartition, TypedRoute } from './typed/api.ts';
 import type { Machine } from './typed/machine.ts';
+import type { UpgradeMethods } from './upgrade/api.ts';
 
 export type { CommitResult, ProposalInput, ReadOptions, ReadResult, ReplicateOptions, WaitOptions };
 
@@ -232,6 +233,7 @@ export interface KommanderNode
     FeedMethods,
     PartitionMethods,
     BalanceMethods,
+    UpgradeMethods,
     TicketMethods {
   readonly nodeId: NodeId;
 

@@ -1,58 +1,146 @@
-// Decides whether entries may be written at which earlier releases would stop. Every release has a level. Nodes tell each
-// other their own, and the one that they know all members to have. They store the latter, so that a member may be down later.
+// The table of features that earlier releases lack, and what keeps a cluster from using one. Releases are counted in
+// generations. `upgrade/releases.ts` learns those of the peers.
 
-import { KommanderError } from '../base/errors.ts';
-import type { GenesisItem, NodeId } from '../ports/transport.ts';
+import type { NodeId } from '../ports/transport.ts';
 import type { Host } from './host.ts';
-import { encodeNumber, metaKeys } from './meta.ts';
+import type { FeatureName, FeatureObstacle } from './upgrade/api.ts';
+import { levelOf } from './upgrade/state.ts';
 
-/** 1: sessions, tickets and leases. 2: reports about a node. Releases that tell no level have 0. */
-export const ownLevel = 2;
+interface Feature {
+  /** The first that has it. */
+  readonly generation: number;
+  /** For people. */
+  readonly title: string;
+  /** Present if earlier releases stop at what it writes. Its first use then needs all members; other features need two. */
+  readonly stored?: {
+    /** Absent if what it writes does not last. */
+    readonly isUsed?: (host: Host) => boolean;
+    /** Whether a member that was not heard since this node's start is known to have it. */
+    readonly isRemembered: (host: Host, peer: NodeId) => boolean;
+  };
+}
 
-export const sessionsLevel = 1;
+/** By ascending generation. */
+export const features: Readonly<Record<FeatureName, Feature>> = {
+  roster: {
+    generation: 2,
+    title: 'joins, removals and moves',
+    stored: {
+      isUsed: ({ roster }) => roster.version > 0,
+      isRemembered: ({ starts }, peer) => starts.has(peer),
+    },
+  },
+  map: {
+    generation: 3,
+    title: 'splits, merges and placement',
+    stored: {
+      // A restored cluster may balance at version 0.
+      isUsed: ({ map }) =>
+        map.version > 0 || map.keyRouting !== 'key' || map.policy.isBalancing !== undefined,
+      isRemembered: () => false,
+    },
+  },
+  sleep: { generation: 3, title: 'idle partitions without heartbeats' },
+  sessions: {
+    generation: 4,
+    title: 'sessions and tickets',
+    stored: {
+      isUsed: ({ releases }) => releases.hasLedger,
+      isRemembered: ({ releases }) => releases.clusterLevel >= 1,
+    },
+  },
+  leases: { generation: 4, title: 'lease reads and bounded reads' },
+  feeds: { generation: 4, title: 'change feeds and watches' },
+  reports: { generation: 5, title: 'reports about other nodes' },
+  loans: {
+    generation: 5,
+    title: 'splits and merges in memory',
+    stored: { isRemembered: ({ releases }) => releases.clusterLevel >= 2 },
+  },
+};
+
+export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
+
+/** The generation that a peer ran when it was last heard; undefined if it was not heard since this node's start. */
+export function peerGeneration(host: Host, peer: NodeId): number | undefined {
+  return host.releases.peers.get(peer)?.generation;
+}
 
 /** The level of a peer; 0 if it has not been heard since this node's start. */
 export function peerLevel(host: Host, peer: NodeId): number {
-  return host.peerLevels.get(peer) ?? 0;
+  return levelOf(peerGeneration(host, peer) ?? 0);
 }
 
-/** Takes what a member says about itself and the others. */
-export function hearLevels(host: Host, peer: NodeId, item: GenesisItem): void {
-  host.peerLevels.set(peer, item.level ?? 0);
-  reviewLevel(host, Math.max(host.clusterLevel, item.clusterLevel ?? 0));
+/** Whether the peer was heard to have the feature. */
+export function peerHas(host: Host, peer: NodeId, name: FeatureName): boolean {
+  return (peerGeneration(host, peer) ?? 0) >= features[name].generation;
 }
 
-/** @param unheardLevel counts for the members that this node has not heard itself */
-function reviewLevel(host: Host, unheardLevel: number): void {
-  const levels = peersOf(host).map((peer) => host.peerLevels.get(peer) ?? unheardLevel);
-  const level = Math.min(ownLevel, ...levels);
-  if (level === host.clusterLevel) return;
-  host.clusterLevel = level;
-  host.writer.meta.set(metaKeys.clusterLevel, encodeNumber(level));
+/** Whether the peer was heard to lack the feature. */
+export function peerLacks(host: Host, peer: NodeId, name: FeatureName): boolean {
+  return (peerGeneration(host, peer) ?? Infinity) < features[name].generation;
 }
 
-function peersOf({ replicaIds, settings }: Host): NodeId[] {
-  return [...replicaIds.keys()].filter((peer) => peer !== settings.nodeId);
+/** The stored features that the cluster has used, as far as this node knows. */
+export function usedFeatures(host: Host): FeatureName[] {
+  return featureNames.filter((name) => features[name].stored?.isUsed?.(host));
 }
 
-/** A member that is known to run a release without sessions. */
-export function outdatedMember(host: Host): NodeId | undefined {
-  return peersOf(host).find((peer) => (host.peerLevels.get(peer) ?? ownLevel) < sessionsLevel);
+/** The earliest generation that can run in the cluster. */
+export function neededGeneration(host: Host): number {
+  return Math.max(1, ...usedFeatures(host).map((name) => features[name].generation));
 }
 
-/** @throws UPGRADE_NEEDED */
-export function checkClusterLevel(host: Host): void {
-  // The member that held it back may have been removed.
-  if (host.clusterLevel < sessionsLevel) reviewLevel(host, host.clusterLevel);
-  if (host.clusterLevel >= sessionsLevel) return;
-  const outdated = outdatedMember(host);
-  const peer = outdated ?? peersOf(host).find((each) => !host.peerLevels.has(each)) ?? '';
-  const reason =
-    outdated === undefined
-      ? 'may run an earlier version; nothing was written, start that node once, or remove it'
-      : 'runs an earlier version; nothing was written, upgrade all nodes first';
-  throw new KommanderError(`sessions and tickets are not available: "${peer}" ${reason}`, {
-    code: 'UPGRADE_NEEDED',
-    details: { peer },
-  });
+/** The members that are in the way of a feature, this node included. */
+export function obstaclesOf(host: Host, name: FeatureName): FeatureObstacle[] {
+  const obstacles: FeatureObstacle[] = [];
+  for (const nodeId of host.replicaIds.keys()) {
+    const reason = reasonAgainst(host, nodeId, features[name]);
+    if (reason !== undefined) obstacles.push({ nodeId, reason });
+  }
+  return obstacles;
+}
+
+/** Whether all members have the feature, and none holds it off. */
+export function isAvailable(host: Host, name: FeatureName): boolean {
+  return obstaclesOf(host, name).length === 0;
+}
+
+function reasonAgainst(
+  host: Host,
+  nodeId: NodeId,
+  { generation, stored }: Feature,
+): FeatureObstacle['reason'] | undefined {
+  const { own, peers } = host.releases;
+  const release = nodeId === host.settings.nodeId ? own : peers.get(nodeId);
+  if (release !== undefined && release.generation < generation) return 'earlierRelease';
+  if (stored === undefined) return undefined;
+  if (release === undefined) return stored.isRemembered(host, nodeId) ? undefined : 'unheard';
+  // A hold protects nothing once the way back is gone.
+  const isHeld = release.holdGeneration < generation && neededGeneration(host) < generation;
+  return isHeld ? 'hold' : undefined;
+}
+
+/** Why a feature is refused, if a member holds it off. */
+export function holdRefusal(host: Host, name: FeatureName): string | undefined {
+  const holder = obstaclesOf(host, name).find(({ reason }) => reason === 'hold');
+  return (
+    holder &&
+    `"${holder.nodeId}" keeps the way back to an earlier version: restart all nodes without holdGeneration (--hold-generation) first`
+  );
+}
+
+/** Why a node must get no replicas, if they would stop at what the cluster has written. */
+export function releaseRefusal(
+  host: Host,
+  nodeId: NodeId,
+  generation: number | undefined = peerGeneration(host, nodeId),
+): string | undefined {
+  const lacked = usedFeatures(host).findLast(
+    (name) => (generation ?? Infinity) < features[name].generation,
+  );
+  return (
+    lacked &&
+    `"${nodeId}" runs an earlier version, and the cluster uses ${features[lacked].title}: upgrade this node`
+  );
 }

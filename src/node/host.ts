@@ -36,6 +36,7 @@ import type { RosterWork } from './roster/state.ts';
 import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts';
 import type { StorageWriter } from './storage/requests.ts';
 import type { Meters, Telemetry } from './telemetry/state.ts';
+import type { Releases } from './upgrade/state.ts';
 
 export type NodeState = 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';
 
@@ -90,9 +91,7 @@ export interface Host {
   readonly balance: BalanceWork;
   readonly peerCalls: PeerCalls;
   readonly ledgerWork: LedgerWork;
-  /** The levels of the peers' releases, and the one that all members are known to have (`features.ts`). */
-  readonly peerLevels: Map<NodeId, number>;
-  clusterLevel: number;
+  readonly releases: Releases;
   readonly promises: LeasePromises;
   state: NodeState;
   /** Set near the end of closing: state machines get no more entries. */

@@ -22,8 +22,10 @@ export const metaKeys = {
   starts: 'member-starts',
   /** The last starts with this directory. */
   ownStarts: 'own-starts',
-  /** The level of release that all members are known to have (`features.ts`). */
+  /** The level of release that all members are known to have (`upgrade/releases.ts`). */
   clusterLevel: 'cluster-level',
+  /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
+  inheritedEndpoint: 'inherited-endpoint',
   /** Not below any timestamp that this node has assigned to a stored entry. */
   clockFloor: 'clock-floor',
   /** Milliseconds of the longest promise for a lease; absent until one is asked for (`reads/promises.ts`). */

@@ -56,6 +56,7 @@ import type { Probe } from './telemetry/state.ts';
 import { guard, markDirty } from './turns.ts';
 import { typedPartition, typedRoute } from './typed/handles.ts';
 import type { Machine } from './typed/machine.ts';
+import { upgradeStatus } from './upgrade/status.ts';
 import { type Wait, waited } from './wait.ts';
 
 /** Milliseconds for `setMembers` by default: new replicas may need many gigabytes. */
@@ -183,6 +184,7 @@ export function nodeOf(host: Host): KommanderNode {
     partitionOf: (key) => partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting),
     partitionIds: () => partitionIdsOf(host.map),
     status: (page) => statusOf(host, page),
+    upgradeStatus: (options) => upgradeStatus(host, options),
     on: host.events.on,
     off: host.events.off,
     close: () => closeHost(host),

@@ -48,6 +48,7 @@ import { newCheckpointSchedule, newNodeSnapshots } from './snapshots/transfers.t
 import { newStorageWriter } from './storage/requests.ts';
 import { partitionWrite } from './storage/storage-queue.ts';
 import { newTelemetry } from './telemetry/probes.ts';
+import { releasesMetadata, storedReleases } from './upgrade/releases.ts';
 
 /** Largest lead of a peer's clock whose timestamps are still accepted. */
 const driftMsMax = 60_000;
@@ -175,6 +176,7 @@ async function buildHost(
     startId,
     syncedAt: 0,
   });
+  const releases = storedReleases({ settings, genesis, roster }, contents.meta);
   await wal.write({
     writes: stored
       .filter(({ isNew }) => isNew)
@@ -186,6 +188,7 @@ async function buildHost(
       ),
     meta: new Map<string, Uint8Array | undefined>([
       ...membersMetadata(first),
+      ...releasesMetadata(releases),
       [metaKeys.pledge, undefined],
       [metaKeys.nodeId, utf8Bytes(settings.nodeId)],
       [metaKeys.incarnation, encodeNumber(incarnation)],
@@ -224,8 +227,7 @@ async function buildHost(
     balance: newBalanceWork(),
     peerCalls: new Map(),
     ledgerWork: newLedgerWork(),
-    peerLevels: new Map(),
-    clusterLevel: decodeNumber(contents.meta.get(metaKeys.clusterLevel)),
+    releases,
     promises: storedPromises(settings.clock, contents.meta),
     state: 'forming',
     isDrained: false,

@@ -128,6 +128,8 @@ export interface NodeOptions {
   readonly sessionMs?: number;
   /** Sessions that each of them remembers, 1 … 1_000_000 (default 100_000). Further keys are refused. */
   readonly sessionsMax?: number;
+  /** Refuses the features that would end the way back to this generation of releases, 1 … 5 (default 5: none). */
+  readonly holdGeneration?: number;
   /** Entries kept below a checkpoint for slow followers (default 4_096). */
   readonly trailingEntries?: number;
   /**

@@ -3,6 +3,7 @@
 
 import { isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
+import { ownGeneration } from '../base/release.ts';
 import { type KeyRouting, keyRoutings } from '../cluster/hash-ranges.ts';
 import { type MemberRole, memberRoles } from '../cluster/member-plan.ts';
 import { mapLimits } from '../cluster/partition-map.ts';
@@ -49,6 +50,7 @@ type NumericOption =
   | 'proposalTimeoutMs'
   | 'sessionMs'
   | 'sessionsMax'
+  | 'holdGeneration'
   | 'trailingEntries'
   | 'trailingBytes'
   | 'snapshotSendsMax'
@@ -76,6 +78,7 @@ const numericOptions: Readonly<Record<NumericOption, Bounds>> = {
   proposalTimeoutMs: { min: 1, max: 2_147_483_647, byDefault: 5_000 },
   sessionMs: { min: 100, max: 2_147_483_647, byDefault: 300_000 },
   sessionsMax: { min: 1, max: 1_000_000, byDefault: 100_000 },
+  holdGeneration: { min: 1, max: ownGeneration, byDefault: ownGeneration },
   trailingEntries: { min: 0, max: 1_000_000_000, byDefault: 4_096 },
   trailingBytes: { min: 0, max: 1_048_576 * mib, byDefault: 64 * mib },
   snapshotSendsMax: { min: 1, max: 1_000, byDefault: 4 },

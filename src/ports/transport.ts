@@ -152,6 +152,10 @@ export interface GenesisItem {
   /** The level of the sender's release, and the one that it knows all members to have. Absent: 0. */
   readonly level?: number | undefined;
   readonly clusterLevel?: number | undefined;
+  /** The generation of releases to which the sender keeps the way back. Absent: it holds nothing off. */
+  readonly holdGeneration?: number | undefined;
+  /** The sender knows that the cluster has used sessions or tickets. */
+  readonly hasLedger?: boolean | undefined;
 }
 
 /** A request that concerns the receiver as a node (node/peer-calls). */

@@ -24,6 +24,7 @@ import {
 } from './http-partition-routes.ts';
 import type { HttpRoute } from './http-service.ts';
 import { getHealth, getReadiness, getStatus } from './http-status-routes.ts';
+import { getUpgrade } from './upgrade/route.ts';
 import { watchKeys } from './watch/route.ts';
 
 const isForOperators = true;
@@ -47,6 +48,7 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'POST /v1/partitions/{p}/place': { answer: placePartition, isForOperators },
   'GET /v1/balance': { answer: getBalance, isForOperators },
   'POST /v1/balance': { answer: setBalance, isForOperators },
+  'GET /v1/upgrade': { answer: getUpgrade, isForOperators },
   'POST /v1/backup': { answer: takeBackup, isForOperators },
   'GET /v1/members': { answer: getMembers, isForOperators },
   'POST /v1/members': { answer: setMembers, isForOperators },

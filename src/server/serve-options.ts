@@ -5,6 +5,7 @@
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
 import { KommanderError } from '../base/errors.ts';
+import { ownGeneration } from '../base/release.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import { protocolVersionMax, protocolVersionMin } from '../transport/handshake/handshake.ts';
 import { clientVariables } from './cli/variables.ts';
@@ -238,6 +239,12 @@ export const serveOptionTable = {
     help: 'newest protocol version that this node uses',
     note: 'a lower one holds a cluster back during an upgrade',
     byDefault: protocolVersionMax,
+  },
+  holdGeneration: {
+    value: integer('N', 1, ownGeneration),
+    help: 'refuse the features that would end the way back to this generation of releases',
+    note: 'the same on every node',
+    otherwise: 'none',
   },
   logLevel: {
     value: choice('LEVEL', logLevels),

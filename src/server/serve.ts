@@ -4,6 +4,7 @@
 import { write } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../base/assert.ts';
+import { ownGeneration } from '../base/release.ts';
 import { type KommanderNode, type NodeOptions, openNode } from '../index.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { Endpoint, Transport } from '../ports/transport.ts';
@@ -129,6 +130,7 @@ async function openService(
     checkpointBytes: options.checkpointBytes,
     sessionMs: options.sessionMs,
     sessionsMax: options.sessionsMax,
+    holdGeneration: options.holdGeneration ?? ownGeneration,
     snapshotsFrom: options.snapshotsFrom,
     ...(options.wal === 'memory'
       ? {}

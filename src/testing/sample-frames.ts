@@ -164,6 +164,8 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     mapVersion: 0,
     level: 1,
     clusterLevel: 0,
+    holdGeneration: 4,
+    hasLedger: true,
   },
   call: { kind: 'call', requestId: 10, topic: 'snapshot', bytes: Uint8Array.of(4) },
   callResponse: {

@@ -209,6 +209,8 @@ export const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameIt
     mapVersion: fc.option(number, { nil: undefined }),
     level: fc.option(number, { nil: undefined }),
     clusterLevel: fc.option(number, { nil: undefined }),
+    holdGeneration: fc.option(number, { nil: undefined }),
+    hasLedger: fc.constantFrom(true, undefined),
     wantsAnswer: fc.constantFrom(true, undefined),
     acceptances: fc.array(fc.record({ nodeId: text, nonce: text, replicaId: replica }), {
       maxLength: 3,

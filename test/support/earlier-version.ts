@@ -2,8 +2,12 @@
 
 import { must } from '../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
-import { decodeAnswer, encodeAnswer } from '../../src/node/joining/questions.ts';
-import type { Transport } from '../../src/ports/transport.ts';
+import {
+  decodeAnswer,
+  encodeAnswer,
+  type NewcomerAnswer,
+} from '../../src/node/joining/questions.ts';
+import type { GenesisItem, Transport } from '../../src/ports/transport.ts';
 
 /** Renames what arrives of `type` to a type of the library that no node has ever heard of. */
 export function withoutType(transport: Transport, type: string): Transport {
@@ -46,6 +50,24 @@ export function withoutRoster(transport: Transport): Transport {
 
 /** Sends what releases send whose partition map cannot change. */
 export function withoutMap(transport: Transport): Transport {
+  return altered(transport, { mapVersion: undefined }, { keyRouting: undefined });
+}
+
+/** Sends what releases send that have no sessions. */
+export function withoutLevel(transport: Transport): Transport {
+  return altered(transport, { level: undefined, clusterLevel: undefined });
+}
+
+/** Sends what releases send that give no reports. */
+export function withoutReports(transport: Transport): Transport {
+  return altered(transport, { level: 1, clusterLevel: 1, hasLedger: undefined });
+}
+
+function altered(
+  transport: Transport,
+  genesis: Partial<GenesisItem>,
+  newcomer: Partial<NewcomerAnswer> = {},
+): Transport {
   return {
     ...transport,
     open: (context) =>
@@ -55,30 +77,15 @@ export function withoutMap(transport: Transport): Transport {
           return context.identity;
         },
         async answer(from, question) {
-          const answer = decodeAnswer(
+          const { about: _, ...answer } = decodeAnswer(
             must(await context.answer?.(from, question), 'a node answers'),
           );
-          return encodeAnswer(
-            answer.kind === 'member' ? answer : { ...answer, keyRouting: undefined },
-          );
+          return encodeAnswer(answer.kind === 'member' ? answer : { ...answer, ...newcomer });
         },
       }),
     send(peer, lane, { timestamp, items }, sent) {
       const earlier = items.map((item) =>
-        item.kind === 'genesis' ? { ...item, mapVersion: undefined } : item,
-      );
-      return transport.send(peer, lane, { timestamp, items: earlier }, sent);
-    },
-  };
-}
-
-/** Sends what releases send that have no sessions. */
-export function withoutLevel(transport: Transport): Transport {
-  return {
-    ...transport,
-    send(peer, lane, { timestamp, items }, sent) {
-      const earlier = items.map((item) =>
-        item.kind === 'genesis' ? { ...item, level: undefined, clusterLevel: undefined } : item,
+        item.kind === 'genesis' ? { ...item, ...genesis } : item,
       );
       return transport.send(peer, lane, { timestamp, items: earlier }, sent);
     },

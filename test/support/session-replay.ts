@@ -291,6 +291,8 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
           mapVersion: undefined,
           level: undefined,
           clusterLevel: undefined,
+          holdGeneration: undefined,
+          hasLedger: undefined,
         }
       : said;
   return isDeepStrictEqual(shownItems([known]), shownItems([recorded]));

@@ -8,7 +8,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import { checkOpen, limitsOf } from '../arguments.ts';
 import type { WaitOptions } from '../call-types.ts';
-import { outdatedMember, peerLevel } from '../features.ts';
+import { obstaclesOf, peerHas } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
@@ -73,7 +73,7 @@ async function askPeers(
   waiting: PageRequest,
   own: Extract<PageAnswer, { kind: 'missing' }>,
 ): Promise<PageAnswer> {
-  const peers = [...host.reachable].filter((peer) => peerLevel(host, peer) >= 1);
+  const peers = [...host.reachable].filter((peer) => peerHas(host, peer, 'feeds'));
   let best = own;
   while (peers.length > 0) {
     const known = cursor.peer === undefined ? -1 : peers.indexOf(cursor.peer);
@@ -112,7 +112,7 @@ function checkComing(host: Host, request: PageRequest, firstIndex: LogIndex | un
       { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex } },
     );
   }
-  const peer = firstIndex === undefined ? outdatedMember(host) : undefined;
+  const peer = firstIndex === undefined ? obstaclesOf(host, 'feeds')[0]?.nodeId : undefined;
   if (peer === undefined) return;
   throw new KommanderError(
     `no node of this release has partition ${partitionId}, and "${peer}" runs an earlier one; upgrade it`,

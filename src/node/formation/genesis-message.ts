@@ -3,9 +3,9 @@
 
 import { encodeRoster } from '../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../ports/transport.ts';
-import { ownLevel } from '../features.ts';
 import type { Host } from '../host.ts';
 import { scheduleTurn } from '../turns.ts';
+import { toldRelease } from '../upgrade/releases.ts';
 import { announcedAddresses } from './endpoints.ts';
 import { knownStarts } from './starts.ts';
 
@@ -29,8 +29,7 @@ export function sendGenesis(
     starts: knownStarts(host),
     roster: encodeRoster(host.roster),
     mapVersion: host.map.version,
-    level: ownLevel,
-    clusterLevel: host.clusterLevel,
+    ...toldRelease(host),
     wantsAnswer: options?.wantsAnswer,
   });
   scheduleTurn(host);

@@ -8,9 +8,9 @@ import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { decodeRoster, isRemoved } from '../../cluster/roster.ts';
 import type { GenesisAcceptance, GenesisItem, MemberStart, NodeId } from '../../ports/transport.ts';
-import { hearLevels } from '../features.ts';
 import type { Host } from '../host.ts';
 import { hasLeft, hearRoster } from '../roster/adoption.ts';
+import { hearRelease } from '../upgrade/releases.ts';
 import {
   isOtherDirectory,
   noteAdmission,
@@ -68,7 +68,7 @@ function isMember(host: Host, sender: GenesisAcceptance, item: GenesisItem): boo
   if (roster === undefined || item.mapVersion === undefined)
     host.mapWork.peerVersions.delete(sender.nodeId);
   else host.mapWork.peerVersions.set(sender.nodeId, item.mapVersion);
-  hearLevels(host, sender.nodeId, item);
+  hearRelease(host, sender.nodeId, item);
   if (roster === undefined) forgetStarts(host, sender.nodeId);
   return true;
 }

@@ -4,15 +4,23 @@
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { memberCountMax, memberNamed, type Roster, withMember } from '../../cluster/roster.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { features, releaseRefusal } from '../features.ts';
 import { readmitCommand } from '../formation/admissions.ts';
 import { ownEndpoint } from '../formation/endpoints.ts';
 import { clusterIdOf } from '../formation/genesis-record.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { backgroundCall } from '../membership/leader-calls.ts';
 import { membershipRefused } from '../membership/membership.ts';
-import { commitRoster, earlierPeer } from '../roster/committing.ts';
+import { commitRoster, rosterRefusal } from '../roster/committing.ts';
 import type { JoinAttempt } from '../roster/state.ts';
-import { askNode, type JoinQuestion, type MemberAnswer, type Question } from './questions.ts';
+import {
+  aboutSelf,
+  askNode,
+  type JoinQuestion,
+  type MemberAnswer,
+  type NewcomerAnswer,
+  type Question,
+} from './questions.ts';
 
 /** Nodes that one member admits at a time. Others ask again. */
 const joinsMax = 8;
@@ -33,7 +41,14 @@ export function answerAsMember(host: Host, from: NodeId, question: Question): Me
   const endpoints = new Map([...host.endpoints].filter(([peer]) => host.reachable.has(peer)));
   const own = ownEndpoint(host);
   if (own !== undefined) endpoints.set(nodeId, own);
-  return { kind: 'member', endpoints, genesis, roster, problem };
+  return {
+    kind: 'member',
+    endpoints,
+    genesis,
+    roster,
+    problem,
+    about: aboutSelf(host.settings.clock),
+  };
 }
 
 /** @returns what has gone wrong so far */
@@ -42,7 +57,7 @@ function handleJoin(host: Host, nodeId: NodeId, question: JoinQuestion): string 
     noteEmptied(host, nodeId, question);
     return undefined;
   }
-  const refusal = earlierPeer(host);
+  const refusal = rosterRefusal(host);
   if (refusal !== undefined) throw refusal;
   checkRoom(host, host.roster);
   const { joins } = host.rosterWork;
@@ -72,9 +87,9 @@ async function admit(
       attempt.problem = `members cannot reach this node at ${endpoint} (${why}); check the option advertise (--advertise)`;
       return;
     }
-    if (echo.keyRouting === undefined && host.map.version > 0) {
-      attempt.problem =
-        "the cluster's partitions have changed, which its version cannot follow; upgrade this node";
+    const refusal = releaseRefusal(host, nodeId, generationAtMost(echo));
+    if (refusal !== undefined) {
+      attempt.problem = refusal;
       return;
     }
     const { removedIdMax } = host.roster;
@@ -91,6 +106,11 @@ async function admit(
   } finally {
     attempt.isRunning = false;
   }
+}
+
+/** Generations 3 and 4 answer alike. Leaders tell them apart once they are connected, before they get replicas. */
+function generationAtMost({ about, keyRouting }: NewcomerAnswer): number {
+  return about?.generation ?? features[keyRouting === undefined ? 'roster' : 'sessions'].generation;
 }
 
 function checkRoom(host: Host, { members }: Roster): void {

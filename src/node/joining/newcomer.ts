@@ -10,7 +10,7 @@ import type { Endpoint, NodeId, Transport } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
 import { metaKeys } from '../meta.ts';
 import type { NodeSettings } from '../options.ts';
-import { askNode, type Heard, type NewcomerAnswer, type Question } from './questions.ts';
+import { aboutSelf, askNode, type Heard, type NewcomerAnswer, type Question } from './questions.ts';
 
 export interface Newcomer {
   readonly settings: NodeSettings;
@@ -56,6 +56,7 @@ export async function answerAsNewcomer(
     partitionCount: settings.partitions,
     keyRouting: settings.keyRouting ?? 'key',
     isGranted: newcomer.pledge === next,
+    about: aboutSelf(settings.clock),
   };
 }
 

@@ -2,7 +2,9 @@
 // whole state of the node that gives it, and every question may be repeated.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
+import { record, text as textCodec, whole } from '../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { ownGeneration, releaseVersion } from '../../base/release.ts';
 import { type KeyRouting, keyRoutings } from '../../cluster/hash-ranges.ts';
 import { type MemberRole, memberRoles } from '../../cluster/member-plan.ts';
 import { decodePledge, encodePledge, type Pledge } from '../../cluster/pledge.ts';
@@ -12,6 +14,7 @@ import {
   encodeSystemState,
   type SystemState,
 } from '../../cluster/system-state.ts';
+import type { Clock } from '../../ports/clock.ts';
 import type { Endpoint, NodeId, Transport } from '../../ports/transport.ts';
 import { encodeGenesis, type Genesis, readGenesis } from '../formation/genesis-record.ts';
 
@@ -32,6 +35,22 @@ export type Question =
   | { readonly kind: 'prepare'; readonly ballot: number }
   | { readonly kind: 'accept' | 'chosen'; readonly ballot: number; readonly record: SystemState };
 
+/** What a node of generation 5 or later adds to its answers. */
+interface About {
+  /** The version of its package. */
+  readonly release: string;
+  readonly generation: number;
+  /** Its wall clock. */
+  readonly wallMs: number;
+}
+
+const aboutCodec = record<About>({ release: textCodec, generation: whole, wallMs: whole });
+
+export function aboutSelf(clock: Clock): About {
+  const wallMs = Math.max(0, Math.floor(clock.wallMs()));
+  return { release: releaseVersion, generation: ownGeneration, wallMs };
+}
+
 /** The answer of a node that has a genesis record. */
 export interface MemberAnswer {
   readonly kind: 'member';
@@ -41,6 +60,7 @@ export interface MemberAnswer {
   readonly roster: Roster;
   /** Why it has not admitted the asking node yet. */
   readonly problem: string | undefined;
+  readonly about?: About;
 }
 
 /** The answer of a node without a cluster. */
@@ -56,6 +76,7 @@ export interface NewcomerAnswer {
   readonly keyRouting: KeyRouting | undefined;
   /** Whether it has stored what `prepare` or `accept` asked for. */
   readonly isGranted: boolean;
+  readonly about?: About;
 }
 
 export type Answer = MemberAnswer | NewcomerAnswer;
@@ -147,8 +168,10 @@ export function encodeAnswer(answer: Answer): Uint8Array {
     writer.varint(answer.expectedCount);
     writer.varint(answer.partitionCount);
     writer.uint8(Number(answer.isGranted));
-    if (answer.keyRouting !== undefined) writer.uint8(keyRoutings.indexOf(answer.keyRouting));
+    if (answer.keyRouting === undefined) return writer.finish();
+    writer.uint8(keyRoutings.indexOf(answer.keyRouting));
   }
+  if (answer.about !== undefined) aboutCodec.write(writer, answer.about);
   return writer.finish();
 }
 
@@ -161,7 +184,14 @@ export function decodeAnswer(bytes: Uint8Array): Answer {
   if (kind === 'member') {
     const genesis = readGenesis(reader.block());
     const roster = decodeRoster(reader.block());
-    return { kind, endpoints, genesis, roster, problem: reader.text() || undefined };
+    return {
+      kind,
+      endpoints,
+      genesis,
+      roster,
+      problem: reader.text() || undefined,
+      ...aboutIn(reader),
+    };
   }
   return {
     kind,
@@ -171,7 +201,12 @@ export function decodeAnswer(bytes: Uint8Array): Answer {
     partitionCount: reader.varint(),
     isGranted: reader.choice([false, true]),
     keyRouting: reader.remaining === 0 ? undefined : reader.choice(keyRoutings),
+    ...aboutIn(reader),
   };
+}
+
+function aboutIn(reader: ByteReader): Pick<Answer, 'about'> {
+  return reader.remaining === 0 ? {} : { about: aboutCodec.read(reader) };
 }
 
 function readerOf(bytes: Uint8Array): ByteReader {

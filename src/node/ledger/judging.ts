@@ -1,7 +1,6 @@
 // The leader decides what a request becomes in the log: itself, or an entry without effect. It judges by the applied
 // ledger, so a request waits while the log may hold an entry about its session or ticket that is not applied yet.
 
-import { checkClusterLevel } from '../features.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import {
@@ -12,6 +11,7 @@ import {
   noCommands,
   type WriteId,
 } from './entries.ts';
+import { checkSessionsAvailable } from './first-use.ts';
 import { tooManySessions, tooManyTickets } from './ledger-errors.ts';
 import { isInUse, keyPrefix, type Ledger, newLedger } from './state.ts';
 
@@ -54,7 +54,7 @@ export function judge(
   partition: Partition,
   request: LedgerRequest | Expiry,
 ): LedgerEntry {
-  if (!isInUse(partition.ledger)) checkClusterLevel(host);
+  if (!isInUse(partition.ledger)) checkSessionsAvailable(host);
   const ledger = ledgerOf(partition);
   if (request.kind === 'expire') return request;
   if (request.kind === 'decide') return judgeDecision(host, ledger, request);

@@ -36,6 +36,7 @@ export function applyToLedger(
   const results = packed?.every((each) => each !== undefined) ? packed : undefined;
   const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
   releaseClaim(ledger, content);
+  host.releases.hasLedger = true;
   host.ledgerWork.expiring.add(partition.id);
   const isRecalled = content.kind === 'recallWrite' || content.kind === 'recallDecision';
   return {
@@ -67,7 +68,9 @@ export async function restoreLedger(
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<void> {
   partition.ledger = await storedLedger(host, partition, descriptor);
-  if (partition.ledger !== undefined) host.ledgerWork.expiring.add(partition.id);
+  if (partition.ledger === undefined) return;
+  host.releases.hasLedger = true;
+  host.ledgerWork.expiring.add(partition.id);
 }
 
 /** The ledger that one half has after a split. */

@@ -4,7 +4,7 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import { partitionOfHash } from '../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkOpen } from '../arguments.ts';
-import { checkClusterLevel, outdatedMember, peerLevel, sessionsLevel } from '../features.ts';
+import { peerHas } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
@@ -16,6 +16,7 @@ import { isServedHere } from '../routing/remote.ts';
 import type { WaitLimits } from '../wait.ts';
 import { askHere, askThere } from './asking.ts';
 import { type LedgerRequest, ledgerPayload } from './entries.ts';
+import { checkSessionsAvailable, maySessionsCome } from './first-use.ts';
 import { isInUse, type Outcome, type Receipt } from './state.ts';
 
 /** Where a request goes: to whoever owns the hash at each attempt, or else to the partition, while its range stays the same. */
@@ -103,8 +104,8 @@ function readyPartition(host: Host, { partitionId, hash }: Destination): Partiti
 
 /** A leader of this release checks for itself; an earlier one could not say what is wrong. @throws UPGRADE_NEEDED */
 function checkUnderstood(host: Host, { ledger, leadership: { found } }: Partition): void {
-  if (!isInUse(ledger) && (found === undefined || peerLevel(host, found) < sessionsLevel))
-    checkClusterLevel(host);
+  if (!isInUse(ledger) && (found === undefined || !peerHas(host, found, 'sessions')))
+    checkSessionsAvailable(host);
 }
 
 function mayRepeat(
@@ -115,7 +116,7 @@ function mayRepeat(
   if (host.mapWork.sleepers.size >= host.settings.queuedEntriesMax) return false;
   if (code === 'PARTITION_MOVED') return to.hash !== undefined;
   if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
-  if (code === 'UPGRADE_NEEDED') return outdatedMember(host) === undefined;
+  if (code === 'UPGRADE_NEEDED') return maySessionsCome(host);
   return retryable;
 }
 

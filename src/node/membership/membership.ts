@@ -24,6 +24,7 @@ import { confChangeRefusal, proposeConfChange } from '../../raft/raft.ts';
 import type { ProposeOutcome } from '../../raft/replication.ts';
 import type { ConfState, ReplicaId } from '../../raft/types.ts';
 import { systemTypes } from '../apply/system-types.ts';
+import { releaseRefusal } from '../features.ts';
 import { type Host, nodesOf } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { OutgoingPayload, typeBytes } from '../proposals/payload.ts';
@@ -117,6 +118,13 @@ function requestRefusal(
   if (readmitted !== undefined) return `"${readmitted}" is being readmitted`;
   const behind = plannedAtIndex === undefined ? [] : neededButBehind(host, raft, changes);
   if (behind.length > 0) return `${behind.join(', ')} must catch up first`;
+  for (const { kind, nodeId } of changes) {
+    const gains =
+      kind === 'addVoter' ||
+      (kind === 'addLearner' && !isMember(raft.confState, replicaOf(host, nodeId)));
+    const refusal = gains ? releaseRefusal(host, nodeId) : undefined;
+    if (refusal !== undefined) return refusal;
+  }
   const leaving = changes.find(
     ({ kind, nodeId }) =>
       kind !== 'remove' && memberNamed(host.roster, nodeId)?.phase === 'leaving',

@@ -12,6 +12,7 @@ import { confChangeRefusal, proposeConfChange } from '../../raft/raft.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
 import type { ReadmissionResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
+import { releaseRefusal } from '../features.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { OutgoingPayload, typeBytes } from '../proposals/payload.ts';
@@ -43,6 +44,8 @@ export function readmissionOf(host: Host, nodeId: NodeId): Readmission | undefin
       'its directory contains old data; empty the directory, start the node (with --join, if it formed the cluster alone), then try again',
     );
   }
+  const refusal = host.reachable.has(nodeId) ? releaseRefusal(host, nodeId) : undefined;
+  if (refusal !== undefined) throw refused(nodeId, refusal);
   // The readmission is committed, but the node does not know it yet.
   if (member.nonce === directory.nonce) return undefined;
   return { nodeId, replicaId: nextReplicaId(member.replicaId), nonce: directory.nonce };

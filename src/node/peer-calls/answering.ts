@@ -17,6 +17,7 @@ import { leaseIndexTopic } from '../reads/reads.ts';
 import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from '../routing/remote.ts';
 import { replicaQueryTopic } from '../routing/replica-query.ts';
 import { scheduleTurn } from '../turns.ts';
+import { upgradeTopic } from '../upgrade/report.ts';
 import { type Topic, unavailable } from './calling.ts';
 
 const topics: readonly Topic<unknown, unknown>[] = [
@@ -25,6 +26,7 @@ const topics: readonly Topic<unknown, unknown>[] = [
   ...[stepTopic, replicaTopic, snapshotTopic],
   ...[pageTopic, replicaQueryTopic],
   ...[promiseTopic, leaseIndexTopic, timedQueryTopic],
+  upgradeTopic,
   ...balanceTopics,
   ...backupTopics,
 ];

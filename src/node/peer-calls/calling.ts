@@ -100,18 +100,20 @@ function callSelf<Request, Response>(
 export async function callLeader<Request, Response>(
   host: Host,
   partition: Partition,
-  call: PeerCall<Request, Response>,
+  call: PeerCall<Request, Response> | ((leader: NodeId) => PeerCall<Request, Response>),
 ): Promise<Response> {
+  const ask = (peer: NodeId): Promise<Response> =>
+    callPeer(host, peer, typeof call === 'function' ? call(peer) : call);
   const { leadership } = partition;
   const untried = [...host.reachable].filter((peer) => takesCalls(host, peer));
   let hint: unknown = hasReplica(partition) ? leaderNode(host, partition) : leadership.found;
-  if (hint === host.settings.nodeId) return callPeer(host, host.settings.nodeId, call);
+  if (hint === host.settings.nodeId) return ask(host.settings.nodeId);
   while (untried.length > 0) {
     const hinted = untried.indexOf(hint as NodeId);
     // At random, so that a silent peer does not use up the time of every call.
     const [peer = ''] = untried.splice(hinted >= 0 ? hinted : host.random.below(untried.length), 1);
     try {
-      const response = await callPeer(host, peer, call);
+      const response = await ask(peer);
       leadership.found = peer;
       return response;
     } catch (error) {

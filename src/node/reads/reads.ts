@@ -9,7 +9,7 @@ import { readIndex } from '../../raft/raft.ts';
 import type { ReadState } from '../../raft/ready.ts';
 import { type LogIndex, Role } from '../../raft/types.ts';
 import type { ReadResult } from '../api.ts';
-import { peerLevel } from '../features.ts';
+import { peerHas } from '../features.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
 import { deliveredIndex } from '../ledger/state.ts';
 import type { Partition } from '../partition.ts';
@@ -92,7 +92,7 @@ export function askForReads(host: Host, partition: Partition): void {
   const context = reads.nextContext;
   const leader =
     reads.needsQuorum || raft.role === Role.leader ? undefined : leaderNode(host, partition);
-  const isByLease = leader !== undefined && peerLevel(host, leader) >= 1;
+  const isByLease = leader !== undefined && peerHas(host, leader, 'leases');
   const askedAt = isByLease ? undefined : momentOf(host.settings.clock);
   if (isByLease) askLeaseHolder(host, partition, leader, context);
   // There is no leader, or it has too many requests. The next leader or the next tick leads to another attempt.

@@ -113,7 +113,7 @@ function forgetMember(host: Host, nodeId: NodeId): void {
   const { genesis, rosterWork } = host;
   if (host.endpoints.delete(nodeId)) rosterWork.removedAtTicks.set(nodeId, host.tickCount);
   for (const table of [
-    ...[host.replicaIds, host.addresses, host.starts],
+    ...[host.replicaIds, host.addresses, host.starts, host.releases.peers],
     ...[genesis.admissions, genesis.unknownDirectories],
     ...[rosterWork.peerVersions, rosterWork.emptied, host.mapWork.peerVersions],
   ]) {

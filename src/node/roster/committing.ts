@@ -6,6 +6,7 @@ import { encodeRoster, lineageMax, type Roster } from '../../cluster/roster.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import type { CommitResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
+import { holdRefusal, obstaclesOf, peerLacks } from '../features.ts';
 import { sendGenesis } from '../formation/genesis-message.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import {
@@ -87,11 +88,10 @@ export async function refreshRoster(call: Call): Promise<void> {
  */
 export function checkUpgraded(host: Host, leaving: readonly NodeId[] = []): void {
   if (host.roster.version > 0) return;
-  const refusal = earlierPeer(host);
+  const refusal = rosterRefusal(host);
   if (refusal !== undefined) throw refusal;
-  // The starts outlast a restart of this node, and only releases with versions of the roster tell theirs.
-  const unknown = [...host.replicaIds.keys()]
-    .filter((peer) => peer !== host.settings.nodeId && !host.starts.has(peer))
+  const unknown = obstaclesOf(host, 'roster')
+    .map(({ nodeId }) => nodeId)
     .filter((peer) => host.reachable.has(peer) || !leaving.includes(peer));
   if (unknown.length === 0) return;
   for (const peer of unknown) sendGenesis(host, peer, { wantsAnswer: true });
@@ -101,9 +101,11 @@ export function checkUpgraded(host: Host, leaving: readonly NodeId[] = []): void
   );
 }
 
-/** The refusal for a cluster in which a connected member runs an earlier release. */
-export function earlierPeer(host: Host): KommanderError | undefined {
-  const { peerVersions } = host.rosterWork;
-  const peer = [...host.reachable].find((each) => peerVersions.get(each) === 'earlierRelease');
-  return peer === undefined ? undefined : earlierVersion(partitionOf(host, 0), peer);
+/** The refusal for a cluster in which a connected member runs an earlier release, or one keeps the way back to it. */
+export function rosterRefusal(host: Host): KommanderError | undefined {
+  const system = partitionOf(host, 0);
+  const peer = [...host.reachable].find((each) => peerLacks(host, each, 'roster'));
+  if (peer !== undefined) return earlierVersion(system, peer);
+  const hold = holdRefusal(host, 'roster');
+  return hold === undefined ? undefined : membershipRefused(system, hold);
 }

@@ -57,9 +57,10 @@ async function update(call: Call, own: RosterMember): Promise<void> {
 export function afterMove(host: Host, roster: Roster): Roster | undefined {
   const { nodeId } = host.settings;
   const endpoint = ownEndpoint(host);
-  // A cluster that was formed without endpoints gets no new format merely because it was upgraded.
-  const isLeftOpen = roster.version === 0 && memberNamed(roster, nodeId)?.endpoint === undefined;
-  if (endpoint === undefined || isLeftOpen) return undefined;
+  // A cluster gets no new format merely because it was upgraded.
+  const isLeftOpen = memberNamed(roster, nodeId)?.endpoint === undefined;
+  const isAsBefore = isLeftOpen || endpoint === host.releases.inheritedEndpoint;
+  if (endpoint === undefined || (roster.version === 0 && isAsBefore)) return undefined;
   return withEndpoint(roster, { nodeId, endpoint, movedAt: host.startedAt });
 }
 

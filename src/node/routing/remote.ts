@@ -20,6 +20,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkedRead, checkedWrite, limitsOf, type Write } from '../arguments.ts';
 import type { CommitResult, ProposalInput } from '../call-types.ts';
+import { peerLacks } from '../features.ts';
 import { type Host, nowMs } from '../host.ts';
 import { earlierMember } from '../map/committing.ts';
 import { submitTransfer } from '../membership/leadership.ts';
@@ -116,16 +117,14 @@ export async function queryThere(
     maxStalenessMs: maxStalenessMs === undefined ? undefined : Math.floor(maxStalenessMs),
     query,
   };
-  const plainly = (): Promise<ReadAnswer> =>
-    callLeader(host, partition, { topic: queryTopic, request, limits: read });
+  const isTimed = consistency !== 'linearizable' && consistency !== 'local';
   try {
-    if (consistency === 'linearizable' || consistency === 'local') return await plainly();
-    const timed = callLeader(host, partition, { topic: timedQueryTopic, request, limits: read });
-    return await timed.catch((error: unknown) => {
-      // A leader of an earlier release refuses the call so, and makes a linearizable read instead.
-      if (isKommanderError(error, 'PEER_UNAVAILABLE') && !error.mayHaveCommitted) return plainly();
-      throw error;
-    });
+    return await callLeader<RemoteQuery | TimedQuery, ReadAnswer>(host, partition, (leader) => ({
+      // A leader of an earlier release makes a linearizable read instead.
+      topic: isTimed && !peerLacks(host, leader, 'leases') ? timedQueryTopic : queryTopic,
+      request,
+      limits: read,
+    }));
   } catch (error) {
     throw isKommanderError(error) ? withoutEffect(error) : error;
   }

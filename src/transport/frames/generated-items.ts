@@ -87,6 +87,8 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         mapVersion: plain(item.value.mapVersion),
         level: plain(item.value.level),
         clusterLevel: plain(item.value.clusterLevel),
+        holdGeneration: plain(item.value.holdGeneration),
+        hasLedger: item.value.hasLedger,
       };
     case 'call':
       return { kind: item.case, ...plain(item.value), bytes: ownedBytes(item.value.bytes) };

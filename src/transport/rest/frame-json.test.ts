@@ -167,6 +167,8 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
     mapVersion: 4,
     level: 1,
     clusterLevel: 1,
+    holdGeneration: 4,
+    hasLedger: true,
   },
   call: { kind: 'call', requestId: 72, topic: 'snapshot', bytes: Uint8Array.of(1) },
   callResponse: {

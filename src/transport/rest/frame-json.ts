@@ -212,6 +212,8 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
     mapVersion: optional(number),
     level: optional(number),
     clusterLevel: optional(number),
+    holdGeneration: optional(number),
+    hasLedger: optional(flag),
   },
   call: { requestId: number, topic: shortText, bytes: base64 },
   callResponse: { requestId: number, bytes: base64, refused, mayHaveCommitted: flag },

@@ -1,0 +1,49 @@
+// Upgrades clusters of real processes node by node under load: forward, back and forward again, from every release and with
+// every engine. It needs the history of the repository.
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import process from 'node:process';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { checkOut, releases } from '../test/upgrades/releases.ts';
+import { makeRoundTrip } from '../test/upgrades/round-trip.ts';
+
+const { from, engine: engines, hold, ...settings } = new Command('npm run upgrades --')
+  .addOption(someOf('--from <COMMIT...>', 'the earlier releases', [...releases.keys()]))
+  .addOption(someOf('--engine <NAME...>', 'the log engines', ['segment', 'rocksdb', 'sqlite']))
+  .addOption(new Option('--transport <HOW>', 'between the nodes').choices(['grpc', 'rest']).default('grpc'))
+  .option('--writers <N>', 'clients that write 16 KiB at a time', positive, 2)
+  .option('--think-ms <MS>', 'their pause after each write', positive, 100)
+  .option('--hold', 'clients ask for sessions, and --hold-generation must keep the way back', false)
+  .parse()
+  .opts<{ from: string[]; engine: string[]; transport: string; writers: number; thinkMs: number; hold: boolean }>();
+
+const parent = mkdtempSync(join(tmpdir(), 'kommander-upgrades-'));
+process.env.NODE_COMPILE_CACHE = join(parent, 'compiled');
+const present = checkOut(parent);
+for (const [commit, generation] of [...releases].filter(([each]) => from.includes(each))) {
+  const earlier = checkOut(parent, commit);
+  for (const engine of new Set(engines)) {
+    const directory = join(parent, `${commit}-${engine}`);
+    const name = `${commit} (generation ${generation}) ${engine}`;
+    try {
+      const trip = { ...settings, directory, earlier, present, generation, engine, isHeld: hold };
+      process.stdout.write(`ok    ${name}: ${await makeRoundTrip(trip)}\n`);
+      rmSync(directory, { recursive: true });
+    } catch (error) {
+      process.stdout.write(`FAILS ${name}: ${String(error)}\ndata and logs: ${directory}\n`);
+      process.exitCode = 1;
+    }
+  }
+}
+if (!process.exitCode) rmSync(parent, { recursive: true });
+
+function someOf(flags: string, help: string, all: readonly string[]): Option {
+  return new Option(flags, help).choices(all).default(all, 'all');
+}
+
+function positive(text: string): number {
+  if (/^[1-9]\d{0,3}$/.test(text)) return Number(text);
+  throw new InvalidArgumentError('Give a whole number from 1 to 9999.');
+}

@@ -1,0 +1,43 @@
+// The releases from which a cluster can be upgraded, taken from the history of the repository. Node.js runs their sources with
+// the installed packages: none of them names another version of a dependency.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+
+/** The generation of each, by commit. */
+export const releases: ReadonlyMap<string, number> = new Map([
+  ['98b10a7', 1],
+  // Nodes store and tell their starts.
+  ['a3fb313', 1],
+  ['83e6368', 2],
+  ['a035d2a', 3],
+  ['4021d8a', 4],
+]);
+
+const root = join(import.meta.dirname, '../..');
+const parts = ['src', 'package.json'];
+
+/** Copies a release, or without `commit` the present files, into `parent`. @returns the script of its command line */
+export function checkOut(parent: string, commit?: string): string {
+  const directory = join(parent, commit ?? 'present');
+  mkdirSync(directory);
+  if (commit === undefined) {
+    for (const part of parts) cpSync(join(root, part), join(directory, part), { recursive: true });
+  } else {
+    execFileSync('git', ['archive', '--output', `${directory}.tar`, commit, ...parts], { cwd: root });
+    execFileSync('tar', ['xf', `${directory}.tar`, '-C', directory]);
+  }
+  const installed = dependenciesIn(root);
+  for (const [name, version] of Object.entries(dependenciesIn(directory)))
+    assert.equal(installed[name], version, `${commit} needs ${name} ${version}`);
+  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  return join(directory, 'src/server/main.ts');
+}
+
+function dependenciesIn(directory: string): Record<string, string> {
+  const text = readFileSync(join(directory, 'package.json'), 'utf8');
+  const lists = JSON.parse(text) as Record<string, Record<string, string>>;
+  return { ...lists.dependencies, ...lists.optionalDependencies };
+}

@@ -1,0 +1,164 @@
+// One cluster of three processes that uses all stored features of its release. Under load it is upgraded node by node,
+// downgraded, and upgraded again, as docs/guides/upgrade.md says. Then it uses sessions, and the release tries to join it.
+
+import assert from 'node:assert/strict';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ownGeneration } from '../../src/base/release.ts';
+import { createClient } from '../../src/client/index.ts';
+import { features } from '../../src/node/features.ts';
+import type { UpgradeJson } from '../../src/server/upgrade/route.ts';
+import { allReady, NodeProcess } from '../server-node-process.ts';
+import { eventually } from '../server-support.ts';
+import { freePorts } from '../support/ports.ts';
+import { assertStored, beginLoad, type Load, type LoadOptions } from './load.ts';
+
+export interface Trip extends Omit<LoadOptions, 'wantsSessions'> {
+  /** For data and logs. */
+  readonly directory: string;
+  /** The scripts of the two command lines. */
+  readonly earlier: string;
+  readonly present: string;
+  /** Of the earlier release. */
+  readonly generation: number;
+  readonly engine: string;
+  readonly transport: string;
+  /** The first upgrade is made with `--hold-generation`, and the writers ask for sessions all the time. */
+  readonly isHeld: boolean;
+}
+
+interface Cluster extends Trip {
+  /** Those of the nodes, then those of their HTTP APIs. */
+  readonly ports: readonly number[];
+  readonly started: NodeProcess[];
+  readonly nodes: NodeProcess[];
+  readonly upgraded: Set<NodeProcess>;
+}
+
+const nodeIds = 'abcd';
+const firstMembers = [0, 1, 2];
+/** Acknowledged while a node is down, and again after its start. */
+const writesPerStep = 25;
+
+/** @returns what happened, in a line. @throws what went wrong */
+export async function makeRoundTrip(trip: Trip): Promise<string> {
+  const { earlier, present, generation, isHeld, directory } = trip;
+  mkdirSync(directory);
+  const ports = await freePorts(2 * nodeIds.length);
+  const cluster: Cluster = { ...trip, ports, started: [], nodes: [], upgraded: new Set() };
+  let load: Load | undefined;
+  try {
+    cluster.nodes.push(...firstMembers.map((at) => start(cluster, at, earlier)));
+    await allReady(cluster.nodes);
+    const urls = cluster.nodes.map(({ url }) => url);
+    const wantsSessions = isHeld || generation >= features.sessions.generation;
+    load = beginLoad(urls, { ...trip, wantsSessions });
+    await changeMap(cluster, '1/split', {});
+    await replaceAll(cluster, load, present, isHeld ? ['--hold-generation', `${generation}`] : []);
+    await changeMap(cluster, '2/split', {});
+    await changeMap(cluster, '1/merge', { source: 3 });
+    await assertWayBack(cluster, generation);
+    await replaceAll(cluster, load, earlier);
+    await replaceAll(cluster, load, present);
+    await load.end();
+    await createClient({ urls }).put('once', '', { idempotencyKey: 'once' });
+    await assertWayBack(cluster, features.sessions.generation);
+    if (generation >= features.roster.generation) await joinEarlier(cluster);
+    for (const { url } of cluster.nodes) await assertStored(url, load.acknowledged);
+    const logs = cluster.started.map(({ stderr }) => stderr).join('');
+    assert.doesNotMatch(logs, /replica-stopped/);
+    const snapshots = logs.match(/snapshot-installed/g)?.length ?? 0;
+    return `${load.acknowledged.length} writes acknowledged, 0 lost, ${load.failedCount} failed, ${snapshots} snapshots installed, longest pause ${Math.round(load.pauseMsMax)} ms`;
+  } finally {
+    for (const [at, node] of cluster.started.entries()) {
+      if (!node.hasEnded) await node.end('SIGKILL');
+      writeFileSync(join(directory, `${at}-${node.nodeId}.log`), node.stderr);
+    }
+    await load?.end();
+  }
+}
+
+function start(cluster: Cluster, at: number, entry: string, more: string[] = []): NodeProcess {
+  const { ports, engine, transport, directory } = cluster;
+  const nodeId = nodeIds.charAt(at);
+  const address = (place: number): string => `127.0.0.1:${ports[place]}`;
+  const members = firstMembers.map((each) => `${nodeIds[each]}=${address(each)}`).join();
+  const flags = [
+    ...(firstMembers.includes(at) ? ['--members', members, '--partitions', '2'] : ['--join', address(0)]),
+    // A move, which generation 1 does not commit.
+    ...(nodeId === 'c' ? ['--advertise', `localhost:${ports[at]}`] : []),
+    ...['--listen', address(at), '--transport', transport, '--stop-with-parent'],
+    ...['--data', join(directory, nodeId), '--wal', engine, '--checkpoint-bytes', '65536'],
+  ];
+  const node = new NodeProcess(nodeId, address(nodeIds.length + at), [...flags, ...more], entry);
+  cluster.started.push(node);
+  if (entry === cluster.present) cluster.upgraded.add(node);
+  return node;
+}
+
+async function replaceAll(cluster: Cluster, load: Load, entry: string, flags: string[] = []): Promise<void> {
+  const { nodes, upgraded, generation } = cluster;
+  for (const [at, node] of nodes.entries()) {
+    const generations = nodes.map((each) => (upgraded.has(each) ? ownGeneration : generation));
+    await awaitStatus(cluster, `${node.nodeId} may be restarted`, (status) => {
+      const isTrue = status.nodes.every((each, place) => each.generation === generations[place]);
+      return isTrue && status.nodes[at]?.restart.isSafe === true;
+    });
+    // Each release must also open what the other has left in a crash.
+    if (node.nodeId === 'b') await node.end('SIGKILL');
+    else assert.equal(await node.end('SIGTERM'), 0);
+    upgraded.delete(node);
+    await awaitWrites(load);
+    await awaitStatus(cluster, 'no second node may be stopped', (status) =>
+      status.nodes.every((each) => each.node === node.nodeId || !each.restart.isSafe),
+    );
+    nodes[at] = start(cluster, at, entry, flags);
+    await allReady(nodes);
+    await awaitWrites(load);
+  }
+  for (const { url } of nodes) await assertStored(url, load.acknowledged.slice(-6 * writesPerStep));
+}
+
+function awaitWrites({ acknowledged }: Load): Promise<void> {
+  const count = acknowledged.length + writesPerStep;
+  return eventually('writes are acknowledged', () => acknowledged.length >= count);
+}
+
+/** Asks an upgraded node, if one runs. */
+async function awaitStatus({ upgraded: [node] }: Cluster, what: string, isReached: (status: UpgradeJson) => boolean): Promise<void> {
+  if (node === undefined) return;
+  let last = '';
+  await eventually(what, async () => {
+    last = await (await fetch(`${node.url}/v1/upgrade`)).text();
+    return isReached(JSON.parse(last) as UpgradeJson);
+  }).catch((error: unknown) => assert.fail(`${String(error)}: ${last}`));
+}
+
+function assertWayBack(cluster: Cluster, expected: number): Promise<void> {
+  return awaitStatus(cluster, `the way back leads to generation ${expected}`, ({ wayBack }) =>
+    wayBack.generation === expected && wayBack.isCertain && wayBack.waitsFor.length === 0,
+  );
+}
+
+/** Only if the earlier release can follow. */
+async function changeMap({ generation, nodes }: Cluster, path: string, body: object): Promise<void> {
+  if (generation < features.map.generation) return;
+  const response = await fetch(`${nodes[0]?.url}/v1/partitions/${path}`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+  });
+  assert.ok(response.ok, await response.text());
+}
+
+/** A release without sessions waits, and goes on with the same directory when it is upgraded. */
+async function joinEarlier(cluster: Cluster): Promise<void> {
+  let node = start(cluster, 3, cluster.earlier);
+  if (cluster.generation < features.sessions.generation) {
+    await eventually('d is told to upgrade', () => node.stderr.includes('upgrade this node'));
+    await node.end('SIGKILL');
+    node = start(cluster, 3, cluster.present);
+  }
+  cluster.nodes.push(node);
+  await allReady(cluster.nodes);
+}
