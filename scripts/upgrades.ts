@@ -9,15 +9,29 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { checkOut, releases } from '../test/upgrades/releases.ts';
 import { makeRoundTrip } from '../test/upgrades/round-trip.ts';
 
-const { from, engine: engines, hold, ...settings } = new Command('npm run upgrades --')
+const {
+  from,
+  engine: engines,
+  hold,
+  ...settings
+} = new Command('npm run upgrades --')
   .addOption(someOf('--from <COMMIT...>', 'the earlier releases', [...releases.keys()]))
   .addOption(someOf('--engine <NAME...>', 'the log engines', ['segment', 'rocksdb', 'sqlite']))
-  .addOption(new Option('--transport <HOW>', 'between the nodes').choices(['grpc', 'rest']).default('grpc'))
+  .addOption(
+    new Option('--transport <HOW>', 'between the nodes').choices(['grpc', 'rest']).default('grpc'),
+  )
   .option('--writers <N>', 'clients that write 16 KiB at a time', positive, 2)
   .option('--think-ms <MS>', 'their pause after each write', positive, 100)
   .option('--hold', 'clients ask for sessions, and --hold-generation must keep the way back', false)
   .parse()
-  .opts<{ from: string[]; engine: string[]; transport: string; writers: number; thinkMs: number; hold: boolean }>();
+  .opts<{
+    from: string[];
+    engine: string[];
+    transport: string;
+    writers: number;
+    thinkMs: number;
+    hold: boolean;
+  }>();
 
 const parent = mkdtempSync(join(tmpdir(), 'kommander-upgrades-'));
 process.env.NODE_COMPILE_CACHE = join(parent, 'compiled');

@@ -6,6 +6,7 @@ import type { ReadOptions } from '../../src/node/api.ts';
 import { promiseMsMax } from '../../src/node/reads/promises.ts';
 import type { FrameItem, Transport } from '../../src/ports/transport.ts';
 import { counterCluster } from '../support/counter-cluster.ts';
+import { withoutLevel } from '../support/earlier-version.ts';
 import {
   electionMs,
   type NodeCluster,
@@ -258,7 +259,7 @@ test('a node without a replica passes the consistency on', async () => {
 
 test('beside a node of an earlier release, the quorum is asked instead', async () => {
   await using cluster = await led();
-  await cluster.restart('b', { transport: earlierTransport(cluster) });
+  await cluster.restart('b', { transport: withoutLevel(earlierTransport(cluster)) });
   await cluster.makeLeader('a');
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
   await askForLease(cluster);

@@ -230,9 +230,12 @@ for (const [earlier, rule] of [
     await downgrade(cluster, earlier);
     await cluster.makeLeader('a');
     cluster.network.dropWhen(
-      ({ to, frame }) => to === 'c' && frame.items.some((item) => item.kind === 'raft' && item.message.type === 'appendEntries'),
+      ({ to, frame }) =>
+        to === 'c' &&
+        frame.items.some((item) => item.kind === 'raft' && item.message.type === 'appendEntries'),
     );
     await put(cluster, { retry: false });
+    await cluster.run(electionMs / 2);
     const status = await statusAt(cluster, 'b');
     assert.equal(safeIn(status), 'c');
     assert.match(`${status.nodes[1]?.restart.reason}`, /c has not caught up/);

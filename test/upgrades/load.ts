@@ -64,7 +64,10 @@ const readsMax = 32;
 export async function assertStored(url: string, keys: readonly string[]): Promise<void> {
   const check = async (key: string): Promise<void> => {
     const found = await (await fetch(`${url}/v1/kv/${key}`)).text();
-    assert.ok(found === contentOf(key), `${key} was acknowledged, and ${url} says ${found.slice(0, 300)}`);
+    assert.ok(
+      found === contentOf(key),
+      `${key} was acknowledged, and ${url} says ${found.slice(0, 300)}`,
+    );
   };
   for (let at = 0; at < keys.length; at += readsMax)
     await Promise.all(keys.slice(at, at + readsMax).map(check));

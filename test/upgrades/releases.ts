@@ -26,7 +26,9 @@ export function checkOut(parent: string, commit?: string): string {
   if (commit === undefined) {
     for (const part of parts) cpSync(join(root, part), join(directory, part), { recursive: true });
   } else {
-    execFileSync('git', ['archive', '--output', `${directory}.tar`, commit, ...parts], { cwd: root });
+    execFileSync('git', ['archive', '--output', `${directory}.tar`, commit, ...parts], {
+      cwd: root,
+    });
     execFileSync('tar', ['xf', `${directory}.tar`, '-C', directory]);
   }
   const installed = dependenciesIn(root);

@@ -67,8 +67,8 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     for (const { url } of cluster.nodes) await assertStored(url, load.acknowledged);
     const logs = cluster.started.map(({ stderr }) => stderr).join('');
     assert.doesNotMatch(logs, /replica-stopped/);
-    const snapshots = logs.match(/snapshot-installed/g)?.length ?? 0;
-    return `${load.acknowledged.length} writes acknowledged, 0 lost, ${load.failedCount} failed, ${snapshots} snapshots installed, longest pause ${Math.round(load.pauseMsMax)} ms`;
+    const snapshots = logs.match(/snapshot-served/g)?.length ?? 0;
+    return `${load.acknowledged.length} writes acknowledged, 0 lost, ${load.failedCount} failed, ${snapshots} snapshots sent, longest pause ${Math.round(load.pauseMsMax)} ms`;
   } finally {
     for (const [at, node] of cluster.started.entries()) {
       if (!node.hasEnded) await node.end('SIGKILL');
@@ -84,7 +84,9 @@ function start(cluster: Cluster, at: number, entry: string, more: string[] = [])
   const address = (place: number): string => `127.0.0.1:${ports[place]}`;
   const members = firstMembers.map((each) => `${nodeIds[each]}=${address(each)}`).join();
   const flags = [
-    ...(firstMembers.includes(at) ? ['--members', members, '--partitions', '2'] : ['--join', address(0)]),
+    ...(firstMembers.includes(at)
+      ? ['--members', members, '--partitions', '2']
+      : ['--join', address(0)]),
     // A move, which generation 1 does not commit.
     ...(nodeId === 'c' ? ['--advertise', `localhost:${ports[at]}`] : []),
     ...['--listen', address(at), '--transport', transport, '--stop-with-parent'],
@@ -96,7 +98,12 @@ function start(cluster: Cluster, at: number, entry: string, more: string[] = [])
   return node;
 }
 
-async function replaceAll(cluster: Cluster, load: Load, entry: string, flags: string[] = []): Promise<void> {
+async function replaceAll(
+  cluster: Cluster,
+  load: Load,
+  entry: string,
+  flags: string[] = [],
+): Promise<void> {
   const { nodes, upgraded, generation } = cluster;
   for (const [at, node] of nodes.entries()) {
     const generations = nodes.map((each) => (upgraded.has(each) ? ownGeneration : generation));
@@ -125,7 +132,11 @@ function awaitWrites({ acknowledged }: Load): Promise<void> {
 }
 
 /** Asks an upgraded node, if one runs. */
-async function awaitStatus({ upgraded: [node] }: Cluster, what: string, isReached: (status: UpgradeJson) => boolean): Promise<void> {
+async function awaitStatus(
+  { upgraded: [node] }: Cluster,
+  what: string,
+  isReached: (status: UpgradeJson) => boolean,
+): Promise<void> {
   if (node === undefined) return;
   let last = '';
   await eventually(what, async () => {
@@ -135,13 +146,20 @@ async function awaitStatus({ upgraded: [node] }: Cluster, what: string, isReache
 }
 
 function assertWayBack(cluster: Cluster, expected: number): Promise<void> {
-  return awaitStatus(cluster, `the way back leads to generation ${expected}`, ({ wayBack }) =>
-    wayBack.generation === expected && wayBack.isCertain && wayBack.waitsFor.length === 0,
+  return awaitStatus(
+    cluster,
+    `the way back leads to generation ${expected}`,
+    ({ wayBack }) =>
+      wayBack.generation === expected && wayBack.isCertain && wayBack.waitsFor.length === 0,
   );
 }
 
 /** Only if the earlier release can follow. */
-async function changeMap({ generation, nodes }: Cluster, path: string, body: object): Promise<void> {
+async function changeMap(
+  { generation, nodes }: Cluster,
+  path: string,
+  body: object,
+): Promise<void> {
   if (generation < features.map.generation) return;
   const response = await fetch(`${nodes[0]?.url}/v1/partitions/${path}`, {
     method: 'POST',

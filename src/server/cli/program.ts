@@ -3,6 +3,7 @@
 
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../../base/release.ts';
+import { addUpgradeCommand } from '../upgrade/command.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { addBalanceCommands } from './balance-commands.ts';
 import { addCertificateCommands } from './certificate-commands.ts';
@@ -40,6 +41,7 @@ export function buildProgram(entryFile: string): Command {
   addPartitionsCommands(program);
   addBalanceCommands(program);
   addTransferCommand(program);
+  addUpgradeCommand(program);
 
   program.commandsGroup('Back up and repair:');
   addBackupCommands(program);
