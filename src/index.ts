@@ -66,6 +66,20 @@ export {
   type CrashReportStep as EvidenceStep,
   replayCrashReport as replayEvidence,
 } from './node/crash-reports/crash-report-replay.ts';
+export type {
+  ClusterOverview,
+  ConnectionReport,
+  ExplainOptions,
+  Explanation,
+  Finding,
+  NodeOverview,
+  NodeReport,
+  PartitionExplanation,
+  PartitionOverview,
+  RangeChangeReport,
+  ReplicaReport,
+} from './node/diagnosis/api.ts';
+export type { FindingCause } from './node/diagnosis/causes.ts';
 export type { FeedEntry, FeedOptions, KeyMove } from './node/feed/api.ts';
 export {
   type BaseFacts,
@@ -151,6 +165,7 @@ export type {
 } from './ports/transport.ts';
 export { Lane } from './ports/transport.ts';
 export type {
+  DiskSpace,
   LogBase,
   PartitionId,
   PartitionWrite,

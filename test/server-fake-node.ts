@@ -227,6 +227,9 @@ export function fakeService(partitionCount = 2): FakeService {
     upgradeStatus: needsRealNode,
     setBalance: needsRealNode,
     explainBalance: needsRealNode,
+    explain: needsRealNode,
+    overview: needsRealNode,
+    report: needsRealNode,
     partitionIds: () => [0, ...machines.keys()],
     status: ({ fromPartition = 0, limit = partitionCount } = {}) => ({
       nodeId: 'a',

@@ -20,13 +20,26 @@ function reporter(
 ): {
   readonly failed: (method: string, error: unknown) => void;
   readonly worked: (method: string) => void;
+  /** Gets a fact that the node can do without. */
+  readonly tryGet: <Fact>(method: string, get: () => Fact) => Fact | undefined;
 } {
   const failing = new Set<string>();
+  const failed = (method: string, error: unknown): void => {
+    if (failing.has(method)) return;
+    failing.add(method);
+    observe({ level: 'error', name: 'adapter-failed', fields: { adapter, method, error } });
+  };
   return {
-    failed(method, error) {
-      if (failing.has(method)) return;
-      failing.add(method);
-      observe({ level: 'error', name: 'adapter-failed', fields: { adapter, method, error } });
+    failed,
+    tryGet(method, get) {
+      try {
+        const fact = get();
+        failing.delete(method);
+        return fact;
+      } catch (error) {
+        failed(method, error);
+        return undefined;
+      }
     },
     worked(method) {
       if (failing.size > 0) failing.delete(method);
@@ -36,7 +49,7 @@ function reporter(
 
 /** If `send` throws, the frame counts as dropped. */
 export function guardedTransport(transport: Transport, observe: Observer): Transport {
-  const { failed, worked } = reporter(observe, 'transport');
+  const { failed, worked, tryGet } = reporter(observe, 'transport');
   const ask = transport.ask?.bind(transport);
   return {
     frameBytesMax: transport.frameBytesMax ?? Number.POSITIVE_INFINITY,
@@ -63,13 +76,15 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
         return false;
       }
     },
+    failureOf: (peer) => tryGet('failureOf', () => transport.failureOf?.(peer)),
+    certificate: () => tryGet('certificate', () => transport.certificate?.()),
     close: async () => transport.close(),
   };
 }
 
 /** Turns exceptions into rejections, as the port requires. */
 export function guardedWal(wal: Wal, observe: Observer): Wal {
-  const { failed, worked } = reporter(observe, 'wal');
+  const { tryGet } = reporter(observe, 'wal');
   let stats = noWalStats;
   return {
     durable: wal.durable,
@@ -78,14 +93,10 @@ export function guardedWal(wal: Wal, observe: Observer): Wal {
     write: async (batch) => wal.write(batch),
     read: async (range) => wal.read(range),
     stats() {
-      try {
-        stats = wal.stats();
-        worked('stats');
-      } catch (error) {
-        failed('stats', error);
-      }
+      stats = tryGet('stats', () => wal.stats()) ?? stats;
       return stats;
     },
+    space: () => tryGet('space', () => wal.space?.()),
     close: async () => wal.close(),
   };
 }

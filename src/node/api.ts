@@ -20,6 +20,7 @@ import type {
   WaitOptions,
   WriteOptions,
 } from './call-types.ts';
+import type { DiagnosisMethods } from './diagnosis/api.ts';
 import type { FeedMethods, KeyMove } from './feed/api.ts';
 import type { TicketMethods } from './ledger/api.ts';
 import type { PartitionMethods } from './map/api.ts';
@@ -234,6 +235,7 @@ export interface KommanderNode
     PartitionMethods,
     BalanceMethods,
     UpgradeMethods,
+    DiagnosisMethods,
     TicketMethods {
   readonly nodeId: NodeId;
 

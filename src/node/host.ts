@@ -22,6 +22,7 @@ import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import { type ReplicaId, Role } from '../raft/types.ts';
 import type { Backups } from './backup/state.ts';
 import type { BalanceWork } from './balance/state.ts';
+import type { History } from './diagnosis/state.ts';
 import type { EventHub } from './events.ts';
 import type { Genesis } from './formation/genesis-record.ts';
 import type { LedgerWork } from './ledger/state.ts';
@@ -89,6 +90,7 @@ export interface Host {
   map: PartitionMap;
   readonly mapWork: MapWork;
   readonly balance: BalanceWork;
+  readonly history: History;
   readonly peerCalls: PeerCalls;
   readonly ledgerWork: LedgerWork;
   readonly releases: Releases;

@@ -29,6 +29,7 @@ import { backUp } from './backup/backup.ts';
 import { badArgument } from './bad-argument.ts';
 import { balanceMethods } from './balance/balancer.ts';
 import { closeHost } from './closing.ts';
+import { diagnosisMethods } from './diagnosis/methods.ts';
 import { feedOf } from './feed/feed.ts';
 import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
 import { writeOnce } from './ledger/sessions.ts';
@@ -82,6 +83,7 @@ export function nodeOf(host: Host): KommanderNode {
     nodeId: host.settings.nodeId,
     ...partitionMethods(host),
     ...balanceMethods(host),
+    ...diagnosisMethods(host),
     ...ticketMethods(host),
     replicate: ((
       partitionId: PartitionId,

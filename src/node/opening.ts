@@ -15,6 +15,7 @@ import type { KommanderNode, NodeListeners } from './api.ts';
 import { newBackups } from './backup/state.ts';
 import { newBalanceWork } from './balance/state.ts';
 import { nodeCalls } from './calls.ts';
+import { newHistory } from './diagnosis/state.ts';
 import { type EventHub, eventHub } from './events.ts';
 import { failNode, refuseNode, stopPartition } from './failure.ts';
 import { type FirstState, firstStateOf, storedPartitions } from './formation/first-state.ts';
@@ -225,6 +226,7 @@ async function buildHost(
     map,
     mapWork: newMapWork(),
     balance: newBalanceWork(),
+    history: newHistory(settings.clock.monotonicMs()),
     peerCalls: new Map(),
     ledgerWork: newLedgerWork(),
     releases,

@@ -2,6 +2,7 @@
 // of the files that are imported here, and describe it in docs/reference/http-api.md.
 
 import type { RouteTable } from '../transport/http/router.ts';
+import { clusterRoute, explainRoute } from './explain/routes.ts';
 import { deleteValue, getValue, listKeys, putValue } from './http-key-routes.ts';
 import { getLog } from './http-log.ts';
 import {
@@ -37,6 +38,8 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'GET /v1/watch': { answer: watchKeys },
   'POST /v1/watch': { answer: watchKeys },
   'GET /v1/status': { answer: getStatus, isForOperators },
+  'GET /v1/explain': explainRoute,
+  'GET /v1/cluster': clusterRoute,
   'POST /v1/partitions/{p}/transfer': { answer: transferLeadership, isForOperators },
   'POST /v1/partitions/{p}/members': { answer: changeMembers, isForOperators },
   'GET /v1/partitions/{p}/log': { answer: getLog, isForOperators },

@@ -165,6 +165,14 @@ class OpenableTransport implements NetworkTransport {
     return await this.#questions.ask(endpoint, question);
   }
 
+  failureOf(nodeId: NodeId): string | undefined {
+    return this.#peers.get(nodeId)?.failure;
+  }
+
+  certificate(): { file: string; endsAtMs: number } | undefined {
+    return this.#node?.security.tls?.expiry();
+  }
+
   stats(): TransportStats {
     return { ...this.#counters };
   }
@@ -205,6 +213,8 @@ interface Peer {
   isReachable: boolean | undefined;
   /** Why the peer was unreachable, as logged since it was last reachable. At most `reasonsMax`. */
   readonly toldReasons: Set<string>;
+  /** The last of these reasons, logged or not. */
+  failure: string | undefined;
 }
 
 /** Reasons logged per peer until it is reachable again: there is an attempt every second. */
@@ -249,6 +259,7 @@ function openPeer(
       openLink,
       onChange: ({ isReady, reason }) => {
         if (reason !== undefined) reportUnreachable(node, peer, { lane, reason });
+        peer.failure = reason;
         closeUnknownLane(peer);
         tellReachable(node, peer, isReady);
       },
@@ -262,6 +273,7 @@ function openPeer(
     openSnapshot: () => openLane(Lane.snapshot),
     isReachable: undefined,
     toldReasons: new Set(),
+    failure: undefined,
   };
   return peer;
 }

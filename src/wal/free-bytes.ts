@@ -2,6 +2,9 @@
 // the preferred size of a write. Both are usually equal, but on virtiofs, which containers on a desktop use, `bsize` is
 // 256 times as large.
 
+import { statfsSync } from 'node:fs';
+import type { DiskSpace } from '../ports/wal.ts';
+
 export interface DiskFigures {
   /** Type of the file system, as numbered by Linux. */
   readonly type: number;
@@ -21,4 +24,12 @@ const usualBlockBytes = 4_096;
 export function freeBytesOf({ type, bsize, frsize, bavail }: DiskFigures): number {
   const isUnsure = frsize === undefined && type === fuseType;
   return bavail * (isUnsure ? Math.min(bsize, usualBlockBytes) : (frsize ?? bsize));
+}
+
+/** The disk of a directory. Network file systems may claim exabytes, more than a safe integer holds. */
+export function diskSpaceAt(path: string): DiskSpace {
+  const figures: DiskFigures & { readonly blocks: number } = statfsSync(path);
+  const bytesOf = (bavail: number): number =>
+    Math.min(freeBytesOf({ ...figures, bavail }), Number.MAX_SAFE_INTEGER);
+  return { freeBytes: bytesOf(figures.bavail), totalBytes: bytesOf(figures.blocks) };
 }

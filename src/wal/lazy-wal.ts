@@ -36,6 +36,7 @@ export function lazyWal(path: string, choose: () => Promise<Wal>): Wal {
     write: async (batch) => current().write(batch),
     read: async (range) => current().read(range),
     stats: () => chosen?.stats() ?? noWalStats,
+    space: () => chosen?.space?.(),
     async close() {
       await Promise.allSettled([choosing]);
       await chosen?.close();

@@ -5,6 +5,7 @@ import { assert, must } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import {
+  type DiskSpace,
   noWalStats,
   type PartitionId,
   type ReadRange,
@@ -17,6 +18,7 @@ import {
 } from '../ports/wal.ts';
 import type { Entry } from '../raft/types.ts';
 import { isOutOfSpace } from './files.ts';
+import { diskSpaceAt } from './free-bytes.ts';
 import { removalCheck } from './removed-store.ts';
 import { afterBatch } from './stored-partition.ts';
 
@@ -187,7 +189,10 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     }
   }
 
-  return { durable: true, snapshots, open, write, read, stats: () => stats, close };
+  const space = (): DiskSpace | undefined =>
+    engine.isOnDisk && store !== undefined ? diskSpaceAt(path) : undefined;
+
+  return { durable: true, snapshots, open, write, read, stats: () => stats, space, close };
 }
 
 function failedToOpen(path: string, cause: unknown): KommanderError {

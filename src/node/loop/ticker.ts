@@ -6,6 +6,7 @@ import type { Timer } from '../../ports/clock.ts';
 import { stepDown, successors, transferLeadership } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
 import { tickBalance } from '../balance/balancer.ts';
+import { tickHistory } from '../diagnosis/history.ts';
 import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
 import { tickLedgers } from '../ledger/expiry.ts';
@@ -100,6 +101,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
     if (host.tickCount % lazyFlushTicks === 0) void flushLazyHardStates(host);
   }
   sweepPartitions(host);
+  tickHistory(host, latenessMs);
 }
 
 /**

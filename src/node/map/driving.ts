@@ -8,6 +8,7 @@ import type { MemberRole } from '../../cluster/member-plan.ts';
 import { changeAt, type RangeChange } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { noteChangeProblem } from '../diagnosis/history.ts';
 import { type Host, isLeading, nowMs, partitionOf } from '../host.ts';
 import {
   askLeader,
@@ -55,6 +56,7 @@ async function drive(host: Host, version: number): Promise<void> {
       if (phase === 'settling') host.observe({ level: 'info', name: 'range-moved', fields });
       if (outcome === 'cancel') host.observe({ level: 'warn', name: 'merge-cancelled', fields });
     } catch (error) {
+      if (failures >= silentAttemptsMax) noteChangeProblem(host, version, error);
       if (failures === silentAttemptsMax) {
         const level = isKommanderError(error) ? 'warn' : 'error';
         host.observe({ level, name: 'range-change-waits', fields: { ...fields, phase, error } });

@@ -5,6 +5,7 @@ import { type ErrorCode, isKommanderError, KommanderError } from '../../base/err
 import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
 import { backupTopics } from '../backup/remote-copies.ts';
 import { balanceTopics } from '../balance/balancer.ts';
+import { diagnosisTopics } from '../diagnosis/topics.ts';
 import { pageTopic } from '../feed/serving.ts';
 import type { Host } from '../host.ts';
 import { ledgerTopic } from '../ledger/asking.ts';
@@ -28,6 +29,7 @@ const topics: readonly Topic<unknown, unknown>[] = [
   ...[promiseTopic, leaseIndexTopic, timedQueryTopic],
   upgradeTopic,
   ...balanceTopics,
+  ...diagnosisTopics,
   ...backupTopics,
 ];
 

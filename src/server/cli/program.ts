@@ -3,6 +3,7 @@
 
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../../base/release.ts';
+import { addExplainCommand } from '../explain/command.ts';
 import { addUpgradeCommand } from '../upgrade/command.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { addBalanceCommands } from './balance-commands.ts';
@@ -34,6 +35,7 @@ export function buildProgram(entryFile: string): Command {
 
   program.commandsGroup('Inspect:');
   addStatusCommand(program);
+  addExplainCommand(program);
   addReplayCommand(program);
 
   program.commandsGroup('Manage the cluster:');

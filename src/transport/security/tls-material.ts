@@ -153,6 +153,13 @@ export class TlsMaterial {
     return ownerNames(certificate, this.#pinned);
   }
 
+  /** When the certificate in use ends; undefined with pinned keys, where that does not count. */
+  expiry(): { file: string; endsAtMs: number } | undefined {
+    if (this.#pinned !== undefined) return undefined;
+    const endsAtMs = this.#contents.certificate.validToDate.getTime();
+    return { file: this.#files.certificateFile, endsAtMs };
+  }
+
   /** Calls `listener` when other certificates are in use; servers then need `serverOptions` again. */
   onChange(listener: () => void): void {
     this.#listeners.add(listener);

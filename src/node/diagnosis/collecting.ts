@@ -1,0 +1,112 @@
+// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held up; a peer that misses
+// one call is asked no more.
+
+import { isKommanderError } from '../../base/errors.ts';
+import { partitionIdsOf } from '../../cluster/partition-map.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { peerHas, peerLacks } from '../features.ts';
+import { type Host, nowMs } from '../host.ts';
+import { callPeer, type PeerCall, takesCalls } from '../peer-calls/calling.ts';
+import type { NodeReport, ReplicaReport } from './api.ts';
+import type { Absence, Facts } from './facts.ts';
+import { hasContact } from './history.ts';
+import { nodeReport } from './node-report.ts';
+import {
+  clockTopic,
+  nodeTopic,
+  pagePartitionsMax,
+  replicaReports,
+  replicasTopic,
+} from './topics.ts';
+
+const callTimeoutMs = 1_000;
+
+/** @param partitionId undefined: all partitions */
+export async function collectFacts(host: Host, partitionId?: PartitionId): Promise<Facts> {
+  const peers = [...host.replicaIds.keys()].filter((peer) => peer !== host.settings.nodeId);
+  const reports = new Map<NodeId, NodeReport>();
+  const askReport = async (peer: NodeId): Promise<void> => {
+    const report = await tryAsk(host, peer, { topic: nodeTopic, request: undefined });
+    if (report !== undefined) reports.set(peer, report);
+  };
+  await Promise.all([compareClocks(host), ...peers.map(askReport)]);
+  const ids = partitionId === undefined ? partitionIdsOf(host.map) : [partitionId];
+  const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
+  const add = (replicas: readonly ReplicaReport[]): void => {
+    for (const replica of replicas) partitions.get(replica.partitionId)?.push(replica);
+  };
+  for (let at = 0; at < ids.length; at += pagePartitionsMax) {
+    const partitionIds = ids.slice(at, at + pagePartitionsMax);
+    const reporters = partitionId === undefined ? [host.settings.nodeId, ...reports.keys()] : [];
+    const askPage = async (peer: NodeId): Promise<void> => {
+      const request = { partitionIds, leaders: reporters.filter((other) => other !== peer) };
+      const replicas = await tryAsk(host, peer, { topic: replicasTopic, request });
+      if (replicas === undefined) reports.delete(peer);
+      else add(replicas);
+    };
+    add(replicaReports(host, { partitionIds, leaders: [] }));
+    const turn = new Promise<void>((resolve) => host.settings.clock.defer(resolve));
+    await Promise.all([turn, ...[...reports.keys()].map(askPage)]);
+  }
+  const own = nodeReport(host);
+  const absent = peers.filter((peer) => !reports.has(peer));
+  return {
+    own,
+    reports: [own, ...peers.flatMap((peer) => reports.get(peer) ?? [])],
+    absences: new Map(absent.map((peer) => [peer, obstacle(host, peer) ?? 'no-answer'])),
+    partitions,
+  };
+}
+
+/** The facts of this node alone, with only those replicas that are remarkable. */
+export function ownFacts(host: Host): Facts {
+  const own = nodeReport(host);
+  const leaders = [...host.replicaIds.keys()];
+  const replicas = replicaReports(host, { partitionIds: partitionIdsOf(host.map), leaders });
+  const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));
+  return { own, reports: [own], absences: new Map(), partitions };
+}
+
+/**
+ * Asks the peers for their time, each once at a time. The timestamps of frames would not do: hybrid clocks follow the fastest
+ * one, and stay ahead after it was corrected.
+ */
+export async function compareClocks(host: Host): Promise<void> {
+  const askings = [...host.history.peers].map(([peer, known]) => {
+    const askedAtMs = nowMs(host);
+    known.asking ??= tryAsk(host, peer, { topic: clockTopic, request: undefined }).then(
+      (wallMs) => {
+        const errorMs = Math.ceil((nowMs(host) - askedAtMs) / 2);
+        known.clock =
+          wallMs === undefined ? undefined : { originMs: wallMs - askedAtMs - errorMs, errorMs };
+        known.asking = undefined;
+      },
+    );
+    return known.asking;
+  });
+  await Promise.all(askings);
+}
+
+function obstacle(host: Host, peer: NodeId): Absence | undefined {
+  const isHeard = host.state === 'running' && hasContact(host, peer);
+  if (isHeard && peerLacks(host, peer, 'reports')) return 'earlier-release';
+  return isHeard && peerHas(host, peer, 'reports') && takesCalls(host, peer)
+    ? undefined
+    : 'not-connected';
+}
+
+async function tryAsk<Request, Response>(
+  host: Host,
+  peer: NodeId,
+  call: Omit<PeerCall<Request, Response>, 'limits'>,
+): Promise<Response | undefined> {
+  if (obstacle(host, peer) !== undefined) return undefined;
+  const limits = { deadlineMs: nowMs(host) + callTimeoutMs, signal: undefined };
+  try {
+    return await callPeer(host, peer, { ...call, limits });
+  } catch (error) {
+    if (isKommanderError(error)) return undefined;
+    throw error;
+  }
+}

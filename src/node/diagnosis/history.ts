@@ -1,0 +1,111 @@
+// Keeps the history (`state.ts`) by looking at the node at every tick, so that the path of a write pays nothing for it.
+
+import { changeAt } from '../../cluster/partition-map.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { type LogIndex, Role } from '../../raft/types.ts';
+import { type Host, nowMs } from '../host.ts';
+import { hasReplica, type Partition } from '../partition.ts';
+import type { Awaited, Delay } from './state.ts';
+import { thresholds } from './thresholds.ts';
+
+const syncSamplesMax = 15;
+
+export function tickHistory(host: Host, latenessMs: number): void {
+  if (latenessMs >= electionMsOf(host))
+    host.history.blocked = { atMs: nowMs(host), forMs: latenessMs };
+  noteSyncs(host, latenessMs);
+  notePeers(host);
+  if (host.tickCount % host.settings.electionTicks !== 0 || host.state !== 'running') return;
+  noteDelays(host);
+  noteChanges(host);
+}
+
+/** Keeps the reason why a split or merge does not advance. */
+export function noteChangeProblem(host: Host, version: number, error: unknown): void {
+  const change = host.history.changes.get(version);
+  if (change !== undefined) change.problem = error instanceof Error ? error.message : String(error);
+}
+
+export function electionMsOf({ settings }: Host): number {
+  return settings.tickMs * settings.electionTicks;
+}
+
+/** Whether the two nodes hear each other. A connection outlives a cut network by seconds. */
+export function hasContact(host: Host, peer: NodeId): boolean {
+  const link = host.links.get(host.replicaIds.get(peer) ?? 0);
+  return host.reachable.has(peer) && link?.state !== 'down';
+}
+
+function noteSyncs(host: Host, latenessMs: number): void {
+  const { history, writer } = host;
+  const count = writer.syncCount - history.syncCount;
+  if (count === 0) return;
+  // A blocked event loop hears of a sync late, which is not the fault of the disk.
+  const meanMs = Math.max(0, writer.syncMs - history.syncMs - latenessMs) / count;
+  if (history.syncs.push({ atMs: nowMs(host), meanMs }) > syncSamplesMax) history.syncs.shift();
+  history.syncCount = writer.syncCount;
+  history.syncMs = writer.syncMs;
+}
+
+function notePeers(host: Host): void {
+  const { peers, removedAtMs } = host.history;
+  for (const peer of host.replicaIds.keys()) {
+    if (peer === host.settings.nodeId || peers.has(peer)) continue;
+    peers.set(peer, { silentTicks: 0, clock: undefined, asking: undefined });
+  }
+  for (const [peer, known] of peers) {
+    if (!host.replicaIds.has(peer)) {
+      peers.delete(peer);
+      removedAtMs.set(peer, nowMs(host));
+    } else if (hasContact(host, peer)) {
+      known.silentTicks = 0;
+    } else {
+      known.silentTicks += 1;
+      known.clock = undefined;
+    }
+  }
+  for (const [peer, atMs] of removedAtMs)
+    if (peers.has(peer) || nowMs(host) - atMs >= thresholds.removalMs) removedAtMs.delete(peer);
+}
+
+function noteDelays(host: Host): void {
+  const all = new Map<PartitionId, ReadonlyMap<Awaited, Delay>>();
+  for (const partition of [...host.watched, ...host.campaigners]) {
+    if (partition.stopped !== undefined || !hasReplica(partition)) continue;
+    const delays = delaysOf(host, partition);
+    if (delays !== undefined) all.set(partition.id, delays);
+  }
+  host.history.delays = all;
+}
+
+/** Distances would not do: under load, a healthy replica is always thousands of entries behind. */
+function delaysOf(host: Host, { id, raft, applying }: Partition): Map<Awaited, Delay> | undefined {
+  const before = host.history.delays.get(id);
+  let delays: Map<Awaited, Delay> | undefined;
+  const follow = (awaited: Awaited, index: LogIndex, targetIndex: LogIndex): void => {
+    if (index >= targetIndex) return;
+    const last = before?.get(awaited);
+    delays ??= new Map();
+    if (last !== undefined && index < last.targetIndex)
+      delays.set(awaited, { ...last, waitedMs: last.waitedMs + electionMsOf(host) });
+    else delays.set(awaited, { targetIndex, waitedMs: 0, formerMs: last?.waitedMs ?? 0 });
+  };
+  const { commitIndex, lastIndex } = raft.log;
+  if (raft.leader === undefined) follow('leader', 0, Number.POSITIVE_INFINITY);
+  if (!applying.isRestoring) follow('apply', applying.lastApplied, commitIndex);
+  if (raft.role !== Role.leader) return delays;
+  follow('commit', commitIndex, lastIndex);
+  for (const [replicaId, { matchIndex }] of raft.progress)
+    if (host.links.get(replicaId)?.state !== 'down') follow(replicaId, matchIndex, commitIndex);
+  return delays;
+}
+
+function noteChanges(host: Host): void {
+  const { changes } = host.history;
+  for (const [version, { phase }] of changes)
+    if (changeAt(host.map, version)?.phase !== phase) changes.delete(version);
+  for (const { version, phase } of host.map.changes)
+    if (!changes.has(version))
+      changes.set(version, { phase, sinceMs: nowMs(host), problem: undefined });
+}

@@ -1,0 +1,116 @@
+// `explain`, `overview` and `report` of a node.
+
+import { KommanderError } from '../../base/errors.ts';
+import { partitionOfKey } from '../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { checkedKey, checkOpen } from '../arguments.ts';
+import { badArgument } from '../bad-argument.ts';
+import { clusterIdOf } from '../formation/genesis-record.ts';
+import { type Host, partitionOf } from '../host.ts';
+import { shownMember } from '../status.ts';
+import { explainPartition } from './answers.ts';
+import type {
+  DiagnosisMethods,
+  ExplainOptions,
+  NodeOverview,
+  PartitionOverview,
+  ReplicaReport,
+} from './api.ts';
+import { collectFacts, compareClocks, ownFacts } from './collecting.ts';
+import { bestReplica, type Facts, leaderAmong } from './facts.ts';
+import { findingsAbout, findingsOf } from './rules.ts';
+
+export function diagnosisMethods(host: Host): DiagnosisMethods {
+  const { nodeId } = host.settings;
+  let collecting: Promise<Facts> | undefined;
+  /** Those who ask about the whole cluster at the same time share the work. */
+  const collect = (partitionId?: PartitionId): Promise<Facts> => {
+    if (host.failure === undefined) checkOpen(host);
+    if (partitionId !== undefined) return collectFacts(host, partitionId);
+    collecting ??= collectFacts(host).finally(() => {
+      collecting = undefined;
+    });
+    return collecting;
+  };
+  return {
+    async explain(options = {}) {
+      const partitionId = askedPartition(host, options);
+      const facts = await collect(partitionId);
+      const reportedBy = facts.reports.map((report) => report.nodeId).sort();
+      if (partitionId === undefined) return { nodeId, reportedBy, findings: findingsOf(facts) };
+      const findings = findingsAbout(facts, partitionId);
+      return { nodeId, reportedBy, findings, partition: explainPartition(facts, partitionId) };
+    },
+    async overview() {
+      const facts = await collect();
+      return {
+        nodeId,
+        clusterId: clusterIdOf(host.genesis),
+        findings: findingsOf(facts),
+        nodes: nodeRows(host, facts),
+        partitions: [...facts.partitions].map(([id, replicas]) => partitionRow(id, replicas)),
+      };
+    },
+    report: () => ownReport(host),
+  };
+}
+
+export function ownReport(host: Host): ReturnType<DiagnosisMethods['report']> {
+  void compareClocks(host);
+  const facts = ownFacts(host);
+  return { ...facts.own, findings: findingsOf(facts) };
+}
+
+function askedPartition(host: Host, options: ExplainOptions): PartitionId | undefined {
+  if (typeof options !== 'object' || options === null) throw badArgument('options', options);
+  const { partitionId, key } = options;
+  if (key === undefined)
+    return partitionId === undefined ? undefined : partitionOf(host, partitionId).id;
+  if (partitionId === undefined)
+    return partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting);
+  throw new KommanderError('name a partition or a key, not both', {
+    code: 'INVALID_ARGUMENT',
+    details: { argument: 'key' },
+  });
+}
+
+function nodeRows(host: Host, { own, reports, absences }: Facts): NodeOverview[] {
+  return host.roster.members.map(shownMember).map(({ nodeId, endpoint, phase }) => {
+    const connection = own.connections.find(({ peer }) => peer === nodeId);
+    const report = reports.find((each) => each.nodeId === nodeId);
+    return {
+      nodeId,
+      endpoint: nodeId === own.nodeId ? host.endpoint : (connection?.endpoint ?? endpoint),
+      zone: host.map.sites.find((site) => site.nodeId === nodeId)?.zone,
+      phase,
+      report,
+      absence: report === undefined ? (absences.get(nodeId) ?? 'not-connected') : undefined,
+      silentMs: connection?.silentMs ?? 0,
+    };
+  });
+}
+
+function partitionRow(
+  partitionId: PartitionId,
+  replicas: readonly ReplicaReport[],
+): PartitionOverview {
+  const best: Partial<ReplicaReport> = bestReplica(replicas) ?? {};
+  const { term = 0, voters = [], learners = [], commitIndex = 0, behind = [], log } = best;
+  const [last] = behind
+    .filter(({ matchIndex }) => matchIndex < commitIndex)
+    .sort((a, b) => a.matchIndex - b.matchIndex);
+  return {
+    partitionId,
+    leader: leaderAmong(replicas),
+    term,
+    voters,
+    learners,
+    commitIndex,
+    isAsleep: best.isAsleep ?? false,
+    lagEntries: last === undefined ? 0 : commitIndex - last.matchIndex,
+    laggingNode: last?.nodeId,
+    logEntries: log?.entries ?? 0,
+    bytesSinceCheckpoint: log?.bytesSinceCheckpoint ?? 0,
+    keptBy: log?.keptBy,
+  };
+}

@@ -1,0 +1,42 @@
+// GET /v1/explain and GET /v1/cluster. They answer with 200 whatever they find, also before the server has a node.
+
+import type { ClusterOverview, ExplainOptions, Explanation } from '../../index.ts';
+import { jsonAnswer } from '../../transport/http/answers.ts';
+import { parseInteger, parseQuery } from '../../transport/http/request-target.ts';
+import type { RouteContext } from '../../transport/http/route-server.ts';
+import type { HttpRoute } from '../http-service.ts';
+import { startingFindings } from './starting.ts';
+
+export const explainRoute: HttpRoute = {
+  isForOperators: true,
+  answer: async ({ node }, context) => jsonAnswer(200, await node.explain(questionOf(context))),
+  answerStarting(start, context) {
+    questionOf(context);
+    const { nodeId } = start;
+    const findings = startingFindings(start);
+    return jsonAnswer(200, { nodeId, reportedBy: [nodeId], findings } satisfies Explanation);
+  },
+};
+
+export const clusterRoute: HttpRoute = {
+  isForOperators: true,
+  async answer({ node }, { query }) {
+    parseQuery(query, []);
+    return jsonAnswer(200, await node.overview());
+  },
+  answerStarting: (start) =>
+    jsonAnswer(200, {
+      nodeId: start.nodeId,
+      clusterId: undefined,
+      findings: startingFindings(start),
+      nodes: [],
+      partitions: [],
+    } satisfies ClusterOverview),
+};
+
+/** @throws INVALID_ARGUMENT */
+function questionOf({ query }: RouteContext): ExplainOptions {
+  const { partition, key } = parseQuery(query, ['partition', 'key']);
+  const range = { min: 0, max: Number.MAX_SAFE_INTEGER };
+  return { partitionId: parseInteger('partition', partition, range), key };
+}
