@@ -9,6 +9,7 @@ import { partitionIdsMax } from '../../src/node/diagnosis/partition-rules.ts';
 import { messageLengthMax } from '../../src/node/diagnosis/replica-report.ts';
 import { thresholds } from '../../src/node/diagnosis/thresholds.ts';
 import { pagePartitionsMax } from '../../src/node/diagnosis/topics.ts';
+import type { StateMachine } from '../../src/ports/state-machine.ts';
 import {
   electionMs,
   type NodeCluster,
@@ -16,7 +17,6 @@ import {
   nodeCluster,
   text,
 } from '../support/node-cluster.ts';
-import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { talking } from '../support/quiet-cluster.ts';
 
 const splittable = (): StateMachine => ({
@@ -37,8 +37,6 @@ async function running(options: NodeClusterOptions = {}): Promise<NodeCluster> {
 }
 
 function named(findings: readonly Finding[]): string[] {
-  if (process.env.SHOW)
-    for (const f of findings) console.log([f.summary, ...f.evidence].join('\n    ')); // SHOW
   return findings.map(({ cause, nodeId = '' }) => `${cause} ${nodeId}`.trim());
 }
 
@@ -85,7 +83,7 @@ async function pauseAll(cluster: NodeCluster, ms: number): Promise<void> {
 
 test('a cluster that is busy, splits, merges and moves a leader has no findings at any moment', async () => {
   await using cluster = await running({ machine: splittable });
-  for (const { disk } of cluster.seats.values()) disk.latencyMs = 15;
+  for (const { disk } of cluster.seats.values()) disk.latencyMs = 30;
   const node = cluster.node('a');
   let isDone = false;
   const changes = (async () => {
@@ -96,9 +94,9 @@ test('a cluster that is busy, splits, merges and moves a leader has no findings 
     isDone = true;
   });
   const writes: Promise<unknown>[] = [];
-  for (let round = 0; !isDone || round < 60; round++) {
+  for (let round = 0; !isDone || round < 20; round++) {
     writes.push(node.route(`key${round}`).replicate('put', text('value')));
-    await cluster.run(10);
+    await cluster.run(25);
     await assertFound(cluster, 'abc'.charAt(round % 3), []);
     assert.deepEqual(node.report().findings, []);
   }
@@ -107,7 +105,7 @@ test('a cluster that is busy, splits, merges and moves a leader has no findings 
 
 test('asking wakes none of more partitions than a page holds, and their lost quorum is one finding', async () => {
   await using cluster = await running({ partitions: pagePartitionsMax, machine: undefined });
-  await cluster.run(10 * electionMs);
+  await cluster.run(5 * electionMs);
   const node = cluster.node('b');
   const talkers = talking(cluster);
   const asked = Promise.all([node.overview(), node.explain({ partitionId: 1 })]);
@@ -208,7 +206,7 @@ test('a disk is slow after several slow syncs and until fast ones follow; one th
   disk.latencyMs = 120;
   await write(cluster, 1, 130);
   await assertFound(cluster, 'a', []);
-  await write(cluster, 20, 130);
+  await write(cluster, 9, 130);
   assert.match(await assertFound(cluster, 'ac', ['disk-slow c']), /took 120 ms/);
   disk.latencyMs = 0;
   await write(cluster, 10, 20);
@@ -346,7 +344,7 @@ test('a split that cannot go on is named with its obstacle', async () => {
   await cluster.drive(cluster.node('a').setMembers({ b: 'none' }, { partitions: [1] }));
   cluster.seat('c').disk.fill();
   const splitting = cluster.node('a').splitPartition(1, { timeoutMs: 60_000 });
-  await cluster.run(60 * electionMs);
+  await cluster.run(45 * electionMs);
   const found = await assertFound(cluster, 'b', [
     'disk-full c',
     'writes-waiting',

@@ -60,6 +60,8 @@ export function contactFindings(facts: Facts): Finding[] {
     const { cause } = about.reduce((one, other) => (rank(other) < rank(one) ? other : one));
     const isSilence = cause === 'node-down' || cause === 'node-unreachable';
     if (isSilence && isHeard(facts, peer)) cuts.push(...about.filter(({ isLasting }) => isLasting));
+    else if (!isSilence && isMutual(cause))
+      findings.push(refusalFinding(facts.own, { peer, cause }, about));
     else findings.push(peerFinding(peer, cause, about));
   }
   return cuts.length === 0 ? findings : [...findings, cutFinding(cuts)];
@@ -162,18 +164,26 @@ function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Compla
         summary: `node ${nodeId} is down: its address refuses connections`,
         nextStep: `Look at the end of its log, and start it with its data directory. ${ifGone}`,
       };
-    case 'node-unreachable':
+    default:
       return {
         ...finding,
         summary: `node ${nodeId} does not answer: the network is cut, or the node is frozen or gone`,
         nextStep: `Check its machine, network and firewall, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
       };
-    default: {
-      const { text, nextStep } = mutual[cause];
-      const others = listed(about.flatMap((each) => (each.cause === cause ? each.from : [])));
-      return { ...finding, summary: `node ${nodeId} ${text} ${others}`, nextStep };
-    }
   }
+}
+
+function refusalFinding(
+  own: NodeReport,
+  { peer, cause }: { readonly peer: NodeId; readonly cause: keyof typeof mutual },
+  about: readonly Complaint[],
+): Finding {
+  const { text, nextStep } = mutual[cause];
+  const others = listed(about.flatMap((each) => (each.cause === cause ? each.from : [])));
+  const summary = `node ${peer} ${text} ${others}`;
+  // Without a third node, it is the word of one against that of the other.
+  const blame = own.connections.some(({ silentMs }) => silentMs === 0) ? { nodeId: peer } : {};
+  return { cause, severity: 'critical', ...blame, summary, evidence: evidenceOf(about), nextStep };
 }
 
 function cutFinding(cuts: readonly Complaint[]): Finding {

@@ -21,6 +21,12 @@ export function tickHistory(host: Host, latenessMs: number): void {
   noteChanges(host);
 }
 
+/** A replica may fall asleep while its state machine still works. */
+export function noteUnwatched({ history }: Host, { id, applying, raft }: Partition): void {
+  if (applying.lastApplied < raft.log.commitIndex && !history.delays.has(id))
+    history.delays.set(id, new Map());
+}
+
 /** Keeps the reason why a split or merge does not advance. */
 export function noteChangeProblem(host: Host, version: number, error: unknown): void {
   const change = host.history.changes.get(version);
@@ -71,7 +77,8 @@ function notePeers(host: Host): void {
 
 function noteDelays(host: Host): void {
   const all = new Map<PartitionId, ReadonlyMap<Awaited, Delay>>();
-  for (const partition of [...host.watched, ...host.campaigners]) {
+  const delayed = [...host.history.delays.keys()].flatMap((id) => host.partitions.get(id) ?? []);
+  for (const partition of new Set([...host.watched, ...host.campaigners, ...delayed])) {
     if (partition.stopped !== undefined || !hasReplica(partition)) continue;
     const delays = delaysOf(host, partition);
     if (delays !== undefined) all.set(partition.id, delays);

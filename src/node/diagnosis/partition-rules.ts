@@ -67,8 +67,8 @@ function findingOf(symptoms: readonly Symptom[]): Finding | [] {
   return {
     ...shared,
     summary: `${first.summary} ${ids.length === 1 ? `partition ${partitionId}` : `partitions ${listed(ids)}`}`,
-    evidence: [...examples].map(([line, [example]]) =>
-      ids.length === 1 ? line : `partition ${example?.partitionId}: ${line}`,
+    evidence: [...examples].map(([line, alike]) =>
+      ids.length === 1 ? line : `in ${listed(alike.map((each) => each.partitionId))}: ${line}`,
     ),
     partitionIds: ids.slice(0, partitionIdsMax),
     partitionCount: ids.length,

@@ -41,7 +41,7 @@ export interface History {
   /** The mean time of a sync in each of the last ticks that had one. */
   readonly syncs: { readonly atMs: number; readonly meanMs: number }[];
   blocked: { readonly atMs: number; readonly forMs: number } | undefined;
-  delays: ReadonlyMap<PartitionId, ReadonlyMap<Awaited, Delay>>;
+  delays: Map<PartitionId, ReadonlyMap<Awaited, Delay>>;
   /** The splits and merges under way, by their versions. */
   readonly changes: Map<number, ChangeHistory>;
 }

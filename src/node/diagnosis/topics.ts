@@ -23,7 +23,7 @@ import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
 
 /** Partitions in one call: a few milliseconds of work. */
-export const pagePartitionsMax = 512;
+export const pagePartitionsMax = 256;
 const listMax = 65_536;
 
 export interface ReplicasRequest {

@@ -3,6 +3,7 @@
 
 import { hasReady, isCampaignDue, shrink, tick } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
+import { noteUnwatched } from '../diagnosis/history.ts';
 import { type Host, hearsLeader, isCrowded, nowMs } from '../host.ts';
 import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
@@ -48,6 +49,7 @@ export function sweepPartitions(host: Host): void {
     } else if (!needsTimer(host, partition)) {
       partition.quiet.isWatched = false;
       host.watched.delete(partition);
+      noteUnwatched(host, partition);
       if (isCrowded(host) && partition.stopped === undefined) shrink(partition.raft);
     }
   }
