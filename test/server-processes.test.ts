@@ -86,6 +86,7 @@ test('a lone process', async (t) => {
       for (const signal of ['SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGPIPE'] as const)
         node.child.kill(signal);
       await eventually('it says so', () => /"signal":"SIGUSR2"/.test(node.stderr));
+      await eventually('it reloads', () => /settings-reloaded/.test(node.stderr));
       assert.equal((await fetch(`${node.url}/readyz`)).status, 200);
       assert.doesNotMatch(node.stderr, /Debugger/);
       const ended = node.end('SIGQUIT');

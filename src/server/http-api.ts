@@ -51,6 +51,8 @@ export interface HttpApi {
   readonly endpoint: Endpoint;
   /** Begins to serve the node; until then everything but `/healthz` is answered with SERVER_STARTING. */
   attach(service: KeyValueService): void;
+  /** Reads other credentials of the same kinds, and returns the function that puts them to use. @throws INVALID_OPTION */
+  prepare(credentials: Pick<HttpApiOptions, 'tokens' | 'tls'>): Promise<() => void>;
   /**
    * Refuses new connections and requests from now on; resolves when pending requests are answered, or after `waitMs`.
    */
@@ -62,7 +64,7 @@ export interface HttpApi {
 interface ApiState {
   readonly server: Server;
   readonly limits: HttpLimits;
-  readonly guard: HttpGuard;
+  guard: HttpGuard;
   readonly start: ServerStart | undefined;
   service: KeyValueService | undefined;
   isClosing: boolean;
@@ -96,14 +98,16 @@ async function openApi(
 ): Promise<HttpApi> {
   const { observer, clock, start, origins } = options;
   const limits = { ...defaultHttpLimits, ...options.limits };
-  const certificateProblem =
-    options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
+  function newGuard(tokens: TokenSource | undefined): HttpGuard {
+    const certificateProblem =
+      options.tls?.mode === 'mtls' && tls ? certificateCheck(tls) : undefined;
+    return new HttpGuard({ ...options, tokens, certificateProblem });
+  }
   const server = newServer(limits, tls);
-  const guard = new HttpGuard({ ...options, certificateProblem });
   const state: ApiState = {
     server,
     limits,
-    guard,
+    guard: newGuard(options.tokens),
     start,
     service: undefined,
     isClosing: false,
@@ -114,7 +118,7 @@ async function openApi(
     clock,
     observer,
     failureEvent: 'http-request-failed',
-    authorize: (request) => authorize(guard, request as IncomingMessage),
+    authorize: (request) => authorize(state.guard, request as IncomingMessage),
     answer: (route, context) => answer(state, route, context),
     errorHeaders: (error) =>
       error.code === 'NOT_AUTHENTICATED' ? { 'www-authenticate': challengeOf(error) } : {},
@@ -125,7 +129,7 @@ async function openApi(
     void routes.take(request, response);
   });
   server.on('checkContinue', (request, response) => {
-    answerExpectation(guard, routes, request, response);
+    answerExpectation(state.guard, routes, request, response);
   });
   server.on('clientError', (error, socket) => {
     answerInvalidRequest(state, routes, error, socket as Socket);
@@ -144,12 +148,21 @@ async function openApi(
     attach(service) {
       state.service = service;
     },
+    async prepare(credentials) {
+      const guard = newGuard(credentials.tokens);
+      const useCertificates = credentials.tls && (await tls?.prepare(credentials.tls.files));
+      return () => {
+        useCertificates?.();
+        state.guard.close();
+        state.guard = guard;
+      };
+    },
     drain: (waitMs) => drain(state, routes, waitMs),
     async close() {
       await drain(state, routes, 0);
       for (const socket of sockets) socket.destroy();
       tls?.close();
-      guard.close();
+      state.guard.close();
     },
   };
 }

@@ -12,6 +12,8 @@ export interface KeyValueService {
   readonly node: KommanderNode;
   readonly machines: ReadonlyMap<PartitionId, KeyValueMachine>;
   readonly watches: Watches;
+  /** The partitions that have not caught up since the start. */
+  readonly behind?: ReadonlySet<PartitionId>;
   /** The node's log store. */
   readonly log: Pick<Wal, 'read'>;
   /** The node's option of this name. */

@@ -1,7 +1,7 @@
 // The routes that tell how a node is: its status, and the probes of supervisors and load balancers. They ask no other node.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { KommanderNode, NodeStatus, PartitionStatus, StatusOptions } from '../index.ts';
+import type { NodeStatus, PartitionStatus, StatusOptions } from '../index.ts';
 import { type Answer, jsonAnswer } from '../transport/http/answers.ts';
 import { parseInteger, parseQuery } from '../transport/http/request-target.ts';
 import type { RouteContext } from '../transport/http/route-server.ts';
@@ -65,10 +65,10 @@ export function getHealth(service: KeyValueService): Answer {
   return jsonAnswer(state === 'failed' ? 503 : 200, { status: state });
 }
 
-/** Ready: restored, a member with its replicas, and each of them knows its leader. */
-export async function getReadiness({ node }: KeyValueService): Promise<Answer> {
-  const { hasReplicas, reasons } = await replicaProblems(node);
-  const status = node.status({ limit: 0 });
+/** Ready: restored, a member with its replicas, and each of them knows its leader and has caught up since the start. */
+export async function getReadiness(service: KeyValueService): Promise<Answer> {
+  const { hasReplicas, reasons } = await replicaProblems(service);
+  const status = service.node.status({ limit: 0 });
   const { state } = status;
   const absence = state === 'running' ? absenceOf(status, hasReplicas) : undefined;
   if (absence !== undefined) return jsonAnswer(503, { ready: false, reasons: [absence] });
@@ -76,32 +76,31 @@ export async function getReadiness({ node }: KeyValueService): Promise<Answer> {
   return jsonAnswer(reasons.length === 0 ? 200 : 503, { ready: reasons.length === 0, reasons });
 }
 
-async function replicaProblems(
-  node: KommanderNode,
-): Promise<{ hasReplicas: boolean; reasons: string[] }> {
+async function replicaProblems({
+  node,
+  behind,
+}: KeyValueService): Promise<{ hasReplicas: boolean; reasons: string[] }> {
   const reasons: string[] = [];
   let hasReplicas = false;
   for (let fromPartition = 0; reasons.length < readinessReasonsMax; await nextTurn()) {
     const { partitions, nextPartition } = node.status({ fromPartition, limit: pagePartitions });
     hasReplicas ||= partitions.some((each) => each.hasReplica);
-    reasons.push(...partitions.flatMap((each) => problemOf(each) ?? []));
+    reasons.push(...partitions.flatMap((each) => problemOf(each, behind) ?? []));
     if (nextPartition === undefined) break;
     fromPartition = nextPartition;
   }
   return { hasReplicas, reasons: reasons.slice(0, readinessReasonsMax) };
 }
 
-function problemOf({
-  partitionId,
-  hasReplica,
-  leader,
-  stopped,
-}: PartitionStatus): string | undefined {
+function problemOf(
+  { partitionId, hasReplica, leader, stopped }: PartitionStatus,
+  behind: KeyValueService['behind'],
+): string | undefined {
   // The status has the reason; unlike this route, it needs authentication.
   if (stopped !== undefined) return `partition ${partitionId} has stopped`;
-  return hasReplica && leader === undefined
-    ? `partition ${partitionId} has no known leader`
-    : undefined;
+  if (!hasReplica) return undefined;
+  if (leader === undefined) return `partition ${partitionId} has no known leader`;
+  return behind?.has(partitionId) ? `partition ${partitionId} is catching up` : undefined;
 }
 
 /** Why a running node should get no clients, whatever leaders it knows. */

@@ -34,6 +34,16 @@ function logLines(program: string): readonly Record<string, unknown>[] {
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
+test('the level can be changed, and answers are written at once at every level but silent', () => {
+  const lines = logLines(`
+    for (const name of ['debug', 'error', 'silent']) {
+      log.setLevel(name);
+      observer({ level: 'debug', name, fields: {} });
+      log.answer({ level: 'warn', name: 'answer', fields: {} });
+    }`);
+  assert.equal(lines.map(({ msg }) => msg).join(), 'debug,answer,answer');
+});
+
 test('an error is logged with its message, code, details, stack and cause', () => {
   const [line] = logLines(`
     const cause = new Error('no space left', { cause: new TypeError('the disk') });

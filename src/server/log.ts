@@ -13,6 +13,9 @@ const standardError = 2;
 
 export interface Log {
   readonly observer: Observer;
+  /** For the answer to an operator's signal: it is written at once, and at every level but `silent`. */
+  readonly answer: Observer;
+  setLevel(level: LogLevel): void;
   /** Resolves when everything is written. It may never do so when the reader is stuck: the caller sets a time limit. */
   flush(): Promise<void>;
   /** Writes what can be written at once: for a process that must end now. */
@@ -46,6 +49,12 @@ export function openLog(options: {
   const observer = limitRepeats(({ level, name, fields }) => logger[level](fields, name));
   return {
     observer,
+    answer({ level, name, fields }) {
+      if (logger.level !== 'silent') logger.child({}, { level })[level](fields, name);
+    },
+    setLevel(level) {
+      logger.level = level;
+    },
     flush() {
       observer.flush();
       return writer.flush();

@@ -3,15 +3,22 @@
 
 import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
 import { KommanderError } from '../base/errors.ts';
+import { silentObserver } from '../ports/observer.ts';
 import type { Transport } from '../ports/transport.ts';
+import { systemClock } from '../time/system-clock.ts';
 import { grpcTransport } from '../transport/grpc.ts';
+import { securityOf } from '../transport/network-transport.ts';
 import { restTransport } from '../transport/rest.ts';
+import { openSecurity, prepareSecurity } from '../transport/security/security.ts';
 import {
   checkedSecurity,
   type SecurityOptions,
   type TlsFiles,
 } from '../transport/security/security-options.ts';
-import type { HttpApiOptions } from './http-api.ts';
+import { loadTlsContents } from '../transport/security/tls-contents.ts';
+import type { HttpApi, HttpApiOptions } from './http-api.ts';
+import { checkHttpListen } from './http-guard.ts';
+import { openTokens } from './http-tokens.ts';
 import { flagOf, variableOf } from './option-table.ts';
 import type { ServeOptionName, ServeOptions } from './serve-options.ts';
 import { parseWrittenObject, readWrittenText } from './written-file.ts';
@@ -69,6 +76,50 @@ export function httpSecurityOf(
   const files =
     mode === 'mtls' ? peerFiles(options, 'httpSecurity') : ownFiles(options, 'httpSecurity');
   return { insecure, tls: { mode, files }, ...(tokens ? { tokens } : {}) };
+}
+
+/**
+ * Checks the security options and their files as a start does, but opens no port.
+ *
+ * @throws INVALID_OPTION
+ */
+export async function checkSecurity(options: ServeOptions): Promise<void> {
+  const { nodeId, http, insecure } = options;
+  const context = { nodeId, clock: systemClock, observer: silentObserver };
+  (await openSecurity(nodeSecurityOf(options), context)).close();
+  const { tokens, tls } = httpSecurityOf(options);
+  checkHttpListen(http, { isGuarded: tokens !== undefined || tls?.mode === 'mtls', insecure });
+  if (tokens !== undefined) openTokens(tokens, context);
+  if (tls !== undefined) await loadTlsContents(tls.files, systemClock.wallMs());
+}
+
+/** Where a server is reached. */
+export interface ServerPorts {
+  readonly transport: Transport;
+  readonly api: HttpApi;
+}
+
+/**
+ * Reads the credentials of `options`, and returns the function that puts them to use at both ports.
+ *
+ * @throws INVALID_OPTION, SERVER_STARTING
+ */
+export async function prepareCredentials(
+  ports: ServerPorts | undefined,
+  options: ServeOptions,
+): Promise<() => void> {
+  const security = ports && securityOf(ports.transport);
+  if (ports === undefined || security === undefined) {
+    throw new KommanderError('the node has not opened its ports yet; reload again later', {
+      code: 'SERVER_STARTING',
+    });
+  }
+  const useForNodes = await prepareSecurity(security, nodeSecurityOf(options));
+  const useForClients = await ports.api.prepare(httpSecurityOf(options));
+  return () => {
+    useForNodes();
+    useForClients();
+  };
 }
 
 function checkUsed(options: ServeOptions): void {

@@ -12,14 +12,21 @@ import type { Wal } from '../ports/wal.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../wal/durable.ts';
 import { memoryWal } from '../wal/memory.ts';
+import { startCatchUp } from './catch-up.ts';
 import { type HttpApi, openHttpApi } from './http-api.ts';
 import type { KeyValueService, ServerStart } from './http-service.ts';
 import { type Log, openLog } from './log.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
+import { reloader } from './reload.ts';
 import { startResizing } from './resizing.ts';
 import { clusterOptionsOf, usualPartitionCount } from './serve-cluster.ts';
-import type { ServeOptions, WalName } from './serve-options.ts';
-import { httpSecurityOf, openTransport } from './serve-security.ts';
+import type { OptionSources, ServeOptions, WalName } from './serve-options.ts';
+import {
+  httpSecurityOf,
+  openTransport,
+  prepareCredentials,
+  type ServerPorts,
+} from './serve-security.ts';
 import { onEndSignals, onOtherSignals } from './signals.ts';
 import { watchedMachines } from './watch/machines.ts';
 import { Watches } from './watch/watches.ts';
@@ -47,6 +54,11 @@ export interface Server {
   close(): Promise<void>;
 }
 
+interface Start extends ServerStart {
+  /** Absent until the HTTP API listens. */
+  ports?: ServerPorts;
+}
+
 /**
  * Opens a node and its HTTP API. The API listens first, so that a node that restores its data or waits for its cluster passes
  * liveness probes.
@@ -57,7 +69,7 @@ export interface Server {
 export async function openServer(
   options: ServeOptions,
   observer: Observer,
-  start: ServerStart = newStart(options),
+  start: Start = newStart(options),
 ): Promise<Server> {
   const shares = connectionShares(openFilesMax());
   const transport = openTransport(options, { inboundSessionsMax: shares.node });
@@ -69,11 +81,16 @@ export async function openServer(
     limits: { connectionsMax: shares.http, keepAliveTimeoutMs: options.httpKeepAliveMs },
     ...httpSecurityOf(options),
   });
+  start.ports = { transport, api };
   try {
     const logger = notingWaits(observer, start);
     const { node, machines, log, removed } = await openService(options, transport, logger);
     const watches = new Watches(node, systemClock, options.watchesMax);
-    api.attach({ node, machines, watches, log: log.wal, sessionMs: options.sessionMs });
+    const { behind, ended } = startCatchUp(node, systemClock);
+    ended.catch((error) =>
+      observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
+    );
+    api.attach({ node, behind, machines, watches, log: log.wal, sessionMs: options.sessionMs });
     const closing = new AbortController();
     const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
     const limits = { ...options, partitionsMin };
@@ -90,7 +107,7 @@ export async function openServer(
   }
 }
 
-function newStart({ nodeId }: ServeOptions): ServerStart {
+export function newStart({ nodeId }: ServeOptions): Start {
   return { nodeId, waitReason: undefined, isRefused: false };
 }
 
@@ -147,19 +164,25 @@ function placementOptionsOf(options: ServeOptions): Partial<NodeOptions> {
 
 /**
  * Runs a server until SIGTERM, SIGINT or SIGQUIT, until its node is removed, or with `stopWithParent` until the end of standard
- * input. A second signal ends the process at once. Other signals, and output streams without a reader, have no effect.
+ * input. A second signal ends the process at once. SIGHUP reads `sources` again. Other signals, and output streams without a
+ * reader, have no effect.
  *
  * @returns the exit code
  */
-export async function runServe(options: ServeOptions): Promise<number> {
+export async function runServe(options: ServeOptions, sources: OptionSources): Promise<number> {
   const log = openLog({ level: options.logLevel, fields: { node: options.nodeId } });
   const stopped = waitForStop(options);
+  const start = newStart(options);
+  const reload = reloader(
+    { sources, log, prepare: (next) => prepareCredentials(start.ports, next) },
+    options,
+  );
   onOtherSignals((signal) => {
-    log.observer({ level: 'info', name: 'signal-ignored', fields: { signal } });
+    if (signal === 'SIGHUP') void reload();
+    else log.observer({ level: 'info', name: 'signal-ignored', fields: { signal } });
   });
   process.on('uncaughtException', (error, origin) => endBroken(log, error, origin));
   try {
-    const start = newStart(options);
     const opening = openServer(options, log.observer, start);
     const isReady = await Promise.race([opening.then(() => true), stopped.then(() => false)]);
     if (isReady) announce(options, await opening, log.observer);

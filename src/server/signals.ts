@@ -1,5 +1,5 @@
-// Signals of a long-running program. Some ask it to stop. Others have reasons that do not concern it (a terminal that closes,
-// `systemctl reload`, log rotation) but would end a Node.js program or open its debugger: they are ignored.
+// Signals of a long-running program. Some ask it to stop, and SIGHUP to reload its settings. Others are meant for other
+// programs, but would end a Node.js program or open its debugger: they are ignored.
 
 import type { Clock } from '../ports/clock.ts';
 
@@ -48,7 +48,7 @@ export function onEndSignals(
   };
 }
 
-/** Calls `listen` with every signal that is ignored. */
+/** Calls `listen` with every signal that does not ask for the end. */
 export function onOtherSignals(listen: (signal: string) => void): void {
   for (const signal of otherSignals) process.on(signal, listen);
 }

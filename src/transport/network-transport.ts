@@ -51,6 +51,12 @@ export function networkTransport(settings: NetworkSettings, openLink: OpenLink):
   return new OpenableTransport(settings, openLink);
 }
 
+/** The credentials of a transport that was made here; undefined until it is open. */
+export function securityOf(transport: Transport): Security | undefined {
+  assert(transport instanceof OpenableTransport, 'only a network transport has credentials');
+  return transport.security;
+}
+
 class OpenableTransport implements NetworkTransport {
   readonly frameBytesMax: number;
   readonly #settings: NetworkSettings;
@@ -68,6 +74,10 @@ class OpenableTransport implements NetworkTransport {
     this.#settings = settings;
     this.#openLink = openLink;
     this.frameBytesMax = settings.frameBytesMax;
+  }
+
+  get security(): Security | undefined {
+    return this.#node?.security;
   }
 
   async open(context: TransportContext): Promise<Endpoint> {

@@ -6,7 +6,7 @@ import { demoOptionTable, readDemoOptions } from '../demo/demo-options.ts';
 import { configOption, readServeOptions, serveOptionTable } from '../serve-options.ts';
 import { addCommand, addOptions } from './command.ts';
 import { exitCodes, reportFailure } from './failure.ts';
-import { isJson } from './output.ts';
+import { isJson, show } from './output.ts';
 
 export function addServeCommand(program: Command): void {
   const command = addCommand(program, {
@@ -14,7 +14,7 @@ export function addServeCommand(program: Command): void {
     summary: 'run one node with a key-value store behind HTTP',
     description:
       'Runs one node of a cluster with a replicated key-value store behind HTTP. On SIGTERM or SIGINT it completes ' +
-      'pending requests, hands leadership over and exits with 0.\n\n' +
+      'pending requests, hands leadership over and exits with 0. On SIGHUP it reloads its settings.\n\n' +
       'Every option is also an environment variable (KOMMANDER_NODE_ID) and a key of the JSON file (nodeId). ' +
       'A flag wins over a variable, and a variable over the file.',
     examples: {
@@ -28,12 +28,21 @@ export function addServeCommand(program: Command): void {
     },
   });
   addOptions(command, { ...serveOptionTable, config: configOption });
+  command.option('--check', 'check the options, tokens, certificates and secrets, and exit');
   command.action(async (flags: Record<string, string | boolean>) => {
-    const options = readServeOptions({ flags, environment: process.env });
+    const sources = { flags, environment: process.env };
+    const options = readServeOptions(sources);
+    if (flags.check) {
+      const { checkSecurity } = await import('../serve-security.ts');
+      await checkSecurity(options);
+      const verdict = { node: options.nodeId, valid: true };
+      show(command, verdict, ({ node }) => `the settings of node ${node} are valid\n`);
+      return;
+    }
     const { runServe } = await import('../serve.ts');
     // The server's listeners (signals, standard input) must not keep a failed process alive.
     process.exit(
-      await runServe(options).catch((error: unknown) => reportFailedStart(command, error)),
+      await runServe(options, sources).catch((error: unknown) => reportFailedStart(command, error)),
     );
   });
 }

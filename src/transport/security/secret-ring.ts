@@ -42,6 +42,12 @@ export interface SecretRing {
   current(): readonly Secret[];
   /** Calls `listener` after every change of `current()`. @returns removes the listener */
   onChange(listener: () => void): () => void;
+  /**
+   * Reads `file`, and returns the function that puts it in the place of the present one. Absent: the secrets are fixed.
+   *
+   * @throws INVALID_OPTION
+   */
+  prepare?(file: string): Promise<() => void>;
   /** Stops checking the file and calling listeners. `current` stays as it is. */
   close(): void;
 }
@@ -69,9 +75,13 @@ export async function openSecretRing(
     return new FixedRing(found.keys);
   }
   if (secretFile === undefined) throw invalid('secretFile', 'give it or secrets');
-  const found = await findKeys(secretFile);
-  if (found.problem !== undefined) throw invalid('secretFile', `${secretFile}: ${found.problem}`);
-  return new FileRing(secretFile, found, context);
+  return new FileRing(secretFile, await validKeys(secretFile), context);
+}
+
+async function validKeys(file: string): Promise<Found> {
+  const found = await findKeys(file);
+  if (found.problem !== undefined) throw invalid('secretFile', `${file}: ${found.problem}`);
+  return found;
 }
 
 class FixedRing implements SecretRing {
@@ -93,7 +103,7 @@ class FixedRing implements SecretRing {
 }
 
 class FileRing implements SecretRing {
-  readonly #file: string;
+  #file: string;
   readonly #context: SecretContext;
   readonly #listeners: Set<() => void> = new Set();
   #secrets: readonly Secret[];
@@ -122,6 +132,15 @@ class FileRing implements SecretRing {
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
+  }
+
+  async prepare(file: string): Promise<() => void> {
+    const found = await validKeys(file);
+    return () => {
+      this.#file = file;
+      this.#last = found;
+      this.#take(found);
+    };
   }
 
   close(): void {

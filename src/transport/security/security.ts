@@ -63,6 +63,25 @@ export async function openSecurity(
   }
 }
 
+/**
+ * Reads the files of `options`, which have the mode of `security`, and returns the function that puts them to use.
+ *
+ * @throws INVALID_OPTION
+ */
+export async function prepareSecurity(
+  { tls, secrets }: Security,
+  options: SecurityOptions | undefined,
+): Promise<() => void> {
+  const files = tlsFilesOf(options);
+  const secretFile = options?.mode === 'shared-secret' ? options.secretFile : undefined;
+  const useCertificates = files && (await tls?.prepare(files));
+  const useSecrets = secretFile === undefined ? undefined : await secrets?.prepare?.(secretFile);
+  return () => {
+    useCertificates?.();
+    useSecrets?.();
+  };
+}
+
 function tlsFilesOf(options: SecurityOptions | undefined): TlsFiles | undefined {
   if (options === undefined || options.mode === 'insecure') return undefined;
   return options.mode === 'shared-secret' ? options.tls : options;

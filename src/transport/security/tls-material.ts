@@ -48,7 +48,7 @@ export async function openTlsMaterial(
 
 /** The certificates in use. Made by `openTlsMaterial`. */
 export class TlsMaterial {
-  readonly #files: TlsFiles;
+  #files: TlsFiles;
   readonly #context: TlsMaterialContext;
   #pinned: PinnedKeys | undefined;
   readonly #listeners: Set<() => void> = new Set();
@@ -165,6 +165,23 @@ export class TlsMaterial {
     this.#listeners.add(listener);
   }
 
+  /**
+   * Reads `files`, and returns the function that puts them in the place of the present ones.
+   *
+   * @throws INVALID_OPTION
+   */
+  async prepare(files: TlsFiles): Promise<() => void> {
+    const contents = await loadTlsContents(files, this.#context.clock.wallMs());
+    this.#checkOwned(contents);
+    return () => {
+      this.#files = files;
+      this.#stamp = undefined;
+      this.#pinned = pinnedKeys(files);
+      this.#pinOwnKey();
+      if (!isSame(contents, this.#contents)) this.#use(contents);
+    };
+  }
+
   /** Stops checking the files. Connections and servers that use the certificates stay open. */
   close(): void {
     this.#isClosed = true;
@@ -236,8 +253,9 @@ export class TlsMaterial {
     if (this.#isRead && this.#problem === undefined) return;
     this.#isRead = true;
     try {
-      const contents = await loadTlsContents(this.#files, this.#context.clock.wallMs());
-      if (this.#isClosed) return;
+      const files = this.#files;
+      const contents = await loadTlsContents(files, this.#context.clock.wallMs());
+      if (this.#isClosed || files !== this.#files) return;
       this.#checkOwned(contents);
       this.#problem = undefined;
       if (!isSame(contents, this.#contents)) this.#use(contents);
