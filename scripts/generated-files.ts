@@ -16,6 +16,7 @@ import path from 'node:path';
 import process from 'node:process';
 import { fail, nodePath, note, root, tool } from './bootstrap.mjs';
 import { errorsReference } from './errors-reference.ts';
+import { metricsPage, metricsReference } from './metrics-reference.ts';
 import { optionsPage, optionsReference } from './options-reference.ts';
 
 const args = process.argv.slice(2);
@@ -43,6 +44,7 @@ if (isCheck) {
 function generatedFiles(): Map<string, string> {
   const files = new Map([
     ['docs/reference/errors.md', errorsReference()],
+    [metricsPage, metricsReference()],
     [optionsPage, optionsReference()],
   ]);
   if ('src/transport/generated'.startsWith(prefix) || prefix.startsWith('src/')) {

@@ -104,6 +104,7 @@ export { openNode } from './node/node.ts';
 export type { NodeOptions } from './node/option-types.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
 export { hashOfKey } from './node/routing/route.ts';
+export type { Metric, MetricPoint } from './node/telemetry/api.ts';
 export type {
   Ticket,
   TypedCommit,

@@ -229,6 +229,7 @@ export function fakeService(partitionCount = 2): FakeService {
     explainBalance: needsRealNode,
     explain: needsRealNode,
     overview: needsRealNode,
+    metrics: needsRealNode,
     report: needsRealNode,
     partitionIds: () => [0, ...machines.keys()],
     status: ({ fromPartition = 0, limit = partitionCount } = {}) => ({

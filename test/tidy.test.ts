@@ -51,6 +51,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'wal',
     'transport',
     'discovery',
+    'node/telemetry/collecting',
+    'node/telemetry/table',
   ],
   testing: [
     'base',

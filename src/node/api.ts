@@ -25,6 +25,7 @@ import type { FeedMethods, KeyMove } from './feed/api.ts';
 import type { TicketMethods } from './ledger/api.ts';
 import type { PartitionMethods } from './map/api.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing/api.ts';
+import type { MetricMethods } from './telemetry/api.ts';
 import type { TypedPartition, TypedRoute } from './typed/api.ts';
 import type { Machine } from './typed/machine.ts';
 import type { UpgradeMethods } from './upgrade/api.ts';
@@ -236,6 +237,7 @@ export interface KommanderNode
     BalanceMethods,
     UpgradeMethods,
     DiagnosisMethods,
+    MetricMethods,
     TicketMethods {
   readonly nodeId: NodeId;
 

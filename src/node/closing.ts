@@ -13,6 +13,7 @@ import { failCalls } from './peer-calls/calling.ts';
 import { endSnapshotReceives } from './snapshots/snapshot-receiving.ts';
 import { endSnapshotSends } from './snapshots/snapshot-sending.ts';
 import { endSnapshotServes } from './snapshots/snapshot-serving.ts';
+import { leaveProviders } from './telemetry/open-telemetry.ts';
 import { guard, markDirty } from './turns.ts';
 
 const pollMs = 5;
@@ -52,6 +53,7 @@ async function close(host: Host): Promise<void> {
   await within(host, endSnapshots(host));
   await within(host, writeTheRest(host));
   host.stopTimer();
+  leaveProviders(host);
   const closed = new KommanderError('the node was closed; a write may still commit elsewhere', {
     code: 'NODE_CLOSED',
     details: { nodeId: host.settings.nodeId },

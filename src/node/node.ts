@@ -52,6 +52,7 @@ import { queryReplica } from './routing/replica-query.ts';
 import { query, routeOf } from './routing/route.ts';
 import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
+import { metricsOf } from './telemetry/collecting.ts';
 import { writeProbe } from './telemetry/probes.ts';
 import type { Probe } from './telemetry/state.ts';
 import { guard, markDirty } from './turns.ts';
@@ -187,6 +188,7 @@ export function nodeOf(host: Host): KommanderNode {
     partitionIds: () => partitionIdsOf(host.map),
     status: (page) => statusOf(host, page),
     upgradeStatus: (options) => upgradeStatus(host, options),
+    metrics: () => metricsOf(host),
     on: host.events.on,
     off: host.events.off,
     close: () => closeHost(host),

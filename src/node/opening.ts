@@ -48,6 +48,7 @@ import { baseDescriptor } from './snapshots/stored-snapshots.ts';
 import { newCheckpointSchedule, newNodeSnapshots } from './snapshots/transfers.ts';
 import { newStorageWriter } from './storage/requests.ts';
 import { partitionWrite } from './storage/storage-queue.ts';
+import { followProviders } from './telemetry/open-telemetry.ts';
 import { newTelemetry } from './telemetry/probes.ts';
 import { releasesMetadata, storedReleases } from './upgrade/releases.ts';
 
@@ -99,6 +100,7 @@ export async function openHost(
     // Peers may have completed this node's admission while it was opening.
     if (host.genesis.isComplete && host.state === 'forming') host.state = 'running';
     startTimer(host);
+    followProviders(host);
     if (presence.newcomer === undefined) checkJoinOption(host);
     else reportJoined(host);
     return host;

@@ -25,6 +25,7 @@ import {
 } from './http-partition-routes.ts';
 import type { HttpRoute } from './http-service.ts';
 import { getHealth, getReadiness, getStatus } from './http-status-routes.ts';
+import { metricsRoute } from './metrics/route.ts';
 import { getUpgrade } from './upgrade/route.ts';
 import { watchKeys } from './watch/route.ts';
 
@@ -56,6 +57,7 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'GET /v1/members': { answer: getMembers, isForOperators },
   'POST /v1/members': { answer: setMembers, isForOperators },
   'POST /v1/members/{node}/readmit': { answer: startReadmission, isForOperators },
+  'GET /metrics': metricsRoute,
   'GET /healthz': { answer: getHealth, isForOperators },
   'GET /readyz': { answer: getReadiness, isForOperators },
 };

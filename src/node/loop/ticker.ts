@@ -20,6 +20,7 @@ import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
 import { tickSnapshotReceives } from '../snapshots/snapshot-receiving.ts';
 import { tickSnapshotSends } from '../snapshots/snapshot-sending.ts';
 import { tickSnapshotServes } from '../snapshots/snapshot-serving.ts';
+import { followProviders } from '../telemetry/open-telemetry.ts';
 import { noteDuration, renewSamplers } from '../telemetry/probes.ts';
 import { guard, markDirty } from '../turns.ts';
 import { sweepPartitions, tickPartitions } from './partition-ticks.ts';
@@ -77,6 +78,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   host.tickCount += 1;
   noteDuration(host, 'timerDelay', latenessMs);
   renewSamplers(host);
+  followProviders(host);
   repeatGenesis(host);
   tickRoster(host);
   tickMap(host);

@@ -1,0 +1,137 @@
+# promtool test rules alerts.test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 30s
+
+tests:
+  - name: a cause fires one alert while it lasts, however many nodes report it
+    interval: 1m
+    input_series:
+      - series: kommander_findings{job="k", node_id="a", cause="node-down", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="node-unreachable", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="link-cut", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="quorum-lost", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="quorum-unreachable", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="disk-full", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="disk-slow", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="clock-off", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="certificate-expired", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="wrong-secret", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="node-removed", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="directory-emptied", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="replica-stopped", severity="critical", subject="c"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="b", cause="node-down", severity="critical", subject="c"}
+        values: 1x4 0x5
+      - series: kommander_findings{job="k", node_id="a", cause="no-report", severity="info", subject="c"}
+        values: 1x9
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname, cause) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="KommanderNodeDown", cause="node-down"}', value: 1 }
+          - { labels: '{alertname="KommanderNetworkCut", cause="node-unreachable"}', value: 1 }
+          - { labels: '{alertname="KommanderNetworkCut", cause="link-cut"}', value: 1 }
+          - { labels: '{alertname="KommanderQuorumLost", cause="quorum-lost"}', value: 1 }
+          - { labels: '{alertname="KommanderQuorumLost", cause="quorum-unreachable"}', value: 1 }
+          - { labels: '{alertname="KommanderDiskFull", cause="disk-full"}', value: 1 }
+          - { labels: '{alertname="KommanderDiskSlow", cause="disk-slow"}', value: 1 }
+          - { labels: '{alertname="KommanderClockOff", cause="clock-off"}', value: 1 }
+          - {
+              labels: '{alertname="KommanderCertificateExpired", cause="certificate-expired"}',
+              value: 1,
+            }
+          - { labels: '{alertname="KommanderWrongSecret", cause="wrong-secret"}', value: 1 }
+          - { labels: '{alertname="KommanderNodeRemoved", cause="node-removed"}', value: 1 }
+          - {
+              labels: '{alertname="KommanderDirectoryEmptied", cause="directory-emptied"}',
+              value: 1,
+            }
+          - { labels: '{alertname="KommanderFinding", cause="replica-stopped"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+    alert_rule_test:
+      - alertname: KommanderFinding
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { job: k, cause: replica-stopped, severity: critical, subject: c }
+            exp_annotations:
+              summary: The cluster reports replica-stopped on node c
+              description: Run `kommander explain` for the evidence and the next step.
+
+  - name: symptoms fire for the sick cluster only
+    interval: 1m
+    input_series:
+      - series: up{job="other"}
+        values: 0x30
+      - series: up{job="kommander"}
+        values: 0x30
+      - series: up{job="sick"}
+        values: 1 0x29
+      - series: up{job="well"}
+        values: 1x30
+      - series: kommander_info{job="sick"}
+        values: 1 stale
+      - series: kommander_info{job="well"}
+        values: 1x30
+      - series: kommander_writes_total{job="sick"}
+        values: 0+100x30
+      - series: kommander_writes_total{job="well"}
+        values: 0+100x30
+      - series: kommander_write_failures_total{job="sick", error_type="NO_LEADER"}
+        values: 0+6x30
+      - series: kommander_write_failures_total{job="well", error_type="NO_LEADER"}
+        values: 0+4x30
+      - series: kommander_write_duration_seconds_bucket{job="sick", le="0.5"}
+        values: 0+98x30
+      - series: kommander_write_duration_seconds_bucket{job="well", le="0.5"}
+        values: 0+100x30
+      - series: kommander_write_duration_seconds_bucket{job="sick", le="1"}
+        values: 0+100x30
+      - series: kommander_write_duration_seconds_bucket{job="well", le="1"}
+        values: 0+100x30
+      - series: kommander_write_duration_seconds_bucket{job="sick", le="+Inf"}
+        values: 0+100x30
+      - series: kommander_write_duration_seconds_bucket{job="well", le="+Inf"}
+        values: 0+100x30
+      - series: kommander_partitions{job="sick"}
+        values: 2x30
+      - series: kommander_partitions{job="well"}
+        values: 100x30
+      - series: kommander_elections_won_total{job="sick"}
+        values: 0+1x30
+      - series: kommander_elections_won_total{job="well"}
+        values: 0+1x30
+      - series: kommander_disk_size_bytes{job="sick"}
+        values: 1000x30
+      - series: kommander_disk_size_bytes{job="well"}
+        values: 1000x30
+      - series: kommander_disk_free_bytes{job="sick"}
+        values: 390-3x30
+      - series: kommander_disk_free_bytes{job="well"}
+        values: 390-1x30
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="KommanderScrapeFailing", job="kommander"}', value: 1 }
+          - { labels: '{alertname="KommanderScrapeFailing", job="sick"}', value: 1 }
+          - { labels: '{alertname="KommanderWritesFailing", job="sick"}', value: 1 }
+          - { labels: '{alertname="KommanderWritesSlow", job="sick"}', value: 1 }
+          - { labels: '{alertname="KommanderLeadersUnstable", job="sick"}', value: 1 }
+          - { labels: '{alertname="KommanderDiskFillingUp", job="sick"}', value: 1 }

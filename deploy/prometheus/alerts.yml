@@ -1,0 +1,120 @@
+# Alerts for clusters of Kommander, with one job per cluster. See docs/guides/monitoring.md.
+groups:
+  # The nodes name the cause and the severity. `subject` is the node at fault.
+  - name: kommander-causes
+    rules:
+      - alert: KommanderNodeDown
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="node-down"}) > 0
+        for: 1m
+        annotations:
+          summary: Node {{ $labels.subject }} is down
+          description: &explain Run `kommander explain` for the evidence and the next step.
+      - alert: KommanderNetworkCut
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause=~"node-unreachable|link-cut"}) > 0
+        for: 1m
+        annotations:
+          summary: The network is cut, or a machine is off{{ with $labels.subject }}, at node {{ . }}{{ end }}
+          description: *explain
+      - alert: KommanderQuorumLost
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause=~"quorum-lost|quorum-unreachable"}) > 0
+        for: 30s
+        annotations:
+          summary: Partitions cannot reach a majority of their voters
+          description: *explain
+      - alert: KommanderDiskFull
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="disk-full"}) > 0
+        for: 30s
+        annotations:
+          summary: The disk of node {{ $labels.subject }} is full
+          description: *explain
+      - alert: KommanderDiskSlow
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="disk-slow"}) > 0
+        for: 2m
+        annotations:
+          summary: The disk of node {{ $labels.subject }} is slow
+          description: *explain
+      - alert: KommanderClockOff
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="clock-off"}) > 0
+        for: 2m
+        annotations:
+          summary: A clock is wrong{{ with $labels.subject }} on node {{ . }}{{ end }}
+          description: *explain
+      - alert: KommanderCertificateExpired
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="certificate-expired"}) > 0
+        for: 30s
+        annotations:
+          summary: The certificate of node {{ $labels.subject }} has expired
+          description: *explain
+      - alert: KommanderWrongSecret
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="wrong-secret"}) > 0
+        for: 1m
+        annotations:
+          summary: The cluster secret differs{{ with $labels.subject }} on node {{ . }}{{ end }}
+          description: *explain
+      - alert: KommanderNodeRemoved
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="node-removed"}) > 0
+        for: 30s
+        annotations:
+          summary: Node {{ $labels.subject }} was removed from the cluster
+          description: *explain
+      - alert: KommanderDirectoryEmptied
+        expr: max by (job, cause, severity, subject) (kommander_findings{cause="directory-emptied"}) > 0
+        for: 30s
+        annotations:
+          summary: Node {{ $labels.subject }} has lost its data, and must be readmitted
+          description: *explain
+      # All other causes, also those of later releases.
+      - alert: KommanderFinding
+        expr: |
+          max by (job, cause, severity, subject) (kommander_findings{
+            severity!="info",
+            cause!~"node-down|node-unreachable|link-cut|quorum-lost|quorum-unreachable|disk-full|disk-slow",
+            cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied"
+          }) > 0
+        for: 2m
+        annotations:
+          summary: The cluster reports {{ $labels.cause }}{{ with $labels.subject }} on node {{ . }}{{ end }}
+          description: *explain
+
+  # What only shows from outside, or over time.
+  - name: kommander-symptoms
+    rules:
+      - alert: KommanderScrapeFailing
+        expr: up == 0 and on (job) (up{job=~".*kommander.*"} or last_over_time(kommander_info[1d]))
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus gets no metrics from {{ $labels.instance }}
+          description: Check that the node runs, and the error on Prometheus' page of targets.
+      - alert: KommanderWritesFailing
+        expr: |
+          sum by (job, error_type) (rate(kommander_write_failures_total[5m]))
+            / on (job) group_left sum by (job) (rate(kommander_writes_total[5m])) > 0.05
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: More than 5% of the writes fail with {{ $labels.error_type }}
+          description: *explain
+      - alert: KommanderWritesSlow
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(kommander_write_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: More than 1% of the writes take over 500 ms
+          description: *explain
+      - alert: KommanderLeadersUnstable
+        expr: sum by (job) (increase(kommander_elections_won_total[15m])) / max by (job) (kommander_partitions) > 5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Partitions have changed their leader more than 5 times each in 15 minutes
+          description: *explain
+      - alert: KommanderDiskFillingUp
+        expr: |
+          predict_linear(kommander_disk_free_bytes[1h], 4 * 3600) < 0
+            and kommander_disk_free_bytes < 0.4 * kommander_disk_size_bytes
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of node {{ $labels.node_id }} will be full within 4 hours
+          description: Make room, or see in kommander_log_entries what keeps the log.

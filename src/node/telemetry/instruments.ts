@@ -1,0 +1,50 @@
+// The table of metrics as instruments of OpenTelemetry. Counters and gauges are observed when the SDK collects. The API has no
+// observable histogram, so durations are recorded one by one.
+
+import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
+import type { Host } from '../host.ts';
+import type { MetricPoint } from './api.ts';
+import { bucketBoundsSeconds, metricsOf } from './collecting.ts';
+import type { DurationName, Instruments } from './state.ts';
+import { metricTable } from './table.ts';
+
+export function openInstruments(host: Host, meter: Meter): Instruments {
+  const histograms = new Map<DurationName, Histogram>();
+  const observables = new Map<string, Observable>();
+  const advice = { explicitBucketBoundaries: [...bucketBoundsSeconds] };
+  for (const row of metricTable) {
+    const { name, unit, description } = row;
+    if (row.kind === 'histogram')
+      histograms.set(row.duration, meter.createHistogram(name, { unit, description, advice }));
+    else if (row.kind === 'counter')
+      observables.set(name, meter.createObservableCounter(name, { unit, description }));
+    else observables.set(name, meter.createObservableGauge(name, { unit, description }));
+  }
+  const observe = observerOf(host, observables);
+  meter.addBatchObservableCallback(observe, [...observables.values()]);
+  const attributes = { 'node.id': host.settings.nodeId };
+  return {
+    record: (name, durationMs) => histograms.get(name)?.record(durationMs / 1_000, attributes),
+    close: () => meter.removeBatchObservableCallback(observe, [...observables.values()]),
+  };
+}
+
+/** A series that has ended gets a last value of 0: SDKs repeat the last one, and a finding would never clear. */
+function observerOf(
+  host: Host,
+  observables: ReadonlyMap<string, Observable>,
+): (result: BatchObservableResult) => void {
+  const lastPoints = new Map<string, readonly MetricPoint[]>();
+  const keyOf = ({ attributes }: MetricPoint): string => JSON.stringify(attributes);
+  return (result) => {
+    for (const { name, points } of metricsOf(host)) {
+      const observable = observables.get(name);
+      if (observable === undefined) continue;
+      const present = new Set(points.map(keyOf));
+      for (const point of lastPoints.get(name) ?? [])
+        if (!present.has(keyOf(point))) result.observe(observable, 0, point.attributes);
+      for (const { value, attributes } of points) result.observe(observable, value, attributes);
+      lastPoints.set(name, points);
+    }
+  };
+}

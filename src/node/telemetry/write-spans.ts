@@ -1,0 +1,69 @@
+// One span for a write, from its call to its result, with an event for each step on the way. The span has no key, data or
+// message of an error: they may be confidential.
+
+import type * as Api from '@opentelemetry/api';
+import { isKommanderError } from '../../base/errors.ts';
+import { releaseVersion } from '../../base/release.ts';
+import type { CommitResult } from '../call-types.ts';
+import type { Host } from '../host.ts';
+import { errorTypeOf } from './probes.ts';
+import type { Telemetry, WriteTrace } from './state.ts';
+
+/**
+ * A span costs more than a write under load. So a write gets one if its caller's trace is sampled or, outside of any trace, if
+ * it is timed.
+ */
+export function writeTracer(host: Host, api: typeof Api): Telemetry['traceWrite'] {
+  const { context, trace, TraceFlags } = api;
+  const tracer = trace.getTracer('kommander', releaseVersion);
+  const start = (): WriteTrace | undefined => {
+    const attributes = { 'node.id': host.settings.nodeId };
+    const span = tracer.startSpan('kommander.write', { attributes });
+    return span.isRecording() ? traceOf(host, api, span) : undefined;
+  };
+  return (isTimed) => {
+    const parent = trace.getSpanContext(context.active());
+    const isWanted = parent === undefined ? isTimed : parent.traceFlags & TraceFlags.SAMPLED;
+    return isWanted ? guarded(host, start) : undefined;
+  };
+}
+
+function traceOf(host: Host, api: typeof Api, span: Api.Span): WriteTrace {
+  const end = (attributes: Api.Attributes): void =>
+    guarded(host, () => span.setAttributes(attributes).end());
+  return {
+    routed: (partitionId) => span.setAttribute('kommander.partition.id', partitionId),
+    forwarded: (peer) => span.addEvent('forwarded', { 'kommander.peer': peer }),
+    appended(index, term) {
+      // The leader's answer may arrive after the caller has given up.
+      if (span.isRecording()) span.addEvent('appended', placeOf({ index, term }));
+    },
+    attemptFailed: (error) => span.addEvent('attempt_failed', failureOf(error)),
+    succeed: (result) => end(placeOf(result as CommitResult)),
+    fail(error) {
+      span.setStatus({ code: api.SpanStatusCode.ERROR });
+      end(failureOf(error));
+    },
+  };
+}
+
+function placeOf({ index, term }: Pick<CommitResult, 'index' | 'term'>): Api.Attributes {
+  return { 'kommander.log.index': index, 'kommander.log.term': term };
+}
+
+function failureOf(error: unknown): Api.Attributes {
+  return {
+    'error.type': errorTypeOf(error),
+    'kommander.may_have_committed': isKommanderError(error) ? error.mayHaveCommitted : undefined,
+  };
+}
+
+/** The start and end of a span run samplers and processors of the application. Their exceptions must not stop a replica. */
+function guarded<Result>(host: Host, step: () => Result): Result | undefined {
+  try {
+    return step();
+  } catch (error) {
+    host.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
+    return undefined;
+  }
+}
