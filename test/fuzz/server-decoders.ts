@@ -202,7 +202,11 @@ export const serverDecoders: readonly Decoder[] = [
     name: 'key-value-state',
     covers: ['server/key-value-snapshot.ts#readState'],
     form: 'bytes',
-    samples: [stateBytes(['a', 'b', 'c/d', 'ü']), stateBytes([])],
+    samples: [
+      stateBytes(['a', 'b', 'c/d', 'ü']),
+      stateBytes([]),
+      Buffer.from('0200000000ae021c3e79d4', 'hex'),
+    ],
     async decode(bytes) {
       const pieceBytes = Math.max(1 + ((bytes.at(-1) ?? 0) % 100), bytes.byteLength >> 8);
       return (await readState(snapshotDataOf(bytes, pieceBytes))).size;

@@ -449,7 +449,34 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'The source of a split forgets the range before the target is durable.',
     profile: 'ranges',
     seed: 1,
-    places: [{ function: 'seedTarget', change: { without: 'enqueueCommit' } }],
+    places: [
+      { function: 'seedFromDisk', beside: 'seedTarget', change: { without: 'enqueueCommit' } },
+    ],
+  },
+  {
+    id: 'loan-ignored',
+    says: 'The source of a split compacts its log while the target has only a borrowed base.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'isLending', change: { returns: 'false' } }],
+  },
+  {
+    id: 'loan-without-commit',
+    says: 'A borrowed base is stored without the commit index of its source.',
+    profile: 'ranges',
+    seed: 1,
+    places: [
+      { function: 'seedInMemory', beside: 'seedTarget', change: { without: 'enqueueCommit' } },
+    ],
+  },
+  {
+    id: 'loan-not-replayed',
+    says: 'A restart does not give a borrowed base its state.',
+    profile: 'ranges',
+    seed: 1,
+    places: [
+      { function: 'replaceBorrowed', beside: 'seedTarget', change: { returns: 'undefined' } },
+    ],
   },
   {
     id: 'source-keeps-range',
