@@ -144,3 +144,21 @@ test('sessions follow their keys through a split and a merge in memory', async (
     round += 1;
   }
 });
+
+test('while the way back to an earlier release is held, a range moves only once it is stored', async () => {
+  for (const kind of ['split', 'merge']) {
+    let copyCount = 0;
+    await using cluster = await copyingCluster(
+      { partitions: 2, settings: { holdGeneration: 4 } },
+      () => copyCount++,
+    );
+    const node = cluster.node('a');
+    for (const { disk } of cluster.seats.values()) disk.snapshotState = 'full';
+    void Promise.allSettled([
+      kind === 'split' ? node.splitPartition(1) : node.mergePartitions(1, 2),
+    ]);
+    await cluster.run(5 * electionMs);
+    assert.deepEqual([copyCount, node.partitionMap().changes.length], [0, 1]);
+    await crashAndCompare(cluster, cluster.nodeIds);
+  }
+});

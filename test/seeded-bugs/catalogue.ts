@@ -465,9 +465,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'A borrowed base is stored without the commit index of its source.',
     profile: 'ranges',
     seed: 1,
-    places: [
-      { function: 'seedInMemory', beside: 'seedTarget', change: { without: 'enqueueCommit' } },
-    ],
+    places: [{ function: 'enqueueCommit', change: { returns: 'Promise.resolve()' } }],
   },
   {
     id: 'loan-not-replayed',

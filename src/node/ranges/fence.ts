@@ -14,6 +14,7 @@ import { propose } from '../../raft/raft.ts';
 import type { ProposeOutcome } from '../../raft/replication.ts';
 import { type Entry, EntryKind } from '../../raft/types.ts';
 import { isSystemType, systemTypes } from '../apply/system-types.ts';
+import { isAvailable } from '../features.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { decodePayload, OutgoingPayload } from '../proposals/payload.ts';
@@ -110,7 +111,8 @@ export function sealedSource(host: Host, { sourceId, version }: RangeStep): Part
 
 /** The version of the range on which the driver of a split or merge may count. */
 export function securedVersion(host: Host, partition: Partition): number {
-  return durableSeal(host, partition)?.version ?? storedVersion(partition);
+  const seal = isAvailable(host, 'loans') ? durableSeal(host, partition) : undefined;
+  return seal?.version ?? storedVersion(partition);
 }
 
 /** The version of the range in the replica's own stored state. */

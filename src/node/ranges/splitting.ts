@@ -8,6 +8,7 @@ import { isRetired } from '../../cluster/partition-map.ts';
 import { isMember } from '../../raft/membership.ts';
 import { seedLog } from '../../raft/raft.ts';
 import { type ConfState, type Entry, emptyConfState, type Snapshot } from '../../raft/types.ts';
+import { isAvailable } from '../features.ts';
 import { type Host, isLeading, nowMs, retryAtMs } from '../host.ts';
 import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
 import { addPartition, backOff } from '../map/adoption.ts';
@@ -58,7 +59,8 @@ function canLend(host: Host, { source, target }: Sides, { entry }: Split): boole
   // A snapshot from the leader may be replacing the source's log.
   if (source.raft.log.compactedIndex >= entry.index || !source.applying.isRestored) return false;
   if (source.stopped !== undefined || target.stopped !== undefined) return false;
-  return host.state === 'running' && canCopy(source, target) && isBlank(target);
+  if (host.state !== 'running' || !isAvailable(host, 'loans')) return false;
+  return canCopy(source, target) && isBlank(target);
 }
 
 /** The target begins with a borrowed base, and stores its state while it serves. */

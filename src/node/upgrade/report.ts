@@ -53,7 +53,8 @@ export const upgradeTopic: Topic<number, UpgradeReport> = {
     const limits = limitsOf(host, { timeoutMs });
     const held = [...host.partitions.values()].filter(hasReplica);
     const replicas = await Promise.all(held.map((each) => reportReplica(host, each, limits)));
-    const isChanging = host.map.changes.length + host.mapWork.retired.size > 0;
+    const { retired, loans } = host.mapWork;
+    const isChanging = host.map.changes.length + retired.size + loans.size > 0;
     return { version: releaseVersion, hasLedger: host.releases.hasLedger, isChanging, replicas };
   },
 };
