@@ -4,10 +4,11 @@
 
 import { resolve, sep } from 'node:path';
 import { KommanderError } from '../base/errors.ts';
+import type { Progress } from './cli/progress.ts';
 import { buildStore, differences, namesIn, placeStore } from './wal-build.ts';
 import { engineNamed, openClosedStore } from './wal-engines.ts';
-import { type Print, reportOf } from './wal-inspect.ts';
-import { countedItems, progressOf } from './wal-progress.ts';
+import { reportOf } from './wal-inspect.ts';
+import { countedItems, entryCounter } from './wal-progress.ts';
 
 /**
  * Copies the store in `from` to `to`.
@@ -20,8 +21,8 @@ import { countedItems, progressOf } from './wal-progress.ts';
 export async function convertStore(
   paths: { readonly from: string; readonly to: string },
   engineName: string,
-  say: Print,
-): Promise<void> {
+  progress: Progress,
+): Promise<{ from: string; to: string; partitionCount: number; entryCount: number }> {
   const { from } = paths;
   // Without a trailing slash, because the new store is created in a directory beside it.
   const to = resolve(paths.to);
@@ -35,15 +36,19 @@ export async function convertStore(
   if (to.startsWith(resolve(from) + sep)) throw bad(`lies in ${from}, which is only read`);
   const source = await openClosedStore(from);
   try {
-    const { survey } = await reportOf(source, { digest: true, progress: progressOf('read', say) });
+    const { survey } = await reportOf(source, {
+      digest: true,
+      progress: entryCounter('read', progress),
+    });
     if (survey.damageCount > 0) {
       throw new KommanderError(
         `${from} is damaged in ${survey.damageCount} places: kommander wal verify lists them; repair it first`,
         { code: 'WAL_CORRUPT', details: { path: from, damageCount: survey.damageCount } },
       );
     }
+    const entryCount = survey.partitions.reduce((sum, each) => sum + each.entryCount, 0);
     const draft = `${to}.unfinished`;
-    const items = countedItems(source.items(), progressOf('written', say));
+    const items = countedItems(source.items(), entryCounter(`of ${entryCount} written`, progress));
     await buildStore({
       engine,
       draft,
@@ -52,10 +57,7 @@ export async function convertStore(
       check: (found) => differences(survey, found),
     });
     await placeStore(draft, to);
-    const entryCount = survey.partitions.reduce((sum, each) => sum + each.entryCount, 0);
-    say(
-      `${to}: ${survey.partitions.length} partitions, ${entryCount} entries, engine ${engineName}, compared with ${from}\n`,
-    );
+    return { from, to, partitionCount: survey.partitions.length, entryCount };
   } finally {
     await source.close();
   }

@@ -1,18 +1,14 @@
-// Reports the progress of a long command on standard error: one line for every million entries.
+// Counts the entries that a long command reads and writes, for its progress.
 
 import type { StoreItem } from '../wal/store-reader.ts';
-import type { Print } from './wal-inspect.ts';
+import type { Progress } from './cli/progress.ts';
 
-const entriesPerLine = 1_000_000;
-
-/** Counts entries and prints a line for every million. */
-export function progressOf(what: string, say: Print): (entryCount: number) => void {
+/** @param what happens to the entries: `read` */
+export function entryCounter(what: string, progress: Progress): (entryCount: number) => void {
   let entryCount = 0;
   return (count) => {
-    const before = Math.floor(entryCount / entriesPerLine);
     entryCount += count;
-    if (Math.floor(entryCount / entriesPerLine) > before)
-      say(`… ${entryCount.toLocaleString('en-US')} entries ${what}\n`);
+    progress(`${entryCount} entries ${what}`);
   };
 }
 

@@ -10,6 +10,7 @@ import type { LogIndex, Term } from '../raft/types.ts';
 import { syncDirectory } from '../wal/store-directory.ts';
 import type { StoreSurvey } from '../wal/store-survey.ts';
 import type { Credentials } from './cli/http-client.ts';
+import type { Progress } from './cli/progress.ts';
 import {
   buildStore,
   differences,
@@ -19,9 +20,9 @@ import {
   placeStore,
 } from './wal-build.ts';
 import { openClosedStore } from './wal-engines.ts';
-import { type Print, reportOf, type WalReport } from './wal-inspect.ts';
+import { reportOf, type WalReport } from './wal-inspect.ts';
 import { askPeer, fetchEntries, type LogPeer } from './wal-peers.ts';
-import { countedItems, progressOf } from './wal-progress.ts';
+import { countedItems, entryCounter } from './wal-progress.ts';
 import { hardStateAfter, type PartitionRepair, repairedItems } from './wal-repair-entries.ts';
 import {
   appliedBy,
@@ -39,6 +40,15 @@ export interface RepairPeers {
   readonly credentials: Credentials;
 }
 
+export interface RepairResult {
+  /** `resumed`: the repaired store of an earlier run was put in its place. */
+  readonly outcome: 'intact' | 'resumed' | 'repaired';
+  /** What was replaced in each partition, in words. */
+  readonly repairs: readonly string[];
+  /** Where the damaged store is now. */
+  readonly keptAs?: string;
+}
+
 /** Maximum number of damaged stores that are kept beside a store. */
 const keptMax = 1_000;
 
@@ -50,30 +60,35 @@ const keptMax = 1_000;
  * @throws WRONG_CLUSTER    a peer belongs to another cluster or is the damaged node itself; nothing was changed
  * @throws WAL_LOCKED, WAL_VERSION, WAL_FAILED, INVALID_ARGUMENT, MISSING_DEPENDENCY
  */
-export async function repairStore(path: string, peers: RepairPeers, say: Print): Promise<void> {
+export async function repairStore(
+  path: string,
+  peers: RepairPeers,
+  progress: Progress,
+): Promise<RepairResult> {
   const target = resolve(path);
   const draft = `${target}.repaired`;
   if ((await namesIn(target)) === undefined && (await isFinished(draft))) {
     // An earlier run was interrupted between the last two steps.
     await placeStore(draft, target);
-    say(`${path}: the repaired store of an earlier run is in its place\n`);
-    return;
+    return { outcome: 'resumed', repairs: [] };
   }
   const store = await openClosedStore(target);
   try {
-    const report = await reportOf(store, { digest: true, progress: progressOf('read', say) });
+    const report = await reportOf(store, {
+      digest: true,
+      progress: entryCounter('read', progress),
+    });
     const { survey } = report;
-    if (survey.damageCount === 0) {
-      say(`${path}: the store is intact, there is nothing to repair\n`);
-      return;
-    }
+    if (survey.damageCount === 0) return { outcome: 'intact', repairs: [] };
     const repairs = await repairsOf(report, peers);
-    const items = countedItems(repairedItems(store.items(), repairs), progressOf('written', say));
+    const items = countedItems(
+      repairedItems(store.items(), repairs),
+      entryCounter('written', progress),
+    );
     const check = (found: StoreSurvey): string[] => mistakesIn(found, survey, repairs);
     await buildStore({ engine: store.engine, draft, source: store.path, items, check });
-    const kept = await swap(target, draft);
-    for (const repair of repairs) say(`${path}: ${repairText(repair)}\n`);
-    say(`${path}: repaired and checked; the damaged store is kept as ${kept}\n`);
+    const keptAs = await swap(target, draft);
+    return { outcome: 'repaired', repairs: repairs.map(repairText), keptAs };
   } finally {
     await store.close();
   }

@@ -22,13 +22,19 @@ export interface Outcome {
 
 type Environment = Readonly<Record<string, string>>;
 
+/** Without the developer's own variables and profiles, which may name a real cluster. */
+function environmentWith(env: Environment): NodeJS.ProcessEnv {
+  const others = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
+  return { ...Object.fromEntries(others), XDG_CONFIG_HOME: import.meta.dirname, ...env };
+}
+
 /** Starts a process of `kommander`; resolves when it has ended. */
 export function startCommand(
   parameters: readonly string[],
   { input = '', env = {} }: { readonly input?: string; readonly env?: Environment } = {},
 ): Promise<Outcome> {
   const child = spawn(process.execPath, [entryFile, ...parameters], {
-    env: { ...process.env, ...env },
+    env: environmentWith(env),
   });
   const printed = { stdout: '', stderr: '' };
   for (const name of ['stdout', 'stderr'] as const) {
@@ -73,7 +79,7 @@ async function runHere(parameters: readonly string[], env: Environment): Promise
   const printed = { stdout: [] as Buffer[], stderr: [] as Buffer[] };
   const removeListeners = keepListeners();
   const before = { env: process.env, exitCode: process.exitCode };
-  process.env = { ...before.env, ...env };
+  process.env = environmentWith(env);
   process.exitCode = undefined;
   try {
     const argv = [process.execPath, entryFile, ...parameters];

@@ -414,7 +414,7 @@ test('a wrong command line exits with 2 and says what would be right', async () 
       ['convert', 'x', 'y', '--engine', 'paper'],
       /"paper" is not valid: expected one of rocksdb, segment, sqlite/,
     ],
-    [['repair', 'x'], /required option '--from <URLS>'/],
+    [['repair', 'x'], /name the running peers with --url or --profile/],
     [['repair', 'x', '--from', 'b:1'], /"b:1" is not a URL/],
     [['polish'], /unknown command 'polish'/],
   ];

@@ -281,14 +281,13 @@ for (const engine of ['rocksdb', 'segment', 'sqlite'] as const) {
     );
 
     const before = await fingerprint(path);
-    const said: string[] = [];
     const urls = [cluster.url('a'), cluster.url('b')];
-    await repairStore(path, { urls, credentials: {} }, (text) => said.push(text));
+    const { repairs, keptAs } = await repairStore(path, { urls, credentials: {} }, () => {});
     assert.match(
-      said.join(''),
+      repairs.join(''),
       new RegExp(`partition 1: entries ${second} … \\d+ replaced \\(from [ab]\\)`),
     );
-    assert.match(said.join(''), /the damaged store is kept as \S+c\.damaged-1/);
+    assert.match(keptAs ?? '', /\S+c\.damaged-1/);
     assert.deepEqual(hashes(await fingerprint(`${path}.damaged-1`)), hashes(before));
     const repaired = await survey(path);
     assert.deepEqual(repaired.damages, []);
@@ -426,10 +425,9 @@ test('nodes of other clusters, the node itself and peers without the entries are
   await cluster.close('b');
   await cluster.close('c');
   const [path, peer] = [cluster.path('c'), cluster.url('a')];
-  const said: string[] = [];
   const untouched = await fingerprint(path);
-  await repairStore(path, { urls: [peer], credentials: {} }, (text) => said.push(text));
-  assert.match(said.join(''), /there is nothing to repair/);
+  const needless = await repairStore(path, { urls: [peer], credentials: {} }, () => {});
+  assert.equal(needless.outcome, 'intact');
   assert.deepEqual(await fingerprint(path), untouched);
 
   await damageRun(path, 1, first);
@@ -461,8 +459,8 @@ test('nodes of other clusters, the node itself and peers without the entries are
   await repairStore(path, { urls: [peer], credentials: {} }, () => {});
   // As if the power had gone between the last two steps.
   await rename(path, `${path}.repaired`);
-  await repairStore(path, { urls: [peer], credentials: {} }, (text) => said.push(text));
-  assert.match(said.at(-1) ?? '', /of an earlier run is in its place/);
+  const again = await repairStore(path, { urls: [peer], credentials: {} }, () => {});
+  assert.equal(again.outcome, 'resumed');
   assert.deepEqual((await survey(path)).damages, []);
   await cluster.open('c');
   await cluster.open('b');

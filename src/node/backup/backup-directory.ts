@@ -29,6 +29,8 @@ export interface BackupDirectory {
   readonly manifest: BackupManifest;
   /** SHA-256 of the manifest's bytes; identifies the backup and its copies. */
   readonly manifestHash: string;
+  /** Hears of every piece that is read from a copy. */
+  readonly onRead?: (partition: BackupPartition, byteLength: number) => void;
 }
 
 interface FileSums {
@@ -254,7 +256,7 @@ async function openPart(path: string): Promise<FileHandle> {
  * @throws BACKUP_CORRUPT after the last piece: the file is missing or does not match the manifest
  */
 export async function* piecesOfCopy(
-  { path }: BackupDirectory,
+  { path, onRead }: BackupDirectory,
   partition: BackupPartition,
 ): AsyncGenerator<Uint8Array, undefined> {
   const file = await openPart(join(path, partition.file));
@@ -268,6 +270,7 @@ export async function* piecesOfCopy(
       const piece = buffer.subarray(0, bytesRead);
       hash.update(piece);
       byteLength += bytesRead;
+      onRead?.(partition, bytesRead);
       yield piece;
     }
     checkSums(partition, { byteLength, sha256: hash.digest('hex') });

@@ -63,6 +63,8 @@ export interface RestoreOptions {
    * All first members of the new cluster, the same for every restore. They may differ from the old cluster's members.
    */
   readonly members: NonNullable<NodeOptions['members']>;
+  /** Called often with the share of the work that is done, 0 … 1. */
+  readonly onProgress?: (share: number) => void;
 }
 
 export interface RestoreResult {
@@ -85,7 +87,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   const { wal, nodeId } = options;
   if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
   if (!wal.durable) throw invalidOption('wal', 'is not durable; restore into a durable store');
-  const backup = await openBackup(options.directory);
+  const backup = reporting(await openBackup(options.directory), options);
   const system = await checkBackup(backup, members);
   const genesis = restoredGenesis({
     record: system,
@@ -125,6 +127,21 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     await wal.close();
   }
   return { clusterId: clusterIdOf(genesis), partitions: system.map.entries.size };
+}
+
+/** The application's partitions are read twice: to check them, and to store them. */
+function reporting(backup: BackupDirectory, { onProgress }: RestoreOptions): BackupDirectory {
+  const copies = backup.manifest.partitions.filter(({ partition }) => partition !== 0);
+  const totalBytes = 2 * copies.reduce((sum, copy) => sum + copy.byteLength, 0);
+  let readBytes = 0;
+  return {
+    ...backup,
+    onRead({ partition }, byteLength) {
+      if (partition === 0) return;
+      readBytes += byteLength;
+      onProgress?.(Math.min(1, readBytes / totalBytes));
+    },
+  };
 }
 
 /**

@@ -95,7 +95,7 @@ async function* received(
   try {
     for await (const piece of reply.body) {
       bytes += piece.byteLength;
-      progress(`${mebibytes(bytes)} MiB received`);
+      progress(`${(bytes / 1_048_576).toFixed(1)} MiB received`);
       yield piece;
     }
   } catch (error) {
@@ -109,10 +109,6 @@ async function* received(
   }
 }
 
-function mebibytes(bytes: number): string {
-  return (bytes / 1_048_576).toFixed(1);
-}
-
 async function runRestore({ from, ...flags }: RestoreFlags, command: Command): Promise<void> {
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
   const { nodeId, discovery, data } = options;
@@ -121,8 +117,14 @@ async function runRestore({ from, ...flags }: RestoreFlags, command: Command): P
   const { openWal } = await import('../serve.ts');
   const { name, wal } = await openWal(options, silentObserver);
   const { restoreBackup } = await import('../../index.ts');
-  const { clusterId, partitions } = await withProgress(command, 'restoring', () =>
-    restoreBackup({ directory: from, wal, nodeId, members }),
+  const { clusterId, partitions } = await withProgress(command, 'restoring', (progress) =>
+    restoreBackup({
+      directory: from,
+      wal,
+      nodeId,
+      members,
+      onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
+    }),
   );
   const memberList = isIdList(members)
     ? members

@@ -8,7 +8,10 @@ export function configureHelp(program: Command): void {
   for (const command of treeOf(program)) {
     command.showHelpAfterError(adviceOf(command)).configureHelp({
       visibleOptions: shownOptions,
-      subcommandTerm: (each) => Help.prototype.subcommandTerm(each).replace(' [options]', ''),
+      subcommandTerm: (each) =>
+        command === program
+          ? each.name()
+          : new Help().subcommandTerm(each).replace(' [options]', ''),
       // The default orders the headings as they were declared.
       groupItems: (_declared, shown, headingOf) => Map.groupBy(shown, headingOf),
     });

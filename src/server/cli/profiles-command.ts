@@ -20,16 +20,20 @@ export function addProfilesCommand(program: Command): void {
       'Check the file': 'kommander profiles',
       'Use a profile': 'kommander status --profile prod',
     },
-  }).action((_flags: object, command: Command) => {
-    show(command, loadProfiles(process.env), ({ file, profiles }) => {
-      if (profiles.length === 0) return `no profiles in ${file}; see: kommander profiles --help\n`;
-      const rows = profiles.map(({ name, urls, ...files }) => [
-        name,
-        urls.join(),
-        Object.keys(files).join() || '-',
-      ]);
-      const table = alignedLines([['profile', 'url', 'credentials'], ...rows]);
-      return [...table, `from ${file}`, ''].join('\n');
+  })
+    .option('--names', 'as text, only their names')
+    .action((flags: { names?: true }, command: Command) => {
+      show(command, loadProfiles(process.env), ({ file, profiles }) => {
+        if (flags.names) return profiles.map(({ name }) => `${name}\n`).join('');
+        if (profiles.length === 0)
+          return `no profiles in ${file}; see: kommander profiles --help\n`;
+        const rows = profiles.map(({ name, urls, ...files }) => [
+          name,
+          urls.join(),
+          Object.keys(files).join() || '-',
+        ]);
+        const table = alignedLines([['profile', 'url', 'credentials'], ...rows]);
+        return [...table, `from ${file}`, ''].join('\n');
+      });
     });
-  });
 }

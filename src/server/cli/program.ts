@@ -9,6 +9,7 @@ import { addBackupCommands } from './backup-commands.ts';
 import { addBalanceCommands } from './balance-commands.ts';
 import { addCertificateCommands } from './certificate-commands.ts';
 import { examplesText } from './command.ts';
+import { addCompletionCommand } from './completion-command.ts';
 import { configureHelp } from './help.ts';
 import { addKeyCommands } from './key-commands.ts';
 import { addMembersCommands } from './members-commands.ts';
@@ -52,6 +53,7 @@ export function buildProgram(entryFile: string): Command {
   program.commandsGroup('Set up:');
   addCertificateCommands(program);
   addProfilesCommand(program);
+  addCompletionCommand(program);
 
   configureHelp(program);
   return program;
@@ -69,7 +71,9 @@ function newProgram(): Command {
       'Distributed consensus for Node.js: a replicated key-value store, its demo and client.',
     )
     .version(releaseVersion, '-V, --version', 'print the version')
-    .addOption(new Option('--output <FORMAT>', 'of results and errors').choices(['text', 'json']))
+    .addOption(
+      new Option('--output <FORMAT>', 'format of results and errors').choices(['text', 'json']),
+    )
     .helpOption('-h, --help', 'show this help')
     .helpCommand(false)
     .addHelpText('after', examples)

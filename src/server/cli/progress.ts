@@ -1,7 +1,6 @@
 // Progress of long work, on standard error. A terminal gets one line that is redrawn and disappears; a log gets a line now and
 // then. Quick work shows nothing.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
 import { harmless } from '../../base/shown-json.ts';
@@ -62,7 +61,8 @@ export async function withPolling<Result>(
   const { signal } = ended;
   const polling = async (): Promise<never> => {
     for (;;) {
-      await pause(pollMs, undefined, { signal });
+      await new Promise<void>((resolve) => systemClock.setTimer(pollMs, resolve));
+      signal.throwIfAborted();
       await poll(signal).catch((error: unknown) => {
         if (!isKommanderError(error)) throw error;
       });

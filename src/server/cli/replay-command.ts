@@ -14,7 +14,7 @@ export function addReplayCommand(program: Command): void {
       'directory), replays the recorded inputs on a fresh core, and shows what the core decided for each of them. ' +
       'Exits with 0 if the same failure occurred again and the core ended in the recorded state, with 1 otherwise.',
     examples: {
-      'Show the decisions from input 120 on': 'kommander replay ./report.jsonl --from 120',
+      'Show the decisions from input 120 on': 'kommander replay ./evidence.ndjson --from 120',
     },
   })
     .argument('<FILE>')

@@ -1,14 +1,14 @@
-// `kommander wal`: the commands for the log store of a stopped node. This file has their arguments and help; wal-actions.ts and
-// the files beside it do the work, and are loaded when a command needs them.
+// `kommander wal`: arguments and help of the commands for the log store of a stopped node. wal-actions.ts does the work.
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
-import type { EntryRange } from '../wal-actions.ts';
-import { addClusterCommand, addCommand, jsonOption } from './command.ts';
+import { walNames } from '../serve-options.ts';
+import { addClusterCommand, addCommand, jsonOption, suggesting } from './command.ts';
 import { reportFailure } from './failure.ts';
-import { type CredentialFlags, credentialsOf } from './http-client.ts';
+import type { EntryRange } from './wal-actions.ts';
 
 const verifyExitCodes = { whole: 0, damaged: 1, notChecked: 2 } as const;
+const engines = walNames.filter((name) => name !== 'memory');
 const countDefault = 20;
 const partitionIdMax = 0x7fff_ffff;
 
@@ -16,11 +16,6 @@ interface InspectOptions {
   readonly partition?: string;
   readonly from?: string;
   readonly count?: string;
-  readonly json?: true;
-}
-
-interface RepairOptions extends CredentialFlags {
-  readonly from: string;
 }
 
 export function addWalCommands(program: Command): void {
@@ -47,10 +42,10 @@ export function addWalCommands(program: Command): void {
     .option('--from <I>', 'begin with this index (default: the first)')
     .option('--count <N>', `number of entries (default: ${countDefault})`)
     .addOption(jsonOption())
-    .action(async (path: string, options: InspectOptions) => {
+    .action(async (path: string, options: InspectOptions, command: Command) => {
       const range = entryRange(options);
-      const { inspectStore } = await import('../wal-actions.ts');
-      await inspectStore(path, range, options.json === true);
+      const { runInspect } = await import('./wal-actions.ts');
+      await runInspect(command, path, range);
     });
 
   addCommand(wal, {
@@ -63,10 +58,10 @@ export function addWalCommands(program: Command): void {
   })
     .argument('<DIR>')
     .addOption(jsonOption())
-    .action(async (path: string, options: { readonly json?: true }) => {
+    .action(async (path: string, _flags: object, command: Command) => {
       try {
-        const { verifyStore } = await import('../wal-actions.ts');
-        const isWhole = await verifyStore(path, options.json === true);
+        const { runVerify } = await import('./wal-actions.ts');
+        const isWhole = await runVerify(command, path);
         process.exitCode = isWhole ? verifyExitCodes.whole : verifyExitCodes.damaged;
       } catch (error) {
         reportFailure(wal, error);
@@ -86,13 +81,20 @@ export function addWalCommands(program: Command): void {
   })
     .argument('<FROM>')
     .argument('<TO>')
-    .requiredOption('--engine <NAME>', 'the engine of the new store')
-    .action(async (from: string, to: string, options: { readonly engine: string }) => {
-      const { convertStore, say } = await import('../wal-actions.ts');
-      await convertStore({ from, to }, options.engine, say);
-    });
+    .addOption(
+      suggesting(
+        new Option('--engine <NAME>', `engine of the new store: ${engines.join(', ')}`),
+        engines,
+      ).makeOptionMandatory(),
+    )
+    .action(
+      async (from: string, to: string, options: { readonly engine: string }, command: Command) => {
+        const { runConvert } = await import('./wal-actions.ts');
+        await runConvert(command, { from, to }, options.engine);
+      },
+    );
 
-  const repair = addClusterCommand(wal, {
+  addClusterCommand(wal, {
     name: 'repair',
     summary: 'repair a damaged store with what its peers have committed',
     description:
@@ -104,12 +106,15 @@ export function addWalCommands(program: Command): void {
     },
   })
     .argument('<DIR>')
-    .requiredOption('--from <URLS>', 'HTTP APIs of running peers: http://10.0.0.2:7101,http://…');
-  repair.action(async (path: string, options: RepairOptions) => {
-    const { parsePeerUrls, repairStore, say } = await import('../wal-actions.ts');
-    const peers = { urls: parsePeerUrls(options.from), credentials: credentialsOf(options) };
-    await repairStore(path, peers, say);
-  });
+    .addOption(
+      new Option('--from <URLS>', 'like --url, but all must answer')
+        .conflicts(['url', 'http', 'profile'])
+        .hideHelp(),
+    )
+    .action(async (path: string, _flags: object, command: Command) => {
+      const { runRepair } = await import('./wal-actions.ts');
+      await runRepair(command, path);
+    });
 }
 
 function entryRange(options: InspectOptions): EntryRange | undefined {

@@ -1,0 +1,85 @@
+// `--output json` of every command, against a real node. A new command fails here until it is run, here or elsewhere.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { pathOf, treeOf } from '../../src/server/cli/command.ts';
+import { buildProgram } from '../../src/server/cli/program.ts';
+import { singleServer } from '../server-in-process.ts';
+import { entryFile, runCommand } from '../support/command-line.ts';
+import { jsonLines, newFolder } from './support.ts';
+
+/** Command lines in their order, with a part of their last line of output, or the code of their error. `@` is a folder. */
+const lines: Readonly<Record<string, object | string>> = {
+  status: { node: 'a' },
+  'put k ü': { term: 1 },
+  'get k': { key: 'k', value: 'ü', term: 1 },
+  'get binary': { valueBase64: '/wA=' },
+  'get none': 'KEY_NOT_FOUND',
+  'list k': { key: 'k', bytes: 2 },
+  'watch k --list --count 1': { type: 'put', value: 'ü' },
+  'delete k': { term: 1 },
+  'transfer 1 a': { partition: 1 },
+  members: { members: [{ node: 'a' }] },
+  'members readmit z': 'UNKNOWN_NODE',
+  'members set a=voter': { outcome: 'unchanged', steps: [] },
+  'members promote a': { outcome: 'unchanged' },
+  'members demote a': 'INVALID_ARGUMENT',
+  'members remove z': { reason: 'z is not a member; the members are a' },
+  'members replace z a': { outcome: 'unchanged' },
+  'partitions list': { keyRouting: 'key' },
+  'partitions split 1 --plan': { kind: 'split' },
+  'partitions merge 1 2 --plan': { kind: 'merge' },
+  'partitions create': { partition: 3 },
+  'partitions remove 3': { kind: 'remove' },
+  'partitions place 1': { candidates: ['a'] },
+  'balance set --replication-factor 1': { replicationFactor: 1 },
+  'balance resume': { replicationFactor: 1 },
+  'balance pause': { state: 'paused' },
+  'backup --out @/backup': { node: 'a', partitionCount: 3 },
+  'restore --from @/backup --data @/x --wal segment --node-id x --members x=127.0.0.1:8001': {
+    node: 'x',
+    partitions: 2,
+  },
+  'wal inspect @/x': { engine: 'segment' },
+  'wal verify @/x': { engine: 'segment' },
+  'wal convert @/x @/y --engine segment': { partitionCount: 3 },
+  'wal repair @/y': { outcome: 'intact' },
+  'certs dev --nodes a --out @/certs': { certificates: [{ name: 'a', isKept: false }] },
+  profiles: { profiles: [] },
+  'completion fish': { shell: 'fish' },
+};
+
+/** Commands that need more than one node in this process, and the tests that run them with `--output json`. */
+const elsewhere: Readonly<Record<string, string>> = {};
+
+test('every command prints only JSON, and an error only on standard error', async (t) => {
+  const url = await singleServer(t, { partitions: 2 });
+  const folder = newFolder(t);
+  await fetch(`${url}/v1/kv/binary`, { method: 'PUT', body: Uint8Array.of(255, 0) });
+  for (const [line, expected] of Object.entries(lines)) {
+    const words = `${line} --output json`.split(' ').map((word) => word.replace('@', folder));
+    const { stdout, stderr } = await runCommand(words, { KOMMANDER_URL: url });
+    const [result, error] = [stdout, stderr].map((printed) => jsonLines(printed).at(-1));
+    const message = `${line}: ${stdout}${stderr}`;
+    if (typeof expected === 'string')
+      assert.deepEqual([stdout, error?.code], ['', expected], message);
+    else assert.partialDeepStrictEqual(result, expected, message);
+  }
+  const old = await runCommand(['partitions', 'remove', '9', '--json', '--http', url]);
+  assert.match(old.stderr, /^kommander: /, 'with --json an error is text');
+});
+
+test('no command is left out', () => {
+  const tested = [...Object.keys(lines), ...Object.keys(elsewhere)];
+  const leaves = treeOf(buildProgram(entryFile)).filter(({ commands }) => commands.length === 0);
+  const missing = leaves
+    .map(pathOf)
+    .filter((path) => !tested.some((line) => `kommander ${line} `.startsWith(`${path} `)));
+  assert.deepEqual(missing, []);
+  for (const file of Object.values(elsewhere))
+    assert.ok(
+      /--output\W+json/.test(readFileSync(new URL(`../${file}`, import.meta.url), 'utf8')),
+      file,
+    );
+});
