@@ -24,7 +24,7 @@ const lines: Readonly<Record<string, object | string>> = {
   'members readmit z': 'UNKNOWN_NODE',
   'members set a=voter': { outcome: 'unchanged', steps: [] },
   'members promote a': { outcome: 'unchanged' },
-  'members demote a': 'INVALID_ARGUMENT',
+  'members demote a': 'MEMBERSHIP_REFUSED',
   'members remove z': { reason: 'z is not a member; the members are a' },
   'members replace z a': { outcome: 'unchanged' },
   'partitions list': { keyRouting: 'key' },
@@ -51,7 +51,8 @@ const lines: Readonly<Record<string, object | string>> = {
 };
 
 /** Commands that need more than one node in this process, and the tests that run them with `--output json`. */
-const elsewhere: Readonly<Record<string, string>> = {};
+const elsewhere: Readonly<Record<string, string>> = {
+serve: 'cli/json.test.ts', demo: 'demo.test.ts', replay: 'server-replay.test.ts' };
 
 test('every command prints only JSON, and an error only on standard error', async (t) => {
   const url = await singleServer(t, { partitions: 2 });
