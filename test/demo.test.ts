@@ -11,6 +11,7 @@ import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { isKommanderError } from '../src/base/errors.ts';
 import { loopbackMulticast } from '../src/server/demo/multicast-check.ts';
+import { jsonLines } from './cli/support.ts';
 import { eventually } from './server-support.ts';
 import { sized } from './support/test-size.ts';
 
@@ -157,13 +158,16 @@ test('a cluster that loses acknowledged writes is found out', async (t) => {
 
 test('a demo grows from one node to five and shrinks to three others without a loss', async (t) => {
   const load = sized(['--partitions', '1', '--clients', '1', '--think-ms', '100'], []);
-  const demo = startDemo(t, '--grow', '--json', ...load);
+  const demo = startDemo(t, '--grow', '--output', 'json', ...load);
   assert.equal(await exitCode(demo), 0, demo.stderr);
   const { lost, acknowledged = 0 } = JSON.parse(demo.stdout) as Record<string, number>;
   assert.equal(lost, 0);
   assert.ok(acknowledged > 0);
-  assert.match(demo.stderr, /^e joined .* members a b c d e +longest gap \d+ ms$/m);
-  assert.match(demo.stderr, /^b left .* members c d e +longest gap \d+ ms$/m);
+  const notes = jsonLines(demo.stderr)
+    .map(({ note }) => note)
+    .join('\n');
+  assert.match(notes, /^e joined .* members a b c d e +longest gap \d+ ms$/m);
+  assert.match(notes, /^b left .* members c d e +longest gap \d+ ms$/m);
 });
 
 test('a demo splits, merges and spreads its partitions over five nodes without a loss', async (t) => {

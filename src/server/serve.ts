@@ -167,9 +167,14 @@ function placementOptionsOf(options: ServeOptions): Partial<NodeOptions> {
  * input. A second signal ends the process at once. SIGHUP reads `sources` again. Other signals, and output streams without a
  * reader, have no effect.
  *
+ * @param isJson the form of the lines on standard output
  * @returns the exit code
  */
-export async function runServe(options: ServeOptions, sources: OptionSources): Promise<number> {
+export async function runServe(
+  options: ServeOptions,
+  sources: OptionSources,
+  isJson: boolean,
+): Promise<number> {
   const log = openLog({ level: options.logLevel, fields: { node: options.nodeId } });
   const stopped = waitForStop(options);
   const start = newStart(options);
@@ -185,8 +190,10 @@ export async function runServe(options: ServeOptions, sources: OptionSources): P
   try {
     const opening = openServer(options, log.observer, start);
     const isReady = await Promise.race([opening.then(() => true), stopped.then(() => false)]);
-    if (isReady) announce(options, await opening, log.observer);
-    const reason = await (isReady ? Promise.race([stopped, removalOf(await opening)]) : stopped);
+    if (isReady) announce({ ...options, isJson }, await opening, log.observer);
+    const reason = await (isReady
+      ? Promise.race([stopped, removalOf(await opening, isJson)])
+      : stopped);
     log.observer({ level: 'info', name: 'server-closing', fields: { reason } });
     const closed = opening.then((server) => server.close());
     // A start that waits for other nodes will not end by itself.
@@ -201,9 +208,9 @@ export async function runServe(options: ServeOptions, sources: OptionSources): P
 }
 
 /** Resolves with the reason to stop when the node was removed, and says so at every log level. */
-async function removalOf({ node, removed }: Server): Promise<string> {
+async function removalOf({ node, removed }: Server, isJson: boolean): Promise<string> {
   await removed;
-  write(standardOutput, `kommander removed node=${node.nodeId}\n`, () => {});
+  write(standardOutput, eventLine('removed', { node: node.nodeId }, isJson), () => {});
   return 'the node was removed from its cluster';
 }
 
@@ -214,7 +221,9 @@ function endBroken(log: Log, error: unknown, origin: string): void {
   process.exit(1);
 }
 
-function announce(options: ServeOptions, server: Server, observer: Observer): void {
+type AnnounceOptions = ServeOptions & { readonly isJson: boolean };
+
+function announce(options: AnnounceOptions, server: Server, observer: Observer): void {
   // The node runs whether or not the line can be written.
   write(standardOutput, readyText(options, server), () => {});
   const electionMs = options.tickMs * options.electionTicks;
@@ -233,15 +242,24 @@ function reportMissing(node: KommanderNode, observer: Observer): void {
  * The line on standard output that says that this node accepts requests. Another line comes first when the log store has an
  * unusual engine.
  */
-function readyText(options: ServeOptions, { node, http, log }: Server): string {
-  const { nodeId, listen, data, httpSecurity } = options;
+function readyText(options: AnnounceOptions, { node, http, log }: Server): string {
+  const { nodeId, listen, data, httpSecurity, isJson } = options;
   const partitions = node.partitionIds().length - 1;
   const { name, choice } = log;
   const scheme = httpSecurity === undefined ? 'http' : 'https';
-  const where = name === 'memory' ? '' : ` data=${data}`;
+  const where = name === 'memory' ? {} : { data };
   const why =
-    choice?.isNotable === true ? `kommander log store: ${name}, because ${choice.reason}\n` : '';
-  return `${why}kommander ready node=${nodeId} http=${scheme}://${http} raft=${listen} partitions=${partitions} wal=${name}${where}\n`;
+    choice?.isNotable === true && !isJson
+      ? `kommander log store: ${name}, because ${choice.reason}\n`
+      : '';
+  const fields = { node: nodeId, http: `${scheme}://${http}`, raft: listen, partitions, wal: name };
+  return why + eventLine('ready', { ...fields, ...where }, isJson);
+}
+
+function eventLine(event: string, fields: object, isJson: boolean): string {
+  if (isJson) return `${JSON.stringify({ event, ...fields })}\n`;
+  const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+  return `kommander ${event} ${pairs.join(' ')}\n`;
 }
 
 /** A log store, not open yet. */

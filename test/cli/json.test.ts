@@ -1,12 +1,15 @@
 // `--output json` of every command, against a real node. A new command fails here until it is run, here or elsewhere.
 
 import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { pathOf, treeOf } from '../../src/server/cli/command.ts';
 import { buildProgram } from '../../src/server/cli/program.ts';
 import { singleServer } from '../server-in-process.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
+import { freePorts } from '../support/ports.ts';
 import { jsonLines, newFolder } from './support.ts';
 
 /** Command lines in their order, with a part of their last line of output, or the code of their error. `@` is a folder. */
@@ -46,13 +49,18 @@ const lines: Readonly<Record<string, object | string>> = {
   'wal convert @/x @/y --engine segment': { partitionCount: 3 },
   'wal repair @/y': { outcome: 'intact' },
   'certs dev --nodes a --out @/certs': { certificates: [{ name: 'a', isKept: false }] },
+  explain: { findings: [] },
+  'upgrade status': { nodes: [] },
   profiles: { profiles: [] },
   'completion fish': { shell: 'fish' },
 };
 
 /** Commands that need more than one node in this process, and the tests that run them with `--output json`. */
 const elsewhere: Readonly<Record<string, string>> = {
-serve: 'cli/json.test.ts', demo: 'demo.test.ts', replay: 'server-replay.test.ts' };
+  serve: 'cli/json.test.ts',
+  demo: 'demo.test.ts',
+  replay: 'server-replay.test.ts',
+};
 
 test('every command prints only JSON, and an error only on standard error', async (t) => {
   const url = await singleServer(t, { partitions: 2 });
@@ -69,6 +77,16 @@ test('every command prints only JSON, and an error only on standard error', asyn
   }
   const old = await runCommand(['partitions', 'remove', '9', '--json', '--http', url]);
   assert.match(old.stderr, /^kommander: /, 'with --json an error is text');
+});
+
+test('a server says as JSON that it is ready', async () => {
+  const raft = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const line = `serve --node-id a --members a=${raft} --wal memory --http 127.0.0.1:0 --stop-with-parent --output json`;
+  const { stdin, stdout, stderr } = spawn(process.execPath, [entryFile, ...line.split(' ')]);
+  stdout.once('data', () => stdin.end());
+  const [ready, log] = await Promise.all([text(stdout), text(stderr)]);
+  assert.partialDeepStrictEqual(jsonLines(ready), [{ event: 'ready', node: 'a', raft }], log);
+  assert.ok(jsonLines(log).length > 0);
 });
 
 test('no command is left out', () => {

@@ -20,7 +20,7 @@ function wordsOf(command: Command): string[] {
 
 /** The command that a line of a shell would run. Nothing is run. */
 function commandOf(line: string): Command | undefined {
-  const words = line.replace(/ (?:[|<>]|&&).*/, '').match(/'[^']*'|"[^"]*"|\S+/g) ?? [];
+  const words: string[] = line.replace(/ (?:[|<>]|&&).*/, '').match(/'[^']*'|"[^"]*"|\S+/g) ?? [];
   const idle = buildProgram(entryFile);
   let found: Command | undefined;
   for (const command of treeOf(idle)) {

@@ -67,10 +67,15 @@ export function jsonOption(): Option {
 
 const tableChoices = new WeakMap<Option, readonly string[]>();
 
-/** Adds the options of a table, which checks their values itself. */
-export function addOptions(command: Command, table: OptionTable): void {
+/** Adds the options of a table, which checks their values itself. A heading stands above the option of its key. */
+export function addOptions(
+  command: Command,
+  table: OptionTable,
+  headings: Readonly<Record<string, string>> = {},
+): void {
   for (const [name, row] of Object.entries(table)) {
     const { placeholder, isSecret, isOptional, choices = [] } = row.value;
+    if (headings[name] !== undefined) command.optionsGroup(headings[name]);
     if (isSecret) continue;
     const named = isOptional ? ` [${placeholder}]` : ` <${placeholder}>`;
     const value = placeholder === undefined ? '' : named;

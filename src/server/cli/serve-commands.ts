@@ -6,7 +6,18 @@ import { demoOptionTable, readDemoOptions } from '../demo/demo-options.ts';
 import { configOption, readServeOptions, serveOptionTable } from '../serve-options.ts';
 import { addCommand, addOptions } from './command.ts';
 import { exitCodes, reportFailure } from './failure.ts';
-import { isJson, show } from './output.ts';
+import { isJson, note, show } from './output.ts';
+
+/** The headings of the help, by the first option below each. */
+const serveHeadings = {
+  nodeId: 'Node and cluster:',
+  security: 'Security:',
+  http: 'HTTP API:',
+  data: 'Storage:',
+  partitions: 'Partitions:',
+  sessionMs: 'Limits and tuning:',
+  logLevel: 'Options:',
+} satisfies Partial<Record<keyof typeof serveOptionTable, string>>;
 
 export function addServeCommand(program: Command): void {
   const command = addCommand(program, {
@@ -27,7 +38,7 @@ export function addServeCommand(program: Command): void {
       'Take the options from a file': 'kommander serve --config kommander.json',
     },
   });
-  addOptions(command, { ...serveOptionTable, config: configOption });
+  addOptions(command, { ...serveOptionTable, config: configOption }, serveHeadings);
   command.option('--check', 'check the options, tokens, certificates and secrets, and exit');
   command.action(async (flags: Record<string, string | boolean>) => {
     const sources = { flags, environment: process.env };
@@ -42,7 +53,9 @@ export function addServeCommand(program: Command): void {
     const { runServe } = await import('../serve.ts');
     // The server's listeners (signals, standard input) must not keep a failed process alive.
     process.exit(
-      await runServe(options, sources).catch((error: unknown) => reportFailedStart(command, error)),
+      await runServe(options, sources, isJson(command)).catch((error: unknown) =>
+        reportFailedStart(command, error),
+      ),
     );
   });
 }
@@ -69,6 +82,6 @@ export function addDemoCommand(program: Command, entryFile: string): void {
   command.action(async (flags: Record<string, unknown>) => {
     const options = readDemoOptions({ ...flags, json: isJson(command) });
     const { runDemo } = await import('../demo/demo.ts');
-    process.exitCode = await runDemo(options, entryFile);
+    process.exitCode = await runDemo(options, entryFile, (text) => note(command, text));
   });
 }

@@ -67,11 +67,16 @@ interface Screen {
 /**
  * Runs the demo.
  *
+ * @param note with `json`, gets all but the summary
  * @returns the exit code: 0 when nothing was lost and every node stayed up
  * @throws KommanderError the cluster did not come up
  */
-export async function runDemo(given: DemoOptions, entryFile: string): Promise<number> {
-  const screen = given.json ? jsonScreen() : textScreen();
+export async function runDemo(
+  given: DemoOptions,
+  entryFile: string,
+  note: (text: string) => void = linesTo(process.stderr),
+): Promise<number> {
+  const screen = given.json ? lineScreen(note) : textScreen();
   const options = { ...given, wal: given.wal ?? (await usualEngine(screen)) };
   const directory = makeRunDirectory(options.data, systemClock.wallMs());
   const nodeIds: readonly string[] = options.grow || options.split ? growingIds : usualIds;
@@ -185,10 +190,11 @@ async function runLoad(run: Run, directory: string): Promise<number> {
   };
   // In other runs, nodes end, and failed writes are expected.
   const failures = options.split ? load.failures : [];
+  const complain = options.json ? (text: string) => run.screen.say(text) : linesTo(process.stderr);
   for (const problem of [...failures, ...load.problems, ...problems.slice(0, 20)]) {
-    process.stderr.write(`${problem}\n`);
+    complain(problem);
   }
-  if (run.failure !== undefined) process.stderr.write(`${run.failure}\n`);
+  if (run.failure !== undefined) complain(run.failure);
   const text = options.json
     ? JSON.stringify(summary)
     : `\n${summaryText(summary)}\n\nThe data of this run stays in ${directory} until the next run.`;
@@ -299,21 +305,16 @@ function stopOnSignals(run: Run): Disposable {
   };
 }
 
-function jsonScreen(): Screen {
-  return lineScreen(process.stderr);
+function linesTo(stream: NodeJS.WritableStream): (text: string) => void {
+  return (text) => void stream.write(`${text}\n`);
 }
 
 function textScreen(): Screen {
-  return process.stdout.isTTY ? tableScreen(process.stdout) : lineScreen(process.stdout);
+  return process.stdout.isTTY ? tableScreen(process.stdout) : lineScreen(linesTo(process.stdout));
 }
 
-function lineScreen(stream: NodeJS.WritableStream): Screen {
-  return {
-    everyMs: progressMs,
-    say: (text) => void stream.write(`${text}\n`),
-    sayAbove: (text) => void stream.write(`${text}\n`),
-    show: (figures) => void stream.write(`${progressLine(figures)}\n`),
-  };
+function lineScreen(say: (text: string) => void): Screen {
+  return { everyMs: progressMs, say, sayAbove: say, show: (figures) => say(progressLine(figures)) };
 }
 
 function tableScreen(stream: WriteStream): Screen {
