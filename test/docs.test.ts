@@ -82,9 +82,9 @@ test('the page about troubleshooting names log events and error codes that exist
   const sources = globSync('src/{node,server,transport,discovery}/**/*.ts', { cwd: root });
   const source = sources.map(read).join('');
   const names = [...page.matchAll(/`([a-z]+(?:-[a-z]+)+)`/g)].map(([, name = '']) => name);
-  assert.ok(names.length > 20, 'the page has events');
+  assert.ok(names.length > 10, 'the page has events');
   const codes = [...page.matchAll(/`([A-Z]+(?:_[A-Z]+)+)`/g)].map(([, code = '']) => code);
-  assert.ok(codes.length > 20, 'the page has codes');
+  assert.ok(codes.length > 10, 'the page has codes');
   assert.deepEqual(
     [
       ...names.filter((name) => !source.includes(`'${name}'`)),

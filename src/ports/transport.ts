@@ -283,7 +283,7 @@ export interface Transport {
    * @throws NOT_AUTHENTICATED, PROTOCOL_VERSION (the node takes no questions), and what `TransportContext.answer` throws
    */
   ask?(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;
-  /** For `explain`: why a peer is not reachable. The system's message, or `CODE: message` of a refusal. */
+  /** For `explain`: why the last attempt to connect failed. The system's message, or `CODE: message` of a refusal. */
   failureOf?(peer: NodeId): string | undefined;
   /** For `explain`: the certificate that this node shows, if peers check when it ends (wall clock). */
   certificate?(): { readonly file: string; readonly endsAtMs: number } | undefined;

@@ -223,7 +223,7 @@ interface Peer {
   isReachable: boolean | undefined;
   /** Why the peer was unreachable, as logged since it was last reachable. At most `reasonsMax`. */
   readonly toldReasons: Set<string>;
-  /** The last of these reasons, logged or not. */
+  /** Why the last attempt to connect failed. How an open connection ended says little about the cause. */
   failure: string | undefined;
 }
 
@@ -263,13 +263,15 @@ function openPeer(
   openLink: OpenLink,
   { nodeId, endpoint }: { readonly nodeId: NodeId; readonly endpoint: Endpoint },
 ): Peer {
+  const readyLanes = new Set<Lane>();
   const openLane = (lane: Lane): PeerLane =>
     new PeerLane(node, {
       target: { peer: nodeId, endpoint, lane, addresses: new PeerAddresses() },
       openLink,
       onChange: ({ isReady, reason }) => {
         if (reason !== undefined) reportUnreachable(node, peer, { lane, reason });
-        peer.failure = reason;
+        if (!readyLanes.delete(lane)) peer.failure = reason;
+        if (isReady) readyLanes.add(lane);
         closeUnknownLane(peer);
         tellReachable(node, peer, isReady);
       },

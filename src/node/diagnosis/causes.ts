@@ -11,6 +11,7 @@ export const findingCauses = [
   'wrong-secret',
   'node-mismatched',
   'node-down',
+  'connection-dropped',
   'node-unreachable',
   'link-cut',
   'disk-full',

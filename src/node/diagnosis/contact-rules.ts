@@ -26,6 +26,10 @@ const signs = [
   [/certificate has expired/, 'certificate-expired'],
   [/^WRONG_CERTIFICATE|\bcertificate\b|unknown ca/, 'certificate-refused'],
   [/ECONNREFUSED/, 'node-down'],
+  [
+    /ECONNRESET|EPIPE|socket (disconnected|hang up)|was closed|ended the stream/,
+    'connection-dropped',
+  ],
 ] as const;
 
 type ContactCause =
@@ -73,7 +77,8 @@ function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Co
     const cause = causeOf(connection);
     const isLasting = silentMs >= thresholds.silentElections * electionMs;
     // Any other cause is an answer, and needs no waiting.
-    if (cause === 'node-unreachable' ? !isLasting : silentMs === 0) return [];
+    const mayPass = cause === 'node-unreachable' || cause === 'connection-dropped';
+    if (mayPass ? !isLasting : silentMs === 0) return [];
     return { from, peer, cause, isLasting, evidence: told(from, connection, cause) };
   });
 }
@@ -89,7 +94,9 @@ function told(from: NodeId, connection: ConnectionReport, cause: ContactCause): 
   const { peer, endpoint, isConnected, silentMs, failure } = connection;
   if (cause.startsWith('directory')) return `${from} knows ${peer} with another directory`;
   if (endpoint === undefined) return `${from} knows no address of ${peer}`;
-  const reason = failure ?? (isConnected ? 'the connection is open but silent' : 'not connected');
+  // The rest repeats it in the words of the other side, and gives advice.
+  const said = cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
+  const reason = said ?? (isConnected ? 'the connection is open but silent' : 'not connected');
   return `${from} has had no contact with ${peer} (${endpoint}) for ${durationText(silentMs)}: ${reason}`;
 }
 
@@ -123,6 +130,11 @@ const mutual = {
     text: 'does not have the same cluster, addresses or protocol as',
     nextStep:
       'Compare --members, --partitions, --security and the release with the other nodes: `kommander doctor` with the options of the node.',
+  },
+  'connection-dropped': {
+    text: 'gets no further than the start of a connection with',
+    nextStep:
+      'Something accepts the connections and closes them. Check that both sides use TLS or neither, and any proxy between them: `kommander doctor` with the options of the node.',
   },
   'node-unreachable': {
     text: 'is cut off from',

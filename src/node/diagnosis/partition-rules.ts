@@ -35,6 +35,7 @@ const lostBy: readonly FindingCause[] = [
 const hiddenBy: readonly FindingCause[] = [
   'node-unreachable',
   'wrong-secret',
+  'connection-dropped',
   'node-mismatched',
   'certificate-expired',
   'certificate-refused',

@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import { createSecretKey } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer as createHttp2Server, type Http2Session } from 'node:http2';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, LookupFunction } from 'node:net';
 import { test } from 'node:test';
+import { freePorts } from '../../../test/support/ports.ts';
 import { Lane } from '../../ports/transport.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { NetworkNode } from '../network-node.ts';
@@ -64,4 +65,25 @@ test('a session ends when its secret is removed, also while it finishes', {
   secrets = secrets.slice(1);
   change();
   await ended;
+});
+
+test('when all addresses of a name fail, the reason names each failure', async (t) => {
+  const sessions = new SessionMonitor(systemClock, 1_000);
+  t.after(() => sessions.close());
+  const node = {
+    settings: checkedOptions({ seed: 1 }),
+    sessions,
+    security: {},
+  } as unknown as NetworkNode;
+  const both = [
+    { address: '127.0.0.1', family: 4 },
+    { address: '::1', family: 6 },
+  ];
+  const lookup: LookupFunction = (_name, _options, found) => setImmediate(found, null, both);
+  const endpoint = `localhost:${(await freePorts(1))[0]}`;
+  const target = { peer: 'b', endpoint, addresses: { lookup } as PeerAddresses };
+  const reason = await new Promise<string>((lost) => {
+    openPeerSession(node, target, { connected() {}, refused() {}, retiring() {}, lost });
+  });
+  assert.match(reason, /127\.0\.0\.1.*, .*::1/);
 });

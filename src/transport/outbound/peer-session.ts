@@ -74,7 +74,7 @@ export function openPeerSession(
   });
   session.on('error', (error: Error) => {
     if (isKommanderError(error)) events.refused(error);
-    else events.lost(error.message, error);
+    else events.lost(reasonOf(error), error);
   });
   session.on('goaway', (code) => {
     if (code === constants.NGHTTP2_NO_ERROR) events.retiring();
@@ -91,4 +91,10 @@ export function openPeerSession(
     events.lost('the connection was closed');
   });
   return session;
+}
+
+/** The error for several addresses has no message of its own. */
+function reasonOf(error: Error): string {
+  const errors = error instanceof AggregateError ? (error.errors as Error[]) : [error];
+  return errors.map(({ message }) => message).join(', ');
 }
