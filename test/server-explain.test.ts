@@ -5,6 +5,7 @@ import { globSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { staticDiscovery } from '../src/discovery/static.ts';
 import {
   type ClusterOverview,
   type Explanation,
@@ -55,6 +56,7 @@ async function opener(t: TestContext): Promise<Open> {
       listen,
       members,
       transport,
+      discovery: staticDiscovery(members),
       wal: memoryWal(),
       tickMs: 10,
       electionTicks: 10,

@@ -4,11 +4,13 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { nodeTopic, replicasTopic } from '../../src/node/diagnosis/topics.ts';
 import { pageTopic } from '../../src/node/feed/serving.ts';
 import { noticesCodec } from '../../src/node/quiet/pulses.ts';
 import { writeTopic } from '../../src/node/routing/remote.ts';
 import { requestCodec } from '../../src/server/key-value-requests.ts';
 import { pageCodec, watchQueryCodec } from '../../src/server/watch/queries.ts';
+import { sampleNodeReport, sampleReplicaReport } from '../support/sample-reports.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 function described<Value>(
@@ -63,6 +65,8 @@ export const mapDecoders: readonly Decoder[] = [
       { number: 2, partitionId: 8, asleepAt: undefined },
     ],
   ]),
+  described('node-report', nodeTopic.response, [sampleNodeReport]),
+  described('replica-reports', replicasTopic.response, [[sampleReplicaReport]]),
   described('map-command', mapCommandCodec, commands),
   described(
     'range-step',

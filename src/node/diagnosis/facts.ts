@@ -20,6 +20,7 @@ export interface Facts {
 
 /** The report of the newest leader, or else of the replica that knows most. */
 export function bestReplica(replicas: readonly ReplicaReport[]): ReplicaReport | undefined {
+  if (replicas.length === 1) return replicas[0];
   const rank = ({ leader, nodeId }: ReplicaReport): number => Number(leader === nodeId);
   return replicas.toSorted(
     (a, b) => rank(b) - rank(a) || b.term - a.term || b.commitIndex - a.commitIndex,

@@ -49,7 +49,8 @@ export function partitionFindings(facts: Facts, roots: readonly Finding[]): Find
   for (const { nodeId, cause } of roots.toReversed())
     if (nodeId !== undefined && harmful.includes(cause)) faults.set(nodeId, cause);
   const known = { ...facts, faults };
-  const symptoms = [...facts.partitions].flatMap(([partitionId, replicas]) => [
+  const suspects = [...facts.partitions].filter(([, replicas]) => !isPlainlyWell(replicas));
+  const symptoms = suspects.flatMap(([partitionId, replicas]) => [
     ...(replicas.length === 0 ? unreported(known, partitionId) : leaderless(known, replicas)),
     ...replicas.flatMap((replica) =>
       [stopped, slowApply, uncommitted, lagging].flatMap((rule) => rule(known, replica)),
@@ -57,6 +58,12 @@ export function partitionFindings(facts: Facts, roots: readonly Finding[]): Find
     ...longLog(replicas),
   ]);
   return [...Map.groupBy(symptoms, ({ summary }) => summary).values()].flatMap(findingOf);
+}
+
+/** Spares the rules for the thousands of partitions of which only a sleeping leader has reported. */
+function isPlainlyWell([only, other]: readonly ReplicaReport[]): boolean {
+  if (only === undefined || other !== undefined || only.leader !== only.nodeId) return false;
+  return only.isAsleep && only.applyDelayMs === 0 && !only.log.isLong;
 }
 
 function findingOf(symptoms: readonly Symptom[]): Finding | [] {
