@@ -51,6 +51,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'wal',
     'transport',
     'discovery',
+    'node/diagnosis/wording',
     'node/telemetry/collecting',
     'node/telemetry/table',
   ],

@@ -1,6 +1,6 @@
 // What a server can explain before it has a node.
 
-import type { Finding } from '../../node/diagnosis/api.ts';
+import type { Finding } from '../../index.ts';
 import { emptiedFinding } from '../../node/diagnosis/wording.ts';
 import type { ServerStart } from '../http-service.ts';
 
