@@ -3,7 +3,7 @@
 // belongs to the command.
 
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { constants } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
@@ -46,7 +46,10 @@ export function build() {
 /** Compiles `src/` to `dist/` with the packages that are there. Any Node can do it. */
 export function compile() {
   removeOrphans();
-  quietly(process.execPath, [tool('typescript', 'tsc'), '-b', 'src/server', 'src/testing']);
+  const projects = ['src/server', 'src/dashboard', 'src/testing'];
+  quietly(process.execPath, [tool('typescript', 'tsc'), '-b', ...projects]);
+  const assets = 'dashboard/assets';
+  cpSync(path.join(root, 'src', assets), path.join(root, 'dist', assets), { recursive: true });
 }
 
 /** Removes what no source stands behind any more: the compiler leaves it, and it would be published. */
@@ -57,7 +60,7 @@ function removeOrphans() {
     const [, name] = /^(.*?)(?:\.d\.ts|\.js)$/.exec(file) ?? [];
     const isOrphan =
       name === undefined
-        ? file.endsWith('.map')
+        ? /\.(?:map|html|css|svg)$/.test(file) && !existsSync(path.join(root, 'src', file))
         : !existsSync(path.join(root, 'src', `${name}.ts`));
     if (isOrphan) rmSync(path.join(dist, file));
   }

@@ -71,6 +71,24 @@ test(
   },
 );
 
+test('it serves the dashboard, and every file that this leads to', onOldestNode, async () => {
+  await using project = await userProject(files, { withOptional: false });
+  const program = String.raw`
+    const { openHttpApi } = await import(new URL('server/http-api.js', import.meta.resolve('kommander')));
+    const api = await openHttpApi({ listen: '127.0.0.1:0' });
+    const paths = new Set(['/']);
+    for (const path of paths) {
+      const answer = await fetch('http://' + api.endpoint + path);
+      console.log(answer.status, path);
+      for (const found of (await answer.text()).matchAll(/(?:"dashboard\/|from ["'](?:\.\/)?)([^"']+)/g))
+        paths.add('/dashboard/' + found[1]);
+    }
+    await api.close();`;
+  const printed = await run(project.directory, 'dashboard.mjs', program);
+  assert.match(printed, /^(?:200 \S+\n)+$/);
+  assert.match(printed, /base\.css.*lit-html\.js.*history\.js/s);
+});
+
 test('without its optional packages it runs on segment files', onOldestNode, async () => {
   await using project = await userProject(files, { withOptional: false });
   assert.match(await run(project.directory, 'cluster.mjs', await readmeProgram()), readmeOutput);

@@ -12,6 +12,7 @@ const root = path.dirname(import.meta.dirname);
 /** Files and folders that may read the time, set timers or draw randomness outside of `src/time`, and why. */
 const timeExceptions: Readonly<Record<string, string>> = {
   'src/client/runtime.ts': 'is to the web platform what src/time is to Node.js',
+  'src/dashboard/polling.ts': 'is the one clock of a page in a browser',
   'src/server/demo/': 'drives real processes from outside, and measures them',
   'src/server/http-api.ts': 'bounds how long real sockets may take to drain',
   'src/server/serve.ts': 'bounds the end of a real process',
@@ -41,6 +42,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   node: ['base', 'raft', 'cluster', 'ports', 'time'],
   index: ['base', 'node', 'ports', 'raft/types', 'time'],
   recipes: ['index'],
+  dashboard: ['index', 'server'],
   server: [
     'base',
     'client',
@@ -128,9 +130,9 @@ test('code never imports a test', () => {
   expectNone(offenders);
 });
 
-test('only the server and the recipes import index.ts from inside src/', () => {
+test('only the server, its dashboard and the recipes import index.ts from inside src/', () => {
   const offenders = sources
-    .filter((file) => !['server', 'recipes'].includes(folderOf(file)))
+    .filter((file) => !['server', 'dashboard', 'recipes'].includes(folderOf(file)))
     .flatMap((file) => importsOf(file).map((each) => ({ ...each, file })))
     .filter(({ file, target }) => target.startsWith('.') && isIndex(resolveImport(file, target)))
     .map(({ at, target }) => `${at} imports ${target}`);

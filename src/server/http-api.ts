@@ -207,10 +207,11 @@ function authorize(guard: HttpGuard, request: IncomingMessage): void {
 }
 
 function answer(
-  { service, isClosing, start }: ApiState,
+  { service, guard, isClosing, start }: ApiState,
   route: HttpRoute,
   context: RouteContext,
 ): Answer | Promise<Answer> {
+  if ('answerAlways' in route) return route.answerAlways(context, guard);
   if (service === undefined) {
     if (route === httpRoutes['GET /healthz']) return jsonAnswer(200, { status: 'starting' });
     if (start !== undefined && route.answerStarting) return route.answerStarting(start, context);

@@ -11,8 +11,8 @@ import { type PageRules, pageProblem } from './http-cors.ts';
 import { HttpRefusals } from './http-refusals.ts';
 import { type Access, openTokens, type TokenSource, type Tokens } from './http-tokens.ts';
 
-/** Paths that need no credentials: supervisors and load balancers have none. */
-const openPaths: ReadonlySet<string> = new Set(['/healthz', '/readyz']);
+/** Paths that need no credentials: supervisors and load balancers have none, and the dashboard asks for them. */
+const openPaths = /^\/(?:healthz|readyz|dashboard\/[^/]+)?$/;
 
 /** What a read-only token may get. A new route is closed to it until it is listed. */
 const readOnlyPaths =
@@ -71,7 +71,7 @@ export class HttpGuard {
    * @throws NOT_AUTHENTICATED or PERMISSION_DENIED
    */
   check(request: IncomingMessage, path: string): void {
-    if (openPaths.has(path)) return;
+    if (openPaths.test(path)) return;
     const problem = this.#certificateProblem?.(request);
     if (problem !== undefined) throw this.#refusal(request, 'NOT_AUTHENTICATED', problem);
     const access = this.accessOf(request.headers);

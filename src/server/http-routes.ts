@@ -2,6 +2,7 @@
 // of the files that are imported here, and describe it in docs/reference/http-api.md.
 
 import type { RouteTable } from '../transport/http/router.ts';
+import { getAccess, getDashboardFile } from './dashboard/routes.ts';
 import { clusterRoute, explainRoute } from './explain/routes.ts';
 import { deleteValue, getValue, listKeys, putValue } from './http-key-routes.ts';
 import { getLog } from './http-log.ts';
@@ -60,11 +61,15 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'GET /metrics': metricsRoute,
   'GET /healthz': { answer: getHealth, isForOperators },
   'GET /readyz': { answer: getReadiness, isForOperators },
+  'GET /v1/access': { answerAlways: getAccess, isForOperators },
+  'GET /': { answerAlways: getDashboardFile, isForOperators },
+  'GET /dashboard/{file}': { answerAlways: getDashboardFile, isForOperators },
 };
 
 /** What the parameters in the paths match. A key may have slashes. */
 export const httpParameters: Readonly<Record<string, string>> = {
   key: '.*',
+  file: '[^/]{1,64}',
   p: '\\d{1,10}',
   node: '[^/]{1,192}',
 };

@@ -4,6 +4,7 @@ import type { KommanderNode } from '../index.ts';
 import type { PartitionId, Wal } from '../ports/wal.ts';
 import type { Answer } from '../transport/http/answers.ts';
 import type { BoundedRoute, RouteContext } from '../transport/http/route-server.ts';
+import type { HttpGuard } from './http-guard.ts';
 import type { KeyValueMachine } from './key-value.ts';
 import type { Watches } from './watch/watches.ts';
 
@@ -29,7 +30,14 @@ export interface ServerStart {
   isRefused: boolean;
 }
 
-export interface HttpRoute extends BoundedRoute {
+export type HttpRoute = NodeRoute | ServerRoute;
+
+/** A route that needs no node. */
+interface ServerRoute extends BoundedRoute {
+  readonly answerAlways: (context: RouteContext, guard: HttpGuard) => Answer | Promise<Answer>;
+}
+
+interface NodeRoute extends BoundedRoute {
   /** Answers while there is no node yet. Absent: SERVER_STARTING. */
   readonly answerStarting?: (start: ServerStart, context: RouteContext) => Answer | Promise<Answer>;
   readonly answer: (service: KeyValueService, context: RouteContext) => Answer | Promise<Answer>;

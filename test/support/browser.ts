@@ -19,7 +19,7 @@ export async function openBrowser(): Promise<Browser> {
   return await chromium.launch({
     executablePath,
     args: [
-      ...['--disable-gpu', '--disable-quic', '--no-proxy-server'],
+      ...['--disable-gpu', '--disable-lcd-text', '--disable-quic', '--no-proxy-server'],
       '--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
     ],
   });

@@ -1,0 +1,139 @@
+// Takes an action from its choice through its plan to its result. The plan is made again when it is confirmed, and carried out
+// only if it is still the one that was shown. Nothing is repeated by itself.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import type { Action, Plan } from './actions.ts';
+import { nodeName, notice, prose, table } from './parts.ts';
+import { refresh } from './polling.ts';
+import { Refusal, reasonOf } from './requests.ts';
+import { canAct, state, type Task, update } from './state.ts';
+import type { Tone } from './verdict.ts';
+import { sentence } from './words.ts';
+
+const tones: Partial<Record<Task['phase'], Tone>> = {
+  planned: 'warning',
+  done: 'good',
+  failed: 'critical',
+};
+
+export function actionButton(label: string, action: Action): TemplateResult | undefined {
+  return canAct() ? html`<button @click=${() => begin(action, '')}>${label}…</button>` : undefined;
+}
+
+export function actionDialog(): TemplateResult {
+  return html`<dialog aria-labelledby="action-title" @cancel=${dismiss}>${state.task && form(state.task)}</dialog>`;
+}
+
+async function begin(action: Action, choice: string): Promise<void> {
+  state.task?.stop.abort();
+  const task: Task = { action, choice, phase: 'choosing', stop: new AbortController() };
+  update({ task });
+  if (action.choice && choice === '') return;
+  advance(task, { phase: 'planning', message: 'Making the plan…' });
+  const plan = await planOf(task);
+  if (plan) advance(task, { phase: 'planned', plan, message: undefined });
+}
+
+async function planOf(task: Task): Promise<Plan | undefined> {
+  try {
+    return await task.action.plan(task.stop.signal, task.choice);
+  } catch (error) {
+    advance(task, { phase: 'failed', message: `There is no plan: ${reasonOf(error)}.` });
+    return undefined;
+  }
+}
+
+async function confirm(task: Task): Promise<void> {
+  advance(task, { phase: 'running', message: 'Working… Keep this page open.' });
+  const plan = await planOf(task);
+  if (!plan) return;
+  if (JSON.stringify(plan) !== JSON.stringify(task.plan)) {
+    const message =
+      'The cluster has changed, and so has the plan. Nothing was done: read it again.';
+    return advance(task, { phase: 'planned', plan, message });
+  }
+  try {
+    const message = await plan.run(task.stop.signal, (message) => advance(task, { message }));
+    advance(task, { phase: 'done', message });
+  } catch (error) {
+    const isUnsure = !(error instanceof Refusal) && !task.action.changesNothing;
+    const doubt = isUnsure
+      ? ' The change may have been made, or a part of it: look before you repeat it.'
+      : '';
+    advance(task, {
+      phase: 'failed',
+      message: sentence(reasonOf(error), state.cluster?.nodes) + doubt,
+    });
+  }
+  await refresh();
+}
+
+/** Does nothing for a task that was closed or replaced meanwhile. */
+function advance({ stop }: Task, changes: Partial<Task>): void {
+  if (state.task?.stop === stop) update({ task: { ...state.task, ...changes } });
+}
+
+/** Running work is stopped only by its button, and the dialog stays to say what that means. */
+function dismiss(event: Event): void {
+  event.preventDefault();
+  const isRunning = state.task?.phase === 'running';
+  if (isRunning && event.type === 'cancel') return;
+  state.task?.stop.abort();
+  if (!isRunning) update({ task: undefined });
+}
+
+function form(task: Task): TemplateResult {
+  const { action, phase, plan, message } = task;
+  const isOver = phase === 'done' || phase === 'failed';
+  const isReady = phase === 'planned' && canAct();
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    // The button that has the focus is about to be disabled.
+    document.getElementById('progress')?.focus();
+    void confirm(task);
+  };
+  const leave = phase === 'running' ? 'Stop waiting' : 'Cancel';
+  return html`<form @submit=${submit}>
+    <h2 id="action-title">${action.title}</h2>
+    ${phase === 'choosing' && action.introduction ? html`<p class="introduction">${prose(action.introduction)}</p>` : nothing}
+    ${phase === 'running' || isOver ? nothing : choices(task)}
+    ${plan && phase !== 'done' ? planView(plan) : nothing}
+    ${phase === 'planned' && action.typed ? typedField(action.typed) : nothing}
+    ${state.staleReason && !isOver ? notice('warning', 'There is no contact with the node.') : nothing}
+    <div id="progress" role="status" tabindex="-1">${message && notice(tones[phase] ?? 'info', message)}</div>
+    <footer>
+      <button type="button" @click=${dismiss}>${isOver ? 'Close' : leave}</button>
+      <button class="primary ${action.typed ? 'critical' : ''}" ?hidden=${isOver} ?disabled=${!isReady}>${action.verb}</button>
+    </footer>
+  </form>`;
+}
+
+function choices({ action, choice }: Task): TemplateResult | undefined {
+  if (!action.choice || !state.cluster) return undefined;
+  const { label, among, whenNone } = action.choice;
+  const buttons = among(state.cluster).map(
+    (
+      nodeId,
+    ) => html`<button type="button" aria-pressed=${nodeId === choice} @click=${() => begin(action, nodeId)}>
+      ${nodeName(nodeId)}
+    </button>`,
+  );
+  return html`<fieldset>
+    <legend>${label}</legend>${buttons.length > 0 ? buttons : html`<p class="muted">${whenNone}</p>`}
+  </fieldset>`;
+}
+
+function planView({ steps, table: rows = [], cautions = [] }: Plan): TemplateResult {
+  return html`
+    <div><h3>Plan</h3><ol>${steps.map((step) => html`<li>${step}</li>`)}</ol></div>
+    ${rows.length > 1 ? table(rows) : nothing}
+    ${cautions.map((caution) => notice('warning', caution))}`;
+}
+
+function typedField(nodeId: string): TemplateResult {
+  return html`<label>
+    <span>Type <code>${nodeId}</code> to confirm</span>
+    <input required pattern=${nodeId.replaceAll('.', '\\.')} title="The id of the node"
+      autocomplete="off" autocapitalize="off" />
+  </label>`;
+}

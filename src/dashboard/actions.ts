@@ -1,0 +1,220 @@
+// The actions, as data: what to choose, the plan, and the request that carries it out. The node decides what is safe.
+
+import type { ClusterOverview, Explanation } from '../index.ts';
+import type { StepsJson } from '../server/cli/members-table.ts';
+import type { BalanceJson, ChangeJson } from '../server/partitions-json.ts';
+import { archiveBytesMax, archiveOf } from './backup-archive.ts';
+import { ask, send } from './requests.ts';
+import { counted, idRuns, size, whole } from './words.ts';
+
+export interface Action {
+  readonly title: string;
+  /** On the button that confirms the plan. */
+  readonly verb: string;
+  readonly introduction?: string;
+  readonly choice?: {
+    readonly label: string;
+    readonly among: (cluster: ClusterOverview) => readonly string[];
+    readonly whenNone: string;
+  };
+  /** The node id that has to be typed, for what cannot be undone. */
+  readonly typed?: string;
+  /** A failure leaves no doubt about the cluster. */
+  readonly changesNothing?: true;
+  /** Only asks. */
+  plan(signal: AbortSignal, nodeId: string): Promise<Plan>;
+}
+
+export interface Plan {
+  readonly steps: readonly string[];
+  readonly table?: readonly (readonly string[])[];
+  readonly cautions?: readonly string[];
+  /** @returns what has happened */
+  run(signal: AbortSignal, onProgress: (text: string) => void): Promise<string>;
+}
+
+export function moveLeader(partitionId: number): Action {
+  return {
+    title: `Move the leader of partition ${partitionId}`,
+    verb: 'Move the leader',
+    choice: {
+      label: 'New leader',
+      whenNone: 'No other voter is connected.',
+      among(cluster) {
+        const { voters = [], leader } =
+          cluster.partitions.find((each) => each.partitionId === partitionId) ?? {};
+        return connected(cluster).filter((nodeId) => voters.includes(nodeId) && nodeId !== leader);
+      },
+    },
+    async plan(signal, to) {
+      const { partition } = await ask<Explanation>(`explain?partition=${partitionId}`, { signal });
+      const leader = partition?.replicas.find(({ role }) => role === 'leader')?.nodeId;
+      if (leader === undefined) throw new Error('the partition has no leader that could hand over');
+      return {
+        steps: [
+          `Node ${leader}, which leads now, brings node ${to} up to date.`,
+          `Node ${to} is elected at once. Writes pause for that moment.`,
+          'If the balancer is on, it may move the leader again later.',
+        ],
+        async run(signal) {
+          await ask(`partitions/${partitionId}/transfer`, { body: { to }, signal });
+          return `Node ${to} leads partition ${partitionId}.`;
+        },
+      };
+    },
+  };
+}
+
+export function split(partitionId: number): Action {
+  const path = `partitions/${partitionId}/split`;
+  return {
+    title: `Split partition ${partitionId}`,
+    verb: 'Split',
+    async plan(signal) {
+      const { partition, partitions, voters } = await ask<ChangeJson>(path, {
+        body: { plan: true },
+        signal,
+      });
+      const at = partitions.find((each) => each.partition === partition)?.range?.fromHash;
+      const rows = partitions.flatMap(({ partition: id, range }) =>
+        range ? [[String(id), whole(range.fromHash), whole(range.endHash - 1)]] : [],
+      );
+      return {
+        steps: [
+          `Partition ${partition} is created on ${voters.join(', ')}.`,
+          `It takes the upper half of the hashes of partition ${partitionId}. Writes pause briefly.`,
+        ],
+        table: [['Partition', 'First hash', 'Last hash'], ...rows],
+        async run(signal) {
+          const made = await ask<ChangeJson>(path, { body: { at }, signal });
+          return `Partition ${partitionId} is split. The new half is partition ${made.partition}.`;
+        },
+      };
+    },
+  };
+}
+
+export function addNode({ nodes }: ClusterOverview): Action {
+  const join = nodes
+    .flatMap(({ endpoint, report }) => (report && endpoint) ?? [])
+    .slice(0, 3)
+    .join();
+  return {
+    title: 'Add a node',
+    verb: 'Add the node',
+    introduction:
+      'Start it with the security options of the others. It joins without a role, and appears below. ' +
+      `\`kommander serve --node-id ID --data DIR --listen HOST:PORT --join ${join} --join-as none\``,
+    choice: {
+      label: 'Node without a vote',
+      whenNone: 'Waiting for a node to join…',
+      among: (cluster) =>
+        connected(cluster).filter((nodeId) => !cluster.partitions[0]?.voters.includes(nodeId)),
+    },
+    async plan(signal, nodeId) {
+      const { replicationFactor, state } = await ask<BalanceJson>('balance', { signal });
+      const isEverywhere = replicationFactor === 0;
+      const body = { members: { [nodeId]: 'voter' }, ...(!isEverywhere && { partitions: [0] }) };
+      const { steps } = await ask<StepsJson>('members', { body: { ...body, plan: true }, signal });
+      const isWaiting = !isEverywhere && (state === 'off' || state === 'paused');
+      return {
+        steps: [
+          `Node ${nodeId} copies ${isEverywhere ? 'each partition' : 'the system partition'}.`,
+          'It gets its vote when it has caught up. Reads and writes continue.',
+          ...(isEverywhere
+            ? []
+            : ['The balancer then gives it its share of the other partitions.']),
+        ],
+        table: stepsTable(steps),
+        cautions: isWaiting ? [`The balancer is ${state} now.`] : [],
+        async run(signal) {
+          await ask('members', { body, signal });
+          return `Node ${nodeId} is a voter.`;
+        },
+      };
+    },
+  };
+}
+
+export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
+  const body = { members: { [nodeId]: 'removed' } };
+  return {
+    title: `Remove node ${nodeId}`,
+    verb: 'Remove the node',
+    typed: nodeId,
+    async plan(signal) {
+      const { steps } = await ask<StepsJson>('members', { body: { ...body, plan: true }, signal });
+      const live = connected(await ask<ClusterOverview>('cluster', { signal }));
+      const fragile = [
+        ...new Map(steps.map(({ partition, voters }) => [partition, voters])).values(),
+      ].filter(
+        (voters) => voters.filter((voter) => live.includes(voter)).length - 1 <= voters.length / 2,
+      );
+      return {
+        steps: [
+          `Node ${nodeId} gives up its replicas. Point its clients to other nodes first.`,
+          'It leaves for good and exits. It can join again only with an empty directory.',
+        ],
+        table: stepsTable(steps),
+        cautions: [
+          ...(fragile.length > 0
+            ? [`Afterwards, one more failure can stop ${counted(fragile.length, 'partition')}.`]
+            : []),
+          ...(nodeId === cluster.nodeId
+            ? ['This node serves the page that you are looking at.']
+            : []),
+        ],
+        async run(signal) {
+          await ask('members', { body, signal });
+          return `Node ${nodeId} has left the cluster.`;
+        },
+      };
+    },
+  };
+}
+
+export function backUp({ nodeId, partitions, clusterId = '' }: ClusterOverview): Action {
+  const plan: Plan = {
+    steps: [
+      `Node ${nodeId} copies all ${whole(partitions.length)} partitions. Reads and writes continue.`,
+      'When the copy is complete, your browser saves it as a tar file. It is not encrypted.',
+    ],
+    cautions: [`For more than ${size(archiveBytesMax)}, use \`kommander backup\`.`],
+    async run(signal, onProgress) {
+      const response = await send('backup', { body: {}, signal });
+      const time = new Date(response.headers.get('date') ?? 0);
+      const name = `kommander-${clusterId.slice(0, 8)}-${time.toISOString().replace(/[-:]|\.\d+/g, '')}`;
+      const onBytes = (bytes: number): void => onProgress(`${size(bytes)} received…`);
+      const archive = await archiveOf(response, { name, time, onBytes });
+      const href = URL.createObjectURL(archive);
+      Object.assign(document.createElement('a'), { href, download: `${name}.tar` }).click();
+      signal.addEventListener('abort', () => URL.revokeObjectURL(href));
+      return `The backup is complete: \`${name}.tar\`, ${size(archive.size)}. Unpack it for \`kommander restore\`.`;
+    },
+  };
+  return {
+    title: 'Back up the cluster',
+    verb: 'Back up',
+    changesNothing: true,
+    plan: () => Promise.resolve(plan),
+  };
+}
+
+function connected({ nodes }: ClusterOverview): string[] {
+  return nodes.flatMap(({ nodeId, absence }) => (absence === 'not-connected' ? [] : [nodeId]));
+}
+
+/** One row for all partitions in which a step is the same. */
+function stepsTable(steps: StepsJson['steps']): string[][] {
+  const verbs = { addVoter: 'votes', addLearner: 'copies', remove: 'leaves' };
+  const groups = Map.groupBy(
+    steps,
+    ({ changes, voters }) =>
+      `${changes.map(({ kind, node }) => `${node} ${verbs[kind]}`).join(', ')}\n${voters.join(', ')}`,
+  );
+  const rows = [...groups].map(([cells, group]) => [
+    idRuns(group.map(({ partition }) => partition)),
+    ...cells.split('\n'),
+  ]);
+  return [['Partitions', 'Step', 'Voters then'], ...rows];
+}

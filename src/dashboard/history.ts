@@ -1,0 +1,96 @@
+// Turns the counters of two answers into one point of the plots. A node counts only if it is in both, and has not restarted.
+
+import type { ClusterOverview, NodeReport } from '../index.ts';
+
+export const historyMsMax = 600_000;
+
+export type Figure =
+  | 'writes'
+  | 'reads'
+  | 'failures'
+  | 'writeMedianMs'
+  | 'writeTailMs'
+  | 'readTailMs'
+  | 'syncMedianMs'
+  | 'syncTailMs'
+  | 'lagEntries';
+
+/** Rates are per second, and a tail is the 99th percentile. What was not measured is undefined: a gap, not a zero. */
+export type Point = { readonly atMs: number } & { readonly [Name in Figure]?: number | undefined };
+
+interface Answers {
+  readonly atMs: number;
+  readonly before: ClusterOverview | undefined;
+  readonly cluster: ClusterOverview;
+}
+
+type Meters = NodeReport['meters'];
+type Pair = { readonly from: NodeReport; readonly to: NodeReport };
+
+export function withPoint(points: readonly Point[], answers: Answers): readonly Point[] {
+  const kept = points.filter(
+    ({ atMs }) => atMs < answers.atMs && answers.atMs - atMs <= historyMsMax,
+  );
+  return [...kept, pointOf(answers)];
+}
+
+function pointOf({ atMs, before, cluster }: Answers): Point {
+  const pairs = cluster.nodes.flatMap(({ nodeId, report: to }) => {
+    const from = before?.nodes.find((node) => node.nodeId === nodeId)?.report;
+    return from && to && to.uptimeMs > from.uptimeMs ? [{ from, to }] : [];
+  });
+  if (pairs.length === 0) return { atMs };
+  const failed = (calls: Meters['writes']): number => sum(Object.values(calls.failures));
+  const led = cluster.partitions.filter(({ leader }) => leader !== undefined);
+  return {
+    atMs,
+    writes: rate(pairs, ({ writes }) => writes.count - failed(writes)),
+    reads: rate(pairs, ({ reads }) => reads.count - failed(reads)),
+    failures: rate(pairs, ({ writes, reads }) => failed(writes) + failed(reads)),
+    writeMedianMs: quantileMs(pairs, 'write', 0.5),
+    writeTailMs: quantileMs(pairs, 'write', 0.99),
+    readTailMs: quantileMs(pairs, 'read', 0.99),
+    syncMedianMs: quantileMs(pairs, 'sync', 0.5),
+    // A slow disk syncs so seldom that it would vanish among the others.
+    syncTailMs: largest(pairs.flatMap((pair) => quantileMs([pair], 'sync', 0.99) ?? [])),
+    lagEntries: largest(led.map(({ lagEntries }) => lagEntries)),
+  };
+}
+
+function rate(pairs: readonly Pair[], counter: (meters: Meters) => number): number {
+  return sum(
+    pairs.map((pair) => (1_000 * growth(pair, counter)) / (pair.to.uptimeMs - pair.from.uptimeMs)),
+  );
+}
+
+/** Interpolates within a bucket, as `histogram_quantile` of Prometheus does. */
+function quantileMs(
+  pairs: readonly Pair[],
+  name: keyof Meters['durations'],
+  quantile: number,
+): number | undefined {
+  const boundsMs = pairs[0]?.to.meters.bucketBoundsMs ?? [];
+  const counts = Array.from({ length: boundsMs.length + 1 }, (_, at) =>
+    sum(pairs.map((pair) => growth(pair, ({ durations }) => durations[name].counts[at] ?? 0))),
+  );
+  let rank = quantile * sum(counts);
+  for (const [at, count] of counts.entries()) {
+    const lowMs = boundsMs[at - 1] ?? 0;
+    if (count > 0 && rank <= count)
+      return lowMs + (((boundsMs[at] ?? lowMs) - lowMs) * rank) / count;
+    rank -= count;
+  }
+  return undefined;
+}
+
+function growth({ from, to }: Pair, counter: (meters: Meters) => number): number {
+  return Math.max(0, counter(to.meters) - counter(from.meters));
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
+
+function largest(values: readonly number[]): number | undefined {
+  return values.length === 0 ? undefined : values.reduce((a, b) => Math.max(a, b));
+}

@@ -1,0 +1,71 @@
+// A card for each member, also for those that give no report.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import type { ClusterOverview, NodeOverview, NodeReport } from '../index.ts';
+import { actionButton } from './action-dialog.ts';
+import { addNode, backUp, removeNode } from './actions.ts';
+import { icon, nodeName } from './parts.ts';
+import type { Tone } from './verdict.ts';
+import { age, latency, size, whole } from './words.ts';
+
+export function nodesView(cluster: ClusterOverview): TemplateResult {
+  return html`<section>
+    <header><h2>Nodes</h2>${actionButton('Add a node', addNode(cluster))}${actionButton('Back up', backUp(cluster))}</header>
+    <div class="nodes">${cluster.nodes.map((node) => card(cluster, node))}</div>
+  </section>`;
+}
+
+function card(cluster: ClusterOverview, node: NodeOverview): TemplateResult {
+  const { nodeId, endpoint, zone, report } = node;
+  const [tone, condition] = conditionOf(cluster, node);
+  const facts = [
+    endpoint,
+    zone,
+    report && `v${report.release}`,
+    report && `up ${age(report.uptimeMs)}`,
+  ];
+  return html`<article class="card node ${tone}" aria-label="Node ${nodeId}">
+    <header><h3>${nodeName(nodeId)}</h3><span class="condition">${icon(tone)}<span>${condition}</span></span></header>
+    ${report ? figures(report) : html`<p class="absence">${absenceText(node)}</p>`}
+    <footer>
+      <span>${facts.filter(Boolean).join(' · ')}</span>
+      ${cluster.nodes.length > 1 ? actionButton('Remove', removeNode(cluster, nodeId)) : nothing}
+    </footer>
+  </article>`;
+}
+
+function conditionOf(
+  { findings }: ClusterOverview,
+  { nodeId, report, phase }: NodeOverview,
+): [Tone, string] {
+  const own = findings.filter((each) => each.nodeId === nodeId && each.severity !== 'info');
+  const worst = own.find(({ severity }) => severity === 'critical') ?? own[0];
+  if (worst) return [worst.severity, worst.cause.replace(/^node-/, '').replaceAll('-', ' ')];
+  if (!report) return ['unknown', 'no report'];
+  if (report.state !== 'running') return ['warning', report.state];
+  return phase === 'member' ? ['good', 'running'] : ['info', phase];
+}
+
+function figures({
+  leaderCount,
+  replicaCount,
+  disk: { space, syncMs },
+}: NodeReport): TemplateResult {
+  return html`<dl>
+    <div>
+      <dt>Leads</dt>
+      <dd>${whole(leaderCount)} <small>of ${whole(replicaCount)}</small></dd>
+    </div>
+    <div>
+      <dt>Disk free</dt>
+      <dd>${space ? html`${size(space.freeBytes)} <small>of ${size(space.totalBytes)}</small>` : '–'}</dd>
+    </div>
+    <div><dt>Sync</dt><dd>${syncMs === undefined ? '–' : latency(syncMs)}</dd></div>
+  </dl>`;
+}
+
+function absenceText({ absence, silentMs }: NodeOverview): string {
+  if (absence === 'earlier-release') return 'It runs an earlier release, which sends no report.';
+  if (absence === 'no-answer') return 'It is connected, but did not answer in time.';
+  return silentMs < 1_000 ? 'No contact.' : `No contact for ${age(silentMs)}.`;
+}

@@ -1,0 +1,130 @@
+// What the list says about a partition, and which partitions it shows in which order.
+
+import { html } from 'lit-html';
+import type { ClusterOverview, PartitionOverview } from '../index.ts';
+import { icon, nodeName } from './parts.ts';
+import type { Tone } from './verdict.ts';
+import { counted, size, whole } from './words.ts';
+
+export interface Row extends PartitionOverview {
+  readonly tone: Tone;
+  readonly condition: string;
+  /** The nodes of the cluster that are out of contact. */
+  readonly absent: ReadonlySet<string>;
+}
+
+interface Column {
+  readonly cell: (row: Row) => unknown;
+  /** The lowest comes first. */
+  readonly rank: (row: Row) => number | string;
+  readonly isDescending?: true;
+  /** Classes: `number` aligns right, and `wide` is left out on a phone. */
+  readonly look?: string;
+}
+
+const keepers: Readonly<Record<string, string>> = {
+  hold: 'a hold',
+  slowestReplica: 'slowest replica',
+  noSnapshot: 'no snapshots',
+  noCheckpoint: 'no checkpoint yet',
+  snapshotTransfer: 'snapshot transfer',
+  trailingEntries: 'trailing entries',
+  nextCheckpoint: 'next checkpoint',
+};
+
+export const columns: Readonly<Record<string, Column>> = {
+  Id: {
+    cell: ({ partitionId }) =>
+      html`<b>${partitionId}</b> <small class="wide">${partitionId === 0 ? 'system' : ''}</small>`,
+    rank: (row) => row.partitionId,
+  },
+  State: {
+    cell: ({ tone, condition }) =>
+      html`<span class="condition ${tone}">${icon(tone)}<span>${condition}</span></span>`,
+    rank: ({ tone }) => -['warning', 'critical'].indexOf(tone),
+    isDescending: true,
+  },
+  Leader: {
+    cell: ({ leader }) => (leader ? nodeName(leader) : '–'),
+    rank: (row) => row.leader ?? '',
+  },
+  Replicas: { cell: replicas, rank: (row) => row.voters.length, look: 'wide' },
+  Lag: {
+    cell: ({ leader, lagEntries, laggingNode }) =>
+      leader
+        ? html`<small class="wide">${laggingNode && `${laggingNode} by`}</small> ${whole(lagEntries)}`
+        : '–',
+    rank: (row) => -row.lagEntries,
+    isDescending: true,
+    look: 'number',
+  },
+  Log: {
+    cell: (row) => (row.keptBy ? counted(row.logEntries, 'entry', 'entries') : '–'),
+    rank: (row) => -row.logEntries,
+    isDescending: true,
+    look: 'number wide',
+  },
+  'Since checkpoint': {
+    cell: (row) => (row.keptBy ? size(row.bytesSinceCheckpoint) : '–'),
+    rank: (row) => -row.bytesSinceCheckpoint,
+    isDescending: true,
+    look: 'number wide',
+  },
+  'Log kept by': { cell: keeperOf, rank: keeperOf, look: 'wide muted' },
+};
+
+/** The filter is the id of a partition or of its leader, or else a part of its state or of what keeps its log. */
+export function rowsOf(
+  cluster: ClusterOverview,
+  { filter, order }: { readonly filter: string; readonly order: string },
+): readonly Row[] {
+  const rank = columns[order]?.rank ?? (() => 0);
+  const wanted = filter.trim();
+  const isNode = cluster.nodes.some(({ nodeId }) => nodeId === wanted);
+  const matches = (row: Row): boolean =>
+    String(row.partitionId) === wanted ||
+    (isNode
+      ? row.leader === wanted
+      : `${row.condition} ${keeperOf(row)}`.includes(wanted.toLowerCase()));
+  return judgedRows(cluster)
+    .filter(matches)
+    .sort(
+      (a, b) =>
+        Number(rank(a) > rank(b)) - Number(rank(a) < rank(b)) || a.partitionId - b.partitionId,
+    );
+}
+
+function judgedRows({ nodes, partitions, findings }: ClusterOverview): Row[] {
+  const absent = new Set(
+    nodes.flatMap(({ nodeId, absence }) => (absence === 'not-connected' ? [nodeId] : [])),
+  );
+  const named = new Map(
+    findings
+      .filter(({ severity, nodeId = '' }) => severity !== 'info' && !absent.has(nodeId))
+      .toReversed()
+      .flatMap((finding) => (finding.partitionIds ?? []).map((id) => [id, finding] as const)),
+  );
+  function judge({ partitionId, leader, voters, isAsleep }: PartitionOverview): [Tone, string] {
+    if (voters.length === 0) return ['warning', 'no report'];
+    if (leader === undefined) return ['critical', 'no leader'];
+    const finding = named.get(partitionId);
+    if (finding) return [finding.severity, finding.cause.replaceAll('-', ' ')];
+    if (voters.some((voter) => absent.has(voter))) return ['warning', 'voter missing'];
+    return ['good', isAsleep ? 'idle' : 'active'];
+  }
+  return partitions.map((partition) => {
+    const [tone, condition] = judge(partition);
+    return { tone, condition, absent, ...partition };
+  });
+}
+
+function replicas({ voters, learners, absent }: Row): unknown {
+  return [...voters, ...learners].map((nodeId) => {
+    const kind = `${absent.has(nodeId) ? 'missing ' : ''}${voters.includes(nodeId) ? 'voter' : 'learner'}`;
+    return html`<span class="tag ${kind}" title="${nodeId}: ${kind}">${nodeId}</span> `;
+  });
+}
+
+function keeperOf({ keptBy = '–' }: Row): string {
+  return keepers[keptBy] ?? keptBy;
+}

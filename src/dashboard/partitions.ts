@@ -1,0 +1,117 @@
+// The list of partitions. Only the rows in sight exist in the document, so their number does not slow scrolling. The list keeps
+// the focus, and names its active row.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import type { ClusterOverview } from '../index.ts';
+import { columns, type Row, rowsOf } from './partition-rows.ts';
+import { askWhy } from './polling.ts';
+import { type State, state, update } from './state.ts';
+import { whole } from './words.ts';
+
+const rowPx = 38;
+const visibleRows = 12;
+/** Drawn above and below, because the browser scrolls before it tells. */
+const spareRows = 12;
+const moves: Readonly<Record<string, number>> = {
+  ArrowDown: 1,
+  ArrowUp: -1,
+  PageDown: visibleRows,
+  PageUp: -visibleRows,
+  End: Number.POSITIVE_INFINITY,
+  Home: Number.NEGATIVE_INFINITY,
+};
+
+let rows: readonly Row[] = [];
+/** What `rows` were made from. */
+let sources: readonly unknown[] = [];
+
+export function partitionsView(cluster: ClusterOverview): TemplateResult {
+  const inputs = [cluster, state.filter, state.order];
+  if (inputs.some((input, at) => input !== sources[at])) rows = rowsOf(cluster, state);
+  sources = inputs;
+  const first = Math.max(0, Math.floor(state.scrollPx / rowPx) - spareRows);
+  const drawn = rows.slice(first, first + visibleRows + 2 * spareRows);
+  const cursor = cursorAt();
+  return html`<section>
+    <header>
+      <h2>Partitions <small>${state.filter && `${whole(rows.length)} of `}${whole(cluster.partitions.length)}</small></h2>
+      <input id="filter" type="search" aria-label="Filter" placeholder="Id, leader, state or key"
+        autocapitalize="off" .value=${state.filter} @keydown=${onFilterKey}
+        @input=${({ target }: Event) => rearrange({ filter: (target as HTMLInputElement).value })} />
+    </header>
+    <div id="list" class="card list" role="grid" tabindex="0" aria-label="Partitions"
+      aria-rowcount=${rows.length + 1} aria-activedescendant="row-${cursor}"
+      .style=${`--row: ${rowPx}px; --rows: ${visibleRows + 1}`} @keydown=${onKey}
+      @scroll=${() => update({ scrollPx: list().scrollTop })}>
+      <div role="row" class="titles" aria-rowindex="1">${titles()}</div>
+      <div role="rowgroup" .style=${`height: ${rows.length * rowPx}px; padding-top: ${Math.min(first, rows.length) * rowPx}px`}>
+        ${drawn.map((row, at) => rowView(row, first + at, first + at === cursor))}
+      </div>
+    </div>
+    ${state.filter ? html`<button class="quiet" @click=${findKey}>Find the partition of the key “${state.filter}”</button>` : nothing}
+  </section>`;
+}
+
+function titles(): TemplateResult[] {
+  return Object.entries(columns).map(([title, { look, isDescending }]) => {
+    const direction = isDescending ? 'descending' : 'ascending';
+    return html`<div role="columnheader" class=${look} aria-sort=${title === state.order ? direction : nothing}>
+      <button @click=${() => rearrange({ order: title })}>${title}</button>
+    </div>`;
+  });
+}
+
+function rowView(row: Row, at: number, isActive: boolean): TemplateResult {
+  return html`<div role="row" id="row-${at}" aria-rowindex=${at + 2} aria-selected=${isActive} @click=${() => open(row)}>
+    ${Object.values(columns).map(({ cell, look }) => html`<div role="gridcell" class=${look}>${cell(row)}</div>`)}
+    <div role="gridcell" class="link"><span class="wide">Why?</span> ›</div>
+  </div>`;
+}
+
+function onKey(event: KeyboardEvent): void {
+  const move = event.key === 'Enter' ? 0 : moves[event.key];
+  if (move === undefined || event.target !== list()) return;
+  event.preventDefault();
+  const at = Math.max(0, Math.min(rows.length - 1, cursorAt() + move));
+  const row = rows[at];
+  if (row === undefined) return;
+  if (move === 0) return open(row);
+  list().scrollTop = Math.min(
+    at * rowPx,
+    Math.max(list().scrollTop, (at + 1 - visibleRows) * rowPx),
+  );
+  update({ cursorId: row.partitionId, scrollPx: list().scrollTop });
+}
+
+function onFilterKey(event: KeyboardEvent): void {
+  if (event.key !== 'Enter' && event.key !== 'ArrowDown') return;
+  event.preventDefault();
+  if (event.key === 'ArrowDown') list().focus();
+  else if (rows[0]) open(rows[0]);
+  else findKey();
+}
+
+function open({ partitionId }: Row): void {
+  update({ cursorId: partitionId });
+  askWhy({ partition: String(partitionId) });
+}
+
+function findKey(): void {
+  askWhy({ key: state.filter });
+}
+
+function rearrange(changes: Partial<State>): void {
+  list().scrollTop = 0;
+  update({ ...changes, scrollPx: 0, cursorId: undefined });
+}
+
+function cursorAt(): number {
+  return Math.max(
+    0,
+    rows.findIndex(({ partitionId }) => partitionId === state.cursorId),
+  );
+}
+
+function list(): HTMLElement {
+  return document.getElementById('list') as HTMLElement;
+}

@@ -1,0 +1,127 @@
+// The live plots, as SVG. All share one axis of time, and show the values at the moment that the user points at, or the newest.
+
+import { html, nothing, svg, type TemplateResult } from 'lit-html';
+import { type Figure, historyMsMax, type Point } from './history.ts';
+import { state, update } from './state.ts';
+import { age, latency, roughly, timeOfDay } from './words.ts';
+
+interface Plot {
+  readonly title: string;
+  readonly text: (value: number) => string;
+  readonly lines: Readonly<Record<string, Figure>>;
+}
+
+const plots: readonly Plot[] = [
+  {
+    title: 'Requests per second',
+    text: roughly,
+    lines: { writes: 'writes', reads: 'reads', failed: 'failures' },
+  },
+  {
+    title: 'Latency',
+    text: latency,
+    lines: { 'write p50': 'writeMedianMs', 'write p99': 'writeTailMs', 'read p99': 'readTailMs' },
+  },
+  {
+    title: 'Disk sync',
+    text: latency,
+    lines: { p50: 'syncMedianMs', 'p99, slowest node': 'syncTailMs' },
+  },
+  { title: 'Lag in entries', text: roughly, lines: { 'slowest replica': 'lagEntries' } },
+];
+
+export function plotsView(): TemplateResult {
+  const shown = nearest(state.pointedMs ?? endMs());
+  const release = (): void => update({ pointedMs: undefined });
+  const isPointed = state.pointedMs !== undefined && shown;
+  return html`<section>
+    <header>
+      <h2>Activity</h2>
+      <span class="muted">${isPointed ? `at ${timeOfDay(shown.atMs)}` : `last ${age(spanMs())}`}</span>
+    </header>
+    <div class="plots" tabindex="0" role="group" aria-label="Plots; the arrow keys move in time"
+      @keydown=${step} @blur=${release} @pointerleave=${release}>
+      ${plots.map((plot) => plotView(plot, shown))}
+    </div>
+  </section>`;
+}
+
+function plotView({ title, text, lines }: Plot, shown: Point | undefined): TemplateResult {
+  const figures = Object.values(lines);
+  const values = state.points.flatMap((point) => figures.flatMap((figure) => point[figure] ?? []));
+  const top = roundedUp(Math.max(1, ...values));
+  const colour = (figure: Figure): string =>
+    figure === 'failures' ? 'failures' : `colour-${figures.indexOf(figure)}`;
+  const legend = Object.entries(lines).map(([label, figure]) => {
+    const value = shown?.[figure];
+    return html`<div>
+      <dt class="name ${colour(figure)}">${label}</dt><dd>${value === undefined ? '–' : text(value)}</dd>
+    </div>`;
+  });
+  // A red line is drawn only if something has failed.
+  const drawn = figures.filter(
+    (figure) => figure !== 'failures' || state.points.some(({ failures }) => failures),
+  );
+  return html`<figure class="card">
+    <figcaption>${title}</figcaption>
+    <dl>${legend}</dl>
+    <small>${values.length > 0 ? text(top) : 'nothing measured yet'}</small>
+    <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true" @pointermove=${point}>
+      <path class="rule" d="M0 0H100M0 50H100M0 100H100" />
+      ${drawn.map((figure) => svg`<g class=${colour(figure)}>${curves(figure, top)}</g>`)}
+      ${shown && state.pointedMs !== undefined ? svg`<path class="pointer" d="M${xOf(shown)} 0V100" />` : nothing}
+    </svg>
+  </figure>`;
+}
+
+/** One for each stretch without a gap. */
+function curves(figure: Figure, top: number): TemplateResult[] {
+  const stretches: [number, number][][] = [[]];
+  for (const each of state.points) {
+    const value = each[figure];
+    if (value === undefined || xOf(each) < 0) stretches.push([]);
+    else stretches.at(-1)?.push([xOf(each), 100 - (100 * value) / top]);
+  }
+  return stretches
+    .filter((places) => places.length > 0)
+    .map((places) => {
+      const line = `M${places.join('L')}h0`;
+      if (places.length === 1) return svg`<path class="dot" d=${line} />`;
+      return svg`<path class="area" d="${line}V100H${places[0]?.[0]}z" /><path d=${line} />`;
+    });
+}
+
+function roundedUp(value: number): number {
+  const unit = 10 ** Math.floor(Math.log10(value));
+  return unit * Math.ceil(value / unit);
+}
+
+function endMs(): number {
+  return state.staleReason ? state.nowMs : state.answeredMs;
+}
+
+/** The axis grows with the history. The first point has no rates. */
+function spanMs(): number {
+  return Math.min(historyMsMax, Math.max(30_000, endMs() - (state.points[1]?.atMs ?? endMs())));
+}
+
+function xOf({ atMs }: Point): number {
+  return 100 - (100 * (endMs() - atMs)) / spanMs();
+}
+
+function nearest(atMs: number): Point | undefined {
+  return state.points.toSorted((a, b) => Math.abs(a.atMs - atMs) - Math.abs(b.atMs - atMs))[0];
+}
+
+function point({ currentTarget, clientX }: PointerEvent): void {
+  const { right, width } = (currentTarget as Element).getBoundingClientRect();
+  update({ pointedMs: nearest(endMs() - (spanMs() * (right - clientX)) / width)?.atMs });
+}
+
+function step({ key }: KeyboardEvent): void {
+  const { points, pointedMs = state.answeredMs } = state;
+  if (key === 'ArrowLeft')
+    update({ pointedMs: points.findLast(({ atMs }) => atMs < pointedMs)?.atMs ?? pointedMs });
+  if (key === 'ArrowRight')
+    update({ pointedMs: points.find(({ atMs }) => atMs > pointedMs)?.atMs });
+}

@@ -1,0 +1,110 @@
+// Keeps the state current, one round of requests at a time, and notices when it is not.
+
+import type { ClusterOverview, Explanation } from '../index.ts';
+import type { Access } from '../server/http-tokens.ts';
+import { withPoint } from './history.ts';
+import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';
+import { state, update } from './state.ts';
+
+const answerMsMax = 20_000;
+/** Milliseconds by which an answer may be overdue before the page says so. */
+const lateMs = 5_000;
+const pauseMsMax = 10_000;
+
+let round = new AbortController();
+/** Wall time of the next round; undefined during one. */
+let dueMs: number | undefined;
+
+export function startPolling(): void {
+  setInterval(tick, 1_000);
+  document.addEventListener('visibilitychange', () => {
+    if (!document.hidden) tick();
+  });
+  void refresh();
+}
+
+function tick(): void {
+  if (state.signIn) return;
+  const nowMs = Date.now();
+  // In a hidden tab timers are late, and the node is not to blame.
+  const isExpected = dueMs === undefined || !document.hidden;
+  const isLate = isExpected && state.cluster && nowMs - state.answeredMs > pauseMs() + lateMs;
+  update({
+    nowMs,
+    staleReason: state.staleReason ?? (isLate ? 'its answer is overdue' : undefined),
+  });
+  // The clock may have been set back.
+  if (dueMs !== undefined && (nowMs >= dueMs || dueMs - nowMs > pauseMsMax)) void refresh();
+}
+
+/** Every node works for an answer, in proportion to its partitions. */
+function pauseMs(): number {
+  return Math.min(pauseMsMax, 1_000 + (state.cluster?.partitions.length ?? 0) / 2);
+}
+
+/** Begins a round now, instead of the one that is under way. Never rejects. */
+export async function refresh(): Promise<void> {
+  round.abort();
+  round = new AbortController();
+  dueMs = undefined;
+  const replaced = round.signal;
+  const signal = AbortSignal.any([replaced, AbortSignal.timeout(answerMsMax)]);
+  try {
+    const { access } = await ask<{ access: Access }>('access', { signal });
+    const cluster = await ask<ClusterOverview>('cluster', { signal });
+    const nowMs = Date.now();
+    const before = state.staleReason ? undefined : state.cluster;
+    const points = withPoint(state.points, { atMs: nowMs, before, cluster });
+    update({
+      cluster,
+      access,
+      points,
+      nowMs,
+      answeredMs: nowMs,
+      staleReason: undefined,
+      signIn: undefined,
+    });
+    if (state.why) await explain(state.why.query);
+  } catch (error) {
+    if (!replaced.aborted) noteFailure(error);
+  }
+  if (!replaced.aborted) dueMs = Date.now() + pauseMs();
+}
+
+function noteFailure(error: unknown): void {
+  const reason = error instanceof Refusal ? error.reason : undefined;
+  if (reason === 'no-token' || reason === 'wrong-token') signOut(reason);
+  else update({ staleReason: reasonOf(error), signIn: undefined });
+}
+
+/** Forgets the token, and all that it has shown. */
+export function signOut(signIn: 'no-token' | 'wrong-token'): void {
+  round.abort();
+  state.task?.stop.abort();
+  sessionStorage.removeItem(tokenKey);
+  update({
+    signIn,
+    cluster: undefined,
+    staleReason: undefined,
+    points: [],
+    scrollPx: 0,
+    why: undefined,
+    task: undefined,
+  });
+}
+
+/** Opens the panel of a partition. */
+export function askWhy(about: { partition: string } | { key: string }): void {
+  const query = new URLSearchParams(about).toString();
+  update({ why: { query } });
+  void explain(query);
+}
+
+async function explain(query: string): Promise<void> {
+  const signal = AbortSignal.timeout(answerMsMax);
+  const why = await ask<Explanation>(`explain?${query}`, { signal }).then(
+    (explanation) => ({ query, explanation }),
+    (error: unknown) => ({ query, error: reasonOf(error) }),
+  );
+  if (state.why?.query === query) update({ why });
+}

@@ -1,0 +1,57 @@
+// Requests to the node that served the page. Paths are relative, so that a proxy may add a prefix. The token is kept for this tab
+// only, and never in a cookie or an address.
+
+/** The node has answered with an error. */
+export class Refusal extends Error {
+  readonly reason: unknown;
+
+  constructor(message: string, reason: unknown) {
+    super(message);
+    this.reason = reason;
+  }
+}
+
+interface Call {
+  /** Makes it a POST. */
+  readonly body?: object;
+  readonly signal: AbortSignal;
+}
+
+export const tokenKey = 'kommander-token';
+
+/** @throws Refusal, or what `fetch` throws */
+export async function send(path: string, { body, signal }: Call): Promise<Response> {
+  const token = sessionStorage.getItem(tokenKey);
+  const response = await fetch(`v1/${path}`, {
+    signal,
+    headers: token === null ? {} : { authorization: `Bearer ${token}` },
+    ...(body && { method: 'POST', body: JSON.stringify(body) }),
+  });
+  if (response.ok) return response;
+  if (response.headers.get('content-type') !== 'application/json')
+    throw new Error(`a proxy answered with status ${response.status}`);
+  const error = (await response.json()) as { message?: string; details?: { reason?: unknown } };
+  throw new Refusal(error.message ?? `status ${response.status}`, error.details?.reason);
+}
+
+/** The JSON of an answer. What was undefined on the node, and sent as null, is undefined again. */
+export async function ask<Json>(path: string, call: Call): Promise<Json> {
+  const json: unknown = await (await send(path, call)).json();
+  // A reviver would be called for each of the many values, at several times the cost.
+  const objects = [json as Record<string, unknown>];
+  for (const object of objects) {
+    for (const name of Object.keys(object)) {
+      const value = object[name];
+      if (value === null) object[name] = undefined;
+      else if (typeof value === 'object') objects.push(value as Record<string, unknown>);
+    }
+  }
+  return json as Json;
+}
+
+/** Why a request failed, for people. */
+export function reasonOf(error: unknown): string {
+  if (!(error instanceof Error) || error instanceof TypeError) return 'the connection failed';
+  if (error.name === 'AbortError') return 'you stopped waiting';
+  return error.name === 'TimeoutError' ? 'no answer came in time' : error.message;
+}

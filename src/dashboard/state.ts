@@ -1,0 +1,63 @@
+// Everything that the page shows. Views are functions of it; whoever changes it calls `update`.
+
+import type { Explanation } from '../index.ts';
+import type { Access } from '../server/http-tokens.ts';
+import type { Action, Plan } from './actions.ts';
+import type { Point } from './history.ts';
+import type { Contact } from './verdict.ts';
+
+export interface State extends Contact {
+  access?: Access;
+  /** Set while the page asks for a token. */
+  signIn?: 'no-token' | 'wrong-token' | undefined;
+  points: readonly Point[];
+  /** The time that the user points at in the plots. */
+  pointedMs?: number | undefined;
+  filter: string;
+  /** The title of the column that orders the partitions. */
+  order: string;
+  scrollPx: number;
+  /** The partition that the keyboard is on. */
+  cursorId?: number | undefined;
+  why?: Why | undefined;
+  task?: Task | undefined;
+}
+
+/** The open panel of one partition. */
+export interface Why {
+  /** Of `/v1/explain`. */
+  readonly query: string;
+  readonly explanation?: Explanation;
+  readonly error?: string;
+}
+
+/** An action on its way through its dialog. */
+export interface Task {
+  readonly action: Action;
+  readonly phase: 'choosing' | 'planning' | 'planned' | 'running' | 'done' | 'failed';
+  /** Ends its requests. */
+  readonly stop: AbortController;
+  readonly choice: string;
+  readonly plan?: Plan;
+  readonly message?: string | undefined;
+}
+
+const current: State = {
+  answeredMs: 0,
+  nowMs: 0,
+  points: [],
+  filter: '',
+  order: 'State',
+  scrollPx: 0,
+};
+export const state: Readonly<State> = current;
+
+export function update(changes: Partial<State>): void {
+  Object.assign(current, changes);
+  dispatchEvent(new Event('statechange'));
+}
+
+/** Whether actions are offered. The server decides whether they are permitted. */
+export function canAct(): boolean {
+  return state.access === 'full' && !state.staleReason && state.cluster?.clusterId !== undefined;
+}

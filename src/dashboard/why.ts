@@ -1,0 +1,79 @@
+// "Why?": the findings of the cluster, and the panel of one partition. The words are the node's, as in `kommander explain`.
+
+import { html, nothing, type TemplateResult } from 'lit-html';
+import type { Finding, PartitionExplanation } from '../index.ts';
+import { actionButton } from './action-dialog.ts';
+import { moveLeader, split } from './actions.ts';
+import { icon, nodeName, notice, prose, table } from './parts.ts';
+import { state, update, type Why } from './state.ts';
+import { capitalized, sentence, whole } from './words.ts';
+
+/** Root causes come first; further findings are folded, so that the nodes stay in sight. */
+const unfoldedMax = 3;
+
+export function findingsView(findings: readonly Finding[]): TemplateResult {
+  const views = findings.map(
+    ({ cause, severity, summary, evidence, nextStep }, at) => html`
+      <details class=${severity} data-cause=${cause} ?open=${at < unfoldedMax && severity !== 'info'}>
+        <summary>${icon(severity)}<b>${capitalized(summary, state.cluster?.nodes)}</b><small class="wide">${cause}</small></summary>
+        <div class="reasons">
+          <div><h4>Evidence</h4><ul>${evidence.map((line) => html`<li>${line}</li>`)}</ul></div>
+          <div><h4>Next step</h4><p>${prose(nextStep)}</p></div>
+        </div>
+      </details>`,
+  );
+  return html`<div class="card findings">${views}</div>`;
+}
+
+export function whyDialog(): TemplateResult {
+  return html`<dialog class="panel" aria-labelledby="why-title" closedby="any" @cancel=${close}>
+    ${state.why && panel(state.why)}
+  </dialog>`;
+}
+
+function close(): void {
+  update({ why: undefined });
+}
+
+function panel({ query, explanation, error }: Why): TemplateResult {
+  const { partition, findings = [] } = explanation ?? {};
+  const key = new URLSearchParams(query).get('key');
+  const problem = state.staleReason ?? error;
+  return html`
+    <header>
+      <h2 id="why-title">Partition ${partition?.partitionId}</h2>
+      <button class="quiet" @click=${close}>Close</button>
+    </header>
+    ${partition && key && notice('info', `This partition owns the key “${key}”.`)}
+    ${problem && notice('warning', `No current answer: ${problem}.`)}
+    ${problem || explanation ? nothing : html`<p class="muted">Asking the nodes…</p>`}
+    ${partition && answersView(partition)}
+    ${findings.length > 0 ? findingsView(findings) : nothing}
+    ${partition && actionsView(partition)}`;
+}
+
+function answersView({ answers, replicas }: PartitionExplanation): TemplateResult {
+  const rows = replicas.map(
+    ({ nodeId, role, stopped, learners, term, lastIndex, commitIndex, lastApplied }) => {
+      const part = learners.includes(nodeId) ? 'learner' : role.replace('preC', 'pre-c');
+      return [
+        nodeName(nodeId),
+        stopped ? 'stopped' : part,
+        ...[term, lastIndex, commitIndex, lastApplied].map(whole),
+      ];
+    },
+  );
+  return html`
+    <div><h3>Who leads?</h3><p>${sentence(answers.leader, state.cluster?.nodes)}</p></div>
+    <div><h3>What do writes wait for?</h3><p>${sentence(answers.writes, state.cluster?.nodes)}</p></div>
+    <div><h3>What keeps the log?</h3><p>${sentence(answers.log, state.cluster?.nodes)}</p></div>
+    ${table([['Node', 'Role', 'Term', 'Last entry', 'Committed', 'Applied'], ...rows])}`;
+}
+
+function actionsView({ partitionId, replicas }: PartitionExplanation): TemplateResult | undefined {
+  if (replicas.every(({ role }) => role !== 'leader')) return undefined;
+  return html`<footer>
+    ${actionButton('Move the leader', moveLeader(partitionId))}
+    ${partitionId === 0 ? nothing : actionButton('Split', split(partitionId))}
+  </footer>`;
+}

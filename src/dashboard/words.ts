@@ -1,0 +1,58 @@
+// Numbers, times and lists as people read them.
+
+const exact = new Intl.NumberFormat('en');
+const rounded = new Intl.NumberFormat('en', { notation: 'compact' });
+const time = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
+const runsMax = 8;
+
+export const whole = (value: number): string => exact.format(value);
+export const roughly = (value: number): string => rounded.format(value);
+export const timeOfDay = (wallMs: number): string => time.format(wallMs);
+
+export function counted(count: number, one: string, many = `${one}s`): string {
+  return `${whole(count)} ${count === 1 ? one : many}`;
+}
+
+export function size(bytes: number): string {
+  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
+  return `${roughly(bytes / 1_024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power] ?? ''}`;
+}
+
+export function latency(ms: number): string {
+  return ms < 999.5 ? `${roughly(ms)} ms` : `${roughly(ms / 1_000)} s`;
+}
+
+export function age(ms: number): string {
+  const seconds = Math.max(0, Math.round(ms / 1_000));
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
+  return seconds < 172_800
+    ? `${Math.floor(seconds / 3_600)} h`
+    : `${Math.floor(seconds / 86_400)} days`;
+}
+
+type Nodes = readonly { readonly nodeId: string }[];
+
+/** The id of a node stays as it is. */
+export function capitalized(text: string, nodes: Nodes = []): string {
+  if (nodes.some(({ nodeId }) => text.startsWith(`${nodeId} `))) return text;
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+export function sentence(text: string, nodes?: Nodes): string {
+  return capitalized(text.endsWith('.') ? text : `${text}.`, nodes);
+}
+
+/** Such as `1–3, 7`. */
+export function idRuns(ids: readonly number[]): string {
+  const all = new Set(ids);
+  const sorted = [...all].sort((a, b) => a - b);
+  const lasts = sorted.filter((id) => !all.has(id + 1));
+  const runs = sorted
+    .filter((id) => !all.has(id - 1))
+    .map((first, at) => [...new Set([first, lasts[at]])].join('–'));
+  return (
+    runs.slice(0, runsMax).join(', ') +
+    (runs.length > runsMax ? `, … (${whole(all.size)} in all)` : '')
+  );
+}

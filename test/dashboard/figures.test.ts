@@ -1,0 +1,101 @@
+// What the dashboard computes without a document: the points of its plots, its verdict, and the archive of a backup.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { archiveBytesMax, archiveOf } from '../../src/dashboard/backup-archive.ts';
+import { historyMsMax, withPoint } from '../../src/dashboard/history.ts';
+import { verdictOf } from '../../src/dashboard/verdict.ts';
+import { idRuns } from '../../src/dashboard/words.ts';
+import { backupFailure, type ClusterOverview, KommanderError } from '../../src/index.ts';
+import { addDuration, bucketBoundsMs } from '../../src/node/telemetry/histogram.ts';
+import { newMeters } from '../../src/node/telemetry/state.ts';
+
+function nodeAfter(nodeId: string, uptimeMs: number, writesMs: readonly number[]) {
+  const meters = { ...newMeters(), bucketBoundsMs };
+  for (const ms of writesMs) addDuration(meters.durations.write, ms);
+  meters.writes.count = writesMs.length;
+  meters.writes.failures.PROPOSAL_TIMEOUT = writesMs.filter((ms) => ms > 10_000).length;
+  return { nodeId, report: { uptimeMs, meters } };
+}
+
+function overview(changes: object): ClusterOverview {
+  const usual: object = {
+    nodeId: 'a',
+    nodes: [{ report: {} }],
+    partitions: [{ leader: 'a' }],
+    findings: [],
+  };
+  return { ...usual, ...changes } as ClusterOverview;
+}
+
+test('a point has what happened between two answers, on the nodes that ran all that time', () => {
+  const before = overview({ nodes: [nodeAfter('a', 1_000, [1, 1]), nodeAfter('b', 9_000, [])] });
+  const a = nodeAfter('a', 3_000, [1, 1, 7, 7, 7, 7, 60_000]);
+  const cluster = overview({ nodes: [a, nodeAfter('b', 500, [1]), nodeAfter('c', 9_000, [1])] });
+  assert.partialDeepStrictEqual(withPoint([], { atMs: 0, before, cluster }), [
+    {
+      writes: 2,
+      failures: 0.5,
+      reads: 0,
+      writeMedianMs: 8.125,
+      writeTailMs: 10_000,
+      readTailMs: undefined,
+    },
+  ]);
+});
+
+test('the history is bounded, also when the clock is set back, and has a gap after a break', () => {
+  const atMs = historyMsMax + 1;
+  const points = [{ atMs: 0 }, { atMs: 1 }, { atMs: atMs + 1 }];
+  assert.deepEqual(withPoint(points, { atMs, before: undefined, cluster: overview({}) }), [
+    { atMs: 1 },
+    { atMs },
+  ]);
+});
+
+test('all is well only if all nodes report, all partitions have leaders, and nothing was found', () => {
+  for (const [changes, tone, headline] of [
+    [{ findings: [{ severity: 'info' }] }, 'good', 'All is well'],
+    [
+      {
+        findings: [
+          { severity: 'warning' },
+          { severity: 'critical', summary: 'node b is down: it is' },
+        ],
+      },
+      'critical',
+      'Node b is down, and 1 more problem',
+    ],
+    [{ nodes: [{}] }, 'warning', 'No report from 1 node'],
+    [{ partitions: [{}] }, 'warning', '1 partition has no known leader'],
+    [{ partitions: [] }, 'warning', 'Node a is not serving'],
+  ] as const)
+    assert.partialDeepStrictEqual(
+      verdictOf({ cluster: overview(changes), answeredMs: 0, nowMs: 0 }),
+      { tone, headline },
+    );
+});
+
+test('a list of ids has runs, and an end', () => {
+  assert.equal(idRuns([7, 2, 1, 3, 3]), '1–3, 7');
+  assert.match(idRuns([1, 3, 5, 7, 9, 11, 13, 15, 17]), /15, … \(9 in all\)$/);
+});
+
+test('a backup that fails, breaks off or is too large gives no archive', async () => {
+  const large = Buffer.of(2, 0, 0, 0, 0);
+  large.writeUInt32LE(archiveBytesMax, 1);
+  for (const [bytes, message] of [
+    [backupFailure(new KommanderError('it closes', { code: 'SERVER_CLOSING' })), /it closes/],
+    [[1, 1, 0, 0, 0, 97], /before it was complete/],
+    [[3, 2, 0, 0, 0, 123], /before it was complete/],
+    [large, /too large/],
+  ] as const) {
+    const response = new Response(
+      ReadableStream.from([...bytes].map((byte) => Uint8Array.of(byte))),
+    );
+    await assert.rejects(
+      archiveOf(response, { name: 'x', time: new Date(0), onBytes() {} }),
+      message,
+    );
+  }
+});

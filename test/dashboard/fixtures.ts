@@ -1,0 +1,111 @@
+// What the tests of the dashboard share: a cluster with tokens, pages that fail their test on any error, and pictures.
+
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import type { TestContext } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
+import type { Locator, Page } from 'playwright-core';
+import { must } from '../../src/base/assert.ts';
+import { openServer, type Server } from '../../src/server/serve.ts';
+import { readServeOptions } from '../../src/server/serve-options.ts';
+import { eventually, isReady } from '../server-support.ts';
+import { freePorts } from '../support/ports.ts';
+
+export const tokens = { full: 'the-token-that-acts', readOnly: 'the-token-that-looks' };
+export const desktop = { width: 1_280, height: 900 };
+export const phone = { width: 375, height: 760 };
+/** If set, the tests write pictures of all views there, and that of the README. */
+export const pictureDirectory = process.env.DASHBOARD_PICTURES;
+
+export class Cluster {
+  readonly directory = mkdtempSync(path.join(tmpdir(), 'kommander-dashboard-'));
+  readonly #servers = new Map<string, Server>();
+  #isClosed = false;
+
+  /** Forms a cluster of a, b and c. */
+  async form(): Promise<void> {
+    const ids = ['a', 'b', 'c'];
+    const members = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join();
+    await Promise.all(ids.map((id) => this.open(id, { members, partitions: '4' })));
+    for (const id of ids) await eventually('it is ready', () => isReady(this.url(id)));
+  }
+
+  async open(nodeId: string, flags: Readonly<Record<string, string>>): Promise<void> {
+    const data = path.join(this.directory, nodeId);
+    const options = readServeOptions({
+      flags: { nodeId, data, wal: 'segment', http: '127.0.0.1:0', tickMs: '100', ...flags },
+      environment: {},
+    });
+    const httpToken = `${tokens.full}\n${tokens.readOnly} read-only`;
+    this.#servers.set(nodeId, await openServer({ ...options, httpToken }, () => {}));
+  }
+
+  server(nodeId: string): Server {
+    return must(this.#servers.get(nodeId), 'the server was opened');
+  }
+
+  url(nodeId = 'a'): string {
+    return `http://${this.server(nodeId).http}`;
+  }
+
+  async useKey(key: string): Promise<void> {
+    const headers = { authorization: `Bearer ${tokens.full}` };
+    for (const call of [{ method: 'PUT', body: 'v'.repeat(100) }, {}, {}])
+      await (await fetch(`${this.url()}/v1/kv/${key}`, { headers, ...call })).bytes();
+  }
+
+  /** A load that swells and ebbs until the cluster is closed. Nodes fail meanwhile. */
+  async keepBusy(): Promise<void> {
+    for (let round = 0; !this.#isClosed; round++) {
+      const length = 7 + 2 * Math.sin(round / 40);
+      const uses = Array.from({ length }, (_, at) => this.useKey(`${round}-${at}`));
+      await Promise.allSettled([...uses, pause(100)]);
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.#servers.values()].map((server) => server.close()));
+    rmSync(this.directory, { recursive: true });
+  }
+}
+
+/** Fails the test on an exception, or a breach of the security policy such as a request to another origin. */
+export function watchPage(t: TestContext, page: Page): void {
+  const faults: string[] = [];
+  page.on('pageerror', (error) => faults.push(String(error.stack)));
+  page.on('console', (message) => {
+    if (message.type() === 'error' && !message.text().startsWith('Failed to load resource'))
+      faults.push(message.text());
+  });
+  t.after(() => {
+    page.removeAllListeners('pageerror').removeAllListeners('console');
+    assert.deepEqual(faults, []);
+  });
+}
+
+export function shows(within: Page | Locator, text: string | RegExp): Promise<void> {
+  return within.getByText(text).first().waitFor();
+}
+
+/** By the keyboard, so that every action is shown to work without a pointer. */
+export function press(within: Page | Locator, name: string): Promise<void> {
+  return within.getByRole('button', { name, exact: true, disabled: false }).press('Enter');
+}
+
+export async function picture(page: Page, name: string): Promise<void> {
+  if (pictureDirectory === undefined) return;
+  const fullPage = (await page.getByRole('dialog').count()) === 0;
+  for (const [view, size, colorScheme] of [
+    ['phone', phone, 'dark'],
+    ['dark', desktop, 'dark'],
+    ['light', desktop, 'light'],
+  ] as const) {
+    await page.setViewportSize(size);
+    await page.emulateMedia({ colorScheme });
+    await page.evaluate('scrollTo(0, 0)');
+    await page.screenshot({ path: path.join(pictureDirectory, `${name}-${view}.png`), fullPage });
+  }
+}
