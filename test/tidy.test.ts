@@ -56,6 +56,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'node/diagnosis/wording',
     'node/telemetry/collecting',
     'node/telemetry/table',
+    'node/diagnosis/thresholds',
+    'node/joining/questions',
   ],
   testing: [
     'base',

@@ -85,7 +85,7 @@ export interface RocksDbWalOptions {
   readonly snapshotFiles?: Files;
 }
 
-const reserveBytesByDefault = 134_217_728;
+export const reserveBytesByDefault = 134_217_728;
 /** Maximum size of metadata in a batch that may use the reserve. The partition map is the largest. */
 const metadataBytesMax = 524_288;
 

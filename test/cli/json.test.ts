@@ -58,6 +58,7 @@ const lines: Readonly<Record<string, object | string>> = {
 /** Commands that need more than one node in this process, and the tests that run them with `--output json`. */
 const elsewhere: Readonly<Record<string, string>> = {
   serve: 'cli/json.test.ts',
+  doctor: 'server-doctor.test.ts',
   demo: 'demo.test.ts',
   replay: 'server-replay.test.ts',
 };

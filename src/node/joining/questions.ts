@@ -89,7 +89,7 @@ export type Heard<Kind extends Answer = Answer> = Kind & {
 
 /** Asks once. Never rejects: a node that does not answer is the usual case here. */
 export async function askNode(
-  transport: Transport,
+  transport: Pick<Transport, 'ask'>,
   endpoint: Endpoint,
   question: Question,
 ): Promise<Heard | KommanderError> {

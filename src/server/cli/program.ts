@@ -3,6 +3,7 @@
 
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../../base/release.ts';
+import { addDoctorCommand } from '../doctor/command.ts';
 import { addExplainCommand } from '../explain/command.ts';
 import { addUpgradeCommand } from '../upgrade/command.ts';
 import { addBackupCommands } from './backup-commands.ts';
@@ -37,6 +38,7 @@ export function buildProgram(entryFile: string): Command {
   program.commandsGroup('Inspect:');
   addStatusCommand(program);
   addExplainCommand(program);
+  addDoctorCommand(program);
   addReplayCommand(program);
 
   program.commandsGroup('Manage the cluster:');

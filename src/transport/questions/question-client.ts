@@ -45,7 +45,7 @@ import {
 } from './question-wire.ts';
 
 /** The other side closes the connection without a word in all these cases. */
-const portAdvice =
+export const portAdvice =
   "check that it is a node's own port (listen) and not its HTTP API, that both nodes have the same security, and with mtls that it trusts this node's certificate";
 /** Codes with which Node.js says that one side did not accept the other's certificate. */
 const certificateCodes = /CERT|UNABLE_TO_VERIFY|(?:UNKNOWN|INVALID)_CA|INVALID_PURPOSE/;

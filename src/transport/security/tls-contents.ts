@@ -43,8 +43,7 @@ export async function loadTlsContents(files: TlsFiles, nowMs: number): Promise<T
   const [certificate] = certificatesOf('certificateFile', certificateFile, chain);
   const key = await textOf('keyFile', keyFile);
   checkKey(files, certificate, key);
-  const authorities =
-    caFile === undefined ? [] : certificatesOf('caFile', caFile, await textOf('caFile', caFile));
+  const authorities = caFile === undefined ? [] : await certificatesIn('caFile', caFile);
   // With pinned keys the dates of certificates are ignored.
   if (caFile !== undefined) checkDates(certificateFile, certificate, nowMs);
   const ca = authorities.map((authority) => authority.toString());
@@ -78,6 +77,14 @@ export async function stampOf(files: TlsFiles): Promise<string | undefined> {
 }
 
 type FileOption = 'certificateFile' | 'keyFile' | 'caFile';
+
+/** The certificates of a file, whatever their dates. @throws INVALID_OPTION */
+export async function certificatesIn(
+  option: FileOption,
+  path: string,
+): Promise<readonly X509Certificate[]> {
+  return certificatesOf(option, path, await textOf(option, path));
+}
 
 async function textOf(option: FileOption, path: string): Promise<string> {
   try {

@@ -1,0 +1,135 @@
+// Checks a running node by what it reports over its HTTP API. It measures nothing itself, and asks no other node.
+
+import { isKommanderError } from '../../base/errors.ts';
+import type {
+  ClusterOverview,
+  ConnectionReport,
+  Finding,
+  NodeReport,
+} from '../../index.ts';
+import { durationText } from '../../node/diagnosis/wording.ts';
+import { askedUrl, callRoute, textOf } from '../cli/requests.ts';
+import { type Target, targetAt } from '../cli/target.ts';
+import {
+  type Check,
+  checkNames,
+  type Examination,
+  failed,
+  ok,
+  unchecked,
+  warning,
+} from './check.ts';
+import {
+  judgeClocks,
+  judgeExpiry,
+  judgeFiles,
+  judgeSpace,
+  judgeSync,
+  judgeVersions,
+  type NodeRelease,
+} from './verdicts.ts';
+
+/** These have checks of their own, which also show a healthy value. */
+const measuredCauses = /^(?:disk-|clock-|certificate-expir)/;
+
+/** @throws as `callRoute` */
+export async function examineRunning(target: Target): Promise<Examination> {
+  const { nodeId, nodes, findings } = await callRoute<ClusterOverview>(target, '/v1/cluster');
+  const url = askedUrl(target);
+  const own = findings.filter((each) => each.nodeId === nodeId && !measuredCauses.test(each.cause));
+  const checks = [
+    ...own.map(judgeFinding),
+    judgeFiles(await filesMaxOf(targetAt(url, target.credentials)), 'the node'),
+  ];
+  const report = nodes.find((node) => node.nodeId === nodeId)?.report;
+  if (!report) return { nodeId, isRunning: true, checks };
+  if (own.length === 0)
+    checks.push(ok('node', `${nodeId} has been running for ${durationText(report.uptimeMs)}`));
+  const releases = nodes.flatMap((node): NodeRelease[] =>
+    node.report || node.absence === 'earlier-release' ? [[node.nodeId, node.report?.release]] : [],
+  );
+  checks.push(
+    ...judgeReport(report),
+    ok('ports', `the HTTP API answers at ${url}`),
+    judgeOthers(findings.filter((each) => each.nodeId !== nodeId && each.severity !== 'info')),
+    judgeVersions(releases),
+  );
+  return { nodeId, isRunning: true, checks };
+}
+
+/** The same, with a line for each check that it lacks. */
+export async function examineRemotely(target: Target): Promise<Examination> {
+  const examination = await examineRunning(target);
+  const lacking = checkNames
+    .filter((name) => !examination.checks.some((check) => check.name === name))
+    .map((name) => unchecked(name, 'needs the options of the node, on its machine'));
+  return { ...examination, checks: [...examination.checks, ...lacking] };
+}
+
+function judgeFinding({ severity, summary, evidence: [first], nextStep }: Finding): Check {
+  return (severity === 'critical' ? failed : warning)(
+    'node',
+    first ? `${summary} (${first})` : summary,
+    nextStep,
+  );
+}
+
+/** Infinite if the node does not tell. */
+async function filesMaxOf(target: Target): Promise<number> {
+  try {
+    const metrics = await textOf(target, '/metrics');
+    return Number(/^process_max_fds\S* (\d+)$/m.exec(metrics)?.[1] ?? Infinity);
+  } catch (error) {
+    if (isKommanderError(error)) return Infinity;
+    throw error;
+  }
+}
+
+function judgeReport({ disk, electionMs, certificate, wallMs, connections }: NodeReport): Check[] {
+  return [
+    disk.space
+      ? judgeSpace(disk.space, typeof disk.fullMs === 'number')
+      : unchecked('disk', 'its log store tells no free space'),
+    judgeRecentSyncs(disk, electionMs),
+    judgeClocks(connections.flatMap(({ peer, clock }) => (clock ? { peer, ...clock } : []))),
+    certificate
+      ? judgeExpiry(certificate.file, { ...certificate, wallMs })
+      : ok('certificate', 'none that can expire is used between nodes'),
+    ...(connections.length === 0
+      ? [ok('peers', 'it is the only member')]
+      : connections.map(judgeConnection)),
+  ];
+}
+
+function judgeRecentSyncs({ syncMs, busyMs }: NodeReport['disk'], electionMs: number): Check {
+  if (busyMs >= electionMs)
+    return failed(
+      'sync',
+      `one write has been running for ${durationText(busyMs)}`,
+      'Check the disk: `iostat -x 1`, `dmesg`.',
+    );
+  return typeof syncMs === 'number'
+    ? judgeSync('its recent syncs', { syncMs, electionMs })
+    : unchecked(
+        'sync',
+        'the node has synced too little lately',
+        'Ask again while it takes writes.',
+      );
+}
+
+function judgeConnection({ peer, endpoint, silentMs, failure }: ConnectionReport): Check {
+  const who = `${peer} at ${endpoint ?? 'an unknown address'}`;
+  if (silentMs === 0) return ok('peers', `in contact with ${who}`);
+  const found = `no contact with ${who} for ${durationText(silentMs)}${failure ? `: ${failure}` : ''}`;
+  return warning('peers', found, 'Run `kommander explain`.');
+}
+
+/** The trouble of other nodes fails this one only when it takes the quorum away. */
+function judgeOthers(findings: readonly Finding[]): Check {
+  const fatal = findings.find(({ cause }) => cause.startsWith('quorum-'));
+  const first = fatal ?? findings[0];
+  if (first === undefined)
+    return ok('cluster', 'nothing is reported about other nodes or partitions');
+  const more = findings.length > 1 ? ` (and ${findings.length - 1} more)` : '';
+  return (fatal ? failed : warning)('cluster', first.summary + more, 'Run `kommander explain`.');
+}

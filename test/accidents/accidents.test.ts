@@ -1,0 +1,8 @@
+// The cheapest accident, without a browser. `npm run accidents` plays all ten.
+
+import { test } from 'node:test';
+import { killedLeader } from './catalogue.ts';
+import { play } from './play.ts';
+
+test('explain and the metrics name a killed leader until it is started again, and no write is lost', (t) =>
+  play(t, killedLeader, {}));
