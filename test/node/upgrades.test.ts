@@ -123,6 +123,10 @@ test('the hold of one node refuses every feature that would end the way back, un
   const message = /"c" keeps the way back/;
   const node = cluster.node('b');
   await assert.rejects(put(cluster), { code: 'UPGRADE_NEEDED', message });
+  await assert.rejects(cluster.drive(node.createPartition()), {
+    code: 'PARTITION_REFUSED',
+    message,
+  });
   await assert.rejects(cluster.drive(node.leave()), { code: 'MEMBERSHIP_REFUSED', message });
   await assert.rejects(joinAll(cluster, 'd'), { code: 'MEMBERSHIP_REFUSED', message });
   const status = await statusAt(cluster);

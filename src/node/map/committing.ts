@@ -10,6 +10,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { CommitResult, ReadResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
 import { checkOpen, limitsOf } from '../arguments.ts';
+import { holdRefusal, obstaclesOf, peerLacks } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { roundTripLimits, writeLimits } from '../membership/leader-calls.ts';
 import {
@@ -62,11 +63,9 @@ export const commitTopic: Topic<MapCommand, Committed> = {
 };
 
 /** A connected member whose release keeps the map from changing. */
-export function earlierMember({ map, reachable, rosterWork, mapWork }: Host): NodeId | undefined {
-  if (map.version > 0) return undefined;
-  return [...reachable].find(
-    (peer) => rosterWork.peerVersions.has(peer) && !mapWork.peerVersions.has(peer),
-  );
+export function earlierMember(host: Host): NodeId | undefined {
+  if (host.map.version > 0) return undefined;
+  return [...host.reachable].find((peer) => peerLacks(host, peer, 'map'));
 }
 
 /** @throws PARTITION_REFUSED a member runs an earlier release */
@@ -79,9 +78,9 @@ export function checkNoEarlierMember(host: Host): void {
 function checkMapUpgraded(host: Host): void {
   if (host.map.version > 0) return;
   checkNoEarlierMember(host);
-  const unknown = [...host.replicaIds.keys()].filter(
-    (peer) => peer !== host.settings.nodeId && !host.mapWork.peerVersions.has(peer),
-  );
+  const hold = holdRefusal(host, 'map');
+  if (hold !== undefined) throw partitionRefused(0, hold);
+  const unknown = obstaclesOf(host, 'map').map(({ nodeId }) => nodeId);
   if (unknown.length === 0) return;
   const reason = `${unknown.join(', ')} may run an earlier version: for the first change, start all nodes, or remove those that are gone`;
   throw partitionBusy(0, reason);

@@ -65,7 +65,7 @@ async function reportReplica(
   limits: WaitLimits,
 ): Promise<ReplicaReport> {
   const { commitIndex } = partition.raft.log;
-  const isCurrent = await hasCaughtUp(host, partition, limits);
+  const isCurrent = await provesCurrent(host, partition, limits);
   const { confIndex, confState, progress } = partition.raft;
   const { voters, votersOutgoing } = confState;
   const matched =
@@ -75,7 +75,11 @@ async function reportReplica(
   return { partitionId: partition.id, confIndex, voters, votersOutgoing, isCurrent, matched };
 }
 
-async function hasCaughtUp(host: Host, partition: Partition, limits: WaitLimits): Promise<boolean> {
+async function provesCurrent(
+  host: Host,
+  partition: Partition,
+  limits: WaitLimits,
+): Promise<boolean> {
   if (host.state !== 'running' || partition.stopped !== undefined || isDiskFull(host)) return false;
   // It has its leader's whole log, and a read would wake it.
   if (partition.quiet.sleep !== undefined) return true;
