@@ -20,8 +20,8 @@ const {
   .addOption(
     new Option('--transport <HOW>', 'between the nodes').choices(['grpc', 'rest']).default('grpc'),
   )
-  .option('--writers <N>', 'clients that write 16 KiB at a time', positive, 2)
-  .option('--think-ms <MS>', 'their pause after each write', positive, 100)
+  .option('--writers <N>', 'clients that write new keys', positive, 2)
+  .option('--think-ms <MS>', 'their pause after each write', positive, 200)
   .option('--hold', 'clients ask for sessions, and --hold-generation must keep the way back', false)
   .parse()
   .opts<{

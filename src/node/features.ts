@@ -4,7 +4,6 @@
 import type { NodeId } from '../ports/transport.ts';
 import type { Host } from './host.ts';
 import type { FeatureName, FeatureObstacle } from './upgrade/api.ts';
-import { levelOf } from './upgrade/state.ts';
 
 interface Feature {
   /** The first that has it. */
@@ -64,11 +63,6 @@ export const featureNames: readonly FeatureName[] = Object.keys(features) as Fea
 /** The generation that a peer ran when it was last heard; undefined if it was not heard since this node's start. */
 export function peerGeneration(host: Host, peer: NodeId): number | undefined {
   return host.releases.peers.get(peer)?.generation;
-}
-
-/** The level of a peer; 0 if it has not been heard since this node's start. */
-export function peerLevel(host: Host, peer: NodeId): number {
-  return levelOf(peerGeneration(host, peer) ?? 0);
 }
 
 /** Whether the peer was heard to have the feature. */

@@ -51,6 +51,7 @@ import { partitionWrite } from './storage/storage-queue.ts';
 import { followProviders } from './telemetry/open-telemetry.ts';
 import { newTelemetry } from './telemetry/probes.ts';
 import { releasesMetadata, storedReleases } from './upgrade/releases.ts';
+import { findStarts } from './upgrade/untimed-starts.ts';
 
 /** Largest lead of a peer's clock whose timestamps are still accepted. */
 const driftMsMax = 60_000;
@@ -172,14 +173,15 @@ async function buildHost(
   // Request ids start above those of earlier starts, whose responses may still arrive.
   const firstRequestId = clock.now();
   const { startId } = presence.identity;
-  const ownStart = nextStart(contents.meta, {
+  const starts = findStarts(contents.meta);
+  const ownStart = nextStart(starts.own, contents.meta, {
     nodeId: settings.nodeId,
     nonce: must(genesis.admissions.get(settings.nodeId), 'a node knows its own nonce').nonce,
     incarnation,
     startId,
     syncedAt: 0,
   });
-  const releases = storedReleases({ settings, genesis, roster }, contents.meta);
+  const releases = storedReleases({ settings, genesis, roster, starts }, contents.meta);
   await wal.write({
     writes: stored
       .filter(({ isNew }) => isNew)
@@ -195,7 +197,8 @@ async function buildHost(
       [metaKeys.pledge, undefined],
       [metaKeys.nodeId, utf8Bytes(settings.nodeId)],
       [metaKeys.incarnation, encodeNumber(incarnation)],
-      [metaKeys.ownStarts, encodeStarts([ownStart])],
+      ...starts.changes,
+      [starts.keys.own, encodeStarts([ownStart])],
       [metaKeys.clockFloor, encodeNumber(firstRequestId)],
     ]),
     sync: true,
@@ -241,7 +244,7 @@ async function buildHost(
     endpoints: new Map(),
     discovered: [],
     addresses: new Map(),
-    starts: storedStarts(contents.meta.get(metaKeys.starts)),
+    starts: storedStarts(starts.members),
     dirty: new Set(),
     toApply: new Set(),
     watched: new Set(),

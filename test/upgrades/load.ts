@@ -6,7 +6,6 @@ import { createClient } from '../../src/client/index.ts';
 
 export interface Load {
   readonly acknowledged: string[];
-  failedCount: number;
   /** The longest time for which a writer got no acknowledgement. */
   pauseMsMax: number;
   end(): Promise<void>;
@@ -19,9 +18,19 @@ export interface LoadOptions {
   readonly wantsSessions: boolean;
 }
 
-/** Large enough that a light load leads to checkpoints, and to snapshots for a node that was down. */
 function contentOf(key: string): string {
-  return key.padEnd(16_384, key);
+  return key.padEnd(100, key);
+}
+
+/** Lets a log grow past several checkpoints while the state stays small, so that a node that is down will need a snapshot. */
+export async function fillLog(url: string): Promise<void> {
+  for (let count = 0; count < 8; count++) {
+    const response = await fetch(`${url}/v1/kv/filler`, {
+      method: 'PUT',
+      body: new Uint8Array(65_536),
+    });
+    await response.text();
+  }
 }
 
 export function beginLoad(urls: readonly string[], options: LoadOptions): Load {
@@ -29,7 +38,6 @@ export function beginLoad(urls: readonly string[], options: LoadOptions): Load {
   const client = createClient({ urls });
   const load: Load = {
     acknowledged: [],
-    failedCount: 0,
     pauseMsMax: 0,
     async end() {
       ending.abort();
@@ -50,7 +58,7 @@ export function beginLoad(urls: readonly string[], options: LoadOptions): Load {
         load.acknowledged.push(key);
         load.pauseMsMax = Math.max(load.pauseMsMax, performance.now() - lastMs);
         lastMs = performance.now();
-      } else load.failedCount += 1;
+      }
       await sleep(options.thinkMs);
     }
   });

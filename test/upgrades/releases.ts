@@ -9,6 +9,8 @@ import { join } from 'node:path';
 /** The generation of each, by commit. */
 export const releases: ReadonlyMap<string, number> = new Map([
   ['98b10a7', 1],
+  // Nodes pass on addresses.
+  ['2e4a2a5', 1],
   // Nodes store and tell their starts.
   ['a3fb313', 1],
   ['83e6368', 2],
@@ -35,6 +37,8 @@ export function checkOut(parent: string, commit?: string): string {
   for (const [name, version] of Object.entries(dependenciesIn(directory)))
     assert.equal(installed[name], version, `${commit} needs ${name} ${version}`);
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  // Fills the cache of compiled modules once, for all nodes.
+  execFileSync(process.execPath, [join(directory, 'src/server/serve.ts')]);
   return join(directory, 'src/server/main.ts');
 }
 

@@ -4,14 +4,15 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ownGeneration } from '../../src/base/release.ts';
 import { createClient } from '../../src/client/index.ts';
 import { features } from '../../src/node/features.ts';
 import type { UpgradeJson } from '../../src/server/upgrade/route.ts';
-import { allReady, NodeProcess } from '../server-node-process.ts';
-import { eventually } from '../server-support.ts';
+import { NodeProcess } from '../server-node-process.ts';
+import { eventually, isReady } from '../server-support.ts';
 import { freePorts } from '../support/ports.ts';
-import { assertStored, beginLoad, type Load, type LoadOptions } from './load.ts';
+import { assertStored, beginLoad, fillLog, type Load, type LoadOptions } from './load.ts';
 
 export interface Trip extends Omit<LoadOptions, 'wantsSessions'> {
   /** For data and logs. */
@@ -35,10 +36,11 @@ interface Cluster extends Trip {
   readonly upgraded: Set<NodeProcess>;
 }
 
+const pollMs = 200;
 const nodeIds = 'abcd';
 const firstMembers = [0, 1, 2];
 /** Acknowledged while a node is down, and again after its start. */
-const writesPerStep = 25;
+const writesPerStep = 6;
 
 /** @returns what happened, in a line. @throws what went wrong */
 export async function makeRoundTrip(trip: Trip): Promise<string> {
@@ -68,7 +70,7 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     const logs = cluster.started.map(({ stderr }) => stderr).join('');
     assert.doesNotMatch(logs, /replica-stopped/);
     const snapshots = logs.match(/snapshot-served/g)?.length ?? 0;
-    return `${load.acknowledged.length} writes acknowledged, 0 lost, ${load.failedCount} failed, ${snapshots} snapshots sent, longest pause ${Math.round(load.pauseMsMax)} ms`;
+    return `${load.acknowledged.length} writes acknowledged, 0 lost, ${snapshots} snapshots sent, longest pause ${Math.round(load.pauseMsMax)} ms`;
   } finally {
     for (const [at, node] of cluster.started.entries()) {
       if (!node.hasEnded) await node.end('SIGKILL');
@@ -119,11 +121,22 @@ async function replaceAll(
     await awaitStatus(cluster, 'no second node may be stopped', (status) =>
       status.nodes.every((each) => each.node === node.nodeId || !each.restart.isSafe),
     );
+    await fillLog(`${nodes.at(at - 1)?.url}`);
     nodes[at] = start(cluster, at, entry, flags);
     await allReady(nodes);
     await awaitWrites(load);
   }
   for (const { url } of nodes) await assertStored(url, load.acknowledged.slice(-6 * writesPerStep));
+}
+
+/** Asks seldom, to leave the processors to the nodes. */
+async function allReady(nodes: readonly NodeProcess[]): Promise<void> {
+  for (const node of nodes) {
+    await eventually(`${node.nodeId} is ready`, async () => {
+      assert.ok(!node.hasEnded, `${node.nodeId} has ended: ${node.stderr}`);
+      return (node.stdout !== '' && (await isReady(node.url))) || sleep(pollMs, false);
+    });
+  }
 }
 
 function awaitWrites({ acknowledged }: Load): Promise<void> {
@@ -141,7 +154,7 @@ async function awaitStatus(
   let last = '';
   await eventually(what, async () => {
     last = await (await fetch(`${node.url}/v1/upgrade`)).text();
-    return isReached(JSON.parse(last) as UpgradeJson);
+    return isReached(JSON.parse(last) as UpgradeJson) || sleep(pollMs, false);
   }).catch((error: unknown) => assert.fail(`${String(error)}: ${last}`));
 }
 

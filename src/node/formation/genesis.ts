@@ -29,6 +29,8 @@ export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void
   if (item.recordHash !== genesis.recordHash || presented === undefined) return;
   if (!isMember(host, presented, item)) return;
   if (!isCurrent(host, presented, item.starts ?? [])) return;
+  // The last release without a roster tells its start all the same.
+  if (item.roster === undefined) forgetStarts(host, from);
   // Before the endpoint below, which says the same of the sender: a move would no longer look like news.
   if (hearAddresses(host, from, item.addresses ?? [])) tellPeers(host);
   if (item.endpoint !== undefined) noteEndpoint(host, from, item.endpoint);

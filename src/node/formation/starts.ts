@@ -31,14 +31,15 @@ const earlierKept = 8;
 /**
  * The start that begins now.
  *
+ * @param stored this node's own starts
  * @param meta of the directory, as the last start has left it
  * @throws WAL_CORRUPT
  */
 export function nextStart(
+  stored: Uint8Array | undefined,
   meta: ReadonlyMap<string, Uint8Array>,
   start: Omit<MemberStart, 'earlier'>,
 ): MemberStart {
-  const stored = meta.get(metaKeys.ownStarts);
   const [last] = stored === undefined ? [] : decodeStarts(stored);
   if (last?.nonce !== start.nonce) return { ...start, earlier: [] };
   const { earlier, incarnation, startId } = last;
@@ -54,7 +55,7 @@ function forgetEarlier(host: Host): void {
   const { ownStart } = host;
   if (ownStart.earlier.length <= 2 * earlierKept) return;
   host.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
-  host.writer.meta.set(metaKeys.ownStarts, encodeStarts([host.ownStart]));
+  host.writer.meta.set(host.releases.startKeys.own, encodeStarts([host.ownStart]));
 }
 
 /**
@@ -123,7 +124,7 @@ function isNews(
 }
 
 /** The number of a start that no directory can have. */
-const voidIncarnation = Number.MAX_SAFE_INTEGER;
+export const voidIncarnation: number = Number.MAX_SAFE_INTEGER;
 
 /** Makes every later start with a directory that of an older copy. */
 export function voidDirectory(host: Host, nodeId: NodeId, nonce: string): void {
@@ -138,17 +139,18 @@ export function voidDirectory(host: Host, nodeId: NodeId, nonce: string): void {
 }
 
 /** A peer runs a release that keeps no starts. After a restart, it must not pass for one that does. */
-export function forgetStarts({ starts, writer }: Host, peer: NodeId): void {
+export function forgetStarts({ starts, writer, releases }: Host, peer: NodeId): void {
   if (starts.get(peer)?.incarnation === voidIncarnation || !starts.delete(peer)) return;
-  writer.meta.set(metaKeys.starts, encodeStarts(starts.values()));
+  writer.meta.set(releases.startKeys.members, encodeStarts(starts.values()));
 }
 
-function keepStart({ starts, writer }: Host, start: MemberStart): void {
+function keepStart({ starts, writer, releases }: Host, start: MemberStart): void {
   const known = starts.get(start.nodeId);
   const isOnlyLater = known?.startId === start.startId && known.nonce === start.nonce;
   starts.set(start.nodeId, { ...start, earlier: [] });
-  const meta = isOnlyLater && !writer.meta.has(metaKeys.starts) ? writer.lazyMeta : writer.meta;
-  meta.set(metaKeys.starts, encodeStarts(starts.values()));
+  const meta =
+    isOnlyLater && !writer.meta.has(releases.startKeys.members) ? writer.lazyMeta : writer.meta;
+  meta.set(releases.startKeys.members, encodeStarts(starts.values()));
 }
 
 function outdated(own: MemberStart, peer: NodeId): KommanderError {

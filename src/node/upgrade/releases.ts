@@ -8,9 +8,10 @@ import { features } from '../features.ts';
 import type { Host } from '../host.ts';
 import { decodeMetadata, decodeNumber, encodeNumber, metaKeys } from '../meta.ts';
 import { generationWithoutLevel, levelOf, type Releases } from './state.ts';
+import type { FoundStarts } from './untimed-starts.ts';
 
 type Metadata = ReadonlyMap<string, Uint8Array>;
-type Opening = Pick<Host, 'settings' | 'genesis' | 'roster'>;
+type Opening = Pick<Host, 'settings' | 'genesis' | 'roster'> & { readonly starts: FoundStarts };
 
 /** @throws WAL_CORRUPT */
 export function storedReleases(opening: Opening, meta: Metadata): Releases {
@@ -20,6 +21,7 @@ export function storedReleases(opening: Opening, meta: Metadata): Releases {
     clusterLevel: decodeNumber(meta.get(metaKeys.clusterLevel)),
     hasLedger: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
+    startKeys: opening.starts.keys,
   };
 }
 
@@ -31,15 +33,16 @@ export function releasesMetadata({ inheritedEndpoint }: Releases): [string, Uint
 
 /** Generation 1 commits no moves. To make up for one would end the way back by the mere upgrade. */
 function inheritedEndpointOf(
-  { settings, genesis, roster }: Opening,
+  { settings, genesis, roster, starts }: Opening,
   meta: Metadata,
 ): Endpoint | undefined {
   if (roster.version > 0 || !genesis.isComplete || !meta.has(metaKeys.incarnation))
     return undefined;
   // A lone node hears no level.
-  const isUpgrade = !meta.has(
-    roster.members.length > 1 ? metaKeys.clusterLevel : metaKeys.ownStarts,
-  );
+  const isUpgrade =
+    roster.members.length > 1
+      ? !meta.has(metaKeys.clusterLevel)
+      : starts.own === undefined || starts.changes.length > 0;
   const endpoint = settings.advertise ?? settings.members?.get(settings.nodeId);
   if (isUpgrade && endpoint !== memberNamed(roster, settings.nodeId)?.endpoint) return endpoint;
   const stored = meta.get(metaKeys.inheritedEndpoint);

@@ -16,6 +16,12 @@ interface Release {
   readonly holdGeneration: number;
 }
 
+/** Keys of the metadata. */
+export interface StartKeys {
+  readonly own: string;
+  readonly members: string;
+}
+
 export interface Releases {
   readonly own: Release;
   /** The members that were heard since this node's start. */
@@ -26,4 +32,6 @@ export interface Releases {
   hasLedger: boolean;
   /** Where this node had moved before its upgrade. */
   readonly inheritedEndpoint: Endpoint | undefined;
+  /** Where this directory keeps its starts (`untimed-starts.ts`). */
+  readonly startKeys: StartKeys;
 }

@@ -76,6 +76,11 @@ const sentenceCharsMax = 65_536;
 const brokenItemsMax = 64;
 
 const number = wholeNumber();
+/** The first release that told starts has no times in them. */
+const syncedAt: JsonCodec<number> = {
+  ...number,
+  read: (json, name) => optional(number).read(json, name) ?? 0,
+};
 const checksum = wholeNumber(0, 4_294_967_295);
 const partitionId = wholeNumber(0, int32Max);
 const replicaId = wholeNumber(1, int32Max);
@@ -202,8 +207,8 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
           nonce: shortText,
           incarnation: number,
           startId: shortText,
-          syncedAt: number,
-          earlier: list(record({ incarnation: number, startId: shortText, syncedAt: number })),
+          syncedAt,
+          earlier: list(record({ incarnation: number, startId: shortText, syncedAt })),
         }),
       ),
     ),
