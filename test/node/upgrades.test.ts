@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { ownGeneration, releaseVersion } from '../../src/base/release.ts';
 import type { UpgradeStatus } from '../../src/index.ts';
 import { joinAll, joinsEnd, membersOf, rosterOf, through } from '../support/changing-cluster.ts';
+import { counterCluster } from '../support/counter-cluster.ts';
 import {
   withoutLevel,
   withoutMap,
@@ -114,6 +115,24 @@ test('only the use of a stored feature ends the way back, and restarts do not fo
   for (const nodeId of cluster.nodeIds) await cluster.crash(nodeId);
   await cluster.open('a');
   await assertWayBack(4, ['roster', 'map', 'sessions']);
+});
+
+test('the way back waits for a split that has not ended', async () => {
+  await using cluster = await counterCluster();
+  cluster.network.dropWhen(({ frame }) =>
+    frame.items.some(
+      (item) =>
+        item.kind === 'raft' && item.partitionId === 1 && item.message.type === 'appendEntries',
+    ),
+  );
+  await cluster.driveFailure(cluster.node('a').splitPartition(1, { timeoutMs: electionMs }));
+  assert.deepEqual((await statusAt(cluster)).wayBack.waitsFor, ['a', 'b', 'c']);
+});
+
+test('a status that is aborted does not call the nodes down', async () => {
+  await using cluster = await opened();
+  const status = cluster.node('a').upgradeStatus({ signal: AbortSignal.abort() });
+  await assert.rejects(cluster.drive(status), { code: 'ABORTED' });
 });
 
 test('the hold of one node refuses every feature that would end the way back, until it is lifted', async () => {
