@@ -62,7 +62,7 @@ test('replay --from leaves out what came before, and does it all the same', asyn
 
 test('replay --json prints lines of JSON, the outcome last', async () => {
   const { code, stdout } = await runCommand(['replay', sampleFile, '--json']);
-assert.equal((await runCommand(['replay', sampleFile, '--output', 'json'])).stdout, stdout);
+  assert.equal((await runCommand(['replay', sampleFile, '--output', 'json'])).stdout, stdout);
   assert.equal(code, 0);
   const lines = stdout
     .trimEnd()

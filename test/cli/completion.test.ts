@@ -8,6 +8,7 @@ import { test } from 'node:test';
 import { pathOf, treeOf } from '../../src/server/cli/command.ts';
 import { buildProgram } from '../../src/server/cli/program.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
+import { sized } from '../support/test-size.ts';
 import { newFolder } from './support.ts';
 
 /** What is typed, and after `|` what Tab adds. */
@@ -31,7 +32,7 @@ const cases = [
   'get some-f|',
   'put -- --enc|',
   ...treeOf(buildProgram(entryFile))
-    .slice(1)
+    .slice(sized(-3, 1))
     .map((each) => `${pathOf(each).replace('kommander ', '')} --outp|ut`),
 ];
 const typed = cases.map((each) => `kommander ${each.replace(/\|.*/, '')}`);
