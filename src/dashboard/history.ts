@@ -1,4 +1,4 @@
-// Turns the counters of two answers into one point of the plots. A node counts only if it is in both, and has not restarted.
+// Turns an answer into a point of the plots: what each node has counted since its last report, unless it has restarted.
 
 import type { ClusterOverview, NodeReport } from '../index.ts';
 
@@ -16,11 +16,14 @@ export type Figure =
   | 'lagEntries';
 
 /** Rates are per second, and a tail is the 99th percentile. What was not measured is undefined: a gap, not a zero. */
-export type Point = { readonly atMs: number } & { readonly [Name in Figure]?: number | undefined };
+export type Point = { readonly atMs: number; readonly slowestDisk?: string | undefined } & {
+  readonly [Name in Figure]?: number | undefined;
+};
 
 interface Answers {
   readonly atMs: number;
-  readonly before: ClusterOverview | undefined;
+  /** The last report of each node. A slow node misses rounds, and is the one that matters. */
+  readonly before: readonly NodeReport[];
   readonly cluster: ClusterOverview;
 }
 
@@ -34,13 +37,25 @@ export function withPoint(points: readonly Point[], answers: Answers): readonly 
   return [...kept, pointOf(answers)];
 }
 
+/** What is `before` for the next answer. */
+export function lastReports({ before, cluster }: Answers): readonly NodeReport[] {
+  return cluster.nodes.flatMap(
+    ({ nodeId, report }) => report ?? before.filter((each) => each.nodeId === nodeId),
+  );
+}
+
 function pointOf({ atMs, before, cluster }: Answers): Point {
   const pairs = cluster.nodes.flatMap(({ nodeId, report: to }) => {
-    const from = before?.nodes.find((node) => node.nodeId === nodeId)?.report;
+    const from = before.find((report) => report.nodeId === nodeId);
     return from && to && to.uptimeMs > from.uptimeMs ? [{ from, to }] : [];
   });
   if (pairs.length === 0) return { atMs };
   const failed = (calls: Meters['writes']): number => sum(Object.values(calls.failures));
+  // A slow disk syncs so seldom that it would vanish among the others.
+  const [slowest] = pairs
+    .map((pair) => ({ nodeId: pair.to.nodeId, ms: quantileMs([pair], 'sync', 0.99) ?? 0 }))
+    .filter(({ ms }) => ms > 0)
+    .sort((a, b) => b.ms - a.ms);
   const led = cluster.partitions.filter(({ leader }) => leader !== undefined);
   return {
     atMs,
@@ -51,8 +66,8 @@ function pointOf({ atMs, before, cluster }: Answers): Point {
     writeTailMs: quantileMs(pairs, 'write', 0.99),
     readTailMs: quantileMs(pairs, 'read', 0.99),
     syncMedianMs: quantileMs(pairs, 'sync', 0.5),
-    // A slow disk syncs so seldom that it would vanish among the others.
-    syncTailMs: largest(pairs.flatMap((pair) => quantileMs([pair], 'sync', 0.99) ?? [])),
+    syncTailMs: slowest?.ms,
+    slowestDisk: slowest?.nodeId,
     lagEntries: largest(led.map(({ lagEntries }) => lagEntries)),
   };
 }

@@ -1,6 +1,7 @@
 // The page as a whole: draws it after every change of the state. This folder runs in the browser, and takes only types from others.
 
 import { html, nothing, render, type TemplateResult } from 'lit-html';
+import { guard } from 'lit-html/directives/guard.js';
 import type { ClusterOverview } from '../index.ts';
 import { actionDialog } from './action-dialog.ts';
 import { nodesView } from './nodes.ts';
@@ -49,10 +50,11 @@ function draw(): void {
 
 function clusterView(cluster: ClusterOverview): TemplateResult {
   const { findings, partitions } = cluster;
+  const plots = guard([state.points, state.pointedMs, state.staleReason && state.nowMs], plotsView);
   const title = findings.every(({ severity }) => severity === 'info') ? 'Notes' : 'Why?';
   return html`<div class="sections ${state.staleReason ? 'stale' : ''}">
-    ${findings.length > 0 ? html`<section><header><h2>${title}</h2></header>${findingsView(findings)}</section>` : nothing}
-    ${partitions.length > 0 ? [nodesView(cluster), plotsView(), partitionsView(cluster)] : nothing}
+    ${findings.length > 0 ? html`<section><header><h2>${state.staleReason ? 'Last known findings' : title}</h2></header>${findingsView(findings)}</section>` : nothing}
+    ${partitions.length > 0 ? [nodesView(cluster), plots, partitionsView(cluster)] : nothing}
   </div>`;
 }
 

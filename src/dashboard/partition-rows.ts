@@ -3,13 +3,14 @@
 import { html } from 'lit-html';
 import type { ClusterOverview, PartitionOverview } from '../index.ts';
 import { icon, nodeName } from './parts.ts';
+import { state } from './state.ts';
 import type { Tone } from './verdict.ts';
-import { counted, size, whole } from './words.ts';
+import { counted, shortId, size, whole } from './words.ts';
 
 export interface Row extends PartitionOverview {
   readonly tone: Tone;
   readonly condition: string;
-  /** The nodes of the cluster that are out of contact. */
+  /** The nodes of the cluster that are out of contact, or do not work as a whole. */
   readonly absent: ReadonlySet<string>;
 }
 
@@ -45,14 +46,14 @@ export const columns: Readonly<Record<string, Column>> = {
     isDescending: true,
   },
   Leader: {
-    cell: ({ leader }) => (leader ? nodeName(leader) : '–'),
+    cell: ({ leader }) => (leader ? nodeName(leader, short(leader)) : '–'),
     rank: (row) => row.leader ?? '',
   },
   Replicas: { cell: replicas, rank: (row) => row.voters.length, look: 'wide' },
   Lag: {
     cell: ({ leader, lagEntries, laggingNode }) =>
       leader
-        ? html`<small class="wide">${laggingNode && `${laggingNode} by`}</small> ${whole(lagEntries)}`
+        ? html`${whole(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`
         : '–',
     rank: (row) => -row.lagEntries,
     isDescending: true,
@@ -98,6 +99,8 @@ function judgedRows({ nodes, partitions, findings }: ClusterOverview): Row[] {
   const absent = new Set(
     nodes.flatMap(({ nodeId, absence }) => (absence === 'not-connected' ? [nodeId] : [])),
   );
+  for (const { severity, nodeId, partitionIds } of findings)
+    if (severity === 'critical' && nodeId && !partitionIds) absent.add(nodeId);
   const named = new Map(
     findings
       .filter(({ severity, nodeId = '' }) => severity !== 'info' && !absent.has(nodeId))
@@ -109,7 +112,7 @@ function judgedRows({ nodes, partitions, findings }: ClusterOverview): Row[] {
     if (leader === undefined) return ['critical', 'no leader'];
     const finding = named.get(partitionId);
     if (finding) return [finding.severity, finding.cause.replaceAll('-', ' ')];
-    if (voters.some((voter) => absent.has(voter))) return ['warning', 'voter missing'];
+    if (voters.some((voter) => absent.has(voter))) return ['warning', 'voter failing'];
     return ['good', isAsleep ? 'idle' : 'active'];
   }
   return partitions.map((partition) => {
@@ -120,9 +123,13 @@ function judgedRows({ nodes, partitions, findings }: ClusterOverview): Row[] {
 
 function replicas({ voters, learners, absent }: Row): unknown {
   return [...voters, ...learners].map((nodeId) => {
-    const kind = `${absent.has(nodeId) ? 'missing ' : ''}${voters.includes(nodeId) ? 'voter' : 'learner'}`;
-    return html`<span class="tag ${kind}" title="${nodeId}: ${kind}">${nodeId}</span> `;
+    const kind = `${absent.has(nodeId) ? 'failing ' : ''}${voters.includes(nodeId) ? 'voter' : 'learner'}`;
+    return html`<span class="tag ${kind}" title="${nodeId}: ${kind}">${short(nodeId)}</span> `;
   });
+}
+
+function short(nodeId: string): string {
+  return shortId(nodeId, state.cluster?.nodes ?? []);
 }
 
 function keeperOf({ keptBy = '–' }: Row): string {

@@ -2,6 +2,8 @@
 // the focus, and names its active row.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
+import { guard } from 'lit-html/directives/guard.js';
+import { repeat } from 'lit-html/directives/repeat.js';
 import type { ClusterOverview } from '../index.ts';
 import { columns, type Row, rowsOf } from './partition-rows.ts';
 import { askWhy } from './polling.ts';
@@ -32,6 +34,11 @@ export function partitionsView(cluster: ClusterOverview): TemplateResult {
   const first = Math.max(0, Math.floor(state.scrollPx / rowPx) - spareRows);
   const drawn = rows.slice(first, first + visibleRows + 2 * spareRows);
   const cursor = cursorAt();
+  const views = repeat(
+    drawn,
+    (_, at) => first + at,
+    (row, at) => guard([row, cursor], () => rowView(row, first + at, first + at === cursor)),
+  );
   return html`<section>
     <header>
       <h2>Partitions <small>${state.filter && `${whole(rows.length)} of `}${whole(cluster.partitions.length)}</small></h2>
@@ -42,10 +49,10 @@ export function partitionsView(cluster: ClusterOverview): TemplateResult {
     <div id="list" class="card list" role="grid" tabindex="0" aria-label="Partitions"
       aria-rowcount=${rows.length + 1} aria-activedescendant="row-${cursor}"
       .style=${`--row: ${rowPx}px; --rows: ${visibleRows + 1}`} @keydown=${onKey}
-      @scroll=${() => update({ scrollPx: list().scrollTop })}>
+      @scroll=${onScroll}>
       <div role="row" class="titles" aria-rowindex="1">${titles()}</div>
-      <div role="rowgroup" .style=${`height: ${rows.length * rowPx}px; padding-top: ${Math.min(first, rows.length) * rowPx}px`}>
-        ${drawn.map((row, at) => rowView(row, first + at, first + at === cursor))}
+      <div role="rowgroup" .style=${`height: ${rows.length * rowPx}px`}>
+        ${views}
       </div>
     </div>
     ${state.filter ? html`<button class="quiet" @click=${findKey}>Find the partition of the key “${state.filter}”</button>` : nothing}
@@ -62,10 +69,16 @@ function titles(): TemplateResult[] {
 }
 
 function rowView(row: Row, at: number, isActive: boolean): TemplateResult {
-  return html`<div role="row" id="row-${at}" aria-rowindex=${at + 2} aria-selected=${isActive} @click=${() => open(row)}>
+  return html`<div role="row" id="row-${at}" aria-rowindex=${at + 2} aria-selected=${isActive}
+    .style=${`top: ${at * rowPx}px`} @click=${() => open(row)}>
     ${Object.values(columns).map(({ cell, look }) => html`<div role="gridcell" class=${look}>${cell(row)}</div>`)}
     <div role="gridcell" class="link"><span class="wide">Why?</span> ›</div>
   </div>`;
+}
+
+function onScroll(): void {
+  const scrollPx = list().scrollTop;
+  if (Math.abs(scrollPx - state.scrollPx) > (spareRows * rowPx) / 2) update({ scrollPx });
 }
 
 function onKey(event: KeyboardEvent): void {
@@ -106,6 +119,7 @@ function rearrange(changes: Partial<State>): void {
 }
 
 function cursorAt(): number {
+  if (state.cursorId === undefined) return 0;
   return Math.max(
     0,
     rows.findIndex(({ partitionId }) => partitionId === state.cursorId),

@@ -22,9 +22,9 @@ export function icon(tone: Tone): TemplateResult {
 }
 
 /** A node's id, in the colour that it has everywhere. */
-export function nodeName(nodeId: string): TemplateResult {
+export function nodeName(nodeId: string, text = nodeId): TemplateResult {
   const at = state.cluster?.nodes.findIndex((node) => node.nodeId === nodeId) ?? 0;
-  return html`<span class="name colour-${at % colourCount}" title=${nodeId}>${nodeId}</span>`;
+  return html`<span class="name colour-${at % colourCount}" title=${nodeId}>${text}</span>`;
 }
 
 /** Sets what stands between backticks as code. */

@@ -3,7 +3,7 @@
 import { html, nothing, svg, type TemplateResult } from 'lit-html';
 import { type Figure, historyMsMax, type Point } from './history.ts';
 import { state, update } from './state.ts';
-import { age, latency, roughly, timeOfDay } from './words.ts';
+import { age, latency, roughly, shortId, timeOfDay } from './words.ts';
 
 interface Plot {
   readonly title: string;
@@ -25,7 +25,7 @@ const plots: readonly Plot[] = [
   {
     title: 'Disk sync',
     text: latency,
-    lines: { p50: 'syncMedianMs', 'p99, slowest node': 'syncTailMs' },
+    lines: { p50: 'syncMedianMs', 'worst p99': 'syncTailMs' },
   },
   { title: 'Lag in entries', text: roughly, lines: { 'slowest replica': 'lagEntries' } },
 ];
@@ -51,11 +51,13 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
   const values = state.points.flatMap((point) => figures.flatMap((figure) => point[figure] ?? []));
   const top = roundedUp(Math.max(1, ...values));
   const colour = (figure: Figure): string =>
-    figure === 'failures' ? 'failures' : `colour-${figures.indexOf(figure)}`;
+    figure === 'failures' ? 'failures' : `line-${figures.indexOf(figure)}`;
   const legend = Object.entries(lines).map(([label, figure]) => {
     const value = shown?.[figure];
+    const nodeId = figure === 'syncTailMs' ? shown?.slowestDisk : undefined;
     return html`<div>
-      <dt class="name ${colour(figure)}">${label}</dt><dd>${value === undefined ? '–' : text(value)}</dd>
+      <dt class="name ${colour(figure)}">${label}${nodeId && `, on ${shortId(nodeId, state.cluster?.nodes ?? [])}`}</dt>
+      <dd>${value === undefined ? '–' : text(value)}</dd>
     </div>`;
   });
   // A red line is drawn only if something has failed.

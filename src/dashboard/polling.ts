@@ -1,8 +1,8 @@
 // Keeps the state current, one round of requests at a time, and notices when it is not.
 
-import type { ClusterOverview, Explanation } from '../index.ts';
+import type { ClusterOverview, Explanation, NodeReport } from '../index.ts';
 import type { Access } from '../server/http-tokens.ts';
-import { withPoint } from './history.ts';
+import { lastReports, withPoint } from './history.ts';
 import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';
 import { state, update } from './state.ts';
 
@@ -11,6 +11,7 @@ const answerMsMax = 20_000;
 const lateMs = 5_000;
 const pauseMsMax = 10_000;
 
+let reports: readonly NodeReport[] = [];
 let round = new AbortController();
 /** Wall time of the next round; undefined during one. */
 let dueMs: number | undefined;
@@ -53,8 +54,10 @@ export async function refresh(): Promise<void> {
     const { access } = await ask<{ access: Access }>('access', { signal });
     const cluster = await ask<ClusterOverview>('cluster', { signal });
     const nowMs = Date.now();
-    const before = state.staleReason ? undefined : state.cluster;
-    const points = withPoint(state.points, { atMs: nowMs, before, cluster });
+    const answers = { atMs: nowMs, before: reports, cluster };
+    const gap = state.staleReason ? [{ atMs: nowMs - 1 }] : [];
+    const points = withPoint([...state.points, ...gap], answers);
+    reports = lastReports(answers);
     update({
       cluster,
       access,
@@ -81,6 +84,7 @@ function noteFailure(error: unknown): void {
 export function signOut(signIn: 'no-token' | 'wrong-token'): void {
   round.abort();
   state.task?.stop.abort();
+  reports = [];
   sessionStorage.removeItem(tokenKey);
   update({
     signIn,

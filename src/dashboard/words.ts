@@ -43,6 +43,14 @@ export function sentence(text: string, nodes?: Nodes): string {
   return capitalized(text.endsWith('.') ? text : `${text}.`, nodes);
 }
 
+/** For narrow columns: the id without the long beginning that all nodes share, such as `…-2` for `kommander-2`. */
+export function shortId(nodeId: string, nodes: Nodes): string {
+  const shared = [...nodeId.matchAll(/(?<=.{4})[-._]/g)].findLast(({ index }) =>
+    nodes.every((node) => node.nodeId.startsWith(nodeId.slice(0, index + 1))),
+  );
+  return shared && nodes.length > 1 ? `…${nodeId.slice(shared.index)}` : nodeId;
+}
+
 /** Such as `1–3, 7`. */
 export function idRuns(ids: readonly number[]): string {
   const all = new Set(ids);

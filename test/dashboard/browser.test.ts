@@ -44,7 +44,8 @@ async function enter(label: string, text: string): Promise<void> {
 
 /** Until the test ends, the page gets this for the node's overview. */
 async function pretend(t: TestContext, json: ClusterOverview): Promise<void> {
-  await page.route('**/v1/cluster', (route) => route.fulfill({ json }));
+  const body = JSON.stringify(json);
+  await page.route('**/v1/cluster', (route) => route.fulfill({ body }));
   t.after(() => page.unrouteAll({ behavior: 'wait' }));
 }
 
@@ -184,7 +185,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await cluster.server('d').close();
     await shows(page.locator('[data-cause=node-down]'), 'Next step');
     await shows(card('d'), 'No contact');
-    await shows(page.getByRole('grid'), 'voter missing');
+    await shows(page.getByRole('grid'), 'voter failing');
     if (pictureDirectory !== undefined) {
       await pause(6_000);
       await page.locator('h1').click();
@@ -284,6 +285,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
   test('keeps the last view when its node is gone, says its age, and offers no action', async () => {
     await cluster.server('a').close();
     await shows(page, /What you see is from [\d:]+, \d+ s ago/);
+    await shows(page, 'Last known findings');
     assert.equal(await page.title(), 'No contact with node a · Kommander');
     assert.equal(await page.locator('.stale article').count(), 3);
     assert.equal(await actionCount(), 0);

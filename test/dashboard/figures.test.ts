@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { archiveBytesMax, archiveOf } from '../../src/dashboard/backup-archive.ts';
-import { historyMsMax, withPoint } from '../../src/dashboard/history.ts';
+import { historyMsMax, lastReports, withPoint } from '../../src/dashboard/history.ts';
 import { verdictOf } from '../../src/dashboard/verdict.ts';
-import { idRuns } from '../../src/dashboard/words.ts';
+import { idRuns, sentence, shortId } from '../../src/dashboard/words.ts';
 import { backupFailure, type ClusterOverview, KommanderError } from '../../src/index.ts';
 import { addDuration, bucketBoundsMs } from '../../src/node/telemetry/histogram.ts';
 import { newMeters } from '../../src/node/telemetry/state.ts';
@@ -15,7 +15,7 @@ function nodeAfter(nodeId: string, uptimeMs: number, writesMs: readonly number[]
   for (const ms of writesMs) addDuration(meters.durations.write, ms);
   meters.writes.count = writesMs.length;
   meters.writes.failures.PROPOSAL_TIMEOUT = writesMs.filter((ms) => ms > 10_000).length;
-  return { nodeId, report: { uptimeMs, meters } };
+  return { nodeId, report: { nodeId, uptimeMs, meters } };
 }
 
 function overview(changes: object): ClusterOverview {
@@ -28,8 +28,11 @@ function overview(changes: object): ClusterOverview {
   return { ...usual, ...changes } as ClusterOverview;
 }
 
-test('a point has what happened between two answers, on the nodes that ran all that time', () => {
-  const before = overview({ nodes: [nodeAfter('a', 1_000, [1, 1]), nodeAfter('b', 9_000, [])] });
+test('a point has what happened since the last reports, on the nodes that ran all that time', () => {
+  const first = overview({ nodes: [nodeAfter('a', 1_000, [1, 1]), nodeAfter('b', 9_000, [])] });
+  const missed = overview({ nodes: [{ nodeId: 'a' }, { nodeId: 'b' }] });
+  const known = lastReports({ atMs: 0, before: [], cluster: first });
+  const before = lastReports({ atMs: 0, before: known, cluster: missed });
   const a = nodeAfter('a', 3_000, [1, 1, 7, 7, 7, 7, 60_000]);
   const cluster = overview({ nodes: [a, nodeAfter('b', 500, [1]), nodeAfter('c', 9_000, [1])] });
   assert.partialDeepStrictEqual(withPoint([], { atMs: 0, before, cluster }), [
@@ -44,10 +47,10 @@ test('a point has what happened between two answers, on the nodes that ran all t
   ]);
 });
 
-test('the history is bounded, also when the clock is set back, and has a gap after a break', () => {
+test('the history is bounded, also when the clock is set back', () => {
   const atMs = historyMsMax + 1;
   const points = [{ atMs: 0 }, { atMs: 1 }, { atMs: atMs + 1 }];
-  assert.deepEqual(withPoint(points, { atMs, before: undefined, cluster: overview({}) }), [
+  assert.deepEqual(withPoint(points, { atMs, before: [], cluster: overview({}) }), [
     { atMs: 1 },
     { atMs },
   ]);
@@ -79,6 +82,13 @@ test('all is well only if all nodes report, all partitions have leaders, and not
 test('a list of ids has runs, and an end', () => {
   assert.equal(idRuns([7, 2, 1, 3, 3]), '1–3, 7');
   assert.match(idRuns([1, 3, 5, 7, 9, 11, 13, 15, 17]), /15, … \(9 in all\)$/);
+});
+
+test('the id of a node gets no capital, and loses only what all nodes share', () => {
+  const nodes = [{ nodeId: 'store-eu-1' }, { nodeId: 'store-us-1' }];
+  assert.equal(sentence('store-eu-1 leads', nodes), 'store-eu-1 leads.');
+  assert.equal(shortId('store-eu-1', nodes), '…-eu-1');
+  assert.equal(shortId('store-eu-1', [...nodes, { nodeId: 'a' }]), 'store-eu-1');
 });
 
 test('a backup that fails, breaks off or is too large gives no archive', async () => {

@@ -4,9 +4,10 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { Browser } from 'playwright-core';
 
-const executablePath = (process.env.PATH ?? '')
-  .split(path.delimiter)
-  .map((folder) => path.join(folder, 'chromium'))
+const folders = (process.env.PATH ?? '').split(path.delimiter);
+/** The shell is the same engine without the browser's own windows, which cost more than the pages. */
+const executablePath = ['chromium-headless-shell', 'chromium']
+  .flatMap((name) => folders.map((folder) => path.join(folder, name)))
   .find((file) => existsSync(file));
 
 /** For the option `skip` of a test. */

@@ -3,7 +3,7 @@
 
 import { readdir, readFile } from 'node:fs/promises';
 import { stripTypeScriptTypes } from 'node:module';
-import { extname } from 'node:path';
+import { basename, extname } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 import { type Answer, jsonAnswer } from '../../transport/http/answers.ts';
 import { parseQuery } from '../../transport/http/request-target.ts';
@@ -16,6 +16,14 @@ const mediaTypes: Readonly<Record<string, string>> = {
   '.js': 'text/javascript',
   '.svg': 'image/svg+xml',
 };
+
+const libraryFiles = [
+  'lit-html',
+  'directive',
+  'directive-helpers',
+  'directives/guard',
+  'directives/repeat',
+];
 
 const securityHeaders = {
   'content-security-policy': [
@@ -62,19 +70,28 @@ async function loadFiles(): Promise<ReadonlyMap<string, string>> {
   const folder = new URL('../../dashboard/', import.meta.url);
   const textAt = (path: string, base: URL | string = folder): Promise<string> =>
     readFile(new URL(path, base), 'utf8');
-  // Node.js resolves the package to its build for servers, in a folder beside the one for browsers.
-  const found = new Map([
-    ['lit-html.js', await textAt('../lit-html.js', import.meta.resolve('lit-html'))],
-  ]);
+  const found = new Map<string, string>();
+  for (const name of libraryFiles) {
+    // Node.js resolves the package to its build for servers, one folder below that for browsers.
+    const code = await textAt(`../${name}.js`, import.meta.resolve('lit-html'));
+    found.set(`${basename(name)}.js`, withFlatImports(code));
+  }
   for (const name of await readdir(new URL('assets', folder)))
     found.set(name, await textAt(`assets/${name}`));
   const ending = extname(import.meta.filename);
   for (const name of await readdir(folder)) {
     if (!name.endsWith(ending)) continue;
     const source = await textAt(name);
-    const code =
-      ending === '.ts' ? stripTypeScriptTypes(source).replaceAll(".ts';", ".js';") : source;
-    found.set(name.replace(ending, '.js'), code.replace(/(?<=from .)lit-html/, './lit-html.js'));
+    const code = ending === '.ts' ? stripTypeScriptTypes(source) : source;
+    found.set(name.replace(ending, '.js'), withFlatImports(code));
   }
   return found;
+}
+
+/** All modules are served from one folder, under names that end with `.js`. */
+function withFlatImports(code: string): string {
+  return code.replaceAll(
+    /\} ?from ?["'](?:[\w.-]+\/)*([\w-]+)(?:\.[jt]s)?["']/g,
+    "} from './$1.js'",
+  );
 }
