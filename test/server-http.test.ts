@@ -338,7 +338,7 @@ test('a bug of the server is 500, its details stay in the log', async (t) => {
 
 test('unknown paths are 404, and a known path with another method is 405 with the ones it takes', async (t) => {
   const { url } = await openFixture(t);
-  for (const path of ['/', '/v1', '/v1/kvs', '/v2/kv/k', '/v1/status/', '/healthz/x']) {
+  for (const path of ['/v', '/v1', '/v1/kvs', '/v2/kv/k', '/v1/status/', '/healthz/x']) {
     await assertError(await fetch(url + path), 404, 'ROUTE_NOT_FOUND');
   }
   const cases: [string, string, string][] = [
