@@ -47,6 +47,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base',
     'client',
     'index',
+    'node/recovery/recovery',
     'ports',
     'raft/types',
     'time',

@@ -180,7 +180,7 @@ export const errorDetailNames = {
   ],
   WAL_LOCKED: ['path?', 'file?'],
   WAL_VERSION: ['path?', 'found?', 'version?'],
-  WRONG_CLUSTER: ['expected?', 'actual?', 'url?'],
+  WRONG_CLUSTER: ['expected?', 'actual?', 'url?', 'reason?'],
   WRONG_NODE: ['expected?', 'actual?', 'nodeId?'],
   WRONG_CERTIFICATE: ['nodeId?', 'names?', 'fingerprint?'],
   PROTOCOL_VERSION: [

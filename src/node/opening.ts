@@ -41,6 +41,7 @@ import { failUnsentCalls } from './peer-calls/calling.ts';
 import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { failUnsent } from './proposals/forwarded.ts';
 import { storedPromises } from './reads/state.ts';
+import { checkOwnStores } from './recovery/own-stores.ts';
 import { restoreAll } from './replaying.ts';
 import { checkJoinOption } from './roster/lookups.ts';
 import { newRosterWork } from './roster/state.ts';
@@ -95,6 +96,7 @@ export async function openHost(
     built = host;
     for (const damage of damages) stopReplica(host, ...damage);
     await restoreAll(host);
+    checkOwnStores(host);
     opened.add(options.transport);
     const calls = nodeCalls(host, faceOf(host));
     await attachHost(presence, host, { calls, endpoints: first.endpoints });

@@ -20,7 +20,7 @@ import { drawNonce } from '../time/seed.ts';
 import { callsOnceJoined } from './calls.ts';
 import { connectMembers, noteDiscovered } from './formation/endpoints.ts';
 import type { FirstState } from './formation/first-state.ts';
-import { clusterIdOf, formedBy } from './formation/genesis-record.ts';
+import { clusterIdOf, formedBy, recoveredFrom } from './formation/genesis-record.ts';
 import type { Host } from './host.ts';
 import { answerAsMember } from './joining/admitting.ts';
 import { findCluster } from './joining/joining.ts';
@@ -98,7 +98,12 @@ export async function attachHost(
   const { nodeId, advertise, members } = host.settings;
   const { newcomer, identity } = presence;
   const clusterId = clusterIdOf(genesis);
-  Object.assign(identity, { clusterId, incarnation, formedBy: formedBy(genesis) });
+  Object.assign(identity, {
+    clusterId,
+    incarnation,
+    formedBy: formedBy(genesis),
+    recoveredFrom: recoveredFrom(genesis),
+  });
   presence.host = host;
   presence.calls = calls;
   host.endpoint = newcomer?.endpoint ?? (await listen(presence));

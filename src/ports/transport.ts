@@ -230,6 +230,8 @@ export interface NodeIdentity {
   readonly startId: string;
   /** A readable description of how the cluster was formed, for the error that a node with another cluster id gets. */
   readonly formedBy?: string;
+  /** The id of the cluster that this one has replaced after the loss of a quorum, whose nodes are told so. */
+  readonly recoveredFrom?: string | undefined;
 }
 
 export interface TransportContext {

@@ -4,6 +4,7 @@
 import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { KommanderError } from '../base/errors.ts';
+import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import { emptyConfState, emptyHardState } from '../raft/types.ts';
 import { copySnapshots } from '../wal/snapshot-copy.ts';
 import { copyStore } from '../wal/store-copy.ts';
@@ -24,19 +25,21 @@ import { checkedBases, type StoredBases, withBasesNoted } from './wal-snapshots.
 export async function buildStore(build: {
   readonly engine: WalEngine;
   readonly draft: string;
-  /** The store from which the bases come. Their snapshots are copied as well. */
-  readonly source: string;
+  /** The store from which the bases come. Their snapshots are copied as well. Or a function that writes them. */
+  readonly source: string | ((snapshots: SnapshotStore) => Promise<void>);
   readonly items: AsyncIterable<StoreItem>;
   readonly check: (survey: StoreSurvey) => readonly string[];
 }): Promise<void> {
-  const { engine, draft } = build;
+  const { engine, draft, source } = build;
   await makeDirectory(draft);
   try {
     const wal = engine.wal(draft);
     try {
       await wal.open();
       await withholdMark(draft);
-      await copySnapshots(build.source, wal.snapshots);
+      await (typeof source === 'string'
+        ? copySnapshots(source, wal.snapshots)
+        : source(wal.snapshots));
       await copyStore(build.items, wal);
     } finally {
       await wal.close();

@@ -46,8 +46,7 @@ export async function snapshotProblem(
   { name, ...expected }: SnapshotFacts & { readonly name: string },
 ): Promise<string | undefined> {
   try {
-    const snapshots = fileSnapshots(closedDirectoryFiles(sourcePath, directoryName));
-    const reader = await snapshots.open(name, expected);
+    const reader = await closedSnapshots(sourcePath).open(name, expected);
     try {
       let checksum = 0;
       for await (const piece of piecesOf(reader)) checksum = crc32(piece, checksum);
@@ -60,6 +59,11 @@ export async function snapshotProblem(
     if (isKommanderError(error, 'SNAPSHOT_CORRUPT')) return String(error.details.reason);
     throw error;
   }
+}
+
+/** The snapshots of the closed store in `path`, for reading. */
+export function closedSnapshots(path: string): Pick<SnapshotStore, 'open'> {
+  return fileSnapshots(closedDirectoryFiles(path, directoryName));
 }
 
 async function* piecesOf(reader: SnapshotReader): AsyncGenerator<Uint8Array> {

@@ -4,50 +4,11 @@
 
 import { ByteReader, MalformedBytesError } from '../base/bytes.ts';
 import { readRunHeader, runHeaderBytes } from '../ports/run.ts';
-import type { LogBase, PartitionId } from '../ports/wal.ts';
-import type { Entry, HardState, LogIndex } from '../raft/types.ts';
-import type { CompactionMark } from './record.ts';
+import type { StoreDamage, StoreItem } from '../ports/store-items.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { LogIndex } from '../raft/types.ts';
 
-/** A damaged place. */
-export interface StoreDamage {
-  /** Undefined: it concerns the whole store, or an unknown partition. */
-  readonly partitionId: PartitionId | undefined;
-  /** First damaged entry. */
-  readonly index: LogIndex | undefined;
-  /** Last damaged entry. Undefined: unknown. */
-  readonly lastIndex: LogIndex | undefined;
-  /** The file in the store's directory, if it is known. */
-  readonly file: string | undefined;
-  readonly what: string;
-  /**
-   * What may be lost. `entries`: only entries of this partition. `state`: only the state at its base. `anything`: also
-   * votes, bases or metadata, or it is unknown.
-   */
-  readonly lost: 'entries' | 'state' | 'anything';
-}
-
-/** One thing found in a store. */
-export type StoreItem =
-  | { readonly kind: 'metadata'; readonly name: string; readonly value: Uint8Array }
-  | {
-      readonly kind: 'hardState';
-      readonly partitionId: PartitionId;
-      readonly hardState: HardState;
-    }
-  | { readonly kind: 'base'; readonly partitionId: PartitionId; readonly base: LogBase }
-  | {
-      readonly kind: 'compaction';
-      readonly partitionId: PartitionId;
-      readonly mark: CompactionMark;
-    }
-  | {
-      readonly kind: 'run';
-      readonly partitionId: PartitionId;
-      /** All entries of the run. The first ones may be below the compaction mark. */
-      readonly entries: readonly Entry[];
-      readonly byteLength: number;
-    }
-  | { readonly kind: 'damage'; readonly damage: StoreDamage };
+export type { StoreDamage, StoreItem };
 
 export interface StoreReader {
   /**

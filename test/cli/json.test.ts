@@ -60,6 +60,9 @@ const elsewhere: Readonly<Record<string, string>> = {
   serve: 'cli/json.test.ts',
   doctor: 'server-doctor.test.ts',
   demo: 'demo.test.ts',
+  'recover plan': 'server-recover.test.ts',
+  'recover apply': 'server-recover.test.ts',
+  'recover verify': 'server-recover.test.ts',
   replay: 'server-replay.test.ts',
 };
 

@@ -32,7 +32,7 @@ export interface UnknownDirectory {
 
 export interface Genesis {
   readonly record: SystemState;
-  /** Hash of the backup that the cluster was restored from; undefined if it began empty. */
+  /** Hash of the backup that the cluster was restored from, or a `recoveryOrigin`; undefined if it began empty. */
   readonly origin: string | undefined;
   readonly recordHash: string;
   /**
@@ -120,6 +120,20 @@ function replicaIdIn(record: SystemState, nodeId: NodeId): ReplicaId {
  */
 export function clusterIdOf(genesis: Genesis): string {
   return genesis.recordHash.slice(0, 32);
+}
+
+/** The origin of a cluster that replaces another one after the loss of a quorum. */
+export function recoveryOrigin(of: {
+  readonly clusterId: string;
+  readonly contentHash: string;
+}): string {
+  return `recovery ${of.clusterId} ${of.contentHash}`;
+}
+
+/** The id of the cluster that this one has replaced, if it was formed by a recovery. */
+export function recoveredFrom({ origin }: Genesis): string | undefined {
+  const [kind, clusterId] = origin?.split(' ') ?? [];
+  return kind === 'recovery' ? clusterId : undefined;
 }
 
 /**

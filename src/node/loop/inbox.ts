@@ -3,6 +3,7 @@
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { isClusterRecovered } from '../../base/recovered.ts';
 import type { Frame, FrameItem, NodeId } from '../../ports/transport.ts';
 import type { PeerMessage } from '../../raft/types.ts';
 import { handleGenesis } from '../formation/genesis.ts';
@@ -163,10 +164,13 @@ function needsStorage({ type }: PeerMessage): boolean {
 
 /**
  * Handles the refusal of a connection by a peer. Two processes with the same identity could vote twice, so the
- * process that learns of the other one stops.
+ * process that learns of the other one stops. So does a node whose cluster was recovered: with others that come back, it
+ * could take writes beside the new one.
  */
 export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
-  if (error.code !== 'NODE_COPIED' || host.state === 'closing') return;
+  if (host.state === 'closing') return;
+  if (isClusterRecovered(error)) host.loop.failNode(error);
+  if (error.code !== 'NODE_COPIED') return;
   const { nodeId } = host.settings;
   const message = `another process with the identity of "${nodeId}" is connected to "${peer}": the data directory was copied, or the node was started twice. This process stops; remove the copy`;
   host.loop.failNode(

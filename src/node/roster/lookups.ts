@@ -3,10 +3,11 @@
 // are now, also from a discovery that finds only addresses. It is also how a new node that knows no member hears of one.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { clusterRecovered } from '../../base/recovered.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { Role } from '../../raft/types.ts';
 import { noteEndpoint, ownEndpoint } from '../formation/endpoints.ts';
-import { clusterIdOf } from '../formation/genesis-record.ts';
+import { clusterIdOf, recoveredFrom } from '../formation/genesis-record.ts';
 import { type Host, hearsLeader, partitionOf } from '../host.ts';
 import { askNode, type Heard, type MemberAnswer } from '../joining/questions.ts';
 import { isFoundedTogether } from '../joining/search.ts';
@@ -71,6 +72,9 @@ function lookUp(host: Host, endpoint: Endpoint, onAnswer?: (answer: Heard) => vo
     .then((answer) => {
       if (host.state === 'closing' || host.state === 'closed' || host.state === 'failed') return;
       if (isKommanderError(answer)) return;
+      const oldId = clusterIdOf(host.genesis);
+      if (answer.kind === 'member' && recoveredFrom(answer.genesis) === oldId)
+        return host.loop.failNode(clusterRecovered({ oldId, newId: clusterIdOf(answer.genesis) }));
       if (isFormed(answer) && answer.genesis.recordHash === host.genesis.recordHash)
         noteAnswer(host, answer);
       onAnswer?.(answer);

@@ -5,6 +5,7 @@ import { Command, Option } from 'commander';
 import { releaseVersion } from '../../base/release.ts';
 import { addDoctorCommand } from '../doctor/command.ts';
 import { addExplainCommand } from '../explain/command.ts';
+import { addRecoverCommands } from '../recover/command.ts';
 import { addUpgradeCommand } from '../upgrade/command.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { addBalanceCommands } from './balance-commands.ts';
@@ -50,6 +51,7 @@ export function buildProgram(entryFile: string): Command {
 
   program.commandsGroup('Back up and repair:');
   addBackupCommands(program);
+  addRecoverCommands(program);
   addWalCommands(program);
 
   program.commandsGroup('Set up:');

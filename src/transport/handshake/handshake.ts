@@ -3,6 +3,7 @@
 
 import { isNodeId } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { clusterRecovered } from '../../base/recovered.ts';
 import type { Observer } from '../../ports/observer.ts';
 import {
   type Endpoint,
@@ -20,7 +21,7 @@ export const protocolVersionMax = 2;
 export const snapshotLaneVersion = 2;
 
 /** What a node sends when it connects. */
-export interface Handshake extends Omit<NodeIdentity, 'formedBy'> {
+export interface Handshake extends Omit<NodeIdentity, 'formedBy' | 'recoveredFrom'> {
   /** The node that the caller wants to reach. */
   readonly peerId: NodeId;
   readonly lane: Lane;
@@ -78,6 +79,8 @@ export function handshakeProblem(
       code: 'TRANSPORT_FAILED',
     });
   }
+  if (handshake.clusterId === identity.recoveredFrom)
+    return clusterRecovered({ oldId: handshake.clusterId, newId: clusterId });
   if (handshake.clusterId !== clusterId) {
     const formed = formedBy === undefined ? '' : `, formed by ${formedBy}`;
     return new KommanderError(

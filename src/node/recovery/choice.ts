@@ -1,0 +1,176 @@
+// Chooses the partitions of the new cluster; pure. Every hash goes to the best stage that has it, so it gets exactly one
+// owner, however far the survivors had come with splits and merges (docs/internals/recovery.md).
+
+import { must } from '../../base/assert.ts';
+import { type Hashes, hashEnd } from '../../cluster/hash-ranges.ts';
+import { changeOf } from '../../cluster/partition-map.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { type History, historyOf } from './history.ts';
+import { type Stage, stagesOf } from './stages.ts';
+import type { Survivor } from './survivors.ts';
+
+/** A partition of the new cluster. */
+export interface Chosen {
+  readonly partitionId: PartitionId;
+  /** Undefined: it owns no keys. */
+  readonly range: Hashes | undefined;
+  /** Undefined: no survivor has a copy, and it begins empty. */
+  readonly stage: Stage | undefined;
+}
+
+export interface Choice {
+  readonly history: History;
+  /** Ascending, with partition 0. */
+  readonly partitions: readonly Chosen[];
+  /** Stages whose range no survivor knows, and for which no later stage of their partition stands. */
+  readonly unplaced: readonly Stage[];
+  /** Above all ids, and not below any version, that the survivors know. */
+  readonly nextPartitionId: PartitionId;
+  readonly version: number;
+}
+
+/** Hashes that no known range divides. */
+interface Piece {
+  readonly fromHash: number;
+  endHash: number;
+  /** In the newest map. */
+  ownerId: PartitionId;
+  stage: Stage | undefined;
+}
+
+export function choose(survivors: readonly Survivor[]): Choice {
+  const stages = stagesOf(survivors);
+  const best = new Map(stages.toReversed().map((stage) => [stage.replica.partitionId, stage]));
+  const history = historyOf(survivors, best.get(0)?.survivor);
+  const keyless = keylessIds(history, best).map((partitionId) => ({
+    partitionId,
+    range: undefined,
+    stage: best.get(partitionId),
+  }));
+  const ids = [
+    ...history.ranges.keys(),
+    ...survivors.flatMap(({ replicas }) => [...replicas.keys()]),
+  ];
+  const freeId = ids.reduce((end, id) => Math.max(end, id + 1), history.newest.nextPartitionId);
+  const keyed = named(united(piecesOf(history, stages)), { best, freeId });
+  const partitions = [...keyless, ...keyed].sort((a, b) => a.partitionId - b.partitionId);
+  return {
+    history,
+    partitions,
+    unplaced: [...best.values()].filter((stage) => isUnplaced(history, stage)),
+    nextPartitionId: Math.max(
+      freeId,
+      must(partitions.at(-1), 'there are partitions').partitionId + 1,
+    ),
+    version: Math.max(history.newest.version, stages[0]?.version ?? 0),
+  };
+}
+
+/** The keys that a stage has, if a survivor knows them. */
+export function rangeOf({ ranges }: History, { replica, version }: Stage): Hashes | undefined {
+  return ranges.get(replica.partitionId)?.get(version);
+}
+
+function isUnplaced(history: History, stage: Stage): boolean {
+  return stage.version > 0 && rangeOf(history, stage) === undefined;
+}
+
+/** A creation counts if it may be committed, a removal only if it is known to be. */
+function keylessIds(
+  { committed, newest, ranges }: History,
+  best: ReadonlyMap<PartitionId, Stage>,
+): PartitionId[] {
+  const listed = [committed, newest].flatMap((map) =>
+    [...map.entries.keys()].filter((id) => changeOf(map, id) === undefined),
+  );
+  const unlisted = [...best.keys()].filter((id) => id >= committed.nextPartitionId);
+  return [...new Set([0, ...listed, ...unlisted])].filter((id) => !ranges.has(id));
+}
+
+function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
+  const known = [...history.ranges].flatMap(([partitionId, versions]) =>
+    [...versions].map(([version, range]) => ({ partitionId, version, ...range })),
+  );
+  const ends = [...known, ...history.newest.ranges].flatMap((each) => [
+    each.fromHash,
+    each.endHash,
+  ]);
+  const starts = [...new Set(ends)].filter((hash) => hash < hashEnd).sort((a, b) => a - b);
+  const pieces = starts.map(
+    (fromHash, at): Piece => ({
+      fromHash,
+      endHash: starts[at + 1] ?? hashEnd,
+      ownerId: 0,
+      stage: undefined,
+    }),
+  );
+  const positions = new Map(starts.map((hash, at) => [hash, at]));
+  const within = (range: Hashes): Piece[] =>
+    pieces.slice(positions.get(range.fromHash), positions.get(range.endHash));
+  const everIn = ({ replica }: Stage): Piece[] =>
+    [...(history.ranges.get(replica.partitionId)?.values() ?? [])].flatMap(within);
+  known.sort((a, b) => b.version - a.version);
+  const wasLastIn = ({ replica, version }: Stage, { fromHash }: Piece): boolean =>
+    known.find(
+      (each) => each.version <= version && each.fromHash <= fromHash && fromHash < each.endHash,
+    )?.partitionId === replica.partitionId;
+
+  for (const range of history.newest.ranges)
+    for (const piece of within(range)) piece.ownerId = range.partitionId;
+  // A stage of unknown range gets the hashes that were last seen in its partition, and in the end those that nobody else has.
+  for (const stage of stages) {
+    const range = rangeOf(history, stage);
+    const own = range
+      ? within(range)
+      : everIn(stage).filter((piece) => !piece.stage && wasLastIn(stage, piece));
+    for (const piece of own) piece.stage ??= stage;
+  }
+  for (const stage of stages.filter((each) => isUnplaced(history, each))) {
+    for (const piece of everIn(stage)) piece.stage ??= stage;
+  }
+  return pieces;
+}
+
+/** Joins neighbours with the same stage, and those without one that had the same owner. */
+function united(pieces: readonly Piece[]): Piece[] {
+  const result: Piece[] = [];
+  for (const piece of pieces) {
+    const last = result.at(-1);
+    if (last !== undefined && (last.stage ?? last.ownerId) === (piece.stage ?? piece.ownerId))
+      last.endHash = piece.endHash;
+    else result.push({ ...piece });
+  }
+  return result;
+}
+
+/** An id stays with the best log that has it. Other pieces take the id of their log or of their last owner if it is free. */
+function named(
+  pieces: readonly Piece[],
+  {
+    best,
+    freeId,
+  }: { readonly best: ReadonlyMap<PartitionId, Stage>; readonly freeId: PartitionId },
+): Chosen[] {
+  const chosen = new Map<PartitionId, Chosen>();
+  const unnamed = new Set(pieces);
+  let nextId = freeId;
+  const wishes: ((piece: Piece) => PartitionId | undefined)[] = [
+    ({ stage }) =>
+      stage && best.get(stage.replica.partitionId) === stage
+        ? stage.replica.partitionId
+        : undefined,
+    ({ stage }) => stage?.replica.partitionId,
+    ({ ownerId }) => ownerId,
+    () => nextId++,
+  ];
+  for (const wish of wishes) {
+    for (const piece of unnamed) {
+      const partitionId = wish(piece);
+      if (partitionId === undefined || chosen.has(partitionId)) continue;
+      const { fromHash, endHash, stage } = piece;
+      chosen.set(partitionId, { partitionId, range: { fromHash, endHash }, stage });
+      unnamed.delete(piece);
+    }
+  }
+  return [...chosen.values()];
+}

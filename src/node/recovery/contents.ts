@@ -1,0 +1,209 @@
+// Produces what the stores of the new members hold: the same logs for all, wholly committed, with the new members as voters.
+// Indexes and terms stay. Entries about the old cluster's members and map become empty ones.
+
+import { crc32 } from 'node:zlib';
+import { assert, must } from '../../base/assert.ts';
+import { decode, encode } from '../../base/codec.ts';
+import { rangeStepCodec } from '../../cluster/map-format.ts';
+import { encodeSystemState, type SystemState } from '../../cluster/system-state.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { SnapshotStore } from '../../ports/snapshot-store.ts';
+import type { StoreItem } from '../../ports/store-items.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import {
+  type Entry,
+  EntryKind,
+  emptyConfState,
+  payloadBytesOf,
+  proposedEntry,
+} from '../../raft/types.ts';
+import { isSystemType, systemTypes } from '../apply/system-types.ts';
+import { ledgerEntryCodec } from '../ledger/entries.ts';
+import {
+  type DecodedPayload,
+  decodePayload,
+  encodePayload,
+  OutgoingPayload,
+  typeBytes,
+} from '../proposals/payload.ts';
+import {
+  encodeDescriptor,
+  ledgerPart,
+  machinePart,
+  type SnapshotDescriptor,
+} from '../snapshots/snapshot-descriptor.ts';
+import type { NewLog } from './layout.ts';
+import { isWrite, type Position } from './replicas.ts';
+import type { Prefix } from './stages.ts';
+import { type Survivor, snapshotPieces } from './survivors.ts';
+
+export interface Contents {
+  readonly logs: readonly NewLog[];
+  readonly system: SystemState;
+  /** Not below any timestamp that the survivors have stored. */
+  readonly clock: Timestamp;
+}
+
+/** Empty entries in one run. */
+const runEntriesMax = 4_096;
+
+/** Copies the snapshots that the bases of `logItems` refer to. */
+export async function writeSnapshots(contents: Contents, target: SnapshotStore): Promise<void> {
+  for (const log of contents.logs) {
+    const state = stateOf(contents, log);
+    if (state?.descriptor.stored === undefined) continue;
+    const writer = await target.create(state.descriptor.stored.name);
+    for await (const piece of state.pieces) await writer.append(piece);
+    await writer.finish();
+  }
+}
+
+/** The records and runs of all logs. The runs of each are together. */
+export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
+  // Reading one partition may cost as much as reading its whole store, so most logs share one pass.
+  const shared = new Map<Survivor, Map<PartitionId, NewLog>>();
+  for (const log of contents.logs) {
+    yield* recordsOf(contents, log);
+    const [first] = log.parts;
+    if (first === undefined) continue;
+    const { survivor, replica, throughIndex } = first;
+    if (replica.partitionId === log.partitionId && throughIndex === log.lastIndex) {
+      shared.set(
+        survivor,
+        (shared.get(survivor) ?? new Map<PartitionId, NewLog>()).set(log.partitionId, log),
+      );
+      continue;
+    }
+    for (const part of log.parts) {
+      for await (const item of part.survivor.store.items(part.replica.partitionId)) {
+        if (item.kind === 'run') yield* copied(contents, { log, part }, item.entries);
+      }
+    }
+    yield* endOf(contents, log);
+  }
+  for (const [{ store }, logs] of shared) {
+    for await (const item of store.items()) {
+      if (item.kind !== 'run') continue;
+      const log = logs.get(item.partitionId);
+      if (log?.parts[0] !== undefined)
+        yield* copied(contents, { log, part: log.parts[0] }, item.entries);
+    }
+  }
+}
+
+function* recordsOf(contents: Contents, log: NewLog): Generator<StoreItem> {
+  const { partitionId, parts, lastIndex: commitIndex } = log;
+  const { start, base } = parts[0]?.replica ?? {};
+  const voters = contents.system.members.map(({ replicaId }) => replicaId);
+  const state = stateOf(contents, log);
+  const { index = 0, term = 0 } = base ?? {};
+  const data = state && encodeDescriptor(state.descriptor);
+  yield {
+    kind: 'hardState',
+    partitionId,
+    hardState: { term: lastTermOf(log), votedFor: undefined, commitIndex },
+  };
+  yield {
+    kind: 'base',
+    partitionId,
+    base: { index, term, confState: { ...emptyConfState, voters }, data },
+  };
+  if (start !== undefined && start.index > 0)
+    yield { kind: 'compaction', partitionId, mark: start };
+}
+
+function lastTermOf({ parts }: NewLog): number {
+  return parts.at(-1)?.replica.last.term ?? 1;
+}
+
+interface State {
+  readonly descriptor: SnapshotDescriptor;
+  readonly pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+}
+
+function stateOf(
+  { system }: Contents,
+  { partitionId, parts: [first], sealedFor }: NewLog,
+): State | undefined {
+  const old = first?.replica.descriptor;
+  if (first === undefined || old === undefined) return undefined;
+  const descriptor =
+    old.range?.sealedFor === undefined ? old : { ...old, range: { ...old.range, sealedFor } };
+  if (old.stored === undefined) return { descriptor, pieces: [] };
+  const name = old.stored.name.replace(/^p\d+/, `p${partitionId}`);
+  const { store, systemLedger } = first.survivor;
+  if (partitionId !== 0)
+    return {
+      descriptor: { ...descriptor, stored: { ...old.stored, name } },
+      pieces: snapshotPieces(store, old.stored),
+    };
+  const own = new Map([[machinePart, encodeSystemState(system)]]);
+  if (systemLedger !== undefined) own.set(ledgerPart, systemLedger);
+  const bytes = Buffer.concat([...own.values()]);
+  const parts = [...own].map(([part, { byteLength }]) => ({ name: part, byteLength }));
+  const stored = { name, byteLength: bytes.byteLength, checksum: crc32(bytes) };
+  return { descriptor: { ...descriptor, stored, parts }, pieces: [bytes] };
+}
+
+function* copied(
+  contents: Contents,
+  { log, part }: { readonly log: NewLog; readonly part: Prefix },
+  run: readonly Entry[],
+): Generator<StoreItem> {
+  const entries = run
+    .filter(({ index }) => index > part.replica.start.index && index <= part.throughIndex)
+    .map((entry) => (isWrite(entry) ? withNewTicket(log, entry) : ownEntry(contents, log, entry)));
+  if (entries.length > 0) yield runOf(log, entries);
+}
+
+function* endOf(contents: Contents, log: NewLog): Generator<StoreItem> {
+  const { throughIndex } = must(log.parts.at(-1), 'the log is not empty');
+  assert(throughIndex <= log.lastIndex, 'a log has all of its parts');
+  const term = lastTermOf(log);
+  for (let index = throughIndex + 1; index <= log.lastIndex; index += runEntriesMax) {
+    const length = Math.min(runEntriesMax, log.lastIndex - index + 1);
+    yield runOf(
+      log,
+      Array.from({ length }, (_, at) => ownEntry(contents, log, { index: index + at, term })),
+    );
+  }
+}
+
+function runOf({ partitionId }: NewLog, entries: readonly Entry[]): StoreItem {
+  return { kind: 'run', partitionId, entries, byteLength: payloadBytesOf(entries) };
+}
+
+/** The log's step at this place, or an empty entry. */
+function ownEntry(
+  { clock: timestamp }: Contents,
+  { steps }: NewLog,
+  { index, term }: Position,
+): Entry {
+  const step = steps.get(index);
+  if (step === undefined) return { ...proposedEntry(EntryKind.normal), index, term };
+  return entryOf(
+    { index, term },
+    { type: systemTypes.range, timestamp, data: encode(rangeStepCodec, step) },
+  );
+}
+
+/** A ticket is named after the partition that applies its entry. Without this, one that was decided would be open again. */
+function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
+  if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;
+  const payload = decodePayload(entry);
+  const content = decode(ledgerEntryCodec, payload.data);
+  if (!('ticket' in content)) return entry;
+  const [owner, index, ...rest] = content.ticket.split('-');
+  const isApplied = parts.some(
+    ({ replica }) => owner === `t${replica.partitionId}` && Number(index) > replica.base.index,
+  );
+  if (!isApplied) return entry;
+  const ticket = [`t${partitionId}`, index, ...rest].join('-');
+  return entryOf(entry, { ...payload, data: encode(ledgerEntryCodec, { ...content, ticket }) });
+}
+
+function entryOf({ index, term }: Position, { type, timestamp, data }: DecodedPayload): Entry {
+  const payload = new OutgoingPayload(typeBytes(type), data);
+  payload.timestamp = timestamp;
+  return { ...proposedEntry(EntryKind.normal, encodePayload(payload)), index, term };
+}

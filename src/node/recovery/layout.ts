@@ -1,0 +1,165 @@
+// Turns the choice into the map and the logs of the new cluster; pure. No state machine is at hand, so the new nodes make the
+// states at their first start. A split without members only deletes its range: that is how a log gives up keys.
+
+import { type Hashes, hashEnd } from '../../cluster/hash-ranges.ts';
+import { checkedMap, type RangeStep } from '../../cluster/map-format.ts';
+import {
+  anywhere,
+  indexed,
+  type MapEntry,
+  type PartitionMap,
+} from '../../cluster/partition-map.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { type Choice, type Chosen, rangeOf } from './choice.ts';
+import { isRangeDoubted } from './prospects.ts';
+import { type Prefix, stepsThrough } from './stages.ts';
+
+export interface NewLog {
+  readonly partitionId: PartitionId;
+  /** The first gives the base, and each further one continues the one before. None: the log is empty. */
+  readonly parts: readonly Prefix[];
+  /** Entries after the last part are empty, or steps. */
+  readonly lastIndex: LogIndex;
+  /** All steps of the log. */
+  readonly steps: ReadonlyMap<LogIndex, RangeStep>;
+  /** Set for the source of a merge, which is not in the map, and goes when its target has stored the result. */
+  readonly sealedFor: PartitionId | undefined;
+}
+
+export interface Layout {
+  readonly map: PartitionMap;
+  readonly logs: readonly NewLog[];
+}
+
+interface Draft {
+  readonly choice: Choice;
+  readonly logs: NewLog[];
+  readonly takenIds: Set<PartitionId>;
+  /** Partitions that continue their own logs. Feeds may follow splits between them. */
+  readonly continuedIds: ReadonlySet<PartitionId>;
+  /** The target of all other splits: an id that no partition gets. */
+  nobodyId: PartitionId | undefined;
+  nextPartitionId: PartitionId;
+  version: number;
+}
+
+export function layOut(choice: Choice): Layout {
+  const { partitions, history } = choice;
+  const continued = partitions.filter(
+    ({ partitionId, stage }) => stage?.replica.partitionId === partitionId && !stage.lender,
+  );
+  const draft: Draft = {
+    choice,
+    logs: [],
+    takenIds: new Set(partitions.map(({ partitionId }) => partitionId)),
+    continuedIds: new Set(continued.map(({ partitionId }) => partitionId)),
+    nobodyId: undefined,
+    nextPartitionId: choice.nextPartitionId,
+    version: choice.version,
+  };
+  const [, ...entries] = partitions.map((chosen) => addPartition(draft, chosen));
+  const listed = indexed(entries);
+  const { logs, nextPartitionId, version } = draft;
+  const mergedIds = history.newest.mergedIds.filter((id) => !listed.entries.has(id));
+  const map = {
+    ...history.newest,
+    ...listed,
+    version,
+    nextPartitionId,
+    mergedIds,
+    changes: [],
+    sites: [],
+  };
+  return { map: checkedMap(map), logs };
+}
+
+function addPartition(draft: Draft, chosen: Chosen): MapEntry {
+  const { partitionId, range, stage } = chosen;
+  const parts = partsOf(stage);
+  const steps = stepsOf(draft, { partitionId, parts, sealedFor: undefined });
+  // No index is used again that a state machine may have seen.
+  let lastIndex = Math.max(
+    stage?.replica.last.index ?? 0,
+    stage?.replica.descriptor?.machineIndex ?? 0,
+  );
+  let rangeVersion = stage?.version ?? 0;
+  for (const surplus of surplusOf(draft.choice, chosen)) {
+    rangeVersion = ++draft.version;
+    steps.set(
+      ++lastIndex,
+      deletion(draft, { sourceId: partitionId, range: surplus, version: rangeVersion }),
+    );
+  }
+  draft.logs.push({ partitionId, parts, lastIndex, steps, sealedFor: undefined });
+  const { entries } = draft.choice.history.newest;
+  const { placement = anywhere } =
+    entries.get(partitionId) ?? entries.get(stage?.replica.partitionId ?? 0) ?? {};
+  return { partitionId, range, rangeVersion, origin: { kind: 'genesis' }, placement };
+}
+
+function partsOf(prefix: Prefix | undefined): Prefix[] {
+  const parts: Prefix[] = [];
+  for (let part = prefix; part !== undefined; part = part.lender) parts.unshift(part);
+  return parts;
+}
+
+/** The hashes that the stage may have, and that belong to other partitions. */
+function surplusOf({ history }: Choice, { range, stage }: Chosen): Hashes[] {
+  if (range === undefined || stage === undefined) return [];
+  const had = isRangeDoubted(history, stage) ? undefined : rangeOf(history, stage);
+  return [
+    { fromHash: had?.fromHash ?? 0, endHash: range.fromHash },
+    { fromHash: range.endHash, endHash: had?.endHash ?? hashEnd },
+  ].filter(({ fromHash, endHash }) => fromHash < endHash);
+}
+
+function stepsOf(
+  draft: Draft,
+  { partitionId, parts, sealedFor }: Omit<NewLog, 'steps' | 'lastIndex'>,
+): Map<LogIndex, RangeStep> {
+  const steps = new Map<LogIndex, RangeStep>();
+  for (const part of parts) {
+    for (const { index, step } of stepsThrough(part.replica, part.throughIndex)) {
+      const source = part.sources.get(index);
+      const own = { ...step, sourceId: partitionId };
+      if (source !== undefined) {
+        steps.set(index, {
+          ...step,
+          sourceId: addSource(draft, source, partitionId),
+          targetId: partitionId,
+        });
+      } else if (own.kind !== 'split') {
+        if (sealedFor !== undefined) steps.set(index, { ...own, targetId: sealedFor });
+      } else if (index === part.throughIndex && part !== parts.at(-1)) {
+        // From here on it is the log of the split's target, which has the upper hashes.
+        steps.set(
+          index,
+          deletion(draft, { ...own, range: { fromHash: 0, endHash: step.range.fromHash } }),
+        );
+      } else if (draft.continuedIds.has(partitionId) && draft.continuedIds.has(step.targetId)) {
+        steps.set(index, { ...own, voters: [], learners: [] });
+      } else steps.set(index, deletion(draft, own));
+    }
+  }
+  return steps;
+}
+
+function deletion(
+  draft: Draft,
+  step: Pick<RangeStep, 'sourceId' | 'range' | 'version'>,
+): RangeStep {
+  draft.nobodyId ??= draft.nextPartitionId++;
+  return { ...step, kind: 'split', targetId: draft.nobodyId, voters: [], learners: [] };
+}
+
+/** @returns the id under which the new stores have the source of a merge */
+function addSource(draft: Draft, source: Prefix, sealedFor: PartitionId): PartitionId {
+  const oldId = source.replica.partitionId;
+  const partitionId = draft.takenIds.has(oldId) ? draft.nextPartitionId++ : oldId;
+  draft.takenIds.add(partitionId);
+  const log = { partitionId, parts: partsOf(source), sealedFor };
+  const steps = stepsOf(draft, log);
+  draft.logs.push({ ...log, steps, lastIndex: source.throughIndex });
+  return partitionId;
+}

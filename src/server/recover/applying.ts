@@ -1,0 +1,124 @@
+// `kommander recover apply`. Each directory is built under another name, read again and compared with the plan before it gets
+// its own. A second run keeps the finished ones, so it continues after a crash.
+
+import { rm } from 'node:fs/promises';
+import { join, resolve, sep } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Command } from 'commander';
+import { KommanderError } from '../../base/errors.ts';
+import { lockStoreForReading } from '../../wal/store-lock.ts';
+import { isJson, printError, show } from '../cli/output.ts';
+import { withProgress } from '../cli/progress.ts';
+import { isIdList } from '../discovery-option.ts';
+import { buildStore, namesIn, placeStore } from '../wal-build.ts';
+import { engineNamed } from '../wal-engines.ts';
+import { badPlan, hashOf, loadPlan, memberIds, type Plan } from './plan.ts';
+import { planText } from './plan-text.ts';
+import { type Planned, withSurvivors } from './planning.ts';
+import { checkDirectory, storeProblems } from './verifying.ts';
+
+export interface ApplyFlags {
+  readonly out: string;
+  readonly confirm?: string;
+  readonly wal?: string;
+}
+
+interface Place {
+  readonly nodeId: string;
+  readonly path: string;
+}
+
+export async function runApply(command: Command, file: string, flags: ApplyFlags): Promise<void> {
+  const plan = await loadPlan(file);
+  const { id, members, newClusterId } = plan;
+  const directories = memberIds(plan).map((nodeId) => ({ nodeId, path: join(flags.out, nodeId) }));
+  const due: Place[] = [];
+  for (const place of directories) if (!(await isFinished(plan, place))) due.push(place);
+  checkConfirmed(plan, flags.confirm ?? (await ask(command, plan)));
+  const paths = plan.survivors.map(({ path }) => path);
+  await withProgress(command, 'recovering', (progress) =>
+    withSurvivors({ paths, members, progress }, async (planned) => {
+      if (planned.plan.id !== id)
+        throw badPlan(
+          file,
+          'is out of date: a survivor has run or was changed since. Nothing was written',
+        );
+      const engine = flags.wal === undefined ? planned.engine : engineNamed(flags.wal);
+      for (const place of due) await build({ ...planned, engine }, place);
+    }),
+  );
+  const partitions = plan.partitions.length - 1;
+  const list = isIdList(members) ? members : Object.entries(members).map((pair) => pair.join('='));
+  const lines = [
+    `Made and checked the directories of cluster ${newClusterId}.`,
+    'Move each to its machine, and start all of them, with your other options:',
+    ...directories.map(
+      ({ nodeId, path }) =>
+        `  kommander serve --node-id ${nodeId} --data ${path} --partitions ${partitions} --members ${list.join()}`,
+    ),
+    `Then: kommander recover verify ${file} --url URLS`,
+  ];
+  show(
+    command,
+    { id, newClusterId, members, partitions, directories },
+    () => `${lines.join('\n')}\n`,
+  );
+}
+
+/** @throws INVALID_OPTION the place is neither free nor has the result of an earlier run */
+async function isFinished(plan: Plan, { nodeId, path }: Place): Promise<boolean> {
+  const bad = (problem: string): KommanderError =>
+    new KommanderError(`--out: ${path} ${problem}; nothing was written, choose a new directory`, {
+      code: 'INVALID_OPTION',
+      details: { option: 'out', value: path },
+    });
+  const survivor = plan.survivors.find((each) => (resolve(path) + sep).startsWith(each.path + sep));
+  if (survivor !== undefined)
+    throw bad(`would be written into the directory of survivor ${survivor.nodeId}`);
+  const names = await namesIn(path).catch((error: unknown) => {
+    throw bad(`cannot be used (${String(error)})`);
+  });
+  if (names === undefined || names.length === 0) return false;
+  const found = await checkDirectory(plan, path);
+  if (found.problems.length === 0 && found.nodeId === nodeId) return true;
+  throw bad('is not empty');
+}
+
+/** @returns undefined if nobody is there to answer */
+async function ask(command: Command, plan: Plan): Promise<string | undefined> {
+  if (!process.stdin.isTTY || isJson(command)) return undefined;
+  printError(
+    `${planText(plan)}\nAll nodes of the old cluster must be stopped, and stay so.\nTo accept this, type the id of the plan: `,
+  );
+  const lines = createInterface({ input: process.stdin, terminal: false });
+  const first = await lines[Symbol.asyncIterator]().next();
+  lines.close();
+  return first.done ? '' : first.value.trim();
+}
+
+function checkConfirmed({ id }: Plan, answer: string | undefined): void {
+  if (answer === id) return;
+  const problem =
+    answer === undefined
+      ? 'read it, then pass its id with --confirm'
+      : `${JSON.stringify(answer)} is not its id`;
+  throw new KommanderError(`the plan is not confirmed: ${problem}. Nothing was written`, {
+    code: 'INVALID_OPTION',
+    details: { option: 'confirm' },
+  });
+}
+
+async function build({ plan, recovery, engine }: Planned, { nodeId, path }: Place): Promise<void> {
+  // Only a run of this plan makes this name. One that is still writing holds the lock.
+  const draft = `${path}.unfinished-${plan.id}`;
+  (await lockStoreForReading(draft)).release();
+  await rm(draft, { recursive: true, force: true });
+  await buildStore({
+    engine,
+    draft,
+    source: (snapshots) => recovery.writeSnapshots(snapshots),
+    items: recovery.items({ nodeId, contentHash: hashOf(plan.logs) }),
+    check: (survey) => storeProblems(plan, survey),
+  });
+  await placeStore(draft, path);
+}

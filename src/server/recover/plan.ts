@@ -1,0 +1,118 @@
+// The plan of a recovery, and its file. It has a digest of every new log, so a directory can be checked against it on any
+// machine. Its id is a hash of all the rest: a confirmation cannot fit another plan.
+
+import { createHash } from 'node:crypto';
+import { readFile, writeFile } from 'node:fs/promises';
+import { KommanderError } from '../../base/errors.ts';
+import type { RestoreOptions } from '../../index.ts';
+import type { Recovery } from '../../node/recovery/recovery.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import type { StoreSurvey } from '../../wal/store-survey.ts';
+import { isIdList } from '../discovery-option.ts';
+
+const format = 'kommander recovery plan 1';
+const idLength = 12;
+
+export interface PlannedLog {
+  readonly partitionId: PartitionId;
+  readonly lastIndex: LogIndex;
+  readonly sha256: string;
+}
+
+export interface Plan
+  extends Pick<Recovery, 'oldClusterId' | 'survivors' | 'missing' | 'partitions' | 'warnings'> {
+  readonly format: typeof format;
+  readonly id: string;
+  readonly newClusterId: string;
+  readonly members: RestoreOptions['members'];
+  /** Those of the partitions, and of the sources that their merges read. */
+  readonly logs: readonly PlannedLog[];
+}
+
+export function planOf(
+  recovery: Recovery,
+  members: Plan['members'],
+  logs: readonly PlannedLog[],
+): Plan {
+  const { oldClusterId, survivors, missing, partitions, warnings } = recovery;
+  const newClusterId = recovery.clusterId(hashOf(logs));
+  const content = {
+    format,
+    oldClusterId,
+    newClusterId,
+    members,
+    survivors,
+    missing,
+    partitions,
+    warnings,
+    logs,
+  } as const;
+  return { id: hashOf(content).slice(0, idLength), ...content };
+}
+
+export function hashOf(value: unknown): string {
+  return createHash('sha256').update(JSON.stringify(value)).digest('hex');
+}
+
+/** The same for every engine. @param survey made with `digest` */
+export function logsIn(survey: StoreSurvey): PlannedLog[] {
+  return survey.partitions.map(
+    ({ partitionId, hardState, base, compactedIndex, lastIndex, digest }) => ({
+      partitionId,
+      lastIndex: Math.max(lastIndex, compactedIndex),
+      sha256: hashOf([
+        hardState?.term,
+        hardState?.commitIndex,
+        base?.index,
+        base?.term,
+        base?.confState.voters,
+        digest,
+      ]),
+    }),
+  );
+}
+
+export function memberIds({ members }: Plan): readonly string[] {
+  return isIdList(members) ? members : Object.keys(members);
+}
+
+/** The file may exist if it has this very plan. @throws INVALID_OPTION */
+export async function savePlan(plan: Plan, path: string): Promise<void> {
+  const text = `${JSON.stringify(plan, undefined, 2)}\n`;
+  try {
+    await writeFile(path, text, { flag: 'wx', flush: true });
+  } catch (cause) {
+    const present = await readFile(path, 'utf8').catch(() => undefined);
+    if (present === text) return;
+    const problem = present
+      ? 'exists, and does not have this plan'
+      : `cannot be written (${String(cause)})`;
+    throw new KommanderError(`--out: ${path} ${problem}; choose another file`, {
+      code: 'INVALID_OPTION',
+      details: { option: 'out', value: path },
+      cause,
+    });
+  }
+}
+
+/** @throws INVALID_ARGUMENT */
+export async function loadPlan(path: string): Promise<Plan> {
+  let plan: Plan;
+  try {
+    plan = { ...JSON.parse(await readFile(path, 'utf8')) };
+  } catch (cause) {
+    throw badPlan(path, `cannot be read (${String(cause)})`);
+  }
+  const { id, ...content } = plan;
+  if (content.format !== format) throw badPlan(path, 'is not a plan of this version');
+  if (id !== hashOf(content).slice(0, idLength)) throw badPlan(path, 'was changed');
+  return plan;
+}
+
+export function badPlan(path: string, problem: string): KommanderError {
+  return new KommanderError(`${path} ${problem}; make a plan with \`kommander recover plan\``, {
+    code: 'INVALID_ARGUMENT',
+    details: { argument: 'FILE', path },
+  });
+}
