@@ -162,6 +162,11 @@ test('the command explains a cluster, a partition and a key, and refuses other q
   assert.deepEqual(partitions.map(({ leader }) => leader).join(''), 'aaaaa');
   const { freeBytes = 0, totalBytes = 0 } = nodes[0]?.report?.disk.space ?? {};
   assert.ok(freeBytes > 0 && freeBytes < totalBytes);
+  for (const accepted of ['br, gzip;q=0.5', 'gzip;q=0', 'identity']) {
+    const response = await fetch(`${url}/v1/cluster`, { headers: { 'accept-encoding': accepted } });
+    assert.equal(response.headers.has('content-encoding'), accepted.startsWith('br'));
+    await response.json();
+  }
 });
 
 test('a server without a node says what it waits for, and one that is gone points to the others', async () => {

@@ -138,7 +138,10 @@ test('a node that is cut off is named from both sides, and does not claim that t
   await using cluster = await running();
   cluster.isolate(['a']);
   await cluster.run(6 * electionMs);
-  await assertFound(cluster, 'bc', ['node-unreachable a']);
+  assert.match(
+    await assertFound(cluster, 'bc', ['node-unreachable a']),
+    /^b and c have had no contact with a/m,
+  );
   await assertFound(cluster, 'a', ['node-unreachable a', 'quorum-unreachable']);
   assert.equal((await answersOf(cluster)).writes, 'they wait for a leader');
   cluster.network.heal();

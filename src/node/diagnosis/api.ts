@@ -1,4 +1,4 @@
-// What a node says about the health of its cluster. All of it is plain JSON: the HTTP API passes it on unchanged.
+// What a node says about the health of its cluster. All of it is plain JSON: the HTTP API passes it on, with null for undefined.
 
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { DiskSpace, PartitionId } from '../../ports/wal.ts';

@@ -43,7 +43,8 @@ interface Complaint {
   readonly from: NodeId;
   readonly peer: NodeId;
   readonly cause: ContactCause;
-  readonly evidence: string;
+  readonly reason: string;
+  readonly silentMs: number;
   /** Longer than it takes to connect to a node that has just started. */
   readonly isLasting: boolean;
 }
@@ -79,7 +80,7 @@ function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Co
     // Any other cause is an answer, and needs no waiting.
     const mayPass = cause === 'node-unreachable' || cause === 'connection-dropped';
     if (mayPass ? !isLasting : silentMs === 0) return [];
-    return { from, peer, cause, isLasting, evidence: told(from, connection, cause) };
+    return { from, peer, cause, isLasting, silentMs, reason: reasonOf(connection, cause) };
   });
 }
 
@@ -90,22 +91,30 @@ function causeOf({ failure = '', directory }: ConnectionReport): ContactCause {
   return sign ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable');
 }
 
-function told(from: NodeId, connection: ConnectionReport, cause: ContactCause): string {
-  const { peer, endpoint, isConnected, silentMs, failure } = connection;
-  if (cause.startsWith('directory')) return `${from} knows ${peer} with another directory`;
-  if (endpoint === undefined) return `${from} knows no address of ${peer}`;
+function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
+  const { endpoint, isConnected, failure } = connection;
+  if (cause.startsWith('directory'))
+    return 'it showed a directory that the cluster does not know it with';
+  if (endpoint === undefined) return 'its address is not known';
   // The rest repeats it in the words of the other side, and gives advice.
   const said = cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
   const reason = said ?? (isConnected ? 'the connection is open but silent' : 'not connected');
-  return `${from} has had no contact with ${peer} (${endpoint}) for ${durationText(silentMs)}: ${reason}`;
+  return reason.includes(endpoint) ? reason : `${reason} (${endpoint})`;
 }
 
 function rank({ cause }: Complaint): number {
   return findingCauses.indexOf(cause);
 }
 
+/** Those who say the same share a line. */
 function evidenceOf(complaints: readonly Complaint[]): string[] {
-  return few(complaints.map(({ evidence }) => evidence));
+  const groups = Map.groupBy(complaints, ({ peer, reason }) => `${peer} ${reason}`);
+  const lines = [...groups.values()].map((alike) => {
+    const { peer, reason, silentMs } = alike.reduce((a, b) => (b.silentMs < a.silentMs ? b : a));
+    const who = `${listed(alike.map(({ from }) => from).sort())} ${alike.length > 1 ? 'have' : 'has'}`;
+    return `${who} had no contact with ${peer} for ${durationText(silentMs)}: ${reason}`;
+  });
+  return few(lines);
 }
 
 function isHeard({ reports }: Facts, nodeId: NodeId): boolean {

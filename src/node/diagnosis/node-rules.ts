@@ -94,7 +94,7 @@ function syncFinding({ nodeId, disk, electionMs }: NodeReport): Finding | undefi
         : `its recent syncs took ${durationText(syncMs)} each (median)`,
     ],
     nextStep:
-      'See what else uses the disk (`iostat -x 1`), and give the data directory a local disk of its own.',
+      'See what else uses the disk or the processors (`iostat -x 1`), and give the data directory a local disk of its own.',
   };
 }
 

@@ -71,12 +71,13 @@ function findingOf(symptoms: readonly Symptom[]): Finding | [] {
   if (first === undefined) return [];
   const { partitionId, ...shared } = first;
   const ids = [...new Set(symptoms.map((each) => each.partitionId))];
+  const lead = symptoms.length > examplesMax ? 'for example in' : 'in';
   const examples = Map.groupBy(symptoms.slice(0, examplesMax), (each) => each.evidence());
   return {
     ...shared,
     summary: `${first.summary} ${ids.length === 1 ? `partition ${partitionId}` : `partitions ${listed(ids)}`}`,
     evidence: [...examples].map(([line, alike]) =>
-      ids.length === 1 ? line : `in ${listed(alike.map((each) => each.partitionId))}: ${line}`,
+      ids.length === 1 ? line : `${lead} ${listed(alike.map((each) => each.partitionId))}: ${line}`,
     ),
     partitionIds: ids.slice(0, partitionIdsMax),
     partitionCount: ids.length,

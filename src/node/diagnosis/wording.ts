@@ -8,7 +8,7 @@ const listedMax = 5;
 
 /** `a, b and c`, or the first few and the number of the others. */
 export function listed(names: readonly (string | number)[]): string {
-  if (names.length > listedMax)
+  if (names.length > listedMax + 1)
     return `${names.slice(0, listedMax).join(', ')} and ${figure(names.length - listedMax)} more`;
   return names.length < 2 ? names.join() : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 }

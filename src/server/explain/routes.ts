@@ -1,11 +1,15 @@
 // GET /v1/explain and GET /v1/cluster. They answer with 200 whatever they find, also before the server has a node.
 
+import { promisify } from 'node:util';
+import { gzip } from 'node:zlib';
 import type { ClusterOverview, ExplainOptions, Explanation } from '../../index.ts';
-import { jsonAnswer } from '../../transport/http/answers.ts';
+import { jsonAnswer, type WholeAnswer } from '../../transport/http/answers.ts';
 import { parseInteger, parseQuery } from '../../transport/http/request-target.ts';
 import type { RouteContext } from '../../transport/http/route-server.ts';
 import type { HttpRoute } from '../http-service.ts';
 import { startingFindings } from './starting.ts';
+
+const acceptsGzip = /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i;
 
 export const explainRoute: HttpRoute = {
   isForOperators: true,
@@ -20,9 +24,10 @@ export const explainRoute: HttpRoute = {
 
 export const clusterRoute: HttpRoute = {
   isForOperators: true,
-  async answer({ node }, { query }) {
+  async answer({ node }, { query, headers }) {
     parseQuery(query, []);
-    return jsonAnswer(200, await node.overview());
+    const answer = jsonAnswer(200, await node.overview());
+    return acceptsGzip.test(String(headers['accept-encoding'])) ? compressed(answer) : answer;
   },
   answerStarting: (start) =>
     jsonAnswer(200, {
@@ -33,6 +38,16 @@ export const clusterRoute: HttpRoute = {
       partitions: [],
     } satisfies ClusterOverview),
 };
+
+/** The rows of 10,000 partitions are 2 MB, and the dashboard asks for them again and again. */
+async function compressed({ status, body }: WholeAnswer): Promise<WholeAnswer> {
+  const headers = {
+    'content-type': 'application/json',
+    'content-encoding': 'gzip',
+    vary: 'accept-encoding',
+  };
+  return { status, headers, body: await promisify(gzip)(body, { level: 1 }) };
+}
 
 /** @throws INVALID_ARGUMENT */
 function questionOf({ query }: RouteContext): ExplainOptions {

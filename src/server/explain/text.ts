@@ -11,7 +11,10 @@ export function explanationText(
   { nodeId, reportedBy, findings, partition }: Explanation,
   columns: number = Number.POSITIVE_INFINITY,
 ): string {
-  const verdict = findings.every(({ severity }) => severity === 'info') ? 'No problem found. ' : '';
+  const scope = findings.some(({ cause }) => cause === 'no-report') ? ' on the other nodes' : '';
+  const verdict = findings.every(({ severity }) => severity === 'info')
+    ? `No problem found${scope}. `
+    : '';
   const paragraphs = [
     ...findings.map((finding) => findingLines(finding, columns)),
     ...(partition === undefined ? [] : [partitionLines(partition, columns)]),
