@@ -142,7 +142,7 @@ test('the command explains a cluster, a partition and a key, and refuses other q
   const url = await singleServer(t, { wal: 'segment', data });
   t.after(() => rmSync(data, { recursive: true }));
   const explain = (...rest: string[]) => runCommand(['explain', ...rest, '--url', url]);
-  assert.match((await explain()).stdout, /Node a answered/);
+  assert.match((await explain()).stdout, /5 of 5 partitions have a known leader/);
   assert.match((await explain('2')).stdout, /^Partition 2\n {2}leader {2}a leads in term 1/m);
   const put = await fetch(`${url}/v1/kv/${encodeURIComponent('a&b c+')}`, {
     method: 'PUT',

@@ -97,6 +97,7 @@ export function guardedWal(wal: Wal, observe: Observer): Wal {
       return stats;
     },
     space: () => tryGet('space', () => wal.space?.()),
+    blockedMs: () => tryGet('blockedMs', () => wal.blockedMs?.()) ?? 0,
     close: async () => wal.close(),
   };
 }

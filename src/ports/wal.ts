@@ -139,6 +139,8 @@ export interface Wal {
   stats(): WalStats;
   /** For `explain` and metrics. Absent or undefined: the store has no disk, or cannot tell. */
   space?(): DiskSpace | undefined;
+  /** For `explain`: for how long writes have blocked the event loop since `open`. Absent: they do not. */
+  blockedMs?(): number;
   /** Completes pending writes first. Idempotent. */
   close(): Promise<void>;
 }

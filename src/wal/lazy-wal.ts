@@ -37,6 +37,7 @@ export function lazyWal(path: string, choose: () => Promise<Wal>): Wal {
     read: async (range) => current().read(range),
     stats: () => chosen?.stats() ?? noWalStats,
     space: () => chosen?.space?.(),
+    blockedMs: () => chosen?.blockedMs?.() ?? 0,
     async close() {
       await Promise.allSettled([choosing]);
       await chosen?.close();

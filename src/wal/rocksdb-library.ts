@@ -1,6 +1,7 @@
 // The few operations that the RocksDB engine needs, implemented with `@nxtedition/rocksdb`. That package is optional:
 // it is loaded when a store is opened. This file also has the options that tune RocksDB for a log.
 
+import { hrtime } from 'node:process';
 import { setImmediate } from 'node:timers/promises';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import type { RocksBinding, RocksIterator, RocksLevel } from './rocksdb-binding.ts';
@@ -18,6 +19,8 @@ export interface RocksDbLibrary {
 }
 
 export interface RocksDbHandle {
+  /** For how long writes have blocked the calling thread, in total. Absent: they run on another. */
+  blockedMs?(): number;
   /** A unique name that the store got when it was created. */
   readonly identity: string;
   /**
@@ -112,8 +115,10 @@ async function openHandle(store: RocksLevel): Promise<RocksDbHandle> {
   } catch (error) {
     throw storeError(error);
   }
+  let blockedMs = 0;
   return {
     identity: store.identity,
+    blockedMs: () => blockedMs,
     async write(operations, options) {
       // The binding writes and syncs on this thread. The sockets send first: messages to the followers travel while
       // this disk works.
@@ -124,7 +129,9 @@ async function openHandle(store: RocksLevel): Promise<RocksDbHandle> {
         else batch.put(key, value);
       }
       try {
+        const startNs = hrtime.bigint();
         await batch.write(options);
+        blockedMs += Number(hrtime.bigint() - startNs) / 1e6;
       } catch (error) {
         throw isWithoutRoom(error) ? storeError(error) : error;
       }

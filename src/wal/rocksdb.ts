@@ -181,6 +181,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
   }
 
   return storeShell<OpenStore>({
+    blockedMs: ({ handle }) => handle.blockedMs?.(),
     path,
     isOnDisk: options.directory === undefined,
     snapshots: fileSnapshots(snapshotFiles, (byteLength) => checkRoom(reserveBytes + byteLength)),

@@ -37,6 +37,7 @@ export interface StoreEngine<Store> {
   /** If it fails, nothing stays open, and it can be called again. A KommanderError is passed on unchanged. */
   open(events: StoreEvents): Promise<{ readonly store: Store; readonly contents: WalContents }>;
   stored(store: Store, partitionId: PartitionId): StoredPartition | undefined;
+  blockedMs?(store: Store): number | undefined;
   /** Makes sure that there is space for the batch. @throws DISK_FULL */
   prepareWrite?(store: Store, batch: WalBatch): Promise<void>;
   /**
@@ -189,10 +190,21 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     }
   }
 
+  const blockedMs = (): number => (store === undefined ? 0 : (engine.blockedMs?.(store) ?? 0));
   const space = (): DiskSpace | undefined =>
     engine.isOnDisk && store !== undefined ? diskSpaceAt(path) : undefined;
 
-  return { durable: true, snapshots, open, write, read, stats: () => stats, space, close };
+  return {
+    durable: true,
+    snapshots,
+    open,
+    write,
+    read,
+    stats: () => stats,
+    space,
+    blockedMs,
+    close,
+  };
 }
 
 function failedToOpen(path: string, cause: unknown): KommanderError {

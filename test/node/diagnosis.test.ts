@@ -138,6 +138,9 @@ test('a node that is cut off is named from both sides, and does not claim that t
   await using cluster = await running();
   cluster.isolate(['a']);
   await cluster.run(6 * electionMs);
+  assert.deepEqual(named(cluster.node('b').report().findings), ['node-unreachable a']);
+  cluster.isolate(['a'], 'cut');
+  await cluster.run(10);
   assert.match(
     await assertFound(cluster, 'bc', ['node-unreachable a']),
     /^b and c have had no contact with a/m,
@@ -153,6 +156,8 @@ test('one cut link blames neither of its nodes', async () => {
   cluster.network.setLink('b', 'c', 'drop');
   await cluster.run(6 * electionMs);
   assert.match(await assertFound(cluster, 'a', ['link-cut']), /b–c/);
+  cluster.network.setLink('b', 'c', 'cut');
+  await cluster.run(3 * electionMs);
   await assertFound(cluster, 'b', ['link-cut', 'no-report c']);
 });
 
@@ -231,13 +236,31 @@ test('a node that stood still says so for a while, and accuses neither its disk 
   await write(cluster);
   clock?.pause();
   assert.match(await assertFound(cluster, 'a', ['no-report c']), /no report came in time/);
-  await cluster.run(7_000);
+  await cluster.run(4_000);
   assert.deepEqual(cluster.node('c').report().findings, []);
   clock?.resume();
   await cluster.run(2_000);
   await assertFound(cluster, 'ac', ['event-loop-blocked c']);
   await cluster.run(thresholds.recentMs);
   await assertFound(cluster, 'a', []);
+});
+
+test('a node that stands still inside its log store has a slow disk', async () => {
+  await using cluster = await running();
+  const { disk } = cluster.seat('c');
+  const attach = disk.attach.bind(disk);
+  let blockedMs = 0;
+  disk.attach = (clock) => Object.assign(attach(clock), { blockedMs: () => blockedMs });
+  await cluster.restart('c');
+  await cluster.run(electionMs);
+  cluster.seat('c').clock?.pause();
+  await cluster.run(2 * electionMs);
+  const asked = cluster.node('a').explain();
+  await cluster.run(2 * electionMs);
+  blockedMs = 4 * electionMs;
+  cluster.seat('c').clock?.resume();
+  assert.deepEqual((await cluster.drive(asked)).reportedBy, ['a', 'b', 'c']);
+  await assertFound(cluster, 'ac', ['disk-slow c']);
 });
 
 test('the node whose clock is off is blamed by all, until it is corrected; of two nodes, neither', async () => {

@@ -8,7 +8,7 @@ export const sampleNodeReport: NodeReport = {
   ...{ nodeId: 'a', release: '1', state: 'failed', failure, wallMs: 1, uptimeMs: 2 },
   ...{ electionMs: 3, replicaCount: 4, leaderCount: 5, meters: {} as NodeReport['meters'] },
   disk: { space: { freeBytes: 6, totalBytes: 7 }, fullMs: 8, syncMs: 0.5, busyMs: 9 },
-  blocked: { forMs: 10, agoMs: 11 },
+  blocked: { forMs: 10, agoMs: 11, isByDisk: true },
   certificate: { file: 'f', endsAtMs: 12 },
   connections: [
     {

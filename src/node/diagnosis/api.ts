@@ -54,6 +54,8 @@ export interface Explanation {
   readonly reportedBy: readonly NodeId[];
   /** Root causes first, then their consequences, then what does no harm yet. */
   readonly findings: readonly Finding[];
+  /** How many partitions are known to have a leader. Present if a running node was asked about all. */
+  readonly leaders?: { readonly knownCount: number; readonly partitionCount: number };
   /** Present if a partition or key was asked about. */
   readonly partition?: PartitionExplanation;
 }
@@ -127,7 +129,9 @@ export interface NodeReport {
     readonly busyMs: number;
   };
   /** The last time that the event loop stood still for an election timeout, if that was recently. */
-  readonly blocked: { readonly forMs: number; readonly agoMs: number } | undefined;
+  readonly blocked:
+    | { readonly forMs: number; readonly agoMs: number; readonly isByDisk: boolean }
+    | undefined;
   /** The one that it shows to its peers. */
   readonly certificate: { readonly file: string; readonly endsAtMs: number } | undefined;
   readonly connections: readonly ConnectionReport[];
@@ -141,7 +145,7 @@ export interface ConnectionReport {
   readonly peer: NodeId;
   readonly endpoint: Endpoint | undefined;
   readonly isConnected: boolean;
-  /** For how long the two have not heard each other; 0 while they do. */
+  /** For how long the peer has been disconnected or silent; 0 while there is contact. */
   readonly silentMs: number;
   /** Why the last attempt to connect failed. */
   readonly failure: string | undefined;

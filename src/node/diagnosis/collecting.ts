@@ -10,7 +10,6 @@ import { type Host, nowMs } from '../host.ts';
 import { callPeer, type PeerCall, takesCalls } from '../peer-calls/calling.ts';
 import type { NodeReport, ReplicaReport } from './api.ts';
 import type { Absence, Facts } from './facts.ts';
-import { hasContact } from './history.ts';
 import { nodeReport } from './node-report.ts';
 import {
   clockTopic,
@@ -20,7 +19,8 @@ import {
   replicasTopic,
 } from './topics.ts';
 
-const callTimeoutMs = 1_000;
+/** The report of a slow node is the one that matters. */
+const callTimeoutMs = 3_000;
 
 /** @param partitionId undefined: all partitions */
 export async function collectFacts(host: Host, partitionId?: PartitionId): Promise<Facts> {
@@ -89,9 +89,9 @@ export async function compareClocks(host: Host): Promise<void> {
 }
 
 function obstacle(host: Host, peer: NodeId): Absence | undefined {
-  const isHeard = host.state === 'running' && hasContact(host, peer);
-  if (isHeard && peerLacks(host, peer, 'reports')) return 'earlier-release';
-  return isHeard && peerHas(host, peer, 'reports') && takesCalls(host, peer)
+  const isOpen = host.state === 'running' && host.reachable.has(peer);
+  if (isOpen && peerLacks(host, peer, 'reports')) return 'earlier-release';
+  return isOpen && peerHas(host, peer, 'reports') && takesCalls(host, peer)
     ? undefined
     : 'not-connected';
 }

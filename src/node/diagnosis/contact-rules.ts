@@ -53,8 +53,10 @@ export function contactFindings(facts: Facts): Finding[] {
   const members = new Set([facts.own.nodeId, ...facts.own.connections.map(({ peer }) => peer)]);
   // Its own report says so, and that explains the failures in both directions.
   const expired = facts.reports.filter(isExpired).map(({ nodeId }) => nodeId);
+  const blocked = facts.reports.flatMap((report) => (report.blocked ? report.nodeId : []));
   const complaints = facts.reports
     .flatMap(complaintsOf)
+    .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
     .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
     .filter(({ from, cause }) => !expired.includes(from) || !isMutual(cause));
   const odd = oddOneFinding(facts.own, complaints);
@@ -171,7 +173,7 @@ function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Findi
 function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Complaint[]): Finding {
   const evidence = evidenceOf(about);
   const finding = { cause, severity: 'critical', nodeId, evidence } as const;
-  const ifGone = `If it is gone for good and a quorum is left: \`kommander members remove ${nodeId}\`.`;
+  const ifGone = `If its machine is gone for good and a quorum is left: \`kommander members remove ${nodeId}\`.`;
   switch (cause) {
     case 'directory-emptied':
       return emptiedFinding(nodeId, evidence);

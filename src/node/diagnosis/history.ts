@@ -4,6 +4,7 @@ import { changeAt } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { type LogIndex, Role } from '../../raft/types.ts';
+import { peerLacks } from '../features.ts';
 import { type Host, nowMs } from '../host.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import type { Awaited, Delay } from './state.ts';
@@ -12,9 +13,13 @@ import { thresholds } from './thresholds.ts';
 const syncSamplesMax = 15;
 
 export function tickHistory(host: Host, latenessMs: number): void {
+  const { history } = host;
+  const totalMs = host.wal.blockedMs?.() ?? 0;
+  const storeMs = Math.max(0, totalMs - history.storeBlockedMs);
+  history.storeBlockedMs = totalMs;
   if (latenessMs >= electionMsOf(host))
-    host.history.blocked = { atMs: nowMs(host), forMs: latenessMs };
-  noteSyncs(host, latenessMs);
+    history.blocked = { atMs: nowMs(host), forMs: latenessMs, isByDisk: 2 * storeMs > latenessMs };
+  noteSyncs(host, { latenessMs, storeMs });
   notePeers(host);
   if (host.tickCount % host.settings.electionTicks !== 0 || host.state !== 'running') return;
   noteDelays(host);
@@ -37,18 +42,31 @@ export function electionMsOf({ settings }: Host): number {
   return settings.tickMs * settings.electionTicks;
 }
 
-/** Whether the two nodes hear each other. A connection outlives a cut network by seconds. */
-export function hasContact(host: Host, peer: NodeId): boolean {
-  const link = host.links.get(host.replicaIds.get(peer) ?? 0);
-  return host.reachable.has(peer) && link?.state !== 'down';
+/** Any frame counts: a slow node sends its pulses late. */
+export function noteHeard(host: Host, peer: NodeId): void {
+  const known = host.history.peers.get(peer);
+  if (known !== undefined) known.heardAtTick = host.tickCount;
 }
 
-function noteSyncs(host: Host, latenessMs: number): void {
+/** Whether the peer is connected and heard. A connection outlives a cut network by seconds. */
+export function hasContact(host: Host, peer: NodeId): boolean {
+  if (!host.reachable.has(peer) || host.genesis.unknownDirectories.has(peer)) return false;
+  // A release without pulses may have nothing to say for any time.
+  if (peerLacks(host, peer, 'sleep')) return true;
+  const { heardAtTick = host.tickCount } = host.history.peers.get(peer) ?? {};
+  return host.tickCount - heardAtTick < host.settings.electionTicks;
+}
+
+function noteSyncs(
+  host: Host,
+  { latenessMs, storeMs }: Record<'latenessMs' | 'storeMs', number>,
+): void {
   const { history, writer } = host;
   const count = writer.syncCount - history.syncCount;
   if (count === 0) return;
-  // A blocked event loop hears of a sync late, which is not the fault of the disk.
-  const meanMs = Math.max(0, writer.syncMs - history.syncMs - latenessMs) / count;
+  // A store that blocks knows its time. Of another one's sync a blocked event loop hears late, through no fault of the disk.
+  const lostMs = latenessMs < host.settings.tickMs ? 0 : latenessMs;
+  const meanMs = (storeMs || Math.max(0, writer.syncMs - history.syncMs - lostMs)) / count;
   if (history.syncs.push({ atMs: nowMs(host), meanMs }) > syncSamplesMax) history.syncs.shift();
   history.syncCount = writer.syncCount;
   history.syncMs = writer.syncMs;
@@ -58,7 +76,12 @@ function notePeers(host: Host): void {
   const { peers, removedAtMs } = host.history;
   for (const peer of host.replicaIds.keys()) {
     if (peer === host.settings.nodeId || peers.has(peer)) continue;
-    peers.set(peer, { silentTicks: 0, clock: undefined, asking: undefined });
+    peers.set(peer, {
+      silentTicks: 0,
+      heardAtTick: host.tickCount,
+      clock: undefined,
+      asking: undefined,
+    });
   }
   for (const [peer, known] of peers) {
     if (!host.replicaIds.has(peer)) {
@@ -68,7 +91,7 @@ function notePeers(host: Host): void {
       known.silentTicks = 0;
     } else {
       known.silentTicks += 1;
-      known.clock = undefined;
+      if (!host.reachable.has(peer)) known.clock = undefined;
     }
   }
   for (const [peer, atMs] of removedAtMs)
@@ -104,7 +127,8 @@ function delaysOf(host: Host, { id, raft, applying }: Partition): Map<Awaited, D
   if (raft.role !== Role.leader) return delays;
   follow('commit', commitIndex, lastIndex);
   for (const [replicaId, { matchIndex }] of raft.progress)
-    if (host.links.get(replicaId)?.state !== 'down') follow(replicaId, matchIndex, commitIndex);
+    if (hasContact(host, host.nodeIds.get(replicaId) ?? ''))
+      follow(replicaId, matchIndex, commitIndex);
   return delays;
 }
 

@@ -12,6 +12,7 @@ import { explainPartition } from './answers.ts';
 import type {
   DiagnosisMethods,
   ExplainOptions,
+  Explanation,
   NodeOverview,
   PartitionOverview,
   ReplicaReport,
@@ -37,7 +38,8 @@ export function diagnosisMethods(host: Host): DiagnosisMethods {
       const partitionId = askedPartition(host, options);
       const facts = await collect(partitionId);
       const reportedBy = facts.reports.map((report) => report.nodeId).sort();
-      if (partitionId === undefined) return { nodeId, reportedBy, findings: findingsOf(facts) };
+      if (partitionId === undefined)
+        return { nodeId, reportedBy, findings: findingsOf(facts), ...leadersOf(facts) };
       const findings = findingsAbout(facts, partitionId);
       return { nodeId, reportedBy, findings, partition: explainPartition(facts, partitionId) };
     },
@@ -72,6 +74,12 @@ function askedPartition(host: Host, options: ExplainOptions): PartitionId | unde
     code: 'INVALID_ARGUMENT',
     details: { argument: 'key' },
   });
+}
+
+function leadersOf({ own, partitions }: Facts): Pick<Explanation, 'leaders'> {
+  if (own.state !== 'running') return {};
+  const knownCount = [...partitions.values()].filter(leaderAmong).length;
+  return { leaders: { knownCount, partitionCount: partitions.size } };
 }
 
 function nodeRows(host: Host, { own, reports, absences }: Facts): NodeOverview[] {

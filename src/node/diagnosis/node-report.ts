@@ -38,7 +38,11 @@ export function nodeReport(host: Host): NodeReport {
     },
     blocked:
       blocked !== undefined && msSince(host, blocked.atMs) < thresholds.recentMs
-        ? { forMs: Math.round(blocked.forMs), agoMs: msSince(host, blocked.atMs) }
+        ? {
+            forMs: Math.round(blocked.forMs),
+            agoMs: msSince(host, blocked.atMs),
+            isByDisk: blocked.isByDisk,
+          }
         : undefined,
     certificate: host.transport.certificate?.(),
     connections: [...host.replicaIds.keys()]

@@ -79,27 +79,31 @@ function spaceFinding({ nodeId, disk: { space, fullMs } }: NodeReport): Finding 
   return { cause: 'disk-nearly-full', severity: 'warning', nodeId, summary, evidence, nextStep };
 }
 
-function syncFinding({ nodeId, disk, electionMs }: NodeReport): Finding | undefined {
+function syncFinding({ nodeId, disk, blocked, electionMs }: NodeReport): Finding | undefined {
   const { syncMs = 0, busyMs } = disk;
   const isStalled = busyMs >= Math.max(thresholds.delayElections * electionMs, 2 * syncMs);
-  if (!isStalled && syncMs < thresholds.slowSyncMs) return undefined;
+  const evidence: string[] = [];
+  if (isStalled) evidence.push(`one write has been running for ${durationText(busyMs)}`);
+  if (syncMs >= thresholds.slowSyncMs)
+    evidence.push(`its recent syncs took ${durationText(syncMs)} each (median)`);
+  if (blocked?.isByDisk)
+    evidence.push(
+      `${durationText(blocked.agoMs)} ago the node stood still for ${durationText(blocked.forMs)} while it wrote its log`,
+    );
+  if (evidence.length === 0) return undefined;
   return {
     cause: 'disk-slow',
     severity: isStalled ? 'critical' : 'warning',
     nodeId,
     summary: `the disk of node ${nodeId} ${isStalled ? 'does not respond' : 'is slow'}`,
-    evidence: [
-      isStalled
-        ? `one write has been running for ${durationText(busyMs)}`
-        : `its recent syncs took ${durationText(syncMs)} each (median)`,
-    ],
+    evidence,
     nextStep:
       'See what else uses the disk or the processors (`iostat -x 1`), and give the data directory a local disk of its own.',
   };
 }
 
 function loopFinding({ nodeId, blocked, electionMs }: NodeReport): Finding | undefined {
-  if (blocked === undefined) return undefined;
+  if (blocked === undefined || blocked.isByDisk) return undefined;
   return {
     cause: 'event-loop-blocked',
     severity: 'warning',

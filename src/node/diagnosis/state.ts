@@ -19,6 +19,7 @@ export type Awaited = 'leader' | 'commit' | 'apply' | ReplicaId;
 export interface PeerHistory {
   /** Counted in ticks, so that a node that stood still accuses nobody. */
   silentTicks: number;
+  heardAtTick: number;
   /** The peer's wall clock minus this node's monotonic one, which stays true when the wall clock here jumps. */
   clock: { readonly originMs: number; readonly errorMs: number } | undefined;
   /** The question for its time that is under way. */
@@ -35,12 +36,15 @@ export interface History {
   readonly startedAtMs: number;
   readonly peers: Map<NodeId, PeerHistory>;
   readonly removedAtMs: Map<NodeId, number>;
-  /** The writer's totals at the last tick. */
+  /** The totals of writer and store at the last tick. */
   syncCount: number;
   syncMs: number;
+  storeBlockedMs: number;
   /** The mean time of a sync in each of the last ticks that had one. */
   readonly syncs: { readonly atMs: number; readonly meanMs: number }[];
-  blocked: { readonly atMs: number; readonly forMs: number } | undefined;
+  blocked:
+    | { readonly atMs: number; readonly forMs: number; readonly isByDisk: boolean }
+    | undefined;
   delays: Map<PartitionId, ReadonlyMap<Awaited, Delay>>;
   /** The splits and merges under way, by their versions. */
   readonly changes: Map<number, ChangeHistory>;
@@ -53,6 +57,7 @@ export function newHistory(startedAtMs: number): History {
     removedAtMs: new Map(),
     syncCount: 0,
     syncMs: 0,
+    storeBlockedMs: 0,
     syncs: [],
     blocked: undefined,
     delays: new Map(),

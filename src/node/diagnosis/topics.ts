@@ -132,7 +132,7 @@ export const nodeTopic: Topic<void, NodeReport> = {
       syncMs: optional(duration),
       busyMs: whole,
     }),
-    blocked: optional(record({ forMs: whole, agoMs: whole })),
+    blocked: optional(record({ forMs: whole, agoMs: whole, isByDisk: flag })),
     certificate: optional(record({ file: text, endsAtMs: whole })),
     connections: list(connection, listMax),
     removals: list(record({ nodeId: text, agoMs: whole }), listMax),

@@ -6,6 +6,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { isClusterRecovered } from '../../base/recovered.ts';
 import type { Frame, FrameItem, NodeId } from '../../ports/transport.ts';
 import type { PeerMessage } from '../../raft/types.ts';
+import { noteHeard } from '../diagnosis/history.ts';
 import { handleGenesis } from '../formation/genesis.ts';
 import { isUnheard, sendGenesis } from '../formation/genesis-message.ts';
 import type { Host } from '../host.ts';
@@ -35,6 +36,7 @@ import { tryOutbid } from './campaigns.ts';
 export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
   if (host.state === 'closed' || host.state === 'failed') return;
   observeTimestamp(host, from, frame.timestamp);
+  noteHeard(host, from);
   for (const item of frame.items) {
     try {
       receiveItem(host, from, item);

@@ -8,17 +8,20 @@ const labelColumns = 10;
 
 /** @param columns at which lines are broken; by default they are not */
 export function explanationText(
-  { nodeId, reportedBy, findings, partition }: Explanation,
+  { nodeId, reportedBy, findings, leaders, partition }: Explanation,
   columns: number = Number.POSITIVE_INFINITY,
 ): string {
   const scope = findings.some(({ cause }) => cause === 'no-report') ? ' on the other nodes' : '';
   const verdict = findings.every(({ severity }) => severity === 'info')
     ? `No problem found${scope}. `
     : '';
+  const led = leaders
+    ? `${leaders.knownCount} of ${leaders.partitionCount} partitions have a known leader.\n`
+    : '';
   const paragraphs = [
     ...findings.map((finding) => findingLines(finding, columns)),
     ...(partition === undefined ? [] : [partitionLines(partition, columns)]),
-    [`${verdict}Node ${nodeId} answered, with the reports of: ${reportedBy.join(', ')}.`],
+    [`${verdict}${led}Node ${nodeId} answered, with the reports of: ${reportedBy.join(', ')}.`],
   ];
   return harmless(`${paragraphs.map((lines) => lines.join('\n')).join('\n\n')}\n`);
 }
