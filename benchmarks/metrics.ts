@@ -1,8 +1,8 @@
 // What metrics and traces cost where a write is cheapest: 16 B, three nodes in one process, no disk and no network. The cases
-// take turns in short rounds in the same cluster, and each round is compared with its neighbour without probes. It fails if
-// a cost is above the goal.
+// take turns in short rounds in the same cluster, and each round is compared with its neighbour without probes. It fails unless
+// the cost of metrics is certainly below the goal.
 //
-//   npm run bench -- metrics [--rounds 300] [--in-flight 512] [--call write|route|read] [--partitions 1]
+//   npm run bench -- metrics [--rounds 3000] [--in-flight 512] [--call write|route|read] [--partitions 1]
 
 import { registerHooks } from 'node:module';
 import { parseArgs } from 'node:util';
@@ -21,18 +21,17 @@ import { choiceOf, numberOf } from './support/arguments.ts';
 
 const { values } = parseArgs({
   options: {
-    rounds: { type: 'string', default: '300' },
+    rounds: { type: 'string', default: '3000' },
     'in-flight': { type: 'string', default: '512' },
     call: { type: 'string', default: 'write' },
     partitions: { type: 'string', default: '1' },
   },
 });
-const rounds = numberOf('rounds', values.rounds, { min: 10, max: 10_000 });
+const rounds = numberOf('rounds', values.rounds, { min: 10, max: 100_000 });
 const inFlight = numberOf('in-flight', values['in-flight'], { min: 1, max: 4_096 });
 const partitions = numberOf('partitions', values.partitions, { min: 1, max: 10_000 });
 const goalPercent = 2;
-const warmUpRounds = 20;
-const callsPerCaller = 16;
+const warmUpRounds = 100;
 
 // The product has no switch for its probes, so they get one as they are loaded.
 const probes = { isOff: false, none: { trace: undefined, succeed() {}, fail() {} } };
@@ -93,7 +92,7 @@ const cases = [
   { name: 'no probes (the noise)', level: Level.none, hasGoal: false },
   { name: 'meters, as for GET /metrics', level: Level.meters, hasGoal: true },
   { name: 'OpenTelemetry, metrics', level: Level.sdkMetrics, hasGoal: true },
-  { name: 'and spans of timed writes', level: Level.sdkTraces, hasGoal: false },
+  { name: 'and traces, callers in none', level: Level.sdkTraces, hasGoal: false },
   { name: 'and a span for every write', level: Level.allTraced, hasGoal: false },
 ];
 
@@ -111,15 +110,13 @@ for (const { name, level, hasGoal } of cases) {
     bares.push(bare);
   }
   // The 95 % confidence interval of a median.
-  const [low, high] = [-0.98, 0.98].map((z) =>
-    quantile(percents, 0.5 + z / Math.sqrt(rounds)).toFixed(1),
-  );
-  const cost = quantile(percents, 0.5);
-  const isMissed = hasGoal && cost >= goalPercent;
-  const verdict = hasGoal ? `  goal ${goalPercent} %: ${isMissed ? 'MISSED' : 'met'}` : '';
+  const [low = 0, cost = 0, high = 0] = [-0.98, 0, 0.98].map((z) => quantile(percents, 0.5 + z / Math.sqrt(rounds)));
+  const isMissed = hasGoal && high >= goalPercent;
+  const miss = low < goalPercent ? 'UNDECIDED, take more rounds' : 'MISSED';
+  const verdict = hasGoal ? `  goal ${goalPercent} %: ${isMissed ? miss : 'met'}` : '';
   const base = `${quantile(bares, 0.5).toFixed(2)} µs`;
   console.log(
-    `${name.padEnd(28)}${cost.toFixed(1).padStart(6)} % (${low} to ${high}) of ${base}${verdict}`,
+    `${name.padEnd(28)}${cost.toFixed(1).padStart(6)} % (${low.toFixed(1)} to ${high.toFixed(1)}) of ${base}${verdict}`,
   );
   if (isMissed) process.exitCode = 1;
 }
@@ -141,14 +138,12 @@ async function microsPerCall(level: number): Promise<number> {
     level === Level.allTraced ? trace.getTracer('bench').startActiveSpan('load', load) : load(),
   );
   assert((counted() === before) === probes.isOff, 'the switch of the probes works');
-  return micros / (inFlight * callsPerCaller);
+  return micros / inFlight;
 }
 
-async function load(): Promise<void> {
-  const callers = Array.from({ length: inFlight }, async () => {
-    for (let count = 0; count < callsPerCaller; count++) await call();
-  });
-  await Promise.all(callers);
+/** One batch: so short that most have no garbage collection. The median leaves the others out. */
+function load(): Promise<unknown> {
+  return Promise.all(Array.from({ length: inFlight }, () => call()));
 }
 
 async function cpuMicros(work: () => Promise<unknown>): Promise<number> {

@@ -17,7 +17,7 @@ import {
   TracerProvider,
 } from '@opentelemetry/sdk-trace';
 import { must } from '../../src/base/assert.ts';
-import { timedPerTick } from '../../src/node/telemetry/probes.ts';
+import { rootSpansPerSecondMax } from '../../src/node/telemetry/write-spans.ts';
 import { ledCluster } from '../support/ledger-cluster.ts';
 import { electionMs, text } from '../support/node-cluster.ts';
 import { PulledMetrics } from '../support/pulled-metrics.ts';
@@ -125,8 +125,11 @@ test('all writes of a sampled trace have spans, none of an unsampled one, and a 
   };
   assert.deepEqual(
     [await inSpan(spanCount), await inSpan(spanCount, 0), await spanCount()],
-    [50, 0, timedPerTick],
+    [50, 0, rootSpansPerSecondMax],
   );
+  assert.equal(await spanCount(), 0);
+  await cluster.run(1_000);
+  assert.equal(await spanCount(), rootSpansPerSecondMax);
 });
 
 for (const step of ['onStart', 'onEnd']) {

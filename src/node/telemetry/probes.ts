@@ -1,5 +1,5 @@
 // Counts and times calls. Every call is counted. Under load only a sample is timed: two readings of the clock and a histogram
-// of OpenTelemetry would cost a tenth of a write. The other calls share one probe, and allocate nothing.
+// of OpenTelemetry cost too much for every write. The other calls share one probe, and allocate nothing.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { type Host, nowMs } from '../host.ts';
@@ -34,9 +34,8 @@ export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {
 
 export function writeProbe(host: Host): Probe {
   const { writes, traceWrite } = host.telemetry;
-  const isTimed = takeTurn(writes);
-  const probe = isTimed ? timed(host, 'write', writes.counting) : writes.counting;
-  const trace = traceWrite?.(isTimed);
+  const probe = takeTurn(writes) ? timed(host, 'write', writes.counting) : writes.counting;
+  const trace = traceWrite?.();
   return trace === undefined ? probe : traced(probe, trace);
 }
 

@@ -98,6 +98,6 @@ export interface Telemetry {
   readonly reads: Sampler;
   /** Those for which the next two were made. */
   providers: Providers;
-  traceWrite: ((isTimed: boolean) => WriteTrace | undefined) | undefined;
+  traceWrite: (() => WriteTrace | undefined) | undefined;
   instruments: Instruments | undefined;
 }

@@ -9,10 +9,10 @@ import type { Host } from '../host.ts';
 import { errorTypeOf } from './probes.ts';
 import type { Telemetry, WriteTrace } from './state.ts';
 
-/**
- * A span costs more than a write under load. So a write gets one if its caller's trace is sampled or, outside of any trace, if
- * it is timed.
- */
+/** For writes outside of any trace. Under load, a span costs more than its write. */
+export const rootSpansPerSecondMax = 32;
+
+/** Within a trace, a write gets a span if the trace is sampled. */
 export function writeTracer(host: Host, api: typeof Api): Telemetry['traceWrite'] {
   const { context, trace, TraceFlags } = api;
   const tracer = trace.getTracer('kommander', releaseVersion);
@@ -21,9 +21,17 @@ export function writeTracer(host: Host, api: typeof Api): Telemetry['traceWrite'
     const span = tracer.startSpan('kommander.write', { attributes });
     return span.isRecording() ? traceOf(host, api, span) : undefined;
   };
-  return (isTimed) => {
+  const roots = { count: 0, untilTick: 0 };
+  const tryTakeRoot = (): boolean => {
+    if (host.tickCount >= roots.untilTick) {
+      roots.count = 0;
+      roots.untilTick = host.tickCount + Math.ceil(1_000 / host.settings.tickMs);
+    }
+    return ++roots.count <= rootSpansPerSecondMax;
+  };
+  return () => {
     const parent = trace.getSpanContext(context.active());
-    const isWanted = parent === undefined ? isTimed : parent.traceFlags & TraceFlags.SAMPLED;
+    const isWanted = parent === undefined ? tryTakeRoot() : parent.traceFlags & TraceFlags.SAMPLED;
     return isWanted ? guarded(host, start) : undefined;
   };
 }
