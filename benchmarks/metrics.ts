@@ -92,9 +92,15 @@ const cases = [
   { name: 'no probes (the noise)', level: Level.none, hasGoal: false },
   { name: 'meters, as for GET /metrics', level: Level.meters, hasGoal: true },
   { name: 'OpenTelemetry, metrics', level: Level.sdkMetrics, hasGoal: true },
-  { name: 'and traces, callers in none', level: Level.sdkTraces, hasGoal: false },
+  { name: 'and a tracer provider', level: Level.sdkTraces, hasGoal: false },
   { name: 'and a span for every write', level: Level.allTraced, hasGoal: false },
 ];
+
+// Durations reach the SDK in rare bursts, which a median would miss. So each round is charged for its share.
+const recordMicros =
+  (await cpuMicros(async () => {
+    for (let count = 0; count < 100_000; count++) connected[0]?.instruments?.record('sync', 1);
+  })) / 100_000;
 
 const random = seededRandom(1);
 for (const { name, level, hasGoal } of cases) {
@@ -110,7 +116,9 @@ for (const { name, level, hasGoal } of cases) {
     bares.push(bare);
   }
   // The 95 % confidence interval of a median.
-  const [low = 0, cost = 0, high = 0] = [-0.98, 0, 0.98].map((z) => quantile(percents, 0.5 + z / Math.sqrt(rounds)));
+  const [low = 0, cost = 0, high = 0] = [-0.98, 0, 0.98].map((z) =>
+    quantile(percents, 0.5 + z / Math.sqrt(rounds)),
+  );
   const isMissed = hasGoal && high >= goalPercent;
   const miss = low < goalPercent ? 'UNDECIDED, take more rounds' : 'MISSED';
   const verdict = hasGoal ? `  goal ${goalPercent} %: ${isMissed ? miss : 'met'}` : '';
@@ -133,12 +141,18 @@ async function microsPerCall(level: number): Promise<number> {
   }
   const counted = (): number =>
     hosts.reduce((sum, { meters }) => sum + meters.writes.count + meters.reads.count, 0);
-  const before = counted();
+  const [before, timedBefore] = [counted(), timedCount()];
   const micros = await cpuMicros(() =>
     level === Level.allTraced ? trace.getTracer('bench').startActiveSpan('load', load) : load(),
   );
   assert((counted() === before) === probes.isOff, 'the switch of the probes works');
-  return micros / inFlight;
+  const share = level >= Level.sdkMetrics ? (timedCount() - timedBefore) * recordMicros : 0;
+  return (micros + share) / inFlight;
+}
+
+function timedCount(): number {
+  const histograms = hosts.flatMap(({ meters }) => Object.values(meters.durations));
+  return histograms.reduce((sum, { count }) => sum + count, 0);
 }
 
 /** One batch: so short that most have no garbage collection. The median leaves the others out. */

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { context, metrics, SpanStatusCode, trace } from '@opentelemetry/api';
+import { context, createNoopMeter, metrics, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import {
   AggregationTemporality,
@@ -17,9 +17,10 @@ import {
   TracerProvider,
 } from '@opentelemetry/sdk-trace';
 import { must } from '../../src/base/assert.ts';
+import { heldDurationsMax } from '../../src/node/telemetry/instruments.ts';
 import { rootSpansPerSecondMax } from '../../src/node/telemetry/write-spans.ts';
 import { ledCluster } from '../support/ledger-cluster.ts';
-import { electionMs, text } from '../support/node-cluster.ts';
+import { electionMs, testSettings, text } from '../support/node-cluster.ts';
 import { PulledMetrics } from '../support/pulled-metrics.ts';
 
 const data = text('x');
@@ -180,6 +181,18 @@ test('a provider that is registered late gets the same metrics as `metrics()`', 
       points[0]?.buckets?.map(({ bound }) => bound),
     );
   }
+});
+
+test('durations are recorded without a collection when many are held, and at the close', async (t) => {
+  const meter = createNoopMeter();
+  const { mock } = t.mock.method(meter.createHistogram('all are the same'), 'record');
+  metrics.setGlobalMeterProvider({ getMeter: () => meter });
+  t.after(() => metrics.disable());
+  await using cluster = await ledCluster({}, { nodes: 1 });
+  await cluster.run(heldDurationsMax * testSettings.tickMs);
+  assert.equal(mock.callCount(), heldDurationsMax);
+  await cluster.close('a');
+  assert.ok(mock.callCount() > heldDurationsMax);
 });
 
 test('a finding that has ended falls to 0, and a closed node is no longer observed', async (t) => {

@@ -1,5 +1,5 @@
 // The table of metrics as instruments of OpenTelemetry. Counters and gauges are observed when the SDK collects. The API has no
-// observable histogram, so durations are recorded one by one.
+// observable histogram, so durations are held until then and recorded in one loop, which is cheaper than one by one.
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { Host } from '../host.ts';
@@ -7,6 +7,8 @@ import type { MetricPoint } from './api.ts';
 import { bucketBoundsSeconds, metricsOf } from './collecting.ts';
 import type { DurationName, Instruments } from './state.ts';
 import { metricTable } from './table.ts';
+
+export const heldDurationsMax = 256;
 
 export function openInstruments(host: Host, meter: Meter): Instruments {
   const histograms = new Map<DurationName, Histogram>();
@@ -20,12 +22,26 @@ export function openInstruments(host: Host, meter: Meter): Instruments {
       observables.set(name, meter.createObservableCounter(name, { unit, description }));
     else observables.set(name, meter.createObservableGauge(name, { unit, description }));
   }
-  const observe = observerOf(host, observables);
-  meter.addBatchObservableCallback(observe, [...observables.values()]);
   const attributes = { 'node.id': host.settings.nodeId };
+  const held: { readonly name: DurationName; readonly durationMs: number }[] = [];
+  const flush = (): void => {
+    for (const { name, durationMs } of held.splice(0))
+      histograms.get(name)?.record(durationMs / 1_000, attributes);
+  };
+  const observe = observerOf(host, observables);
+  const collect = (result: BatchObservableResult): void => {
+    flush();
+    observe(result);
+  };
+  meter.addBatchObservableCallback(collect, [...observables.values()]);
   return {
-    record: (name, durationMs) => histograms.get(name)?.record(durationMs / 1_000, attributes),
-    close: () => meter.removeBatchObservableCallback(observe, [...observables.values()]),
+    record(name, durationMs) {
+      if (held.push({ name, durationMs }) >= heldDurationsMax) flush();
+    },
+    close() {
+      flush();
+      meter.removeBatchObservableCallback(collect, [...observables.values()]);
+    },
   };
 }
 
