@@ -92,6 +92,6 @@ async function loadFiles(): Promise<ReadonlyMap<string, string>> {
 function withFlatImports(code: string): string {
   return code.replaceAll(
     /\} ?from ?["'](?:[\w.-]+\/)*([\w-]+)(?:\.[jt]s)?["']/g,
-    "} from './$1.js'",
+    '} from "./$1.js"',
   );
 }
