@@ -52,7 +52,7 @@ export interface Explanation {
   readonly nodeId: NodeId;
   /** The nodes whose reports were used. */
   readonly reportedBy: readonly NodeId[];
-  /** Root causes first, then their consequences, then what does no harm yet. */
+  /** Outages, delays, then precautions. Causes come before their consequences. */
   readonly findings: readonly Finding[];
   /** How many partitions are known to have a leader. Present if a running node was asked about all. */
   readonly leaders?: { readonly knownCount: number; readonly partitionCount: number };

@@ -2,7 +2,7 @@
 
 /** In the order in which findings are listed. */
 export const findingCauses = [
-  // Root causes.
+  // Causes of outages, then their consequences.
   'node-failed',
   'directory-emptied',
   'directory-refused',
@@ -13,23 +13,23 @@ export const findingCauses = [
   'node-down',
   'connection-dropped',
   'node-unreachable',
-  'link-cut',
   'disk-full',
-  'disk-slow',
-  'event-loop-blocked',
-  'clock-off',
   'replica-stopped',
-  'apply-slow',
-  // Their consequences.
   'node-starting',
   'cluster-forming',
   'quorum-lost',
   'quorum-unreachable',
+  // Causes of delays, then their consequences.
+  'link-cut',
+  'disk-slow',
+  'event-loop-blocked',
+  'apply-slow',
   'no-leader',
   'writes-waiting',
   'range-change-stuck',
   'replica-lagging',
-  // What does no harm yet.
+  // What stops no write yet.
+  'clock-off',
   'disk-nearly-full',
   'certificate-expiring',
   'log-long',

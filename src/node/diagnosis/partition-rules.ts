@@ -142,7 +142,7 @@ function blocksQuorum(replica: ReplicaReport, missing: readonly NodeId[]): boole
 const quorumLost = {
   cause: 'quorum-lost',
   severity: 'critical',
-  summary: 'too few voters are left to elect a leader in',
+  summary: 'the quorum is lost: nothing can be written in',
   nextStep:
     'Bring the missing voters back with their data directories; then nothing is lost. Only if their data is gone for good: `kommander recover plan`.',
 } as const;
