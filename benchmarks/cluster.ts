@@ -3,11 +3,13 @@
 //
 //   npm run bench -- cluster [--json] [--seconds 4] [--wal rocksdb|segment|sqlite|memory] [--cases PART] [--in-flight 1,64,512,4096]
 //     [--partitions 1,16] [--bytes 16,1024] [--leaders spread|one] [--forward] [--read] [--repeat 1] [--profile DIR]
+//     [--compare COMMIT|PACKAGE.tgz]
 //
 // `--forward` has followers make the writes, `--read` measures linearizable reads on leaders and on followers. With
 // several partitions the nodes lead in turn, or one leads all (`--leaders`). `--cases` takes those whose name contains
 // PART (`write/16B/leader/1p/64`). `--profile` writes V8 profiles and prints where the time goes. CPU and syncs are sums
-// over the three processes; p50 and p99 are those of the calls.
+// over the three processes; p50 and p99 are those of the calls. `--compare` runs another release in alternating rounds,
+// six by default.
 //
 // Floors for 16 B on one partition (2 cores, all three nodes on them; fdatasync 0.3 ms): 500 commits/s with 1 in
 // flight, 10,000 with 64, 40,000 with 512, 100,000 with 4,096; syncs per entry fall as more are in flight.
@@ -21,6 +23,7 @@ import { readdirSync } from 'node:fs';
 import { availableParallelism, cpus, loadavg } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { choiceOf } from './support/arguments.ts';
 import {
   type Case,
   type CaseResult,
@@ -28,7 +31,10 @@ import {
   type Measuring,
   measureCase,
 } from './support/cluster-case.ts';
+import { compiledEntry } from './support/cluster-processes.ts';
+import { type Comparison, compareRounds, othersCoresMax } from './support/comparison.ts';
 import { summarizeProfile } from './support/cpu-profile.ts';
+import { entryOfRelease } from './support/other-release.ts';
 import { withStoreRoot } from './support/store-root.ts';
 
 const { values } = parseArgs({
@@ -43,7 +49,8 @@ const { values } = parseArgs({
     bytes: { type: 'string', default: '16,1024' },
     forward: { type: 'boolean', default: false },
     read: { type: 'boolean', default: false },
-    repeat: { type: 'string', default: '1' },
+    repeat: { type: 'string' },
+    compare: { type: 'string' },
     profile: { type: 'string' },
   },
 });
@@ -52,28 +59,40 @@ const { values } = parseArgs({
 const disturbedMax = 3;
 const warmUpMs = 1_000;
 const seconds = numberOf('seconds', { min: 0.1, max: 3_600 });
+values.repeat ??= values.compare ? '6' : '1';
 const repeat = numberOf('repeat', { min: 1, max: 1_000 });
-const wal = oneOf('wal', ['rocksdb', 'segment', 'sqlite', 'memory']);
-const leaders = oneOf('leaders', ['spread', 'one']);
+const wal = choiceOf('wal', values.wal, ['rocksdb', 'segment', 'sqlite', 'memory']);
+const leaders = choiceOf('leaders', values.leaders, ['spread', 'one']);
 
 async function main(): Promise<void> {
   const cases = wantedCases();
   if (cases.length === 0) throw new Error(`no case has "${values.cases}" in its name`);
   const loadBefore = loadavg()[0];
   const results: CaseResult[] = [];
+  const comparisons: Record<string, Comparison> = {};
   if (!values.json) console.log(headLine());
   await withStoreRoot('cluster', async (root) => {
-    for (const each of cases) {
+    const { compare } = values;
+    const ourEntry = compare && compiledEntry(join(root, 'ours'));
+    const otherEntry = compare && entryOfRelease(compare, join(root, 'other'));
+    const measure = async (each: Case, isOurs: boolean): Promise<CaseResult> => {
       const result = await undisturbed(each, {
         wal,
         placement: leaders,
         directory: join(root, 'case'),
+        entry: isOurs ? ourEntry : otherEntry,
         warmUpMs,
         measureMs: seconds * 1_000,
-        profileDirectory: values.profile,
+        profileDirectory: isOurs ? values.profile : undefined,
       });
-      results.push(result);
-      if (!values.json) console.log(tableLine(result));
+      if (isOurs) results.push(result);
+      if (!values.json)
+        console.log(tableLine(isOurs ? result : { ...result, name: `  ${compare}` }));
+      return result;
+    };
+    for (const each of cases) {
+      if (compare) comparisons[caseName(each)] = await alternate((isOurs) => measure(each, isOurs));
+      else for (let round = 0; round < repeat; round++) await measure(each, true);
     }
   });
   const rawSyncs = results.map(({ rawSyncMs }) => rawSyncMs).sort((a, b) => a - b);
@@ -87,13 +106,33 @@ async function main(): Promise<void> {
   };
   if (values.json) {
     const cases = results.map(withNamedRate);
-    console.log(JSON.stringify({ benchmark: 'cluster', machine, wal, leaders, seconds, cases }));
+    console.log(
+      JSON.stringify({ benchmark: 'cluster', machine, wal, leaders, seconds, cases, comparisons }),
+    );
     return;
   }
   console.log(
     `${machine.cores} cores, Node ${machine.node}, median append and fdatasync ${rawSyncP50Ms} ms`,
   );
   if (values.profile !== undefined) printProfiles(values.profile);
+}
+
+/** Each release goes first in every other pair, so that a drift of the machine favours neither. */
+async function alternate(measure: (isOurs: boolean) => Promise<CaseResult>): Promise<Comparison> {
+  const pairs: [CaseResult, CaseResult][] = [];
+  for (let round = 0; round < repeat; round++) {
+    const isOursFirst = round % 2 === 0;
+    const [first, second] = [await measure(isOursFirst), await measure(!isOursFirst)];
+    pairs.push(isOursFirst ? [first, second] : [second, first]);
+  }
+  const comparison = compareRounds(pairs);
+  const { median, lowest, highest, verdict } = comparison;
+  const spread = `${lowest.toFixed(2)} to ${highest.toFixed(2)}`;
+  if (!values.json)
+    console.log(
+      `${median.toFixed(2)} times the rate of ${values.compare} (${spread}): ${verdict}\n`,
+    );
+  return comparison;
 }
 
 function wantedCases(): readonly Case[] {
@@ -115,8 +154,7 @@ function wantedCases(): readonly Case[] {
     const caller = values.forward ? 'follower' : 'leader';
     for (const bytes of lists.bytes) add({ operation: 'write', caller, bytes });
   }
-  const wanted = cases.filter((each) => caseName(each).includes(values.cases));
-  return wanted.flatMap((each) => new Array<Case>(repeat).fill(each));
+  return cases.filter((each) => caseName(each).includes(values.cases));
 }
 
 /** Measurements during a change of leadership do not count. */
@@ -150,6 +188,8 @@ const columns: readonly (readonly [
   ['per second', 11, ({ perSecond }) => perSecond.toLocaleString('en')],
   ['p50 ms', 8, ({ p50Ms }) => String(p50Ms)],
   ['p99 ms', 8, ({ p99Ms }) => String(p99Ms)],
+  ['p99.9 ms', 10, ({ p999Ms }) => String(p999Ms)],
+  ['CPU s by node', 17, ({ cpuSeconds }) => cpuSeconds.map((each) => each.toFixed(1)).join(' ')],
   ['CPU µs/entry', 13, ({ cpuMicrosPerEntry }) => String(cpuMicrosPerEntry)],
   ['syncs/s', 8, ({ syncsPerSecond }) => String(syncsPerSecond)],
   ['syncs/entry', 12, ({ syncsPerEntry }) => String(syncsPerEntry)],
@@ -169,11 +209,11 @@ function cell(text: string, width: number, at: number): string {
   return at === 0 ? text.padEnd(width) : text.padStart(width);
 }
 
-function disturbance({ leaderChanges, failures }: CaseResult): string {
+function disturbance({ leaderChanges, failures, othersCores }: CaseResult): string {
   const failed = Object.entries(failures).map(([code, count]) => `${count} ${code}`);
-  return leaderChanges === 0 && failed.length === 0
-    ? ''
-    : [`${leaderChanges} leader changes`, ...failed].join(', ');
+  if (leaderChanges > 0) failed.push(`${leaderChanges} leader changes`);
+  if (othersCores > othersCoresMax) failed.push(`others used ${othersCores} cores`);
+  return ` ${failed.join(', ')}`;
 }
 
 const functionsShown = 25;
@@ -199,12 +239,6 @@ function numberOf(name: 'seconds' | 'repeat', { min, max }: Bounds): number {
   const value = Number(values[name]);
   if (value >= min && value <= max) return value;
   throw new Error(`--${name} is ${values[name]}; it is a number from ${min} to ${max}`);
-}
-
-function oneOf<Choice extends string>(name: 'wal' | 'leaders', choices: readonly Choice[]): Choice {
-  const chosen = choices.find((choice) => choice === values[name]);
-  if (chosen !== undefined) return chosen;
-  throw new Error(`--${name} is ${values[name]}; it is one of ${choices.join(', ')}`);
 }
 
 function numbersOf(

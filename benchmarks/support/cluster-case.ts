@@ -12,6 +12,7 @@ import {
   type NodeProcess,
   startCluster,
 } from './cluster-processes.ts';
+import { markMachine, othersCores } from './machine-load.ts';
 import type { Applied, Latencies, LoadRequest, Mark, WalEngine } from './node-requests.ts';
 import { measureRawSync } from './raw-sync.ts';
 
@@ -35,6 +36,8 @@ export interface Measuring {
   readonly placement: LeaderPlacement;
   /** Directory of the stores. */
   readonly directory: string;
+  /** The program of the nodes; by default they run from the sources. */
+  readonly entry?: string | undefined;
   readonly warmUpMs: number;
   readonly measureMs: number;
   /** Directory for `.cpuprofile` files, one per node. */
@@ -47,6 +50,11 @@ export interface CaseResult extends Case {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
+  readonly p999Ms: number;
+  /** Of each node, while it was measured. */
+  readonly cpuSeconds: readonly number[];
+  /** Cores that other processes used meanwhile. */
+  readonly othersCores: number;
   /** Of all three processes together. */
   readonly cpuMicrosPerEntry: number;
   /** The part of the processes that make the calls. */
@@ -89,6 +97,7 @@ export async function measureCase(asked: Case, measuring: Measuring): Promise<Ca
       placement,
       wal,
       directory,
+      entry: measuring.entry,
     });
     const drivers = driversOf(cluster, asked);
     const warm = { ...asked, inFlight: Math.max(asked.inFlight, warmInFlightMin) };
@@ -98,9 +107,17 @@ export async function measureCase(asked: Case, measuring: Measuring): Promise<Ca
     const loaded = await startLoads(drivers, asked);
     await profileAll(cluster, measuring, (node) => node.ask('startProfile'));
     const before = await marks(cluster.nodes);
+    const machine = markMachine();
     await Promise.all(cluster.nodes.map((node) => node.ask('latencies')));
     await pause(measuring.measureMs);
     const after = await marks(cluster.nodes);
+    const cpuMicros = [...after].map(
+      ([node, mark]) => mark.cpuMicros - (before.get(node)?.cpuMicros ?? 0),
+    );
+    const others = othersCores(
+      machine,
+      cpuMicros.reduce((sum, each) => sum + each),
+    );
     const latencies = await Promise.all(cluster.nodes.map((node) => node.ask('latencies')));
     await profileAll(cluster, measuring, (node, profileDirectory) => {
       const role = loaded.includes(node) ? 'caller' : 'other';
@@ -118,6 +135,8 @@ export async function measureCase(asked: Case, measuring: Measuring): Promise<Ca
       ...asked,
       ...rates({ before, after, callers: loaded }),
       ...percentiles(latencies),
+      cpuSeconds: cpuMicros.map((micros) => rounded(micros / 1e6)),
+      othersCores: others,
       rawSyncMs: rounded(rawSyncMs),
       failures,
       warnings: summed([...after.values()].map((mark) => mark.warnings)),
@@ -221,7 +240,9 @@ function rates(taken: {
 }
 
 /** Of all callers: each one's thousandths stand for a thousandth of its calls. */
-function percentiles(latencies: readonly Latencies[]): Pick<CaseResult, 'p50Ms' | 'p99Ms'> {
+function percentiles(
+  latencies: readonly Latencies[],
+): Pick<CaseResult, 'p50Ms' | 'p99Ms' | 'p999Ms'> {
   const points = latencies
     .flatMap(({ count, perMilleNanos }) =>
       perMilleNanos.map((nanos) => ({ nanos, weight: count / perMilleNanos.length })),
@@ -236,7 +257,7 @@ function percentiles(latencies: readonly Latencies[]): Pick<CaseResult, 'p50Ms' 
     }
     return Number.NaN;
   };
-  return { p50Ms: at(0.5), p99Ms: at(0.99) };
+  return { p50Ms: at(0.5), p99Ms: at(0.99), p999Ms: at(0.999) };
 }
 
 /** Every acknowledged write is applied on every node, and nothing else when no call failed. */

@@ -15,17 +15,23 @@ const nodeIds: readonly NodeId[] = ['a', 'b', 'c'];
 const answerMsMax = 60_000;
 const startAttemptsMax = 3;
 
+const root = join(import.meta.dirname, '../..');
 const sourceEntry = fileURLToPath(new URL('./cluster-node.ts', import.meta.url));
 
 /** Compiles the program of the nodes. Run as TypeScript, it takes time and memory that users do not pay. */
 export function compiledEntry(directory: string): string {
-  const root = join(import.meta.dirname, '../..');
+  compile([sourceEntry, join(root, 'src/wal/sqlite-worker.ts')], { from: root, to: directory });
+  return join(directory, 'benchmarks/support/cluster-node.js');
+}
+
+export function compile(
+  files: readonly string[],
+  { from, to }: { readonly from: string; readonly to: string },
+): void {
   const options =
     '--ignoreConfig --noCheck --target es2024 --module nodenext --rewriteRelativeImportExtensions';
-  const files = [sourceEntry, join(root, 'src/wal/sqlite-worker.ts')];
-  const places = ['--rootDir', root, '--outDir', directory];
+  const places = ['--rootDir', from, '--outDir', to];
   execFileSync(join(root, 'node_modules/.bin/tsc'), [...options.split(' '), ...places, ...files]);
-  return join(directory, 'benchmarks/support/cluster-node.js');
 }
 
 export class NodeProcess {
@@ -105,7 +111,7 @@ export interface ClusterOptions {
   /** Only the leaders of so many partitions are placed (default: all). */
   readonly placedCount?: number;
   /** The result of `compiledEntry`; by default the nodes run from the sources. */
-  readonly entry?: string;
+  readonly entry?: string | undefined;
   readonly wal: WalEngine;
   /** Each node has its store in a directory below. */
   readonly directory: string;

@@ -1,0 +1,47 @@
+// Builds another release of the library under this benchmark's own program of the nodes, so that only the library differs.
+
+import { execFileSync } from 'node:child_process';
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { compile, compiledEntry } from './cluster-processes.ts';
+
+const root = join(import.meta.dirname, '../..');
+
+/**
+ * @param release a commit, or a file made by `npm pack`
+ * @returns the program of the nodes
+ */
+export function entryOfRelease(release: string, directory: string): string {
+  const entry = compiledEntry(directory);
+  const [library, unpacked] = [resolve(directory, 'src'), resolve(directory, 'unpacked')];
+  rmSync(library, { recursive: true });
+  mkdirSync(unpacked);
+  if (existsSync(release)) {
+    execFileSync('tar', ['xf', release, '-C', unpacked, '--strip-components=1']);
+    renameSync(join(unpacked, 'dist'), library);
+  } else {
+    const archive = ['archive', '--output', `${unpacked}.tar`, release, 'src', 'package.json'];
+    execFileSync('git', archive, { cwd: root });
+    execFileSync('tar', ['xf', `${unpacked}.tar`, '-C', unpacked]);
+    const from = join(unpacked, 'src');
+    const names = readdirSync(from, { recursive: true, encoding: 'utf8' });
+    const files = names
+      .filter((name) => /(?<!\.test)\.ts$/.test(name))
+      .map((name) => join(from, name));
+    compile(files, { from, to: library });
+  }
+  const installed = dependenciesIn(root);
+  for (const [name, version] of Object.entries(dependenciesIn(unpacked))) {
+    if (installed[name] !== version)
+      console.error(
+        `${release} wants ${name} ${version}, but runs with ${installed[name] ?? 'none'}`,
+      );
+  }
+  return entry;
+}
+
+function dependenciesIn(directory: string): Record<string, string> {
+  const text = readFileSync(join(directory, 'package.json'), 'utf8');
+  const lists = JSON.parse(text) as Record<string, Record<string, string>>;
+  return { ...lists.dependencies, ...lists.optionalDependencies };
+}
