@@ -19,7 +19,7 @@ export async function restoreAll(host: Host): Promise<void> {
   const bases = [...host.partitions.values()].map(
     (each) => [each, each.storage.durableBase] as const,
   );
-  // The split that gives it its base may be applied long before its turn.
+  // The split that gives it its state may be applied long before its turn.
   for (const [each, descriptor] of bases) if (isBorrowed(descriptor)) each.applying.isBusy = true;
   const unbegun = new Map(bases);
   const unended = new Set(unbegun.keys());

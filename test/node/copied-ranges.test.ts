@@ -7,17 +7,17 @@ import { electionMs, type NodeClusterOptions, text } from '../support/node-clust
 
 async function copyingCluster(
   options: NodeClusterOptions = {},
-  onCopy: (nodeId: string) => void = () => {},
+  changesOf: (nodeId: string, partitionId: number) => object = () => ({}),
 ): Promise<CounterCluster> {
   const cluster = await counterCluster(
     { settings: { trailingEntries: 0 }, ...options },
-    (machine, nodeId) => ({
+    (machine, nodeId, id) => ({
       ...machine,
       copyRange(range, source) {
-        onCopy(nodeId);
         for (const [key, count] of (source as Counters).counts)
           if (range.has(key)) machine.counts.set(key, count);
       },
+      ...changesOf(nodeId, id),
     }),
   );
   for (const id of cluster.node('a').partitionIds()) await cluster.makeLeader('a', id);
@@ -36,12 +36,11 @@ async function beginWithoutSnapshots(
   await cluster.until(() => phase() === 'settling', 'the map has the new owner');
 }
 
+/** The nodes start before their disks take snapshots again. */
 async function crashAndCompare(cluster: CounterCluster, nodeIds: readonly string[]): Promise<void> {
   for (const nodeId of nodeIds) await cluster.crash(nodeId);
-  for (const nodeId of nodeIds) {
-    cluster.seat(nodeId).disk.snapshotState = 'good';
-    await cluster.open(nodeId);
-  }
+  for (const nodeId of nodeIds) await cluster.open(nodeId);
+  for (const nodeId of nodeIds) cluster.seat(nodeId).disk.snapshotState = 'good';
   await cluster.run(5 * electionMs);
   await cluster.countAll('a');
   await cluster.check(20 * electionMs);
@@ -106,18 +105,17 @@ const threats: Record<string, (cluster: CounterCluster) => Promise<unknown>> = {
     await cluster.run(electionMs);
     isCut = false;
   },
-  async 'its merge'(cluster) {
-    const node = cluster.node('a');
-    await cluster.drive(node.setMembers({ c: 'none' }, { partitions: [2] }));
-    await cluster.drive(node.mergePartitions(2, 1));
-  },
+  'its merge': (cluster) => cluster.drive(cluster.node('a').mergePartitions(2, 1)),
 };
 
 for (const [name, threaten] of Object.entries(threats)) {
   test(`the source keeps its split through ${name} while the new replica has stored nothing`, async () => {
-    await using cluster = await copyingCluster({}, (nodeId) => assert.notEqual(nodeId, 'c'));
+    let stuck: object = { snapshot: () => new Promise(() => {}) };
+    await using cluster = await copyingCluster({}, (nodeId, id) =>
+      nodeId === 'c' && id === 2 ? stuck : {},
+    );
     await cluster.drive(cluster.node('a').splitPartition(1));
-    assert.match(cluster.node('c').status().partitions[2]?.stopped ?? '', /failed in copyRange/);
+    stuck = {};
     await threaten(cluster);
     await cluster.run(10 * electionMs);
     await crashAndCompare(cluster, ['c']);
@@ -147,10 +145,9 @@ test('sessions follow their keys through a split and a merge in memory', async (
 
 test('while the way back to an earlier release is held, a range moves only once it is stored', async () => {
   for (const kind of ['split', 'merge']) {
-    let copyCount = 0;
     await using cluster = await copyingCluster(
       { partitions: 2, settings: { holdGeneration: 4 } },
-      () => copyCount++,
+      () => ({ copyRange: () => assert.fail() }),
     );
     const node = cluster.node('a');
     for (const { disk } of cluster.seats.values()) disk.snapshotState = 'full';
@@ -158,7 +155,54 @@ test('while the way back to an earlier release is held, a range moves only once 
       kind === 'split' ? node.splitPartition(1) : node.mergePartitions(1, 2),
     ]);
     await cluster.run(5 * electionMs);
-    assert.deepEqual([copyCount, node.partitionMap().changes.length], [0, 1]);
-    await crashAndCompare(cluster, cluster.nodeIds);
+    assert.equal(node.partitionMap().changes.length, 1);
+    assert.deepEqual(
+      node.status().partitions.flatMap(({ stopped }) => stopped ?? []),
+      [],
+    );
   }
+});
+
+test('a borrowed base opens without copyRange; a full disk then fails the start instead of blocking it', async () => {
+  let changes = {};
+  await using cluster = await copyingCluster({}, () => changes);
+  const { disk } = cluster.seat('c');
+  disk.snapshotState = 'full';
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  await cluster.countAll('c');
+  await cluster.crash('c');
+  changes = { copyRange: undefined };
+  disk.snapshotState = 'good';
+  disk.beforeDurable = () => disk.fill();
+  await assert.rejects(cluster.open('c'), { code: 'DISK_FULL', message: /must store a split/ });
+  disk.beforeDurable = undefined;
+  disk.makeRoom();
+  await cluster.open('c');
+  await cluster.check();
+});
+
+test('when a replica stops before it has stored its range, its source stops too', async () => {
+  const failing = { copyRange: () => assert.fail() };
+  await using cluster = await copyingCluster({}, (nodeId) => (nodeId === 'c' ? failing : {}));
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  await cluster.run(2 * electionMs);
+  for (const id of [1, 2])
+    assert.match(cluster.node('c').status().partitions[id]?.stopped ?? '', /failed in copyRange/);
+});
+
+test('a hold keeps the log of a merged source whose snapshot was refused at first', async () => {
+  await using cluster = await copyingCluster({ partitions: 2 });
+  const [node, { disk }] = [cluster.node('c'), cluster.seat('c')];
+  const released: number[] = [];
+  node.on('replicaReleased', ({ partitionId }) => released.push(partitionId));
+  const hold = node.retain(2, 1, 'export');
+  disk.snapshotState = 'full';
+  await cluster.drive(cluster.node('a').mergePartitions(1, 2));
+  await cluster.run(2 * electionMs);
+  disk.snapshotState = 'good';
+  await cluster.run(20 * electionMs);
+  assert.equal(released.length, 0);
+  hold.release();
+  await cluster.run(electionMs);
+  assert.deepEqual(released, [2]);
 });

@@ -472,9 +472,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'A restart does not give a borrowed base its state.',
     profile: 'ranges',
     seed: 1,
-    places: [
-      { function: 'replaceBorrowed', beside: 'seedTarget', change: { returns: 'undefined' } },
-    ],
+    places: [{ function: 'seedAgain', beside: 'seedTarget', change: { returns: 'undefined' } }],
   },
   {
     id: 'source-keeps-range',

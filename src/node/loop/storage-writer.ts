@@ -83,6 +83,7 @@ function promiseOf(
 /** Starts the next write if the disk is idle and something must become durable. */
 export function startWrite(host: Host): void {
   const { writer } = host;
+  if (isDiskFull(host) && host.mapWork.restoreNow !== undefined) failReplay(host);
   if (isWriterBusy(host) || isDiskFull(host) || host.state === 'failed') return;
   if (writer.queue.length === 0 && writer.meta.size === 0) return;
   const requests = takeRequests(writer);
@@ -93,6 +94,15 @@ export function startWrite(host: Host): void {
     return;
   }
   store(host, requests);
+}
+
+/** No timer retries a write while the node starts, so a step that waits for one would never end. */
+function failReplay(host: Host): void {
+  for (const { partition, onDurable } of host.writer.queue) {
+    if (onDurable === undefined || partition.applying.isRestored) continue;
+    const message = `the disk is full, and partition ${partition.id} must store a split or merge; make room, then start the node again`;
+    host.loop.stopPartition(partition, new KommanderError(message, { code: 'DISK_FULL' }));
+  }
 }
 
 /**

@@ -4,6 +4,7 @@
 import { sendGenesis } from '../formation/genesis-message.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { repeatCampaigns } from '../ranges/first-leader.ts';
+import { stopStrandedLenders } from '../ranges/loans.ts';
 import { repeatRangeSnapshots } from '../ranges/merging.ts';
 import { dropRetired, isLed, releaseStrays } from '../ranges/releasing.ts';
 import { fetchMap } from './committing.ts';
@@ -21,6 +22,7 @@ export function tickMap(host: Host): void {
   if (!isRound) return;
   repeatVersion(host);
   repeatRangeSnapshots(host);
+  stopStrandedLenders(host);
   // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
   if (host.map.version > 0 || host.map.policy.isBalancing === true) releaseStrays(host);
 }

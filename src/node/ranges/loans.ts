@@ -18,6 +18,14 @@ export function isLending({ mapWork: { loans } }: Host, partition: Partition): b
   return loans.size > 0 && [...loans.values()].includes(partition);
 }
 
+/** A loan to a stopped replica never ends, so its source could neither compact its log nor catch up by a snapshot. */
+export function stopStrandedLenders(host: Host): void {
+  for (const [{ id, stopped }, source] of host.mapWork.loans) {
+    if (stopped !== undefined && source.stopped === undefined && host.partitions.has(id))
+      host.loop.stopPartition(source, stopped);
+  }
+}
+
 /** The final state of a merge's source, if a restart would find it: as a snapshot, or by applying the log up to the seal. */
 export function durableSeal(host: Host, source: Partition): RangeState | undefined {
   const { durableBase } = source.storage;

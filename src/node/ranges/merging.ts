@@ -84,7 +84,7 @@ async function readSource(
 
 /** The target on this node that may still read this source's state, now or after a restart. */
 export function dependentTarget(host: Host, source: Partition): Partition | undefined {
-  const { sealedFor, version = 0 } = durableSeal(host, source) ?? {};
+  const { sealedFor, version = 0 } = durableSeal(host, source) ?? source.ranging.applied;
   const target = sealedFor === undefined ? undefined : host.partitions.get(sealedFor);
   if (target === undefined || target.raft.log.lastIndex === 0) return undefined;
   if (target.storage.durableBase?.range?.isReleased === true) return undefined;
@@ -99,7 +99,10 @@ export function repeatRangeSnapshots(host: Host): void {
     ...merges
       .flatMap(({ sourceId, targetId }) => [sourceId, targetId])
       .map((id) => host.partitions.get(id)),
-    ...[...host.mapWork.retired].map((source) => dependentTarget(host, source)),
+    ...[...host.mapWork.retired].flatMap((source) => [
+      host.partitions.get(source.id),
+      dependentTarget(host, source),
+    ]),
     ...host.mapWork.loans.keys(),
   ];
   for (const partition of partitions) {

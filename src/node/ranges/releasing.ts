@@ -145,11 +145,11 @@ export function dropRetired(host: Host): void {
       // The source of a merge that is just storing its final state spares its target a transfer.
       if (isBusy && host.map.mergedIds.includes(partition.id)) continue;
       if (dependentTarget(host, partition) !== undefined) continue;
-      if (isLending(host, partition)) continue;
+      if (isLending(host, partition) || isSealAwaited(host, partition)) continue;
       stopRetired(host, partition);
     }
     if (!isLogDropped(partition)) {
-      if (!isLogRead(host, partition)) dropLog(host, partition);
+      if (!hasSealedBase(partition) || !isLogRead(host, partition)) dropLog(host, partition);
     } else if (!isBusy) {
       host.mapWork.retired.delete(partition);
       void dropState(host, partition);
@@ -172,9 +172,19 @@ function stopRetired(host: Host, partition: Partition): void {
   partition.snapshots.latest = undefined;
 }
 
-/** Whether feeds may still want the end of a merged partition. Only a sealed base needs no other partition at a restart. */
-function isLogRead(host: Host, { storage, retention, feeding }: Partition): boolean {
-  if (storage.durableBase?.range?.sealedFor === undefined) return false;
+/** Only such a log can be kept for feeds: it needs no other partition at a restart. */
+function hasSealedBase({ storage }: Partition): boolean {
+  return storage.durableBase?.range?.sealedFor !== undefined;
+}
+
+function isSealAwaited(host: Host, partition: Partition): boolean {
+  if (partition.ranging.applied.sealedFor === undefined || partition.stopped !== undefined)
+    return false;
+  return !hasSealedBase(partition) && isLogRead(host, partition);
+}
+
+/** Whether feeds may still want the end of a merged partition. */
+function isLogRead(host: Host, { retention, feeding }: Partition): boolean {
   return retention.holds.size > 0 || (feeding !== undefined && nowMs(host) < feeding.keptUntilMs);
 }
 

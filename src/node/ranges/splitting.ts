@@ -46,7 +46,7 @@ export async function seedTarget(host: Host, source: Partition, split: Split): P
   if (isHostStopped(host)) return;
   const known = host.partitions.get(targetId);
   if (known !== undefined && isBorrowed(known.storage.durableBase))
-    return replaceBorrowed(host, { source, target: known }, split);
+    return seedAgain(host, { source, target: known }, split);
   // A replica that was added later passes the splits of the past.
   if (!isMember(membersOf(split), source.raft.id) || isRetired(host.map, targetId)) return;
   const target = known ?? addPartition(host, targetId);
@@ -65,7 +65,6 @@ function canLend(host: Host, { source, target }: Sides, { entry }: Split): boole
 
 /** The target begins with a borrowed base, and stores its state while it serves. */
 async function seedInMemory(host: Host, { source, target }: Sides, split: Split): Promise<void> {
-  host.mapWork.loans.set(target, source);
   target.applying.isBusy = true;
   // In one batch with the target's base: a restart that finds this base must apply the split again.
   void enqueueCommit(host, source).then(() => {
@@ -77,12 +76,18 @@ async function seedInMemory(host: Host, { source, target }: Sides, split: Split)
   );
   markDirty(host, target);
   host.loop.runTurn();
-  target.ledger = ledgerAfterSplit(source, 'target', split);
-  if (target.ledger !== undefined) host.ledgerWork.expiring.add(target.id);
-  await copyRange(host, { source, target }, split.step).catch((error: unknown) =>
+  await lend(host, { source, target }, split).catch((error: unknown) =>
     host.loop.stopPartition(target, error),
   );
   resumeApplying(host, target);
+}
+
+/** @throws APPLY_FAILED */
+function lend(host: Host, { source, target }: Sides, split: Split): Promise<void> {
+  host.mapWork.loans.set(target, source);
+  target.ledger = ledgerAfterSplit(source, 'target', split);
+  if (target.ledger !== undefined) host.ledgerWork.expiring.add(target.id);
+  return copyRange(host, { source, target }, split.step);
 }
 
 async function seedFromDisk(host: Host, { source, target }: Sides, split: Split): Promise<void> {
@@ -104,7 +109,9 @@ async function seedFromDisk(host: Host, { source, target }: Sides, split: Split)
 }
 
 /** At a start: the target had not stored its state yet. It keeps its log. */
-async function replaceBorrowed(host: Host, { source, target }: Sides, split: Split): Promise<void> {
+async function seedAgain(host: Host, { source, target }: Sides, split: Split): Promise<void> {
+  // This needs no room on the disk.
+  if (canCopy(source, target)) return lend(host, { source, target }, split);
   const written = await storeRange(host, { source, target }, split);
   if (target.stopped !== undefined) throw target.stopped;
   if (written === undefined) return;

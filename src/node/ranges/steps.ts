@@ -51,7 +51,7 @@ export async function tryApplyStep(
   } else if (step.kind === 'merge') {
     // The ledger is not in that store.
     await takeSource(host, partition, { step, index: entry.index });
-  } else if (step.kind === 'seal' && canCopy(partition)) {
+  } else if (step.kind === 'seal' && canCopy(partition) && applying.isRestored) {
     // From then on, the log stands in for a snapshot of the final state.
     await enqueueCommit(host, partition);
   }

@@ -119,6 +119,7 @@ export async function restoreBase(
     if (machine?.appliedIndex !== undefined) await emptyMachine(host, partition);
     return;
   }
+  if (host.mapWork.loans.has(partition)) return noteRestored(host, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
   if (descriptor !== undefined) await restoreLedger(host, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;

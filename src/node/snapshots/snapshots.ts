@@ -107,7 +107,9 @@ export function takePostponedSnapshot(host: Host, partition: Partition): void {
  */
 function noteNotStored(host: Host, partition: Partition, failure: KommanderError): void {
   partition.snapshots.forPeerNotBeforeMs = retryAtMs(host);
-  partition.snapshots.wait?.wait.fail(withoutEffect(failure));
+  // Those that it borrows from cannot take a snapshot before it has.
+  for (let each: Partition | undefined = partition; each; each = host.mapWork.loans.get(each))
+    each.snapshots.wait?.wait.fail(withoutEffect(failure));
 }
 
 /**

@@ -158,6 +158,7 @@ export function invitation(url: string, otherUrl: string): string {
     `  curl -X PUT ${url}/v1/kv/greeting -d hello`,
     `  curl ${otherUrl}/v1/kv/greeting`,
     `  curl ${url}/v1/status`,
+    `The dashboard is at ${url}/`,
     'Ctrl-C ends it.',
   ].join('\n');
 }
