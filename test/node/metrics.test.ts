@@ -30,7 +30,7 @@ test('a write is counted once, on the node that was called, whichever way it tak
   await using cluster = await ledCluster();
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
   await cluster.run(electionMs);
-  const nodes = cluster.nodeIds.map(cluster.node);
+  const nodes = cluster.nodeIds.map((nodeId) => cluster.node(nodeId));
   const entry = { type: 'note', data };
   for (const node of nodes) {
     for (const options of [{}, { retry: true }, { idempotencyKey: node.nodeId }])

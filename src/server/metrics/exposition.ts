@@ -1,5 +1,5 @@
-// Metrics in the text format of Prometheus, with the usual ones of a Node.js process. This file is loaded by the first scrape,
-// and only from then on is the process observed.
+// Metrics in the text format of Prometheus, with the usual ones of a Node.js process. The client is loaded with the server:
+// at the first scrape it would block a running node.
 
 import { collectDefaultMetrics, Registry } from '@prometheus-io/client';
 import { utf8Bytes } from '../../base/bytes.ts';
