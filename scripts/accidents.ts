@@ -23,6 +23,8 @@ const namespaceVariable = 'ACCIDENTS_NAMESPACE';
 
 const { only = Object.keys(accidents), pictures } = readArguments();
 enterNamespaces();
+// All nodes load the same sources, as in `npm test`.
+process.env.NODE_COMPILE_CACHE ??= resolve(import.meta.dirname, '../.kommander/compile-cache');
 if (pictures !== undefined) mkdirSync(pictures, { recursive: true });
 const browser = await openBrowser();
 after(() => browser.close());

@@ -118,7 +118,13 @@ test('a running node is asked with its own token, and a wrong secret fails witho
     /ok peers b answers/,
   );
   await expect({ ...a, http: b.http }, /FAILED node node b runs at/);
-  const [free] = await pair(t);
+  const [free, odd] = await pair(t);
+  await using _odd = await start(odd);
+  const joining = { ...a, ...free, nodeId: 'c', members: undefined };
+  await expect(
+    { ...joining, join: `${a.listen},${odd.listen}` },
+    /WARNING peers .*secret.*\n.*Others accept/,
+  );
   await expect({ ...a, listen: free.listen, http: free.http }, /FAILED node .*log store open/);
 });
 

@@ -111,7 +111,7 @@ const expiredCertificate: Accident = {
         await certify(files, 'c', endMs);
         await until(() => Date.now() > endMs, 100);
         // Open connections outlive a certificate.
-        for (const peer of [a, b]) await restartInOrder(peer);
+        await Promise.all([a, b].map((peer) => restartInOrder(peer)));
       },
       repair: () => certify(files, 'c', Date.now() + 90 * 86_400_000),
     };

@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../support/until.ts';
 
 const pauseMs = 150;
+const keysAtOnce = 16;
 const requestMsMax = 3_000;
 
 export class Load {
@@ -36,11 +37,9 @@ export class Load {
   /** Reads the writes that are acknowledged by now through each of these nodes. @returns their number */
   async verify(urls: readonly string[] = this.#urls): Promise<number> {
     const writes = [...this.#acknowledged];
-    for (const url of urls) {
-      for (const { key } of writes) {
-        const response = await fetch(`${url}/v1/kv/${key}`);
-        assert.equal(await response.text(), key, `${key} was acknowledged, and ${url} lacks it`);
-      }
+    for (let at = 0; at < writes.length; at += keysAtOnce) {
+      const some = writes.slice(at, at + keysAtOnce);
+      await Promise.all(urls.flatMap((url) => some.map(({ key }) => checkKey(url, key))));
     }
     return writes.length;
   }
@@ -58,4 +57,9 @@ export class Load {
       }
     }
   }
+}
+
+async function checkKey(url: string, key: string): Promise<void> {
+  const response = await fetch(`${url}/v1/kv/${key}`);
+  assert.equal(await response.text(), key);
 }

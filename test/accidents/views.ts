@@ -29,6 +29,8 @@ export async function scraped(urls: readonly string[]): Promise<Blame[]> {
 
 /** The node is taken from the headline that a person reads. */
 export async function displayed(page: Page): Promise<Blame[]> {
+  // A page without contact would pass for one without findings.
+  await page.getByText('Live from node').waitFor();
   const blames: Blame[] = [];
   for (const finding of await page.locator('[data-cause]:visible').elementHandles()) {
     const headline = (await (await finding.$('summary b'))?.textContent()) ?? '';

@@ -32,8 +32,7 @@ export interface Check {
 }
 
 export interface Examination {
-  /** Undefined if the node did not tell. */
-  readonly nodeId: string | undefined;
+  readonly nodeId: string;
   readonly isRunning: boolean;
   readonly checks: readonly Check[];
 }
@@ -63,7 +62,7 @@ export function inOrder(checks: readonly Check[]): Check[] {
   return checkNames.flatMap((name) => checks.filter((check) => check.name === name));
 }
 
-export function examinationText({ checks }: Examination): string {
+export function examinationText({ nodeId, isRunning, checks }: Examination): string {
   const rows = checks.flatMap(({ name, verdict, found, nextStep }) => [
     [verdict === 'failed' || verdict === 'warning' ? verdict.toUpperCase() : verdict, name, found],
     ...(nextStep === undefined ? [] : [['', '', `-> ${nextStep}`]]),
@@ -72,5 +71,6 @@ export function examinationText({ checks }: Examination): string {
     const count = checks.filter((check) => check.verdict === verdict).length;
     return `${count} ${verdict}${verdict === 'warning' && count !== 1 ? 's' : ''}`;
   });
-  return harmless(`${alignedLines(rows).join('\n')}\n\n${counts.join(', ')}\n`);
+  const state = `Node ${nodeId} is ${isRunning ? 'running' : 'not running'}`;
+  return harmless(`${alignedLines(rows).join('\n')}\n\n${state}: ${counts.join(', ')}.\n`);
 }

@@ -59,10 +59,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
           'a process with other ports has its log store open',
           'Stop that process, or correct --data.',
         )
-      : ok(
-          'node',
-          `${nodeId} is not running: checked for a start with Node.js ${process.versions.node}`,
-        ),
+      : ok('node', `checked for a start of ${nodeId} with Node.js ${process.versions.node}`),
     unchecked(
       'ports',
       `whether other machines reach ${options.advertise}`,
@@ -154,11 +151,12 @@ function reachable(endpoint: string): string {
 
 /** The node's word counts where it has one, but what would fail its next start stays. */
 function merged(local: readonly Check[], reported: readonly Check[]): Check[] {
-  const told = reported.filter(
-    ({ name, verdict }) => name !== 'certificate' || verdict === 'failed',
+  const isRefused = local.some(({ name, verdict }) => name === 'peers' && verdict === 'failed');
+  const told = reported.filter(({ name, verdict }) =>
+    name === 'peers' ? !isRefused : name !== 'certificate' || verdict === 'failed',
   );
   const names = new Set(told.map(({ name }) => name));
   const isKept = ({ name, verdict }: Check): boolean =>
-    !names.has(name) || (verdict === 'failed' && (name === 'peers' || name === 'cluster'));
+    !names.has(name) || (verdict === 'failed' && name === 'cluster');
   return [...told, ...local.filter(isKept)];
 }

@@ -38,8 +38,9 @@ export function judgeReplies(options: ServeOptions, replies: readonly Reply[]): 
     const errorMs = tookMs / 2;
     if (about) clocks.push({ peer, aheadMs: about.wallMs - askedAtMs - errorMs, errorMs });
   }
+  const hasMajority = 2 * releases.length > replies.length + 1;
   return [
-    ...replies.map((reply) => judgeReply(options, reply)),
+    ...replies.map((reply) => judgeReply(options, reply, hasMajority)),
     judgeClocks(clocks),
     judgeVersions(releases),
   ];
@@ -49,9 +50,14 @@ function releaseText(release: string, generation: number): string {
   return `${release} (generation ${generation})`;
 }
 
-function judgeReply(options: ServeOptions, { nodeId, endpoint, answer, tookMs }: Reply): Check {
+/** @param hasMajority whether this node and those that accept it are most: then a refusal is the fault of the other side */
+function judgeReply(
+  options: ServeOptions,
+  { nodeId, endpoint, answer, tookMs }: Reply,
+  hasMajority: boolean,
+): Check {
   if (isKommanderError(answer)) {
-    const check = judgeError(options, answer);
+    const check = judgeError(options, answer, hasMajority);
     return nodeId === undefined ? check : { ...check, found: `${nodeId}: ${check.found}` };
   }
   if (nodeId === undefined || nodeId === answer.nodeId)
@@ -61,11 +67,21 @@ function judgeReply(options: ServeOptions, { nodeId, endpoint, answer, tookMs }:
 }
 
 /** Silence is only a warning: one node has to start first. */
-function judgeError({ security }: ServeOptions, { code, message }: KommanderError): Check {
+function judgeError(
+  { security }: ServeOptions,
+  { code, message }: KommanderError,
+  hasMajority: boolean,
+): Check {
   if (code === 'PROTOCOL_VERSION') return warning('peers', message);
   if (code === 'NOT_AUTHENTICATED' || code === 'WRONG_CERTIFICATE') {
     const more =
       security === 'shared-secret' ? ' and the secrets (`sha256sum FILE`)' : ' and its files';
+    if (hasMajority)
+      return warning(
+        'peers',
+        message,
+        'Others accept this node: run `kommander doctor` on that one.',
+      );
     return failed('peers', message, `Compare --security${more} on both nodes.`);
   }
   if (message.endsWith(portAdvice))

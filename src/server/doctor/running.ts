@@ -1,12 +1,7 @@
 // Checks a running node by what it reports over its HTTP API. It measures nothing itself, and asks no other node.
 
 import { isKommanderError } from '../../base/errors.ts';
-import type {
-  ClusterOverview,
-  ConnectionReport,
-  Finding,
-  NodeReport,
-} from '../../index.ts';
+import type { ClusterOverview, ConnectionReport, Finding, NodeReport } from '../../index.ts';
 import { durationText } from '../../node/diagnosis/wording.ts';
 import { askedUrl, callRoute, textOf } from '../cli/requests.ts';
 import { type Target, targetAt } from '../cli/target.ts';
@@ -54,6 +49,10 @@ export async function examineRunning(target: Target): Promise<Examination> {
     judgeOthers(findings.filter((each) => each.nodeId !== nodeId && each.severity !== 'info')),
     judgeVersions(releases),
   );
+  if (url.startsWith('https:') && !report.certificate)
+    checks.push(
+      unchecked('certificate', 'that of the HTTP API is valid now; the node does not tell its end'),
+    );
   return { nodeId, isRunning: true, checks };
 }
 
@@ -120,7 +119,9 @@ function judgeRecentSyncs({ syncMs, busyMs }: NodeReport['disk'], electionMs: nu
 function judgeConnection({ peer, endpoint, silentMs, failure }: ConnectionReport): Check {
   const who = `${peer} at ${endpoint ?? 'an unknown address'}`;
   if (silentMs === 0) return ok('peers', `in contact with ${who}`);
-  const found = `no contact with ${who} for ${durationText(silentMs)}${failure ? `: ${failure}` : ''}`;
+  // A refusal quotes the other side's, which says the same again.
+  const [reason] = failure?.split(/: [A-Z_]+: /) ?? [];
+  const found = `no contact with ${who} for ${durationText(silentMs)}${reason ? `: ${reason}` : ''}`;
   return warning('peers', found, 'Run `kommander explain`.');
 }
 
