@@ -14,7 +14,7 @@ export const rootSpansPerSecondMax = 32;
 
 /** Within a trace, a write gets a span if the trace is sampled. */
 export function writeTracer(host: Host, api: typeof Api): Telemetry['traceWrite'] {
-  const { context, trace, TraceFlags } = api;
+  const { context, trace, ROOT_CONTEXT, TraceFlags } = api;
   const tracer = trace.getTracer('kommander', releaseVersion);
   const start = (): WriteTrace | undefined => {
     const attributes = { 'node.id': host.settings.nodeId };
@@ -30,7 +30,8 @@ export function writeTracer(host: Host, api: typeof Api): Telemetry['traceWrite'
     return ++roots.count <= rootSpansPerSecondMax;
   };
   return () => {
-    const parent = trace.getSpanContext(context.active());
+    const active = context.active();
+    const parent = active === ROOT_CONTEXT ? undefined : trace.getSpanContext(active);
     const isWanted = parent === undefined ? tryTakeRoot() : parent.traceFlags & TraceFlags.SAMPLED;
     return isWanted ? guarded(host, start) : undefined;
   };
