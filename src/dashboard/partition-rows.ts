@@ -4,7 +4,7 @@ import { html } from 'lit-html';
 import type { ClusterOverview, PartitionOverview } from '../index.ts';
 import { icon, nodeName } from './parts.ts';
 import { state } from './state.ts';
-import type { Tone } from './verdict.ts';
+import { isViewPartial, type Tone } from './verdict.ts';
 import { counted, shortId, size, whole } from './words.ts';
 
 export interface Row extends PartitionOverview {
@@ -95,7 +95,9 @@ export function rowsOf(
     );
 }
 
-function judgedRows({ nodes, partitions, findings }: ClusterOverview): Row[] {
+function judgedRows(cluster: ClusterOverview): Row[] {
+  const { nodes, partitions, findings } = cluster;
+  const isPartial = isViewPartial(cluster);
   const absent = new Set(
     nodes.flatMap(({ nodeId, absence }) => (absence === 'not-connected' ? [nodeId] : [])),
   );
@@ -109,7 +111,7 @@ function judgedRows({ nodes, partitions, findings }: ClusterOverview): Row[] {
   );
   function judge({ partitionId, leader, voters, isAsleep }: PartitionOverview): [Tone, string] {
     if (voters.length === 0) return ['warning', 'no report'];
-    if (leader === undefined) return ['critical', 'no leader'];
+    if (leader === undefined) return isPartial ? ['warning', 'unknown'] : ['critical', 'no leader'];
     const finding = named.get(partitionId);
     if (finding) return [finding.severity, finding.cause.replaceAll('-', ' ')];
     if (voters.some((voter) => absent.has(voter))) return ['warning', 'voter failing'];

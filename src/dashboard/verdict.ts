@@ -38,7 +38,18 @@ export function verdictOf({ cluster, staleReason, answeredMs, nowMs }: Contact):
   };
 }
 
-function judged({ nodeId, nodes, partitions, findings }: ClusterOverview): Verdict {
+/** Whether partitions may have leaders that the asked node cannot see. That must not look like a reason to recover. */
+export function isViewPartial({ nodes, partitions, findings }: ClusterOverview): boolean {
+  const causes = findings.map(({ cause }) => cause);
+  if (causes.includes('quorum-lost') || partitions.every(({ leader }) => leader)) return false;
+  return (
+    causes.includes('quorum-unreachable') ||
+    2 * nodes.filter(({ report }) => report).length <= nodes.length
+  );
+}
+
+function judged(cluster: ClusterOverview): Verdict {
+  const { nodeId, nodes, partitions, findings } = cluster;
   const problems = findings.filter(({ severity }) => severity !== 'info');
   const worst = problems.find(({ severity }) => severity === 'critical') ?? problems[0];
   const tone = worst?.severity ?? 'warning';
@@ -50,10 +61,14 @@ function judged({ nodeId, nodes, partitions, findings }: ClusterOverview): Verdi
     };
   const silentCount = nodes.filter(({ report }) => !report).length;
   const leaderlessCount = partitions.filter(({ leader }) => leader === undefined).length;
-  const detail =
-    `${nodes.length - silentCount} of ${counted(nodes.length, 'node reports', 'nodes report')}. ` +
-    `${whole(partitions.length - leaderlessCount)} of ${whole(partitions.length)} partitions have a leader.`;
-  if (leaderlessCount > 0)
+  const isPartial = isViewPartial(cluster);
+  const detail = isPartial
+    ? `Node ${nodeId} sees only a part of the cluster. The other nodes may still work: open the dashboard of one.`
+    : `${nodes.length - silentCount} of ${counted(nodes.length, 'node reports', 'nodes report')}. ` +
+      `${whole(partitions.length - leaderlessCount)} of ${whole(partitions.length)} partitions have a leader.`;
+  if (findings.some(({ cause }) => cause === 'quorum-lost'))
+    return { tone, detail, headline: 'The quorum is lost' };
+  if (leaderlessCount > 0 && !isPartial)
     return {
       tone,
       detail,

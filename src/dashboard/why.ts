@@ -14,7 +14,7 @@ const unfoldedMax = 3;
 export function findingsView(findings: readonly Finding[]): TemplateResult {
   const views = findings.map(
     ({ cause, severity, summary, evidence, nextStep }, at) => html`
-      <details class=${severity} data-cause=${cause} ?open=${at < unfoldedMax && severity !== 'info'}>
+      <details class=${severity} data-cause=${cause} ?open=${cause === 'quorum-lost' || (at < unfoldedMax && severity !== 'info')}>
         <summary>${icon(severity)}<b>${capitalized(summary, state.cluster?.nodes)}</b><small class="wide">${cause}</small></summary>
         <div class="reasons">
           <div><h4>Evidence</h4><ul>${evidence.map((line) => html`<li>${line}</li>`)}</ul></div>

@@ -16,7 +16,7 @@ const openPaths = /^\/(?:healthz|readyz|dashboard\/[^/]+)?$/;
 
 /** What a read-only token may get. A new route is closed to it until it is listed. */
 const readOnlyPaths =
-  /^\/(?:metrics|v1\/(?:access|balance|cluster|doctor|explain|members|partitions|status|upgrade))$/;
+  /^\/(?:metrics|v1\/(?:access|balance|cluster|explain|members|partitions|status|upgrade))$/;
 
 /** What was missing or wrong, in `details.reason`. */
 export type CredentialProblem = 'no-token' | 'wrong-token' | 'no-certificate' | 'wrong-certificate';

@@ -190,7 +190,9 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
       await pause(6_000);
       await page.locator('h1').click();
       await picture(page, 'down');
-      await page.screenshot({ path: path.join(root, 'docs/images/dashboard.png'), fullPage: true });
+      const file = path.join(root, 'docs/images/dashboard.png');
+      await page.screenshot({ path: file, fullPage: true });
+      execFileSync('pngquant', ['--force', '--nofs', '--ext=.png', file]);
     }
     await press(card('d'), 'Remove…');
     await shows(dialog(), 'd leaves');
@@ -275,7 +277,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
   test('explains the loss of a quorum', async () => {
     await Promise.all(['b', 'c'].map((id) => cluster.server(id).close()));
     await page.locator('[data-cause=quorum-lost]', { hasText: 'kommander recover' }).waitFor();
-    await shows(page, '6 partitions have no known leader');
+    await shows(page.locator('h1'), 'The quorum is lost');
     await picture(page, 'quorum');
     await page.locator('#row-1').click();
     await dialog().locator('[data-cause=quorum-lost]').waitFor();

@@ -79,6 +79,14 @@ test('all is well only if all nodes report, all partitions have leaders, and not
     );
 });
 
+test('a node that is cut off does not claim that the cluster has no leaders', () => {
+  const findings = [{ cause: 'wrong-secret', severity: 'critical', summary: 'the secret differs' }];
+  const cluster = overview({ nodes: [{ report: {} }, {}, {}], partitions: [{}], findings });
+  const { headline, detail } = verdictOf({ cluster, answeredMs: 0, nowMs: 0 });
+  assert.equal(headline, 'The secret differs');
+  assert.match(detail, /other nodes may still work/);
+});
+
 test('a list of ids has runs, and an end', () => {
   assert.equal(idRuns([7, 2, 1, 3, 3]), '1–3, 7');
   assert.match(idRuns([1, 3, 5, 7, 9, 11, 13, 15, 17]), /15, … \(9 in all\)$/);
