@@ -115,6 +115,7 @@ test('a running node is asked with its own token, and a wrong secret fails witho
   await expect(
     { ...a, httpTokenFile: secretFile },
     /unchecked node it runs, but .*token/,
+    /unchecked versions/,
     /ok peers b answers/,
   );
   await expect({ ...a, http: b.http }, /FAILED node node b runs at/);
@@ -131,6 +132,7 @@ test('a running node is asked with its own token, and a wrong secret fails witho
 test('a stopped node is compared with its cluster, and its files stay as they are', async (t) => {
   const [a, b] = await pair(t);
   await using _ = await start(a);
+  await expect(a, /FAILED node .*no cluster yet/, /unchecked versions no report from b/);
   await expect(b, /ok cluster a has no cluster yet/, /ok clock within .* of a/, /ok versions/);
   await expect(
     { ...b, partitions: '2' },

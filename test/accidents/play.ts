@@ -65,11 +65,8 @@ export async function play(
     await allViews(`no ${cause} before`, { nodes, pages }, isClear);
 
     await scene.strike(load);
-    await allViews(
-      `${cause} of ${victim?.nodeId ?? 'no single node'}`,
-      { nodes, pages },
-      isNamed,
-    ).finally(() => record && keep(record, pages));
+    await allViews(`${cause} of ${victim?.nodeId ?? 'no single node'}`, { nodes, pages }, isNamed);
+    if (record) await keep(record, pages);
     if (victim) await load.progress([witness.url]);
     if (accident.check) await checkDoctor(victim ?? witness, accident.check);
     const { nextStep = '' } =
@@ -79,13 +76,15 @@ export async function play(
     await scene.repair();
     await allReady(nodes);
     await load.progress();
-    await allViews(`no ${cause} after the repair`, { nodes, pages }, isClear).finally(
-      () => record && keep(`${record}-repaired`, pages),
-    );
+    await allViews(`no ${cause} after the repair`, { nodes, pages }, isClear);
+    if (record) await keep(`${record}-repaired`, pages);
     await load.stop();
     t.diagnostic(
       `${cause}: named and cleared; ${await load.verify()} acknowledged writes, none lost`,
     );
+  } catch (error) {
+    if (record) await keep(`${record}-failed`, pages);
+    throw error;
   } finally {
     await load.stop();
     if (record)

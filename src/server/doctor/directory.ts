@@ -151,7 +151,8 @@ export async function checkSync(
         totalMs += tookMs;
       }
     } finally {
-      await file.close().finally(() => rm(path));
+      await file.close();
+      await rm(path);
     }
   } catch (error) {
     return failed(

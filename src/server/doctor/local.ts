@@ -104,9 +104,11 @@ function unasked({ nodeId, discovery }: ServeOptions, replies: readonly Reply[])
 
 async function askItself(options: ServeOptions): Promise<readonly Check[]> {
   const step = 'Ask it with `kommander doctor --url URL`.';
-  const lacking = unchecked('ports', 'in use, presumably by the node');
+  const lacking = (['files', 'ports', 'versions'] as const).map((name) =>
+    unchecked(name, 'needs the report of the node'),
+  );
   if (options.http.endsWith(':0'))
-    return [unchecked('node', 'it runs, with its HTTP API at an unknown port', step), lacking];
+    return [unchecked('node', 'it runs, with its HTTP API at an unknown port', step), ...lacking];
   try {
     const { nodeId, checks } = await examineRunning(ownTarget(options));
     if (nodeId === options.nodeId) return checks;
@@ -118,8 +120,11 @@ async function askItself(options: ServeOptions): Promise<readonly Check[]> {
       ),
     ];
   } catch (error) {
-    const verdict = isKommanderError(error, 'OUTCOME_UNKNOWN') ? failed : unchecked;
-    return [verdict('node', `it runs, but gave no report: ${problemOf(error)}`, step), lacking];
+    const found = `it runs, but gave no report: ${problemOf(error)}`;
+    if (isKommanderError(error, 'OUTCOME_UNKNOWN'))
+      return [failed('node', found, 'See its log, and whether its process is paused.'), ...lacking];
+    const isEarlier = isKommanderError(error, 'ROUTE_NOT_FOUND');
+    return [unchecked('node', found, isEarlier ? undefined : step), ...lacking];
   }
 }
 

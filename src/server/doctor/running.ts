@@ -2,7 +2,7 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { ClusterOverview, ConnectionReport, Finding, NodeReport } from '../../index.ts';
-import { durationText } from '../../node/diagnosis/wording.ts';
+import { durationText, listed } from '../../node/diagnosis/wording.ts';
 import { askedUrl, callRoute, textOf } from '../cli/requests.ts';
 import { type Target, targetAt } from '../cli/target.ts';
 import {
@@ -21,7 +21,6 @@ import {
   judgeSpace,
   judgeSync,
   judgeVersions,
-  type NodeRelease,
 } from './verdicts.ts';
 
 /** These have checks of their own, which also show a healthy value. */
@@ -40,14 +39,11 @@ export async function examineRunning(target: Target): Promise<Examination> {
   if (!report) return { nodeId, isRunning: true, checks };
   if (own.length === 0)
     checks.push(ok('node', `${nodeId} has been running for ${durationText(report.uptimeMs)}`));
-  const releases = nodes.flatMap((node): NodeRelease[] =>
-    node.report || node.absence === 'earlier-release' ? [[node.nodeId, node.report?.release]] : [],
-  );
   checks.push(
     ...judgeReport(report),
     ok('ports', `the HTTP API answers at ${url}`),
     judgeOthers(findings.filter((each) => each.nodeId !== nodeId && each.severity !== 'info')),
-    judgeVersions(releases),
+    ...judgeReleases(nodes),
   );
   if (url.startsWith('https:') && !report.certificate)
     checks.push(
@@ -133,4 +129,13 @@ function judgeOthers(findings: readonly Finding[]): Check {
     return ok('cluster', 'nothing is reported about other nodes or partitions');
   const more = findings.length > 1 ? ` (and ${findings.length - 1} more)` : '';
   return (fatal ? failed : warning)('cluster', first.summary + more, 'Run `kommander explain`.');
+}
+
+function judgeReleases(nodes: ClusterOverview['nodes']): Check[] {
+  const known = nodes.filter(({ report, absence }) => report || absence === 'earlier-release');
+  const silent = nodes.flatMap((node) => (known.includes(node) ? [] : node.nodeId));
+  return [
+    judgeVersions(known.map(({ nodeId, report }) => [nodeId, report?.release])),
+    ...(silent.length === 0 ? [] : [unchecked('versions', `no report from ${listed(silent)}`)]),
+  ];
 }
