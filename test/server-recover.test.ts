@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import type { Plan } from '../src/server/recover/plan.ts';
 import { planText } from '../src/server/recover/plan-text.ts';
 import { openServer, type Server } from '../src/server/serve.ts';
+import { finishedEnd } from '../src/wal/snapshot-files.ts';
 import { eventually, isReady, serveOptions } from './server-support.ts';
 import { runCommand } from './support/command-line.ts';
 import { freePorts } from './support/ports.ts';
@@ -57,7 +58,14 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
     );
   await put('early');
   await old[0].node.checkpoint(1);
+  for (const id of 'abc')
+    await eventually(`${id} has its snapshot`, async () =>
+      (await readdir(at(`${id}/snapshots`)).catch(() => [])).some((name) =>
+        name.endsWith(finishedEnd),
+      ),
+    );
   await put('late');
+  for (const { node } of old) await node.read(1);
 
   const file = at('plan.json');
   const plan = ['plan', at('a'), at('b'), at('c'), '--members', `x=${a},y=${b}`, '--out', file];
@@ -112,12 +120,14 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
     1,
     /"isVerified":false.*start all new members/,
   );
-  await startNew('y');
+  const y = await startNew('y');
   await eventually(
     'x is verified',
     async () =>
-      (await isReady(x)) && (await runCommand(['recover', 'verify', file, '--url', x])).code === 0,
+      (await isReady(x)) &&
+      (await runCommand(['recover', 'verify', file, '--url', `${x},${y}`])).code === 0,
   );
+  await recover(['verify', file, '--url', x], 1, /not checked: y/);
   for (const key of ['early', 'late'])
     assert.equal(await (await fetch(`${x}/v1/kv/${key}`)).text(), `value of ${key}`);
 
@@ -126,6 +136,12 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
   await stop();
   await recover(apply.with(3, at('again')), 1, /a survivor has run/);
   await recover(apply, 2, /is not empty/);
+  await damageFile(at('c/snapshots'), '', 'value of early');
+  await recover(
+    plan.with(-1, at('second.json')),
+    0,
+    /Warning, partition 1: the snapshot on c is damaged/,
+  );
 });
 
 test('a plan shows the worst partitions first, and only 32 of them', () => {

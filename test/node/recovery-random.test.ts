@@ -102,7 +102,8 @@ async function play(seed: number): Promise<void> {
   const machine = (nodeId: string, id: number): Counters =>
     machines.set(`${nodeId}${id}`, machineOf(seed)).get(`${nodeId}${id}`) as Counters;
   await using fresh = nodeCluster({ seed, nodes: 2, firstMembers: 1, machine });
-  const { partitions } = await recoverInto(fresh, stores, ['a']);
+  const { partitions, warnings } = await recoverInto(fresh, stores, ['a']);
+  assert.doesNotMatch(JSON.stringify(warnings), /damage|older copy|is not used/);
   const keysIn = (nodeId: string, cluster = fresh): string[] => {
     const node = cluster.node(nodeId);
     return node

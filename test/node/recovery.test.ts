@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
+import { staticDiscovery } from '../../src/discovery/static.ts';
 import { type OldStore, prepareRecovery, type Recovery } from '../../src/node/recovery/recovery.ts';
 import type { StoreItem } from '../../src/ports/store-items.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
@@ -90,17 +91,15 @@ test('the log of the later term is taken with its tail, and is complete only wit
   assert.deepEqual(textsOf(fresh, 'a'), ['first', 'acknowledged']);
 
   // Figure 8: a's tail is of a later term than the entries that b knows to be committed.
-  const late = edited(stores[0], (item) => [
-    item.kind === 'run'
-      ? {
-          ...item,
-          entries: item.entries.map((entry) => ({
-            ...entry,
-            term: entry.bytes[entry.end - 1] === text('z')[0] ? 99 : entry.term,
-          })),
-        }
-      : item,
-  ]);
+  const late = edited(stores[0], (item) => {
+    if (item.kind === 'hardState') return [{ ...item, hardState: { ...item.hardState, term: 99 } }];
+    if (
+      item.kind !== 'run' ||
+      !item.entries.some(({ bytes, end }) => bytes[end - 1] === text('z')[0])
+    )
+      return [item];
+    return [{ ...item, entries: item.entries.map((entry) => ({ ...entry, term: 99 })) }];
+  });
   assert.equal(await planned([late, ...stores.slice(1)]), '1 uncertain b');
 });
 
@@ -243,8 +242,17 @@ test('a damaged copy is used as far as it is intact, and never counts as a vote'
     item,
     { kind: 'damage', damage: wholeDamage('a file is missing', undefined) },
   ]);
-  for (const damaged of [gapped, suspect])
+  const voteless = edited(a, (item) => (item.kind === 'hardState' ? [] : [item]));
+  for (const damaged of [gapped, suspect, voteless])
     assert.equal(await planned([damaged, ...others]), '1 uncertain b');
+  const early = edited(a, (item) =>
+    item.kind === 'run' && item.entries[0]?.index === 1 ? [] : [item],
+  );
+  assert.equal(await planned([early, ...others]), '1 complete b');
+  assert.match(
+    warningsOf(await prepareRecovery([early], ['x'])),
+    /up to the checkpoint .* are damaged/,
+  );
   const withoutSnapshots = {
     ...gapped,
     snapshots: nodeCluster().seat('a').disk.attach(systemClock).snapshots,
@@ -310,7 +318,7 @@ test('an old node stops when it calls a new one, or asks it for the way', async 
   await recoverInto(cluster, await storesOf(cluster, 'a'), ['d']);
   const { endpoint } = cluster.seat('d');
   await cluster.open('b', { join: [endpoint] });
-  await cluster.open('c', { members: { a: endpoint, b: '127.0.0.1:2', c: '127.0.0.1:3' } });
+  await cluster.open('c', { discovery: staticDiscovery({ a: endpoint }) });
   for (const nodeId of 'bc') {
     await cluster.until(() => cluster.node(nodeId).status().state === 'failed', 'it stops', 1_000);
     assert.match(
@@ -319,4 +327,50 @@ test('an old node stops when it calls a new one, or asks it for the way', async 
     );
   }
   await write(cluster, 'two');
+});
+
+test('a cluster that only has the id of a recovered one goes on', async () => {
+  await using lost = await opened({ nodes: 3, firstMembers: 2 });
+  await using twin = await opened({ nodes: 3, firstMembers: 2 });
+  await write(lost, 'one');
+  await twin.leader();
+  await recoverInto(twin, await storesOf(lost, 'a'), ['c']);
+  await twin.crash('a');
+  await twin.restart('b', { discovery: staticDiscovery({ a: twin.seat('c').endpoint }) });
+  await twin.run(300);
+  assert.ok(twin.seat('c').observed.some(({ name }) => name === 'peer-refused'));
+  assert.equal(twin.node('b').status().state, 'running');
+});
+
+test('an older copy of a directory does not make a majority', async () => {
+  await using old = await opened();
+  await write(old, 'one');
+  const image = await storesOf(old, 'b');
+  await old.openAll();
+  await write(old, 'two');
+  await old.converge();
+  const recovery = await prepareRecovery([...(await storesOf(old, 'a')), ...image], ['x']);
+  assert.equal(outcomesOf(recovery), '1 uncertain a');
+  assert.match(warningsOf(recovery), /b is an older copy/);
+});
+
+test('the other partition of a split or merge may come from another survivor', async () => {
+  await using old = await counted({ nodes: 2, partitions: 3 }, copyingCounters);
+  for (const { disk } of old.seats.values()) disk.snapshotState = 'full';
+  for (const change of [old.node('a').splitPartition(1), old.node('a').mergePartitions(2, 3)])
+    change.catch(() => {});
+  await old.run(50);
+  await old.countAll('a');
+  await old.countAll('a');
+  const [a, b] = await storesOf(old, 'ab');
+  const without = (store: OldStore | undefined, ids: number[]): OldStore =>
+    edited(store, (item) =>
+      'partitionId' in item && ids.includes(item.partitionId) ? [] : [item],
+    );
+  assert.match(
+    warningsOf(await prepareRecovery([without(a, [1, 3])], ['x'])),
+    /no survivor has the other partition/,
+  );
+  await using fresh = await recovered([without(a, [1, 3]), without(b, [2, 4])]);
+  assert.equal(fresh.counts, '3,3,3');
 });

@@ -122,12 +122,38 @@ export function clusterIdOf(genesis: Genesis): string {
   return genesis.recordHash.slice(0, 32);
 }
 
-/** The origin of a cluster that replaces another one after the loss of a quorum. */
-export function recoveryOrigin(of: {
-  readonly clusterId: string;
-  readonly contentHash: string;
-}): string {
-  return `recovery ${of.clusterId} ${of.contentHash}`;
+/** A cluster as one of its nodes knows it. */
+interface KnownCluster {
+  readonly genesis: Genesis;
+  readonly roster: Roster;
+}
+
+/** The nonces of its directories. Unlike its id, no cluster that was formed from the same list has them. */
+export function noncesOf({ genesis, roster }: KnownCluster): string[] {
+  return [
+    ...new Set([...genesis.admissions.values()].map(({ nonce }) => nonce).concat(roster.lineage)),
+  ];
+}
+
+/** The origin of a cluster that replaces `old` after the loss of a quorum, and with it those that `old` had replaced. */
+export function recoveryOrigin(old: KnownCluster, contentHash: string): string {
+  return [
+    'recovery',
+    clusterIdOf(old.genesis),
+    contentHash,
+    ...noncesOf(old),
+    ...replacedNonces(old.genesis),
+  ].join(' ');
+}
+
+/** Whether the cluster of `genesis` was recovered from `old`, directly or not. */
+export function hasReplaced(genesis: Genesis, old: KnownCluster): boolean {
+  const replaced = new Set(replacedNonces(genesis));
+  return noncesOf(old).some((nonce) => replaced.has(nonce));
+}
+
+function replacedNonces({ origin }: Genesis): string[] {
+  return origin?.split(' ').slice(3) ?? [];
 }
 
 /** The id of the cluster that this one has replaced, if it was formed by a recovery. */

@@ -91,7 +91,7 @@ export function noteStarts(
 }
 
 /** Whether a directory lacks the start `known`. Two starts with one number began with copies of one directory. */
-function isBehind(start: MemberStart, known: MemberStart): boolean {
+export function isBehind(start: MemberStart, known: MemberStart): boolean {
   if (start.nonce !== known.nonce) return false;
   if (start.incarnation < known.incarnation) return true;
   const same = [...start.earlier, start].find(

@@ -21,6 +21,7 @@ import { handlePulse } from '../quiet/pulses.ts';
 import { noteCandidate } from '../quiet/sleeping.ts';
 import { screenAppend } from '../ranges/screening.ts';
 import { breaksPromise } from '../reads/promises.ts';
+import { lookUp } from '../roster/lookups.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
@@ -166,12 +167,13 @@ function needsStorage({ type }: PeerMessage): boolean {
 
 /**
  * Handles the refusal of a connection by a peer. Two processes with the same identity could vote twice, so the
- * process that learns of the other one stops. So does a node whose cluster was recovered: with others that come back, it
- * could take writes beside the new one.
+ * process that learns of the other one stops.
  */
 export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
   if (host.state === 'closing') return;
-  if (isClusterRecovered(error)) host.loop.failNode(error);
+  const endpoint = host.endpoints.get(peer);
+  // The refusal goes by the id, which another cluster may share. The peer's record tells which one was recovered.
+  if (isClusterRecovered(error) && endpoint !== undefined) lookUp(host, endpoint);
   if (error.code !== 'NODE_COPIED') return;
   const { nodeId } = host.settings;
   const message = `another process with the identity of "${nodeId}" is connected to "${peer}": the data directory was copied, or the node was started twice. This process stops; remove the copy`;

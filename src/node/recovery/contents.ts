@@ -44,9 +44,6 @@ export interface Contents {
   readonly clock: Timestamp;
 }
 
-/** Empty entries in one run. */
-const runEntriesMax = 4_096;
-
 /** Copies the snapshots that the bases of `logItems` refer to. */
 export async function writeSnapshots(contents: Contents, target: SnapshotStore): Promise<void> {
   for (const log of contents.logs) {
@@ -160,13 +157,8 @@ function* endOf(contents: Contents, log: NewLog): Generator<StoreItem> {
   const { throughIndex } = must(log.parts.at(-1), 'the log is not empty');
   assert(throughIndex <= log.lastIndex, 'a log has all of its parts');
   const term = lastTermOf(log);
-  for (let index = throughIndex + 1; index <= log.lastIndex; index += runEntriesMax) {
-    const length = Math.min(runEntriesMax, log.lastIndex - index + 1);
-    yield runOf(
-      log,
-      Array.from({ length }, (_, at) => ownEntry(contents, log, { index: index + at, term })),
-    );
-  }
+  for (let index = throughIndex + 1; index <= log.lastIndex; index++)
+    yield runOf(log, [ownEntry(contents, log, { index, term })]);
 }
 
 function runOf({ partitionId }: NewLog, entries: readonly Entry[]): StoreItem {

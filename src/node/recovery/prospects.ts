@@ -10,8 +10,8 @@ import { isBorrowed, machinePart, partOf } from '../snapshots/snapshot-descripto
 import { type Choice, type Chosen, rangeOf } from './choice.ts';
 import type { History } from './history.ts';
 import { compareEnds, type Replica } from './replicas.ts';
-import { replicasOf, type Stage } from './stages.ts';
-import type { Survivor } from './survivors.ts';
+import { isStranded, isSuspect, replicasOf, type Stage } from './stages.ts';
+import { isOlderCopy, type Survivor } from './survivors.ts';
 
 /** What becomes of one partition. */
 export interface Prospect {
@@ -71,6 +71,7 @@ function isFinal({ replica, throughIndex }: Stage): boolean {
 function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
   const granted = replicasOf(survivors, stage.replica.partitionId)
     .filter(({ replica }) => !isDamaged(replica) && compareEnds(stage.replica, replica) >= 0)
+    .filter(({ survivor }) => !isOlderCopy(survivor, survivors))
     .map(({ survivor }) => survivor.replicaId);
   const isQuorum = (voters: readonly ReplicaId[]): boolean =>
     2 * voters.filter((id) => granted.includes(id)).length > voters.length;
@@ -86,7 +87,7 @@ function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
     if (error instanceof ConfChangeError) return false;
     throw error;
   }
-  return isWon(confState) && !stage.replica.isSuspect;
+  return isWon(confState) && !isSuspect(stage) && !stage.replica.hasEarlyGap;
 }
 
 function isDamaged({ isCut, isSuspect, hasState }: Replica): boolean {
@@ -116,8 +117,9 @@ export function warningsOf(
     for (const text of texts)
       (warnings.get(text) ?? warnings.set(text, []).get(text))?.push(partitionId);
   };
-  for (const { nodeId, replicas } of survivors) {
-    for (const replica of replicas.values()) warn(replica.partitionId, damagesOf(nodeId, replica));
+  for (const survivor of survivors) {
+    for (const replica of survivor.replicas.values())
+      warn(replica.partitionId, flawsOf(survivors, survivor, replica));
   }
   for (const { survivor, replica } of unplaced)
     warn(replica.partitionId, [
@@ -134,12 +136,19 @@ export function warningsOf(
   return [...warnings].map(([text, partitionIds]) => ({ partitionIds, text }));
 }
 
-function* damagesOf(
-  nodeId: NodeId,
-  { hasState, isSuspect, isCut, last }: Replica,
+function* flawsOf(
+  survivors: readonly Survivor[],
+  survivor: Survivor,
+  replica: Replica,
 ): Generator<string> {
+  const { nodeId } = survivor;
+  const { hasState, isCut, last } = replica;
+  if (isOlderCopy(survivor, survivors))
+    yield `the directory of ${nodeId} is an older copy; use the newest one if it exists`;
+  if (isStranded(survivors, { survivor, replica }))
+    yield `the log on ${nodeId} is not used from a split or merge on, because no survivor has the other partition intact`;
   if (!hasState) yield `the snapshot on ${nodeId} is damaged; that copy is not used`;
-  else if (isSuspect)
+  else if (replica.isSuspect)
     yield `the store of ${nodeId} has damage of unknown extent; intact copies are preferred, even older ones, and where it is used, any write may be missing`;
   else if (isCut)
     yield `the log on ${nodeId} is damaged; its entries after ${last.index} are not used`;
@@ -152,6 +161,8 @@ function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator
   if (oldId !== partitionId)
     yield `made from the log of partition ${oldId}, whose entries are applied under the new id; tickets among them get new names`;
   if (isRangeDoubted(history, stage)) yield 'the copy may lack a part of its range altogether';
+  if (replica.hasEarlyGap)
+    yield `the entries up to the checkpoint at ${replica.base.index} are damaged; only the state of a state machine keeps their effects`;
   if (isInOwnStore(replica))
     yield `if the state machine has a store of its own, every new member needs a copy of the one on ${survivor.nodeId}${oldId === partitionId ? '' : `, of partition ${oldId}`}`;
 }

@@ -72,7 +72,7 @@ export async function prepareRecovery(
   const informed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));
   const oldClusterId = clusterIdOf(informed.genesis);
   const genesisOf = ({ nodeId, contentHash }: Member): Genesis => {
-    const origin = recoveryOrigin({ clusterId: oldClusterId, contentHash });
+    const origin = recoveryOrigin(informed, contentHash);
     return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin });
   };
   const first = must(roster.members[0], 'a cluster has a member');

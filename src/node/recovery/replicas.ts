@@ -37,6 +37,8 @@ export interface Replica {
   start: Position;
   /** The end of the intact log. */
   last: Position;
+  /** Of its hard state. */
+  currentTerm: number;
   /** As far as this replica can tell. It may be above `last`. */
   commitIndex: LogIndex;
   /** Of the last write in the log, or else of the base. */
@@ -54,6 +56,8 @@ export interface Replica {
   }[];
   /** Entries after `last` are damaged or missing. */
   isCut: boolean;
+  /** Entries below the base are. Without a state machine, they were the data. */
+  hasEarlyGap: boolean;
   /** Damage of unknown extent: entries that were replaced may have come back. */
   isSuspect: boolean;
   /** The state at the base can be read. */
@@ -68,6 +72,7 @@ export function newReplica(partitionId: PartitionId): Replica {
     descriptor: undefined,
     start,
     last: start,
+    currentTerm: 0,
     commitIndex: 0,
     writtenAt: undefined,
     steps: [],
@@ -75,6 +80,7 @@ export function newReplica(partitionId: PartitionId): Replica {
     confChanges: [],
     clusterEntries: [],
     isCut: false,
+    hasEarlyGap: false,
     isSuspect: false,
     hasState: true,
   };
@@ -82,8 +88,10 @@ export function newReplica(partitionId: PartitionId): Replica {
 
 /** Takes the next item of this partition. @throws WAL_CORRUPT, WAL_VERSION its base cannot be decoded */
 export function addItem(replica: Replica, item: Exclude<StoreItem, { kind: 'metadata' }>): void {
-  if (item.kind === 'hardState') noteCommitted(replica, item.hardState.commitIndex);
-  else if (item.kind === 'compaction') beginAt(replica, item.mark);
+  if (item.kind === 'hardState') {
+    noteCommitted(replica, item.hardState.commitIndex);
+    replica.currentTerm = item.hardState.term;
+  } else if (item.kind === 'compaction') beginAt(replica, item.mark);
   else if (item.kind === 'run') for (const entry of item.entries) addEntry(replica, entry);
   else if (item.kind === 'base') {
     replica.base = { ...item.base, data: undefined };
@@ -96,8 +104,11 @@ export function addItem(replica: Replica, item: Exclude<StoreItem, { kind: 'meta
 
 /** Called after the last item. */
 export function endReplica(replica: Replica): void {
-  if (replica.last.index < replica.base.index) beginAt(replica, replica.base);
+  if (replica.last.index < replica.commitIndex) replica.isCut = true;
+  if (replica.last.index < replica.base.index) skipToBase(replica);
   if (replica.start.index > replica.base.index) replica.hasState = false;
+  // No entry is written before its term, so a whole file is missing.
+  if ((replica.termRuns.at(-1)?.term ?? 0) > replica.currentTerm) replica.isSuspect = true;
 }
 
 /** Raft's order of logs (§5.4.1): positive if `one` is more up to date. */
@@ -124,11 +135,16 @@ function beginAt(replica: Replica, { index, term }: Position): void {
   replica.last = replica.start;
 }
 
+/** The base stands for whatever is missing below it. */
+function skipToBase(replica: Replica): void {
+  replica.hasEarlyGap = true;
+  beginAt(replica, replica.base);
+}
+
 function addEntry(replica: Replica, entry: Entry): void {
   const { index, term } = entry;
   const { base, termRuns } = replica;
-  // The base stands for whatever is missing below it.
-  if (index > replica.last.index + 1 && replica.last.index < base.index) beginAt(replica, base);
+  if (index > replica.last.index + 1 && replica.last.index < base.index) skipToBase(replica);
   if (index <= replica.last.index) return;
   if (index > replica.last.index + 1 || term < replica.last.term) {
     replica.isCut = true;

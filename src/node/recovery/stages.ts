@@ -56,12 +56,13 @@ function compareStages(one: Stage, other: Stage): number {
     by(({ version }) => version) ||
     // The source of a merge has the same version as the target that has taken it.
     by(({ replica }) => replica.descriptor?.range?.sealedFor === undefined) ||
-    by(({ replica }) => !replica.isSuspect) ||
+    by((stage) => !isSuspect(stage)) ||
     by(({ isClosed }) => isClosed) ||
     // Without a quorum, Raft's rule alone could prefer a tail that a committed entry has replaced (§5.4.2).
     by(({ commitIndex }) => commitIndex) ||
     compareEnds(one.replica, other.replica) ||
-    by(({ lender }) => lender === undefined)
+    by(({ lender }) => lender === undefined) ||
+    by(({ replica }) => -replica.start.index)
   );
 }
 
@@ -141,27 +142,59 @@ function prefixOf(
 
 function lenderOf(
   survivors: readonly Survivor[],
-  { survivor, replica: { partitionId, base } }: Held,
+  { replica: { partitionId, base } }: Held,
 ): Prefix | undefined {
-  const replica = [...survivor.replicas.values()].find((each) =>
-    stepsThrough(each, base.index).some(
-      ({ step }) => step.kind === 'split' && step.targetId === partitionId,
+  const isSplit = ({ index, step }: LoggedStep): boolean =>
+    index === base.index && step.kind === 'split' && step.targetId === partitionId;
+  return soundest(
+    survivors.flatMap((survivor) =>
+      [...survivor.replicas.values()]
+        .filter(
+          (replica) =>
+            stepsThrough(replica, base.index).some(isSplit) &&
+            termAt(replica, base.index) === base.term,
+        )
+        .map((replica) => prefixOf(survivors, { survivor, replica }, base.index)),
     ),
   );
-  return replica && prefixOf(survivors, { survivor, replica }, base.index);
 }
 
-/** A stored final state from any survivor, or else the log up to the seal from which `own` would have made it. */
+/** A stored final state, or else a log up to the seal. On `own`, which has the merge, the seal is the committed one. */
 function sourceOf(
   survivors: readonly Survivor[],
   own: Survivor,
   { step }: LoggedStep,
 ): Prefix | undefined {
-  const stored = replicasOf(survivors, step.sourceId).find(
+  const copies = replicasOf(survivors, step.sourceId);
+  const stored = copies.find(
     ({ replica }) => isUsable(replica) && replica.descriptor?.range?.version === step.version,
   );
   if (stored !== undefined) return prefixOf(survivors, stored, stored.replica.base.index);
-  const replica = own.replicas.get(step.sourceId);
-  const seal = replica?.steps.find((each) => each.step.version === step.version);
-  return replica && seal && prefixOf(survivors, { survivor: own, replica }, seal.index);
+  return soundest(
+    copies.map((held) => {
+      const commitIndex = held.survivor === own ? Infinity : knownCommit(survivors, held.replica);
+      const seal = stepsThrough(held.replica, commitIndex).find(
+        (each) => each.step.version === step.version,
+      );
+      return seal && prefixOf(survivors, held, seal.index);
+    }),
+  );
+}
+
+function soundest(prefixes: readonly (Prefix | undefined)[]): Prefix | undefined {
+  return (
+    prefixes.find((each) => each && !isSuspect(each)) ?? prefixes.find((each) => each !== undefined)
+  );
+}
+
+/** Whether one of its logs comes from a store with damage of unknown extent. */
+export function isSuspect({ replica, lender, sources }: Prefix): boolean {
+  return replica.isSuspect || [lender, ...sources.values()].some((each) => each && isSuspect(each));
+}
+
+/** Whether committed entries cannot be applied, because no survivor has the other partition of a split or merge. */
+export function isStranded(survivors: readonly Survivor[], held: Held): boolean {
+  return (
+    isUsable(held.replica) && prefixOf(survivors, held, held.replica.commitIndex) === undefined
+  );
 }

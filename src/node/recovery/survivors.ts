@@ -8,16 +8,18 @@ import { decodeSystemState, type SystemState } from '../../cluster/system-state.
 import type { Timestamp } from '../../ports/clock.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
-import type { NodeId } from '../../ports/transport.ts';
+import type { MemberStart, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import {
   type Admission,
   clusterIdOf,
   decodeGenesis,
   type Genesis,
+  noncesOf,
   storedMap,
   storedRoster,
 } from '../formation/genesis-record.ts';
+import { isBehind, nextStart, storedStarts } from '../formation/starts.ts';
 import { describeFacts } from '../inspection.ts';
 import { metaKeys } from '../meta.ts';
 import {
@@ -27,6 +29,7 @@ import {
   partOf,
 } from '../snapshots/snapshot-descriptor.ts';
 import { storedData } from '../snapshots/snapshot-stream.ts';
+import { findStarts } from '../upgrade/untimed-starts.ts';
 import { addItem, endReplica, newReplica, type Replica } from './replicas.ts';
 
 /** The closed store of a node of the old cluster. It is only read. */
@@ -41,6 +44,9 @@ interface Identity extends Admission {
   readonly nodeId: NodeId;
   readonly incarnation: number;
   readonly clockFloor: Timestamp;
+  /** The start that the node would make next, and the last ones that it knows of the others. */
+  readonly start: MemberStart;
+  readonly peerStarts: ReadonlyMap<NodeId, MemberStart>;
   readonly genesis: Genesis;
   readonly roster: Roster;
   readonly map: PartitionMap;
@@ -66,6 +72,14 @@ export async function survivorsIn(stores: readonly OldStore[]): Promise<Survivor
     survivors.push(survivor);
   }
   return survivors.sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
+}
+
+/** Whether another survivor knows a later state of this directory. It may then lack writes that it has acknowledged. */
+export function isOlderCopy({ nodeId, start }: Survivor, survivors: readonly Survivor[]): boolean {
+  return survivors.some(({ peerStarts }) => {
+    const known = peerStarts.get(nodeId);
+    return known !== undefined && isBehind(start, known);
+  });
 }
 
 /** The bytes of a stored snapshot. @throws SNAPSHOT_CORRUPT */
@@ -119,7 +133,16 @@ function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): 
       'has never taken part in a cluster, or its record of that is damaged; leave it out',
     );
   const [roster, map] = [storedRoster(genesis, meta), storedMap(genesis, meta)];
-  return { ...admission, nodeId, incarnation, clockFloor, genesis, roster, map };
+  const starts = findStarts(meta);
+  const start = nextStart(starts.own, meta, {
+    nodeId,
+    nonce: admission.nonce,
+    incarnation: incarnation + 1,
+    startId: '',
+    syncedAt: 0,
+  });
+  const peerStarts = storedStarts(starts.members);
+  return { ...admission, start, peerStarts, nodeId, incarnation, clockFloor, genesis, roster, map };
 }
 
 async function isIntact(store: OldStore, snapshot: NamedSnapshot | undefined): Promise<boolean> {
@@ -171,11 +194,7 @@ function checkTogether(one: Survivor, other: Survivor): void {
 function isSameHistory(one: Survivor, other: Survivor): boolean {
   if (one.roster.version > 0 && other.roster.version > 0)
     return one.roster.lineage.join() === other.roster.lineage.join();
-  const nonces = new Set(
-    [...one.genesis.admissions.values()].map(({ nonce }) => nonce).concat(one.roster.lineage),
-  );
-  const others = [...other.genesis.admissions.values()].map(({ nonce }) => nonce);
-  return [...others, ...other.roster.lineage].some((nonce) => nonces.has(nonce));
+  return noncesOf(one).some((nonce) => noncesOf(other).includes(nonce));
 }
 
 function unusable(path: string, problem: string): KommanderError {

@@ -7,7 +7,7 @@ import { clusterRecovered } from '../../base/recovered.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { Role } from '../../raft/types.ts';
 import { noteEndpoint, ownEndpoint } from '../formation/endpoints.ts';
-import { clusterIdOf, recoveredFrom } from '../formation/genesis-record.ts';
+import { clusterIdOf, hasReplaced } from '../formation/genesis-record.ts';
 import { type Host, hearsLeader, partitionOf } from '../host.ts';
 import { askNode, type Heard, type MemberAnswer } from '../joining/questions.ts';
 import { isFoundedTogether } from '../joining/search.ts';
@@ -67,13 +67,15 @@ export function checkJoinOption(host: Host): void {
   }
 }
 
-function lookUp(host: Host, endpoint: Endpoint, onAnswer?: (answer: Heard) => void): void {
+/** Asks the node at an endpoint about its cluster, and acts on the answer. */
+export function lookUp(host: Host, endpoint: Endpoint, onAnswer?: (answer: Heard) => void): void {
   askNode(host.transport, endpoint, { kind: 'lookup', endpoint: ownEndpoint(host) })
     .then((answer) => {
       if (host.state === 'closing' || host.state === 'closed' || host.state === 'failed') return;
       if (isKommanderError(answer)) return;
+      // With other old nodes that come back, it could take writes beside the new cluster.
       const oldId = clusterIdOf(host.genesis);
-      if (answer.kind === 'member' && recoveredFrom(answer.genesis) === oldId)
+      if (answer.kind === 'member' && hasReplaced(answer.genesis, host))
         return host.loop.failNode(clusterRecovered({ oldId, newId: clusterIdOf(answer.genesis) }));
       if (isFormed(answer) && answer.genesis.recordHash === host.genesis.recordHash)
         noteAnswer(host, answer);

@@ -100,7 +100,7 @@ export async function savePlan(plan: Plan, path: string): Promise<void> {
 export async function loadPlan(path: string): Promise<Plan> {
   let plan: Plan;
   try {
-    plan = { ...JSON.parse(await readFile(path, 'utf8')) };
+    plan = { ...(JSON.parse(await readFile(path, 'utf8')) as Plan) };
   } catch (cause) {
     throw badPlan(path, `cannot be read (${String(cause)})`);
   }

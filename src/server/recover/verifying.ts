@@ -12,7 +12,7 @@ import { jsonOf } from '../cli/requests.ts';
 import { type Target, targetAt, targetOf } from '../cli/target.ts';
 import { openClosedStore } from '../wal-engines.ts';
 import { reportOf } from '../wal-inspect.ts';
-import { loadPlan, logsIn, type Plan } from './plan.ts';
+import { loadPlan, logsIn, memberIds, type Plan } from './plan.ts';
 import { partitionsText } from './plan-text.ts';
 
 interface Check {
@@ -57,8 +57,12 @@ export async function runVerify(
 export function checkDirectory(plan: Plan, path: string): Promise<Check> {
   return checked(path, async () => {
     const store = await openClosedStore(path);
-    const { survey, node } = await reportOf(store, { digest: true }).finally(() => store.close());
-    return { nodeId: node?.nodeId, problems: storeProblems(plan, survey) };
+    try {
+      const { survey, node } = await reportOf(store, { digest: true });
+      return { nodeId: node?.nodeId, problems: storeProblems(plan, survey) };
+    } finally {
+      await store.close();
+    }
   });
 }
 
@@ -106,9 +110,13 @@ async function checkCluster(plan: Plan, { urls, credentials }: Target): Promise<
       }),
     ),
   );
-  if (unseen.size === 0 || checks.some(({ problems }) => problems.length > 0)) return checks;
-  const why = 'on none of these nodes, or merged or removed since; name all nodes in --url';
-  return [...checks, { subject: 'cluster', problems: problemOf([...unseen], why) }];
+  if (checks.some(({ problems }) => problems.length > 0)) return checks;
+  const unasked = memberIds(plan).filter((id) => !checks.some(({ nodeId }) => nodeId === id));
+  const problems =
+    unasked.length > 0
+      ? [`not checked: ${unasked.join(', ')}; name all new members in --url`]
+      : problemOf([...unseen], 'on none of these nodes, or merged or removed since');
+  return problems.length === 0 ? checks : [...checks, { subject: 'cluster', problems }];
 }
 
 function nodeProblems(plan: Plan, { state, partitions }: Status): string[] {
