@@ -16,9 +16,9 @@ import {
 } from './state.ts';
 
 /** Writes, and reads, that are all timed after each tick. */
-export const timedPerTick = 16;
+export const timedPerTick = 5;
 /** Of further calls, one in so many is timed. A prime, so that callers who go round in a cycle all get their turn. */
-export const timedStride = 251;
+export const timedStride = 1_009;
 
 export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {
   const meters = newMeters();
