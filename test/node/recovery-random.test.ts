@@ -15,7 +15,7 @@ import { joinAll } from '../support/changing-cluster.ts';
 import { type Counters, counters } from '../support/counter-cluster.ts';
 import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 import { copyingCounters, recoverInto, storesOf } from '../support/recovered-cluster.ts';
-import { seedsOf } from '../support/test-size.ts';
+import { seedsOf, sized } from '../support/test-size.ts';
 
 function machineOf(seed: number): Counters {
   return seed % 2 === 0 ? counters() : copyingCounters();
@@ -33,7 +33,7 @@ async function live(cluster: NodeCluster, random: Random): Promise<Set<string>> 
   await cluster.openAll();
   await cluster.leader(0);
   for (const { disk } of cluster.seats.values()) disk.latencyMs = random.below(4);
-  for (let step = 20 + random.below(200); step > 0; step--) {
+  for (let step = 20 + random.below(sized(40, 200)); step > 0; step--) {
     const node = cluster.node(pick(cluster.nodeIds));
     const key = `<w${step}>`;
     const written = node
