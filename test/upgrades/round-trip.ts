@@ -10,7 +10,7 @@ import { createClient } from '../../src/client/index.ts';
 import { features } from '../../src/node/features.ts';
 import type { UpgradeJson } from '../../src/server/upgrade/route.ts';
 import { NodeProcess } from '../server-node-process.ts';
-import { eventually, isReady } from '../server-support.ts';
+import { eventually, isReady, type StatusJson, statusOf } from '../server-support.ts';
 import { freePorts } from '../support/ports.ts';
 import { assertStored, beginLoad, fillLog, type Load, type LoadOptions } from './load.ts';
 
@@ -34,6 +34,8 @@ interface Cluster extends Trip {
   readonly started: NodeProcess[];
   readonly nodes: NodeProcess[];
   readonly upgraded: Set<NodeProcess>;
+  /** Starts of a node whose missing entries a leader had compacted. */
+  snapshotStarts: number;
 }
 
 const pollMs = 200;
@@ -47,7 +49,14 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
   const { earlier, present, generation, isHeld, directory } = trip;
   mkdirSync(directory);
   const ports = await freePorts(2 * nodeIds.length);
-  const cluster: Cluster = { ...trip, ports, started: [], nodes: [], upgraded: new Set() };
+  const cluster: Cluster = {
+    ...trip,
+    ports,
+    started: [],
+    nodes: [],
+    upgraded: new Set(),
+    snapshotStarts: 0,
+  };
   let load: Load | undefined;
   try {
     cluster.nodes.push(...firstMembers.map((at) => start(cluster, at, earlier)));
@@ -69,8 +78,7 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     for (const { url } of cluster.nodes) await assertStored(url, load.acknowledged);
     const logs = cluster.started.map(({ stderr }) => stderr).join('');
     assert.doesNotMatch(logs, /replica-stopped/);
-    const snapshots = logs.match(/snapshot-served/g)?.length ?? 0;
-    return `${load.acknowledged.length} writes acknowledged, 0 lost, ${snapshots} snapshots sent, longest pause ${Math.round(load.pauseMsMax)} ms`;
+    return `${load.acknowledged.length} writes acknowledged, 0 lost, ${cluster.snapshotStarts} starts needed a snapshot, longest pause ${Math.round(load.pauseMsMax)} ms`;
   } finally {
     for (const [at, node] of cluster.started.entries()) {
       if (!node.hasEnded) await node.end('SIGKILL');
@@ -121,12 +129,26 @@ async function replaceAll(
     await awaitStatus(cluster, 'no second node may be stopped', (status) =>
       status.nodes.every((each) => each.node === node.nodeId || !each.restart.isSafe),
     );
-    await fillLog(`${nodes.at(at - 1)?.url}`);
+    if (await outrun(nodes.filter((each) => each !== node))) cluster.snapshotStarts += 1;
     nodes[at] = start(cluster, at, entry, flags);
     await allReady(nodes);
     await awaitWrites(load);
   }
   for (const { url } of nodes) await assertStored(url, load.acknowledged.slice(-6 * writesPerStep));
+}
+
+/** @returns whether a leader has compacted entries that were written in this call */
+async function outrun(running: readonly NodeProcess[]): Promise<boolean> {
+  const replicas = async (): Promise<StatusJson['partitions']> =>
+    (await Promise.all(running.map(({ url }) => statusOf(url)))).flatMap(
+      (each) => each?.partitions ?? [],
+    );
+  const before = await replicas();
+  await fillLog(`${running[0]?.url}`);
+  return (await replicas()).some(
+    ({ role, compactedIndex }, at) =>
+      role === 'leader' && compactedIndex > (before[at]?.lastIndex ?? Infinity),
+  );
 }
 
 /** Asks seldom, to leave the processors to the nodes. */
