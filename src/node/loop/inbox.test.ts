@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { elect, ledCluster, stateOf } from '../../../test/support/core-cluster.ts';
 import type { Frame } from '../../ports/transport.ts';
 import { emptyConfState } from '../../raft/types.ts';
+import { newHistory } from '../diagnosis/state.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { newProposals } from '../proposals/proposal.ts';
@@ -35,6 +36,7 @@ function nodeOf(partition: Partition): Host {
     state: 'running',
     settings: { inflightMessagesMax: 1, inflightBytesMax: 1 },
     writer: { full: undefined },
+    history: newHistory(0),
     hybridClock: { observe: () => {} },
     replicaIds: new Map([['a', 1]]),
     genesis: { isComplete: true, unknownDirectories: new Map() },
