@@ -1,56 +1,77 @@
-// A server is ready only when its replicas have caught up since its start.
+// A server is ready only when its replicas have caught up since its start, and its peers have found it.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { catchUpReadsMax, startCatchUp } from '../src/server/catch-up.ts';
-import { openHttpApi } from '../src/server/http-api.ts';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Clock } from '../src/ports/clock.ts';
+import { catchUpReadsMax, followCatchUp, foundMsMax, newCatchUp } from '../src/server/catch-up.ts';
+import { getReadiness } from '../src/server/http-status-routes.ts';
 import { systemClock } from '../src/time/system-clock.ts';
 import { fakeError, fakeService } from './server-fake-node.ts';
-import { isReady } from './server-support.ts';
-import { until } from './support/until.ts';
 
-function serviceOf(partitionCount: number): ReturnType<typeof fakeService> {
+function fixture(partitionCount = 1) {
   const service = fakeService(partitionCount);
-  service.node.partitionIds = () => [...service.machines.keys()];
-  return service;
+  const { node } = service;
+  node.partitionIds = () => [...service.machines.keys()];
+  const transport = { isFound: (): boolean => true };
+  const catchUp = newCatchUp(node);
+  const timers: (() => void)[] = [];
+  let nowMs = 0;
+  const clock: Clock = {
+    ...systemClock,
+    monotonicMs: () => nowMs,
+    setTimer(_, callback) {
+      timers.push(callback);
+      return { cancel() {} };
+    },
+  };
+  /** Lets `ms` and a few pauses pass. @returns the answer of /readyz */
+  async function after(ms = 0): Promise<string> {
+    nowMs += ms;
+    for (let turn = 0; turn < 5; turn++, await nextTurn()) timers.shift()?.();
+    return JSON.stringify(await getReadiness({ ...service, catchUp }));
+  }
+  const follow = (): void => void followCatchUp({ node, transport, clock }, catchUp);
+  return { service, transport, catchUp, timers, follow, after };
 }
 
-test('a node that knows its leaders is not ready until it has caught up once', async (t) => {
-  const service = serviceOf(1);
+test('a node that knows its leaders is ready only when it has caught up and is found', async () => {
+  const { service, transport, follow, after } = fixture();
   service.fail(fakeError('READ_TIMEOUT'));
-  const { behind, ended } = startCatchUp(service.node, systemClock);
-  const api = await openHttpApi({ listen: '127.0.0.1:0' });
-  t.after(() => api.close());
-  api.attach({ ...service, behind });
-  const url = `http://${api.endpoint}`;
-  const reasons = ['partition 1 is catching up'];
-  assert.deepEqual(await (await fetch(`${url}/readyz`)).json(), { ready: false, reasons });
+  transport.isFound = () => false;
+  follow();
+  assert.match(await after(), /partition 1 is catching up/);
   service.heal();
-  await ended;
-  assert.ok(await isReady(url));
+  assert.match(await after(), /has not found this node/);
+  transport.isFound = () => true;
+  assert.match(await after(), /"status":200/);
+});
+
+test('a member that never finds the node delays it for a minute', async () => {
+  const { transport, follow, after } = fixture();
+  transport.isFound = () => false;
+  follow();
+  await after();
+  assert.match(await after(foundMsMax - 1), /"status":503/);
+  assert.match(await after(1), /"status":200/);
 });
 
 test('each replica is read once, a page at a time', async () => {
-  const service = serviceOf(catchUpReadsMax + 1);
-  const release = service.hold();
-  const { behind } = startCatchUp(service.node, systemClock);
+  const { service, follow, after } = fixture(catchUpReadsMax + 1);
+  follow();
   assert.equal(service.calls.length, catchUpReadsMax);
-  release();
-  await until(() => behind.size === 0);
+  await after();
   assert.equal(service.calls.length, catchUpReadsMax + 1);
 });
 
 test('the wait for a leader ends with the partition, or with the node', async () => {
-  const service = serviceOf(2);
+  const { service, catchUp, timers, follow, after } = fixture(2);
   service.leader = undefined;
-  const { behind, ended } = startCatchUp(service.node, systemClock);
+  follow();
   service.node.partitionIds = () => [1];
-  await until(() => behind.size === 1);
+  await after();
+  assert.deepEqual([...catchUp.behind], [1]);
   service.state = 'closed';
-  let hasEnded = false;
-  void ended.then(() => {
-    hasEnded = true;
-  });
-  await until(() => hasEnded);
-  assert.deepEqual(service.calls, []);
+  await after();
+  assert.deepEqual([timers, service.calls], [[], []]);
 });

@@ -11,36 +11,71 @@ import type { PartitionId } from '../ports/wal.ts';
 export const catchUpReadsMax = 256;
 /** Milliseconds after each such page. */
 const pauseMs = 50;
+/** Milliseconds to wait for members that do not find this node: twice the time for which Kubernetes caches names. */
+export const foundMsMax = 60_000;
+const foundPauseMs = 250;
 
+/** What a server still waits for. */
 export interface CatchUp {
   /** The partitions that are not known to have caught up. It only shrinks. */
-  readonly behind: ReadonlySet<PartitionId>;
-  /** Resolves when none is left, or the node has stopped. Rejects only on a bug. */
-  readonly ended: Promise<void>;
+  readonly behind: Set<PartitionId>;
+  /** Whether the members that this node reaches have reached it too, or `foundMsMax` has passed. */
+  isFound: boolean;
 }
 
-/** Follows the partitions that `node` has now. */
-export function startCatchUp(node: KommanderNode, clock: Clock): CatchUp {
-  const behind = new Set(node.partitionIds());
-  async function follow(): Promise<void> {
-    let fromPartition = 0;
-    while (behind.size > 0) {
-      const page = node.status({ fromPartition, limit: catchUpReadsMax });
-      if (['closing', 'closed', 'failed', 'removed'].includes(page.state)) return;
-      const awaited = page.state === 'running' ? page.partitions : [];
-      await Promise.all(
-        awaited.map(async ({ partitionId, hasReplica, leader }) => {
-          // A read without a leader would take the place of a client's in the queue of elections.
-          if (!behind.has(partitionId) || (hasReplica && leader === undefined)) return;
-          if (!hasReplica || (await tryRead(node, partitionId))) behind.delete(partitionId);
-        }),
-      );
-      fromPartition = page.nextPartition ?? 0;
-      if (fromPartition === 0) forgetRemoved(node, behind);
-      await new Promise<void>((resolve) => clock.setTimer(pauseMs, resolve));
-    }
+interface CatchUpContext {
+  readonly node: KommanderNode;
+  readonly transport: { isFound(): boolean };
+  readonly clock: Clock;
+}
+
+/** For the partitions that `node` has now. */
+export function newCatchUp(node: KommanderNode): CatchUp {
+  return { behind: new Set(node.partitionIds()), isFound: false };
+}
+
+/** Keeps `catchUp` up to date until nothing is left, or the node has stopped. Rejects only on a bug. */
+export async function followCatchUp(
+  { node, transport, clock }: CatchUpContext,
+  catchUp: CatchUp,
+): Promise<void> {
+  const pause = (ms: number): Promise<void> =>
+    new Promise((resolve) => clock.setTimer(ms, resolve));
+  for (let fromPartition = 0; catchUp.behind.size > 0; await pause(pauseMs)) {
+    if (hasStopped(node)) return;
+    fromPartition = await readPage(node, catchUp.behind, fromPartition);
   }
-  return { behind, ended: follow() };
+  // A follower may still call this node's old address. If the leader stopped then, the two would be no quorum.
+  const endMs = clock.monotonicMs() + foundMsMax;
+  while (!hasStopped(node) && !transport.isFound() && clock.monotonicMs() < endMs)
+    await pause(foundPauseMs);
+  catchUp.isFound = true;
+}
+
+function hasStopped(node: KommanderNode): boolean {
+  return ['closing', 'closed', 'failed', 'removed'].includes(node.status({ limit: 0 }).state);
+}
+
+/** @returns where the next page begins */
+async function readPage(
+  node: KommanderNode,
+  behind: Set<PartitionId>,
+  fromPartition: PartitionId,
+): Promise<PartitionId> {
+  const { state, partitions, nextPartition } = node.status({
+    fromPartition,
+    limit: catchUpReadsMax,
+  });
+  if (state !== 'running') return fromPartition;
+  await Promise.all(
+    partitions.map(async ({ partitionId, hasReplica, leader }) => {
+      // A read without a leader would take the place of a client's in the queue of elections.
+      if (!behind.has(partitionId) || (hasReplica && leader === undefined)) return;
+      if (!hasReplica || (await tryRead(node, partitionId))) behind.delete(partitionId);
+    }),
+  );
+  if (nextPartition === undefined) forgetRemoved(node, behind);
+  return nextPartition ?? 0;
 }
 
 function forgetRemoved(node: KommanderNode, behind: Set<PartitionId>): void {

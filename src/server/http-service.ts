@@ -4,6 +4,7 @@ import type { KommanderNode } from '../index.ts';
 import type { PartitionId, Wal } from '../ports/wal.ts';
 import type { Answer } from '../transport/http/answers.ts';
 import type { BoundedRoute, RouteContext } from '../transport/http/route-server.ts';
+import type { CatchUp } from './catch-up.ts';
 import type { HttpGuard } from './http-guard.ts';
 import type { KeyValueMachine } from './key-value.ts';
 import type { Watches } from './watch/watches.ts';
@@ -13,8 +14,7 @@ export interface KeyValueService {
   readonly node: KommanderNode;
   readonly machines: ReadonlyMap<PartitionId, KeyValueMachine>;
   readonly watches: Watches;
-  /** The partitions that have not caught up since the start. */
-  readonly behind?: ReadonlySet<PartitionId>;
+  readonly catchUp?: CatchUp;
   /** The node's log store. */
   readonly log: Pick<Wal, 'read'>;
   /** The node's option of this name. */

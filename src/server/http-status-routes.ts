@@ -73,19 +73,21 @@ export async function getReadiness(service: KeyValueService): Promise<Answer> {
   const absence = state === 'running' ? absenceOf(status, hasReplicas) : undefined;
   if (absence !== undefined) return jsonAnswer(503, { ready: false, reasons: [absence] });
   if (state !== 'running') reasons.unshift(`the node is ${state}`);
+  if (reasons.length === 0 && service.catchUp?.isFound === false)
+    reasons.push('a member has not found this node yet');
   return jsonAnswer(reasons.length === 0 ? 200 : 503, { ready: reasons.length === 0, reasons });
 }
 
 async function replicaProblems({
   node,
-  behind,
+  catchUp,
 }: KeyValueService): Promise<{ hasReplicas: boolean; reasons: string[] }> {
   const reasons: string[] = [];
   let hasReplicas = false;
   for (let fromPartition = 0; reasons.length < readinessReasonsMax; await nextTurn()) {
     const { partitions, nextPartition } = node.status({ fromPartition, limit: pagePartitions });
     hasReplicas ||= partitions.some((each) => each.hasReplica);
-    reasons.push(...partitions.flatMap((each) => problemOf(each, behind) ?? []));
+    reasons.push(...partitions.flatMap((each) => problemOf(each, catchUp) ?? []));
     if (nextPartition === undefined) break;
     fromPartition = nextPartition;
   }
@@ -94,13 +96,13 @@ async function replicaProblems({
 
 function problemOf(
   { partitionId, hasReplica, leader, stopped }: PartitionStatus,
-  behind: KeyValueService['behind'],
+  catchUp: KeyValueService['catchUp'],
 ): string | undefined {
   // The status has the reason; unlike this route, it needs authentication.
   if (stopped !== undefined) return `partition ${partitionId} has stopped`;
   if (!hasReplica) return undefined;
   if (leader === undefined) return `partition ${partitionId} has no known leader`;
-  return behind?.has(partitionId) ? `partition ${partitionId} is catching up` : undefined;
+  return catchUp?.behind.has(partitionId) ? `partition ${partitionId} is catching up` : undefined;
 }
 
 /** Why a running node should get no clients, whatever leaders it knows. */

@@ -7,7 +7,7 @@ import { silentObserver } from '../ports/observer.ts';
 import type { Transport } from '../ports/transport.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { grpcTransport } from '../transport/grpc.ts';
-import { securityOf } from '../transport/network-transport.ts';
+import { insideOf } from '../transport/network-transport.ts';
 import { restTransport } from '../transport/rest.ts';
 import { openSecurity, prepareSecurity } from '../transport/security/security.ts';
 import {
@@ -108,7 +108,7 @@ export async function prepareCredentials(
   ports: ServerPorts | undefined,
   options: ServeOptions,
 ): Promise<() => void> {
-  const security = ports && securityOf(ports.transport);
+  const security = ports && insideOf(ports.transport).security;
   if (ports === undefined || security === undefined) {
     throw new KommanderError('the node has not opened its ports yet; reload again later', {
       code: 'SERVER_STARTING',

@@ -10,9 +10,10 @@ import type { Observer } from '../ports/observer.ts';
 import type { Endpoint, Transport } from '../ports/transport.ts';
 import type { Wal } from '../ports/wal.ts';
 import { systemClock } from '../time/system-clock.ts';
+import { insideOf } from '../transport/network-transport.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../wal/durable.ts';
 import { memoryWal } from '../wal/memory.ts';
-import { startCatchUp } from './catch-up.ts';
+import { followCatchUp, newCatchUp } from './catch-up.ts';
 import { type HttpApi, openHttpApi } from './http-api.ts';
 import type { KeyValueService, ServerStart } from './http-service.ts';
 import { type Log, openLog } from './log.ts';
@@ -86,11 +87,11 @@ export async function openServer(
     const logger = notingWaits(observer, start);
     const { node, machines, log, removed } = await openService(options, transport, logger);
     const watches = new Watches(node, systemClock, options.watchesMax);
-    const { behind, ended } = startCatchUp(node, systemClock);
-    ended.catch((error) =>
-      observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
+    const catchUp = newCatchUp(node);
+    followCatchUp({ node, transport: insideOf(transport), clock: systemClock }, catchUp).catch(
+      (error) => observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
     );
-    api.attach({ node, behind, machines, watches, log: log.wal, sessionMs: options.sessionMs });
+    api.attach({ node, catchUp, machines, watches, log: log.wal, sessionMs: options.sessionMs });
     const closing = new AbortController();
     const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
     const limits = { ...options, partitionsMin };

@@ -87,6 +87,11 @@ export class NetworkServer {
     return await this.#listener.listen();
   }
 
+  /** Whether a peer is connected to this node. */
+  hears(peer: NodeId): boolean {
+    return this.#gate.lanes.hasPeer(peer);
+  }
+
   /** Resolves when clients have their answers, or after a moment. */
   answered(): Promise<void> {
     return this.#calls.answered();

@@ -51,10 +51,18 @@ export function networkTransport(settings: NetworkSettings, openLink: OpenLink):
   return new OpenableTransport(settings, openLink);
 }
 
-/** The credentials of a transport that was made here; undefined until it is open. */
-export function securityOf(transport: Transport): Security | undefined {
-  assert(transport instanceof OpenableTransport, 'only a network transport has credentials');
-  return transport.security;
+/** What `serve` needs of a transport beyond its public interface. */
+export interface TransportInside {
+  /** Undefined until it is open. */
+  readonly security: Security | undefined;
+  /** Whether every peer that this node is connected to has connected to it as well. */
+  isFound(): boolean;
+}
+
+/** For a transport that was made here. */
+export function insideOf(transport: Transport): TransportInside {
+  assert(transport instanceof OpenableTransport, 'it is a network transport');
+  return transport;
 }
 
 class OpenableTransport implements NetworkTransport {
@@ -78,6 +86,12 @@ class OpenableTransport implements NetworkTransport {
 
   get security(): Security | undefined {
     return this.#node?.security;
+  }
+
+  isFound(): boolean {
+    return [...this.#peers.values()].every(
+      ({ nodeId, isReachable }) => !isReachable || this.#server?.hears(nodeId),
+    );
   }
 
   async open(context: TransportContext): Promise<Endpoint> {

@@ -114,3 +114,13 @@ test('a process that does not respond for a second is replaced', () => {
   assert.equal(isLetIn, true);
   assert.deepEqual(ended, ['first']);
 });
+
+test('a peer has found this node only with both its control and its bulk lane', () => {
+  const { lanes, add } = openLanes();
+  const control = add('control', Lane.control);
+  assert.equal(lanes.hasPeer('b'), false);
+  add('bulk', Lane.bulk);
+  assert.equal(lanes.hasPeer('b'), true);
+  control.end();
+  assert.equal(lanes.hasPeer('b'), false);
+});

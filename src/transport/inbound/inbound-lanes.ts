@@ -6,6 +6,7 @@ import type { Http2Session } from 'node:http2';
 import { assert } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
+import { Lane, type NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../deadline.ts';
 import { copiedNode, type Handshake } from '../handshake/handshake.ts';
 import type { Secret } from '../security/secret-ring.ts';
@@ -55,6 +56,11 @@ export class InboundLanes {
       // Another one may have connected in the meantime.
       this.admit(handshake, decide);
     });
+  }
+
+  /** Whether a peer has opened the two lanes that replication needs. */
+  hasPeer(nodeId: NodeId): boolean {
+    return [Lane.control, Lane.bulk].every((lane) => this.#lanes.has(keyOf({ lane, nodeId })));
   }
 
   add(lane: InboundLane): void {
@@ -137,6 +143,6 @@ interface Challenge {
   readonly timer: Timer;
 }
 
-function keyOf({ lane, nodeId }: Handshake): string {
+function keyOf({ lane, nodeId }: Pick<Handshake, 'lane' | 'nodeId'>): string {
   return `${lane} ${nodeId}`;
 }

@@ -24,7 +24,7 @@ export interface PeerGateOptions {
 export class PeerGate {
   readonly node: NetworkNode;
   readonly decoder: FrameDecoder = new FrameDecoder();
-  readonly #lanes: InboundLanes;
+  readonly lanes: InboundLanes;
   readonly #options: PeerGateOptions;
   /** Sessions that are being closed. */
   readonly #closing: WeakSet<Http2Session> = new WeakSet();
@@ -34,7 +34,7 @@ export class PeerGate {
     this.node = node;
     this.#options = options;
     const lanes = new InboundLanes(node.context.clock);
-    this.#lanes = lanes;
+    this.lanes = lanes;
     // When a secret is removed, peers that authenticated with it have to use another one.
     node.security.secrets?.onChange(() => lanes.endWhere(({ secret }) => this.isRemoved(secret)));
   }
@@ -64,7 +64,7 @@ export class PeerGate {
       (socket && security.tls?.peerProblem(socket, handshake.nodeId)) ??
       handshakeProblem(context.identity, handshake, settings.protocolVersionMax);
     if (error !== undefined) return decide(error);
-    this.#lanes.admit(handshake, (refusal) =>
+    this.lanes.admit(handshake, (refusal) =>
       decide(refusal ?? (this.isRemoved(secret) ? notProven(handshake.nodeId) : undefined)),
     );
   }
@@ -76,7 +76,7 @@ export class PeerGate {
 
   /** Registers the lane of an admitted peer. */
   addLane(lane: InboundLane): void {
-    this.#lanes.add(lane);
+    this.lanes.add(lane);
     const { session, handshake } = lane;
     widen(session, this.node.settings);
     this.node.sessions.keep(session);
@@ -86,7 +86,7 @@ export class PeerGate {
 
   /** Removes a lane that has closed. Idempotent. */
   removeLane(lane: InboundLane): void {
-    this.#lanes.remove(lane);
+    this.lanes.remove(lane);
   }
 
   /** Passes a peer's frame on to the node. */
