@@ -89,7 +89,7 @@ export async function openServer(
     const watches = new Watches(node, systemClock, options.watchesMax);
     const catchUp = newCatchUp(node);
     followCatchUp({ node, transport: insideOf(transport), clock: systemClock }, catchUp).catch(
-      (error) => observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
+      (error: unknown) => observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
     );
     api.attach({ node, catchUp, machines, watches, log: log.wal, sessionMs: options.sessionMs });
     const closing = new AbortController();

@@ -1,0 +1,43 @@
+# Node.js, the libraries that it needs, and Kommander: no shell and no package manager.
+# In the installed package, or in a clone after `npm run build`:
+#   docker build -f deploy/container/Dockerfile -t kommander .
+
+FROM node:24-bookworm-slim AS build
+WORKDIR /image/usr/local/lib/kommander
+COPY package*.json ./
+RUN npm pkg delete devDependencies scripts \
+ && npm install --omit=dev --ignore-scripts --no-audit --no-fund \
+ && rocksdb=node_modules/@nxtedition/rocksdb \
+ && rm -rf "$rocksdb/deps" "$rocksdb/prebuilds.zip" "$rocksdb"/prebuilds/darwin-*
+COPY LICENSE deploy/container/health.mjs ./
+COPY proto proto/
+COPY dist dist/
+WORKDIR /image
+RUN find . -type f \( -name '*.d.ts' -o -name '*.map' -o -name '*.tsbuildinfo' \) -delete \
+ && ldd /usr/local/bin/node > /tmp/libraries \
+ && cp --parents --dereference /usr/local/bin/node /usr/bin/env $(grep -o '/[^ ]*' /tmp/libraries) . \
+ && ln -s ../lib/kommander/dist/server/main.js usr/local/bin/kommander \
+ && mkdir etc /empty \
+ && echo 'kommander:x:10001:10001::/data:/sbin/nologin' > etc/passwd \
+ && echo 'kommander:x:10001:' > etc/group \
+ && echo 'hosts: files dns' > etc/nsswitch.conf \
+ && chmod -R a+rX . \
+ && chmod a+x usr/local/bin/kommander \
+ && mkdir -m 1777 tmp
+
+FROM scratch
+COPY --from=build /image /
+COPY --from=build --chown=10001:10001 /empty /data
+# The log is one level down, so that a repaired or restored copy fits beside it.
+ENV PATH=/usr/local/bin \
+    KOMMANDER_DATA=/data/node \
+    KOMMANDER_LISTEN=0.0.0.0:8001 \
+    KOMMANDER_HTTP=0.0.0.0:7101
+USER 10001:10001
+WORKDIR /data
+VOLUME /data
+EXPOSE 7101 8001
+HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 \
+  CMD ["node", "/usr/local/lib/kommander/health.mjs"]
+ENTRYPOINT ["kommander"]
+CMD ["serve"]

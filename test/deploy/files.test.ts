@@ -1,0 +1,66 @@
+// The quick checks of deploy/: `serve` takes the settings of every recipe, and the health check tells ready from unready.
+// `npm run test:deploy` runs the recipes.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { test } from 'node:test';
+import { parse } from 'yaml';
+import { openHttpApi } from '../../src/server/http-api.ts';
+import { readServeOptions } from '../../src/server/serve-options.ts';
+import { httpSecurityOf, nodeSecurityOf } from '../../src/server/serve-security.ts';
+import { fakeService } from '../server-fake-node.ts';
+import type { Environment } from './container.ts';
+import { imageEnvironment } from './image.ts';
+import { type Pod, podEnvironment } from './pod.ts';
+import { projectRoot, run } from './programs.ts';
+
+function fileOf(name: string): string {
+  return path.join(projectRoot, 'deploy', name);
+}
+
+function yamlOf(name: string): unknown {
+  return parse(readFileSync(fileOf(name), 'utf8'), { merge: true });
+}
+
+/** The node, how it knows its peers, and how it protects its clients. */
+function protection(environment: Environment): string {
+  const options = readServeOptions({ flags: {}, environment });
+  const { tls, tokens, insecure } = httpSecurityOf(options);
+  assert.ok(tokens !== undefined && !insecure, 'clients need a token');
+  return `${options.nodeId} ${nodeSecurityOf(options)?.mode} ${tls?.mode ?? 'cleartext'}`;
+}
+
+test('the settings of the systemd unit are valid and secure', () => {
+  assert.equal(protection({ KOMMANDER_CONFIG: fileOf('systemd/kommander.json') }), 'a mtls tls');
+});
+
+test('the variables of a pod are valid and secure', () => {
+  const { spec } = yamlOf('kubernetes/stateful-set.yaml') as { spec: { template: Pod } };
+  const environment = podEnvironment(spec.template.spec, 'kommander-1');
+  assert.equal(protection({ ...imageEnvironment(), ...environment }), 'kommander-1 mtls tls');
+});
+
+test('the services of Compose are valid, and their cleartext stays on the machine', () => {
+  const { services } = yamlOf('compose/compose.yaml') as {
+    services: Record<string, { environment: Environment; ports: string[] }>;
+  };
+  assert.deepEqual(Object.keys(services), ['a', 'b', 'c']);
+  for (const [name, { environment, ports }] of Object.entries(services)) {
+    assert.equal(
+      protection({ ...imageEnvironment(), ...environment }),
+      `${name} shared-secret cleartext`,
+    );
+    for (const port of ports) assert.match(port, /^127\.0\.0\.1:/);
+  }
+});
+
+test('the health check of the image passes only while the node is ready', async (t) => {
+  const api = await openHttpApi({ listen: '127.0.0.1:0' });
+  t.after(() => api.close());
+  const check = (): Promise<string> =>
+    run('env', `KOMMANDER_HTTP=${api.endpoint}`, process.execPath, fileOf('container/health.mjs'));
+  await assert.rejects(check(), { code: 1, stdout: /SERVER_STARTING/ });
+  api.attach(fakeService());
+  assert.match(await check(), /"ready":true/);
+});

@@ -1,0 +1,123 @@
+// Builds the image by following deploy/container/Dockerfile; an instruction that is not known here is an error. This machine's
+// /usr and this Node.js stand in for the base of the first stage. The last stage has no base, so it is complete.
+
+import assert from 'node:assert/strict';
+import {
+  copyFileSync,
+  existsSync,
+  globSync,
+  readFileSync,
+  realpathSync,
+  statSync,
+  symlinkSync,
+} from 'node:fs';
+import path from 'node:path';
+import { must } from '../../src/base/assert.ts';
+import {
+  bind,
+  type Environment,
+  fileSystem,
+  type Mount,
+  startContainer,
+  systemRoot,
+} from './container.ts';
+import { folder, projectRoot, run, shell } from './programs.ts';
+
+export interface Image {
+  readonly root: string;
+  environment: Environment;
+  directory: string;
+  user: string;
+  command: readonly string[];
+  healthCheck: readonly string[];
+}
+
+/** The instructions of the Dockerfile, each with the rest of its line. */
+function instructions(): (readonly [string, string])[] {
+  const text = readFileSync(path.join(projectRoot, 'deploy/container/Dockerfile'), 'utf8');
+  const lines = text.replaceAll('\\\n', '').matchAll(/^([^#\s]+) (.*)$/gm);
+  return [...lines].map(([, name = '', rest = '']) => [name, rest]);
+}
+
+export function imageEnvironment(): Environment {
+  const pairs = instructions().flatMap(([name, rest]) => (name === 'ENV' ? rest.split(/ +/) : []));
+  return Object.fromEntries(pairs.map((pair) => pair.split('=') as [string, string]));
+}
+
+/** @param context the folder that `docker build` would get */
+export async function buildImage(context: string): Promise<Image> {
+  const mounts = await baseMounts();
+  let stage: Image | undefined;
+  for (const [name, rest] of instructions()) {
+    if (name === 'FROM') stage = newStage(rest);
+    assert.ok(stage, 'a Dockerfile begins with FROM');
+    const list = (): string[] => JSON.parse(rest.slice(rest.indexOf('['))) as string[];
+    if (name === 'RUN') await runStep(stage, rest, mounts);
+    else if (name === 'COPY') await copyStep(stage, rest.split(/ +/), context);
+    else if (name === 'WORKDIR') stage.directory = rest;
+    else if (name === 'USER') stage.user = rest;
+    else if (name === 'ENV') stage.environment = imageEnvironment();
+    else if (name === 'HEALTHCHECK') stage.healthCheck = list();
+    else if (name === 'ENTRYPOINT' || name === 'CMD') stage.command = [...stage.command, ...list()];
+    else assert.match(name, /^(?:FROM|VOLUME|EXPOSE)$/);
+  }
+  return must(stage, 'a Dockerfile has a stage');
+}
+
+function newStage(from: string): Image {
+  const [base = '', , name = 'final'] = from.split(' ');
+  assert.match(base, new RegExp(`^scratch$|^node:${Number.parseInt(process.versions.node, 10)}-`));
+  const root = base === 'scratch' ? folder(name) : systemRoot(name);
+  return { root, environment: {}, directory: '/', user: '0:0', command: [], healthCheck: [] };
+}
+
+/** With the settings and the cache of this machine's npm, so that it uses the usual registry. */
+async function baseMounts(): Promise<Mount[]> {
+  const programs = folder('programs');
+  copyFileSync(process.execPath, `${programs}/node`);
+  symlinkSync('/npm/bin/npm-cli.js', `${programs}/npm`);
+  const npm = path.join(realpathSync(await shell('command -v npm')), '../..');
+  const settings = await run('npm', 'config', 'get', 'userconfig');
+  const cache = folder(await run('npm', 'config', 'get', 'cache'));
+  return [
+    ...['/usr', '/etc', realpathSync('/etc/resolv.conf'), settings]
+      .filter(existsSync)
+      .map((each) => bind(each, each)),
+    fileSystem('tmpfs', '/tmp'),
+    bind(programs, '/usr/local/bin'),
+    bind(npm, '/npm'),
+    bind(cache, cache, 'rw'),
+  ];
+}
+
+async function runStep(stage: Image, script: string, mounts: readonly Mount[]): Promise<void> {
+  const forNpm = Object.entries(process.env as Environment).filter(([name]) =>
+    /^(?:HOME|NODE_EXTRA_CA_CERTS|npm_config_(?:registry|cache|\w+config)|\w+_proxy)$/i.test(name),
+  );
+  const environment = { ...Object.fromEntries(forNpm), PATH: '/usr/local/bin:/usr/bin' };
+  const command = ['/bin/sh', '-c', script];
+  const capabilities = ['CHOWN', 'DAC_OVERRIDE', 'FOWNER'];
+  const step = startContainer({
+    ...stage,
+    name: 'build',
+    command,
+    environment,
+    mounts,
+    capabilities,
+  });
+  assert.equal(await step.exited, 0, step.output());
+}
+
+async function copyStep(stage: Image, words: readonly string[], context: string): Promise<void> {
+  const flag = (name: string): string | undefined =>
+    words.find((word) => word.startsWith(`--${name}=`))?.split('=')[1];
+  const paths = words.filter((word) => !/^--(?:from|chown)=/.test(word));
+  const target = folder(stage.root + path.resolve(stage.directory, must(paths.pop(), 'a target')));
+  for (const pattern of paths) {
+    const sources = globSync(path.join(flag('from') ?? context, pattern));
+    assert.notEqual(sources.length, 0, `COPY finds no ${pattern}`);
+    for (const source of sources)
+      await run('cp', '-a', statSync(source).isDirectory() ? `${source}/.` : source, target);
+  }
+  await run('chown', '-R', flag('chown') ?? '0:0', target);
+}

@@ -1,0 +1,182 @@
+// deploy/systemd on three machines: containers whose process 1 is a real systemd. They have this machine's /usr, read-only, but
+// of its units only the journal.
+
+import assert from 'node:assert/strict';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { setDefaultCACertificates } from 'node:tls';
+import { createClient } from '../../src/client/index.ts';
+import { bind, fileSystem, startContainer, systemRoot } from './container.ts';
+import type { Image } from './image.ts';
+import { underLoad } from './load.ts';
+import { type Network, openNetwork } from './network.ts';
+import { copyRecipe, folder, guideCommands, passed, shell, soon } from './programs.ts';
+
+interface Machine {
+  readonly host: string;
+  readonly address: string;
+  readonly url: string;
+  shell(script: string): Promise<string>;
+}
+
+const settingsFile = '/etc/kommander/kommander.json';
+
+export async function check(image: Image): Promise<void> {
+  copyRecipe('systemd');
+  await shell(guideCommands('systemd', 'Credentials'));
+  setDefaultCACertificates([readFileSync('certs/ca.pem')]);
+  const network = await openNetwork();
+  const start = (name: string): Promise<Machine> => boot(image, network, name);
+  const machines = await Promise.all([start('a'), start('b'), start('c')]);
+  const [a, b, c] = machines;
+  network.publish(machines.map(({ host, address }) => [host, address]));
+  for (const machine of machines) await machine.shell(guideCommands('systemd', 'Install'));
+  for (const machine of machines) await ready(machine);
+  passed('three machines form a cluster');
+  await checkHardening(a);
+
+  const token = readFileSync('tokens', 'utf8').trim();
+  const client = createClient({ urls: machines.map(({ url }) => url), token });
+  const figures = await underLoad(client, async () => {
+    await checkReload(a);
+    for (const machine of machines) await machine.shell(guideCommands('systemd', 'Restart'));
+    await b.shell('systemctl kill --signal KILL kommander');
+    await reaches(b, { NRestarts: '1', SubState: 'running' });
+    await ready(b);
+  });
+  passed(`reloads, a restart of each node, and one by systemd after SIGKILL: ${figures}`);
+  await checkExitCodes(c, `--url ${a.url} --ca certs/ca.pem --token-file tokens`);
+}
+
+async function checkHardening(machine: Machine): Promise<void> {
+  assert.equal(await machine.shell('systemd-analyze verify --man=no kommander.service 2>&1'), '');
+  const report = await machine.shell(
+    'systemd-analyze security --offline=yes --threshold=20 kommander.service',
+  );
+  passed(`systemd-analyze verify is silent; security: ${/: ([\d.]+ \w+).*$/.exec(report)?.[1]}`);
+  const facts = await machine.shell(
+    `cd /proc/${await property(machine, 'MainPID')}; cat status limits mounts`,
+  );
+  for (const fact of [
+    /^Uid:\t[1-9]/m,
+    /^CapBnd:\t0+$/m,
+    /^Seccomp:\t2/m,
+    /open files +16384/,
+    / \/ \w+ ro,/,
+  ])
+    assert.match(facts, fact);
+  await logs(machine, /kommander ready .* wal=rocksdb/);
+  passed('user, file limit, system call filter and read-only root are in force');
+}
+
+async function checkReload(machine: Machine): Promise<void> {
+  const MainPID = await property(machine, 'MainPID');
+  await machine.shell(guideCommands('systemd', 'Reload'));
+  await logs(machine, /"changed":\["logLevel"\],"needsRestart":\[\]/);
+  const reloadAfter = (edit: string): Promise<string> =>
+    machine.shell(`sed -i '${edit}' ${settingsFile}; systemctl reload kommander`);
+  await assert.rejects(reloadAfter('s/"debug"/"loud"/'));
+  await logs(machine, /"loud" is not valid/);
+  await machine.shell(`kill -HUP ${MainPID}`);
+  await logs(machine, /settings-not-reloaded/);
+  await reloadAfter('s/"loud"/"warn", "watchesMax": 9/');
+  await logs(machine, /"changed":\["logLevel"\],"needsRestart":\["watchesMax"\]/);
+  await reaches(machine, { MainPID, SubState: 'running' });
+  passed('reload changes the level, fails on a bad file, and names what needs a restart');
+}
+
+async function checkExitCodes(c: Machine, clientFlags: string): Promise<void> {
+  await c.shell('systemctl stop kommander');
+  await reaches(c, { SubState: 'dead', ExecMainStatus: '0' });
+  await c.shell(`chmod 600 ${settingsFile}; systemctl start kommander`);
+  await reaches(c, { SubState: 'failed', ExecMainStatus: '2' });
+  await c.shell(
+    `chmod 640 ${settingsFile}; chmod 0 /var/lib/kommander/node; systemctl start kommander`,
+  );
+  await reaches(c, { SubState: 'auto-restart', ExecMainStatus: '1' });
+  await c.shell('chmod 700 /var/lib/kommander/node');
+  await ready(c);
+  await shell(`kommander members remove c ${clientFlags}`);
+  await reaches(c, { SubState: 'dead', ExecMainStatus: '0' });
+  await c.shell('systemctl start kommander');
+  await reaches(c, { SubState: 'failed', ExecMainStatus: '3' });
+  passed('exit code 1 leads to a restart; 0, 2 and 3 do not');
+}
+
+function property(machine: Machine, name: string): Promise<string> {
+  return machine.shell(`systemctl show --value --property ${name} kommander`);
+}
+
+function reaches(machine: Machine, properties: Readonly<Record<string, string>>): Promise<void> {
+  return soon(async () => {
+    for (const [name, value] of Object.entries(properties))
+      assert.equal(await property(machine, name), value);
+  });
+}
+
+function logs(machine: Machine, line: RegExp): Promise<void> {
+  return soon(async () =>
+    assert.match(await machine.shell('journalctl -u kommander -o cat'), line),
+  );
+}
+
+function ready({ url }: Machine): Promise<void> {
+  return soon(async () =>
+    assert.match(await (await fetch(`${url}/readyz`)).text(), /"ready":true/),
+  );
+}
+
+async function boot(image: Image, network: Network, name: string): Promise<Machine> {
+  const host = `${name}.example.com`;
+  const plug = await network.plug(host);
+  const container = startContainer({
+    name,
+    root: machineRoot(name),
+    command: ['/usr/lib/systemd/systemd', '--unit=multi-user.target'],
+    environment: {
+      NODE: name,
+      PATH: '/usr/local/bin:/usr/bin:/usr/sbin',
+      container: 'runc',
+      SYSTEMD_UNIT_PATH: '/etc/systemd/system',
+      SYSTEMD_GENERATOR_PATH: '/none',
+    },
+    directory: '/recipe',
+    user: '0:0',
+    network: plug.network,
+    capabilities:
+      'CHOWN DAC_OVERRIDE FOWNER KILL MKNOD SETGID SETPCAP SETUID SYS_ADMIN SYS_CHROOT SYS_PTRACE'.split(
+        ' ',
+      ),
+    mounts: [
+      ...plug.mounts,
+      bind('/usr', '/usr'),
+      bind(`${image.root}/usr/local`, '/usr/local'),
+      bind('.', '/recipe'),
+      ...['/run', '/tmp', '/var/tmp'].map((target) => fileSystem('tmpfs', target)),
+      // Only the container's own groups.
+      fileSystem('cgroup', '/sys/fs/cgroup', 'rw'),
+    ],
+  });
+  await soon(() => container.exec('systemctl', 'is-active', 'systemd-journald'));
+  await container.exec('journalctl', '--flush');
+  const url = `https://${host}:7101`;
+  return {
+    host,
+    url,
+    address: plug.address,
+    shell: (script) => container.exec('sh', '-ec', script),
+  };
+}
+
+function machineRoot(name: string): string {
+  const root = systemRoot(name);
+  const units = folder(`${root}/etc/systemd/system`);
+  folder(`${root}/var/log/journal`);
+  writeFileSync(`${root}/etc/machine-id`, `${name.repeat(32)}\n`);
+  writeFileSync(`${root}/etc/passwd`, 'root:x:0:0::/root:/bin/sh\n');
+  writeFileSync(`${root}/etc/systemd/journald.conf`, '[Journal]\nReadKMsg=no\nAudit=\n');
+  for (const target of ['sysinit', 'basic', 'multi-user'])
+    writeFileSync(`${units}/${target}.target`, '[Unit]\nWants=systemd-journald.service\n');
+  for (const unit of ['systemd-journald.service', 'systemd-journald.socket'])
+    copyFileSync(`/usr/lib/systemd/system/${unit}`, `${units}/${unit}`);
+  return root;
+}
