@@ -29,7 +29,7 @@ const problemTexts = {
   'read-only':
     'the token is read-only: it shows the state of the cluster, but no keys, and changes nothing',
   'foreign-page':
-    'the request comes from a web page of another origin: --http-origins lets pages use keys',
+    'the request comes from a web page of another origin: --http-origins lets pages use keys; behind a proxy, pass the Host header on, or require tokens',
   'foreign-host':
     'a browser may not use this host name for a server without authentication: use localhost, or name its origin in --http-origins, or require tokens',
 };

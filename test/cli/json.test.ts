@@ -47,7 +47,7 @@ const lines: Readonly<Record<string, object | string>> = {
   'wal inspect @/x': { engine: 'segment' },
   'wal verify @/x': { engine: 'segment' },
   'wal convert @/x @/y --engine segment': { partitionCount: 3 },
-  'wal repair @/y': { outcome: 'intact' },
+  'wal repair @/y --url URL': { outcome: 'intact' },
   'certs dev --nodes a --out @/certs': { certificates: [{ name: 'a', isKept: false }] },
   explain: { findings: [] },
   'upgrade status': { nodes: [] },
@@ -71,7 +71,9 @@ test('every command prints only JSON, and an error only on standard error', asyn
   const folder = newFolder(t);
   await fetch(`${url}/v1/kv/binary`, { method: 'PUT', body: Uint8Array.of(255, 0) });
   for (const [line, expected] of Object.entries(lines)) {
-    const words = `${line} --output json`.split(' ').map((word) => word.replace('@', folder));
+    const words = `${line} --output json`
+      .split(' ')
+      .map((word) => word.replace('@', folder).replace(/^URL$/, url));
     const { stdout, stderr } = await runCommand(words, { KOMMANDER_URL: url });
     const [result, error] = [stdout, stderr].map((printed) => jsonLines(printed).at(-1));
     const message = `${line}: ${stdout}${stderr}`;

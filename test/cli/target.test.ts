@@ -46,6 +46,7 @@ test('a flag wins over a variable and the default profile, and no token goes to 
     [`--url=${c} members readmit x`, {}, 'c -'],
     [`get k --profile default --url ${a},${c}`, {}, /is not an address of profile "default"/],
     ['get k', { KOMMANDER_URL: c, ...chosen }, /only one of KOMMANDER_PROFILE and KOMMANDER_URL/],
+    [`wal repair ${home}`, { KOMMANDER_URL: c }, /a repair uses no default/],
     ['get k --profile prod', {}, /no profile "prod" in .*; it has default, other/],
     ['get k', { KOMMANDER_PROFILE: '' }, /no profile ""/],
     ['get k', { KOMMANDER_URL: '' }, /KOMMANDER_URL: it is empty/],

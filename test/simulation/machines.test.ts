@@ -27,6 +27,7 @@ import type { MachineKind } from '../../src/testing/simulation/options.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/simulate.ts';
 import { watchedLog } from '../../src/testing/simulation/watched-log.ts';
 import { fileSnapshots } from '../../src/wal/snapshot-files.ts';
+import { sized } from '../support/test-size.ts';
 
 function entryAt(index: number, text = `${index}`): CommittedEntry {
   const data = utf8Bytes(text);
@@ -135,15 +136,22 @@ test('a snapshot that rots is known to be rotten until it is gone, and cannot be
   }
 });
 
-/** Runs seeds of the key-value proof with these machines. */
+/** Runs seeds of the key-value proof with these machines. The quick run ends early, once it has `wanted`. */
 async function runsOf(
   machines: MachineKind,
+  wanted: readonly (keyof SimulationResult['coverage'] | 'violation')[],
   over: Parameters<typeof keyValueProof>[2] = {},
 ): Promise<SimulationResult[]> {
   const results: SimulationResult[] = [];
   for (let seed = 1; seed <= 8; seed++) {
     const proof = keyValueProof(seed, 'snapshots', { machines, durationMs: 5_000, ...over });
     results.push(await simulate(proof));
+    const isReached = wanted.every((state) =>
+      results.some(({ coverage, violation }) =>
+        state === 'violation' ? violation !== undefined : coverage[state] > 0,
+      ),
+    );
+    if (isReached && seed >= sized(2, 8)) break;
   }
   return results;
 }
@@ -158,15 +166,19 @@ function sumOf(results: readonly SimulationResult[]) {
 }
 
 test('machines with a store of their own crash and fail in their work, and nothing is given to them twice or never', async () => {
-  const sum = sumOf(await runsOf('onDisk'));
-  for (const state of ['machineAhead', 'machineBehind', 'machineFailed'] as const) {
+  const states = ['machineAhead', 'machineBehind', 'machineFailed'] as const;
+  const sum = sumOf(await runsOf('onDisk', states));
+  for (const state of states) {
     assert.ok(sum[state] > 0, state);
   }
 });
 
 test('logs without a machine are compacted as their option says, and all members are told the same', async () => {
   for (const logOnlyCompaction of ['slowest', 'checkpoint'] as const) {
-    const results = await runsOf('none', { settings: { logOnlyCompaction } });
+    const own = logOnlyCompaction === 'slowest' ? 'logOnlyHeld' : 'logOnlySkipped';
+    const results = await runsOf('none', ['logOnlyCompacted', own], {
+      settings: { logOnlyCompaction },
+    });
     assert.ok(results.every(({ isHistoryChecked }) => isHistoryChecked === undefined));
     assert.ok(results.every(({ operationCount }) => operationCount > 0));
     const sum = sumOf(results);
@@ -187,7 +199,7 @@ test('a machine whose store does not get all of its state is found', async () =>
       },
     };
   };
-  const results = await runsOf('onDisk', { stateMachine: forgetful });
+  const results = await runsOf('onDisk', ['violation'], { stateMachine: forgetful });
   assert.ok(results.some(({ violation }) => violation !== undefined));
 });
 

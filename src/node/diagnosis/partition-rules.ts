@@ -139,12 +139,15 @@ function blocksQuorum(replica: ReplicaReport, missing: readonly NodeId[]): boole
   );
 }
 
+/** From one node, a firewall can look like lost machines, and the reverse. */
+const lastResort =
+  'Only if you have made sure that they do not run, and their data is gone for good: `kommander recover plan`.';
+
 const quorumLost = {
   cause: 'quorum-lost',
   severity: 'critical',
   summary: 'the quorum is lost: nothing can be written in',
-  nextStep:
-    'Bring the missing voters back with their data directories; then nothing is lost. Only if their data is gone for good: `kommander recover plan`.',
+  nextStep: `Bring the missing voters back with their data directories; then nothing is lost. ${lastResort}`,
 } as const;
 
 function quorumUnreachable({ own }: Case): Omit<Symptom, 'partitionId' | 'evidence'> {
@@ -152,8 +155,7 @@ function quorumUnreachable({ own }: Case): Omit<Symptom, 'partitionId' | 'eviden
     cause: 'quorum-unreachable',
     severity: 'critical',
     summary: `node ${own.nodeId} reaches neither a leader nor a majority of`,
-    nextStep:
-      'Restore the contact. The missing voters may have a leader among themselves: ask one with `kommander explain --url URL`.',
+    nextStep: `Restore the contact. The missing voters may have a leader among themselves: ask one with \`kommander explain --url URL\`. ${lastResort}`,
   };
 }
 

@@ -71,15 +71,20 @@ export async function runRepair(command: Command, path: string): Promise<void> {
 
 /** The addresses of a cluster include the stopped node, so those that do not answer are left out. */
 async function peersOf(command: Command): Promise<RepairPeers> {
-  const { from } = command.opts<{ from?: string }>();
+  const { from, url, http, profile } =
+    command.optsWithGlobals<Record<string, string | undefined>>();
   if (from !== undefined)
     return { urls: parsePeerUrls(from), credentials: credentialsOf(command.opts()) };
-  const target = namedTargetOf(command);
+  // A default may be another cluster with the same id, such as one for staging.
+  const target = (url ?? http ?? profile) === undefined ? undefined : namedTargetOf(command);
   if (target === undefined) {
-    throw new KommanderError('name the running peers with --url or --profile', {
-      code: 'INVALID_OPTION',
-      details: { option: 'url' },
-    });
+    throw new KommanderError(
+      'name the running peers with --url or --profile: a repair uses no default',
+      {
+        code: 'INVALID_OPTION',
+        details: { option: 'url' },
+      },
+    );
   }
   const probes = await Promise.allSettled(target.urls.map((url) => probe(target, url)));
   const urls = target.urls.filter((_, at) => probes[at]?.status === 'fulfilled');
