@@ -61,7 +61,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
 
 /** The generation that a peer ran when it was last heard; undefined if it was not heard since this node's start. */
-export function peerGeneration(host: Host, peer: NodeId): number | undefined {
+function peerGeneration(host: Host, peer: NodeId): number | undefined {
   return host.releases.peers.get(peer)?.generation;
 }
 
