@@ -184,7 +184,7 @@ const wrongSecret: Accident = {
 
 const removedNode: Accident = {
   cause: 'node-removed',
-  advice: /empty directory.*--join/,
+  advice: /empty directory.*--listen.*--join/,
   check: 'cluster',
   async arrange(t) {
     const { nodes, a, c } = await threeNodes(t);

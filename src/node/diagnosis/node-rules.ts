@@ -50,7 +50,7 @@ export function removalFinding(nodeId: NodeId, evidence: string): Finding {
     nodeId,
     summary: `node ${nodeId} was removed from the cluster, and is refused from now on`,
     evidence: [evidence],
-    nextStep: `Nothing, if that was intended. To bring it back, start it on an empty directory: \`kommander serve --node-id ${nodeId} --data DIR --join HOST:PORT\`.`,
+    nextStep: `Nothing, if that was intended. To bring it back, start it on an empty directory: \`kommander serve --node-id ${nodeId} --data DIR --listen HOST:PORT --join HOST:PORT\`.`,
   };
 }
 
