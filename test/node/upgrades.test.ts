@@ -276,3 +276,16 @@ test('leaders of an earlier release tell the voters of partitions that no report
   assert.match(`${status.nodes[0]?.restart.reason}`, /and 65 more\) has fewer than three voters/);
   assert.equal(status.nodes[0]?.restart.partitionIds.length, 16);
 });
+
+test('a node may not be stopped while the others reach each other only through it', async () => {
+  await using cluster = await opened({});
+  for (const id of [0, 1]) await cluster.makeLeader('b', id);
+  cluster.network.dropWhen(({ from, to }) => from !== 'b' && to !== 'b');
+  await cluster.run(3 * electionMs);
+  const { nodes } = await cluster.drive(cluster.node('b').upgradeStatus());
+  assert.deepEqual(
+    nodes.map(({ restart }) => restart.isSafe),
+    [true, false, true],
+  );
+  assert.match(nodes[1]?.restart.reason ?? '', /a does not reach c, c does not reach a$/);
+});

@@ -16,6 +16,7 @@ function hostOfA(): Host {
     replicaIds: new Map([['b', 2]]),
     genesis: { admissions: new Map() },
     writer: { meta: new Map() },
+    releases: { startKeys: { own: 'own', members: 'members' } },
   } as unknown as Host;
 }
 

@@ -18,6 +18,8 @@ test('a cluster of 1,024 nodes admits no more', () => {
     replicaIds: replicaIdsOf(genesis, roster),
     rosterWork: newRosterWork(),
     reachable: new Set(),
+    map: roster.map,
+    releases: { own: { generation: 5, holdGeneration: 5 }, peers: new Map() },
     partitions: new Map([[0, { id: 0 }]]),
   } as unknown as Host;
   const node = { clusterId: clusterIdOf(genesis), nonce: 'e', endpoint: 'x:1' };

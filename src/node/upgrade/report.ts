@@ -5,8 +5,10 @@ import { flag, list, optional, record, text, whole } from '../../base/codec.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { releaseVersion } from '../../base/release.ts';
 import { memberCountMax } from '../../cluster/roster.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import { limitsOf } from '../arguments.ts';
 import type { ReadResult } from '../call-types.ts';
+import { hasContact } from '../diagnosis/history.ts';
 import { type Host, isLeading } from '../host.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import type { Topic } from '../peer-calls/calling.ts';
@@ -20,6 +22,7 @@ export interface UpgradeReport {
   readonly hasLedger: boolean;
   /** A split or merge has not ended on this node. */
   readonly isChanging: boolean;
+  readonly unreached: readonly NodeId[];
   readonly replicas: readonly ReplicaReport[];
 }
 
@@ -37,6 +40,7 @@ export const upgradeTopic: Topic<number, UpgradeReport> = {
     version: text,
     hasLedger: flag,
     isChanging: flag,
+    unreached: list(text, memberCountMax),
     replicas: list(
       record<ReplicaReport>({
         partitionId: whole,
@@ -55,7 +59,16 @@ export const upgradeTopic: Topic<number, UpgradeReport> = {
     const replicas = await Promise.all(held.map((each) => reportReplica(host, each, limits)));
     const { retired, loans } = host.mapWork;
     const isChanging = host.map.changes.length + retired.size + loans.size > 0;
-    return { version: releaseVersion, hasLedger: host.releases.hasLedger, isChanging, replicas };
+    const unreached = [...host.replicaIds.keys()].filter(
+      (peer) => peer !== host.settings.nodeId && !hasContact(host, peer),
+    );
+    return {
+      version: releaseVersion,
+      hasLedger: host.releases.hasLedger,
+      isChanging,
+      unreached,
+      replicas,
+    };
   },
 };
 

@@ -30,6 +30,8 @@ export interface Member {
   readonly replicaId: ReplicaId;
   /** `connected`: its release gives no reports. */
   readonly contact: 'reported' | 'connected' | 'none';
+  /** The peers with which it reports no contact. */
+  readonly unreached?: readonly NodeId[] | undefined;
 }
 
 type Members = ReadonlyMap<ReplicaId, Member>;
@@ -51,8 +53,8 @@ export function judgeRestart(
     );
     const current = others.filter((each) => standingOf(group, each) === 'current');
     const assumed = others.filter((each) => standingOf(group, each) === 'assumed');
-    if (isMajority(group.members, current)) continue;
-    if (!isMajority(group.members, [...current, ...assumed])) atRisk.push(group);
+    if (canElect(group.members, current)) continue;
+    if (!canElect(group.members, [...current, ...assumed])) atRisk.push(group);
     for (const { nodeId } of assumed) unverified.add(nodeId);
   }
   const [first] = atRisk;
@@ -69,8 +71,14 @@ function votersOf({ voters, votersOutgoing }: VoterSets): readonly ReplicaId[] {
   return votersOutgoing.length === 0 ? voters : [...new Set([...voters, ...votersOutgoing])];
 }
 
-function isMajority(sets: VoterSets, among: readonly Member[]): boolean {
-  return voteResult(sets, new Map(among.map(({ replicaId }) => [replicaId, true]))) === 'won';
+/** Whether one of them reaches a majority. All may be current through the node that is about to stop. */
+function canElect(sets: VoterSets, among: readonly Member[]): boolean {
+  const isCut = (one: Member, other: Member): boolean =>
+    one.unreached?.includes(other.nodeId) === true;
+  return among.some((candidate) => {
+    const reached = among.filter((each) => !isCut(candidate, each) && !isCut(each, candidate));
+    return voteResult(sets, new Map(reached.map(({ replicaId }) => [replicaId, true]))) === 'won';
+  });
 }
 
 function standingOf(
@@ -87,12 +95,17 @@ function standingOf(
 function riskOf(group: Group, stopped: ReplicaId, members: Members): string {
   if (group.members === undefined) return 'has no leader that tells its voters; wait for one';
   const others = votersOf(group.members).filter((id) => id !== stopped);
+  const answering = [...members.values()]
+    .filter(({ replicaId, contact }) => others.includes(replicaId) && contact !== 'none')
+    .map(({ nodeId }) => nodeId);
   const problems = others.flatMap((id) => {
     const member = members.get(id);
     if (member === undefined) return 'a lost replica is not replaced yet';
     const standing = standingOf(group, member);
     if (standing === 'down') return `${member.nodeId} does not answer`;
-    return standing === 'behind' ? `${member.nodeId} has not caught up` : [];
+    if (standing === 'behind') return `${member.nodeId} has not caught up`;
+    const cut = answering.filter((nodeId) => member.unreached?.includes(nodeId));
+    return cut.map((nodeId) => `${member.nodeId} does not reach ${nodeId}`);
   });
   return problems.length === 0
     ? 'has fewer than three voters; add some, or accept a pause'

@@ -7,6 +7,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../arguments.ts';
 import type { WaitOptions } from '../call-types.ts';
+import { hasContact } from '../diagnosis/history.ts';
 import {
   featureNames,
   features,
@@ -36,7 +37,8 @@ export async function upgradeStatus(host: Host, options?: WaitOptions): Promise<
   const asked = await Promise.all(
     [...host.replicaIds].map(async ([nodeId, replicaId]): Promise<Asked> => {
       const report = await askReport(host, nodeId, limits);
-      return { nodeId, replicaId, report, contact: report ? 'reported' : contactOf(host, nodeId) };
+      const contact = report ? 'reported' : contactOf(host, nodeId);
+      return { nodeId, replicaId, report, contact, unreached: report?.unreached };
     }),
   );
   const groups = groupsOf(partitionIdsOf(host.map), asked);
@@ -73,8 +75,7 @@ function unanswered(error: unknown): undefined {
 }
 
 function contactOf(host: Host, peer: NodeId): Member['contact'] {
-  const isConnected = host.reachable.has(peer) && !host.genesis.unknownDirectories.has(peer);
-  return isConnected && peerLacks(host, peer, 'reports') ? 'connected' : 'none';
+  return hasContact(host, peer) && peerLacks(host, peer, 'reports') ? 'connected' : 'none';
 }
 
 function groupsOf(partitionIds: readonly PartitionId[], asked: readonly Asked[]): Group[] {
