@@ -19,6 +19,7 @@ test('a cluster of 1,024 nodes admits no more', () => {
     rosterWork: newRosterWork(),
     reachable: new Set(),
     map: roster.map,
+    starts: new Map(),
     releases: { own: { generation: 5, holdGeneration: 5 }, peers: new Map() },
     partitions: new Map([[0, { id: 0 }]]),
   } as unknown as Host;

@@ -84,7 +84,7 @@ async function readSource(
 
 /** The target on this node that may still read this source's state, now or after a restart. */
 export function dependentTarget(host: Host, source: Partition): Partition | undefined {
-  const { sealedFor, version = 0 } = durableSeal(host, source) ?? source.ranging.applied;
+  const { sealedFor, version } = durableSeal(host, source) ?? source.ranging.applied;
   const target = sealedFor === undefined ? undefined : host.partitions.get(sealedFor);
   if (target === undefined || target.raft.log.lastIndex === 0) return undefined;
   if (target.storage.durableBase?.range?.isReleased === true) return undefined;
