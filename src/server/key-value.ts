@@ -57,7 +57,7 @@ interface OtherState {
 /** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
 const recordOverheadBytes = 32;
 /** Keys that a split or merge handles before the node may answer its peers again. */
-export const keysPerTurn = 8_192;
+export const keysPerTurn = 2_048;
 
 export class KeyValueMachine implements StateMachine {
   readonly concurrentSnapshots = true;

@@ -19,6 +19,8 @@ export interface MapWork {
   readonly doubted: Set<Partition>;
   /** The replicas with a borrowed base, each with the source of its split (`ranges/loans.ts`). */
   readonly loans: Map<Partition, Partition>;
+  /** When the snapshots of steps in memory are due. */
+  storeAtTick: number | undefined;
   /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. */
   restoreNow: ((partition: Partition) => Promise<void>) | undefined;
 }
@@ -33,6 +35,7 @@ export function newMapWork(): MapWork {
     retired: new Set(),
     doubted: new Set(),
     loans: new Map(),
+    storeAtTick: undefined,
     restoreNow: undefined,
   };
 }

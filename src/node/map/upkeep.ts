@@ -5,8 +5,8 @@ import { sendGenesis } from '../formation/genesis-message.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { repeatCampaigns } from '../ranges/first-leader.ts';
 import { stopStrandedLenders } from '../ranges/loans.ts';
-import { repeatRangeSnapshots } from '../ranges/merging.ts';
 import { dropRetired, isLed, releaseStrays } from '../ranges/releasing.ts';
+import { storeRanges } from '../ranges/storing.ts';
 import { fetchMap } from './committing.ts';
 import { driveChanges } from './driving.ts';
 
@@ -19,9 +19,9 @@ export function tickMap(host: Host): void {
   repeatCampaigns(host);
   driveChanges(host);
   dropRetired(host);
+  storeRanges(host, isRound);
   if (!isRound) return;
   repeatVersion(host);
-  repeatRangeSnapshots(host);
   stopStrandedLenders(host);
   // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
   if (host.map.version > 0 || host.map.policy.isBalancing === true) releaseStrays(host);

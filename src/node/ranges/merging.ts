@@ -10,7 +10,6 @@ import { isInUse } from '../ledger/state.ts';
 import type { Partition } from '../partition.ts';
 import { machinePart, partOf } from '../snapshots/snapshot-descriptor.ts';
 import { storedData } from '../snapshots/snapshot-stream.ts';
-import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { damagedBase, holdSnapshot, releaseSnapshot } from '../snapshots/stored-snapshots.ts';
 import { storedVersion } from './fence.ts';
 import { canCopy, durableSeal } from './loans.ts';
@@ -46,8 +45,6 @@ async function copySource(
   const copying = copyRange(host, { source, target }, step);
   source.ranging.copying = Promise.allSettled([copying]);
   await copying;
-  // Replicas and feeds that are behind need its snapshot. Until now, that would have competed with the merge.
-  wantSnapshotFrom(host, source, source.ranging.sinceIndex);
 }
 
 async function readSource(
@@ -90,23 +87,4 @@ export function dependentTarget(host: Host, source: Partition): Partition | unde
   if (target.storage.durableBase?.range?.isReleased === true) return undefined;
   const reached = Math.min(storedVersion(target), target.ranging.applied.version);
   return reached < version ? target : undefined;
-}
-
-/** Takes the snapshots again that a split or merge waits for, if the disk has refused them. Called once per election timeout. */
-export function repeatRangeSnapshots(host: Host): void {
-  const merges = host.map.changes.filter(({ kind }) => kind === 'merge');
-  const partitions = [
-    ...merges
-      .flatMap(({ sourceId, targetId }) => [sourceId, targetId])
-      .map((id) => host.partitions.get(id)),
-    ...[...host.mapWork.retired].flatMap((source) => [
-      host.partitions.get(source.id),
-      dependentTarget(host, source),
-    ]),
-    ...host.mapWork.loans.keys(),
-  ];
-  for (const partition of partitions) {
-    if (partition !== undefined && storedVersion(partition) < partition.ranging.applied.version)
-      wantSnapshotFrom(host, partition, partition.ranging.sinceIndex);
-  }
 }

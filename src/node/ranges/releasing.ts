@@ -25,6 +25,7 @@ import { failProposals } from '../proposals/proposals.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { encodeDescriptor } from '../snapshots/snapshot-descriptor.ts';
 import { endSnapshotReceive } from '../snapshots/snapshot-receiving.ts';
+import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { sweepSnapshots } from '../snapshots/stored-snapshots.ts';
 import { enqueueBase } from '../storage/storage-queue.ts';
 import { guard } from '../turns.ts';
@@ -145,7 +146,11 @@ export function dropRetired(host: Host): void {
       // The source of a merge that is just storing its final state spares its target a transfer.
       if (isBusy && host.map.mergedIds.includes(partition.id)) continue;
       if (dependentTarget(host, partition) !== undefined) continue;
-      if (isLending(host, partition) || isSealAwaited(host, partition)) continue;
+      if (isLending(host, partition)) continue;
+      if (isSealAwaited(host, partition)) {
+        wantSnapshotFrom(host, partition, partition.ranging.sinceIndex);
+        continue;
+      }
       stopRetired(host, partition);
     }
     if (!isLogDropped(partition)) {

@@ -2,6 +2,7 @@
 // can be repeated.
 
 import { must } from '../../base/assert.ts';
+import type { RangeStep } from '../../cluster/map-format.ts';
 import type { Entry } from '../../raft/types.ts';
 import { moveOf } from '../feed/moves.ts';
 import type { Host } from '../host.ts';
@@ -17,6 +18,7 @@ import { takeSource } from './merging.ts';
 import { machineFailed, missingMethods, replaceRange } from './range-machine.ts';
 import { noteRangeStored } from './screening.ts';
 import { seedTarget } from './splitting.ts';
+import { storeSoon } from './storing.ts';
 
 /**
  * @returns false if the node has stopped meanwhile
@@ -62,11 +64,16 @@ export async function tryApplyStep(
   ranging.sinceIndex = entry.index;
   ranging.isChanging = false;
   if (step.kind === 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
-  // A merge waits for the stored state of its source, and the source is kept until the target has stored its own. During a
-  // restart, a machine with its own store may already lack the keys of a later split: `repeatRangeSnapshots` does it then.
-  if (step.kind === 'split' || !applying.isRestored) return !isHostStopped(host);
+  // During a restart, a machine with its own store may already lack the keys of a later split: `storeRanges` does it then.
+  if (applying.isRestored) storeStep(host, partition, step);
+  return !isHostStopped(host);
+}
+
+/** A merge waits for the stored state of its source, and a source is kept until its target has stored its own. */
+function storeStep(host: Host, partition: Partition, step: RangeStep): void {
   if (step.kind === 'seal' && sealedSource(host, step) !== undefined)
     noteRangeStored(host, partition);
-  else applying.units.unshift({ kind: 'snapshot', why: 'checkpoint' });
-  return !isHostStopped(host);
+  else if (step.kind !== 'seal' && canCopy(partition)) storeSoon(host);
+  else if (step.kind !== 'split')
+    partition.applying.units.unshift({ kind: 'snapshot', why: 'checkpoint' });
 }

@@ -17,7 +17,7 @@ import {
   storedName,
 } from './snapshot-descriptor.ts';
 import { storedData } from './snapshot-stream.ts';
-import { settleSnapshotWait, wantSnapshot } from './snapshots.ts';
+import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot } from './stored-snapshots.ts';
 
 /**
@@ -28,8 +28,7 @@ import { damagedBase, holdSnapshot } from './stored-snapshots.ts';
 export function enqueueRestore(host: Host, partition: Partition, snapshot: Snapshot): void {
   holdSnapshot(partition, storedName(snapshot.data));
   partition.applying.units.push({ kind: 'restore', snapshot });
-  if (isBorrowed(descriptorOf(snapshot.data))) wantSnapshot(host, partition, 'checkpoint');
-  else partition.snapshots.latest = snapshot;
+  if (!isBorrowed(descriptorOf(snapshot.data))) partition.snapshots.latest = snapshot;
   settleSnapshotWait(host, partition);
   host.toApply.add(partition);
 }
