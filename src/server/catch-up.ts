@@ -68,7 +68,9 @@ async function readPage(
   });
   if (state !== 'running') return fromPartition;
   await Promise.all(
-    partitions.map(async ({ partitionId, hasReplica, leader }) => {
+    partitions.map(async ({ partitionId, hasReplica, leader, stopped }) => {
+      // It never will, and readiness names it for that reason.
+      if (stopped !== undefined) behind.delete(partitionId);
       // A read without a leader would take the place of a client's in the queue of elections.
       if (!behind.has(partitionId) || (hasReplica && leader === undefined)) return;
       if (!hasReplica || (await tryRead(node, partitionId))) behind.delete(partitionId);
