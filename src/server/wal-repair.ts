@@ -145,7 +145,7 @@ async function newEnd(
   const committed = { index, term: await termAt(peer, partitionId, index) };
   if (mergeIndex !== undefined && !isUpToDate(need, committed))
     throw refused(
-      `entry ${mergeIndex} of partition ${partitionId} is a merge with a state that this store lacks`,
+      `entry ${mergeIndex} of partition ${partitionId} is a merge whose source has no sealed snapshot in this store`,
     );
   checkUpToDate(need, committed);
   return committed;

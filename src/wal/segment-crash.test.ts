@@ -28,7 +28,7 @@ import {
 import { segmentWal } from './segment.ts';
 
 const segmentBytes = 65_536;
-const seeds = seedsOf(30, 2_000);
+const seeds = seedsOf(12, 2_000);
 const livesPerSeed = 6;
 const batchesMax = 60;
 

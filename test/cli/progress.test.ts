@@ -104,7 +104,10 @@ test('backup, restore and the commands for stores say how far they are', async (
     ],
     ['wal verify @/a', /checking: \d+ entries read/],
     ['wal convert @/a @/d --engine segment', /converting: (\d+) entries of \1 written/],
-    ['wal repair @/a', /repairing: \d+ entries read.*there is nothing to repair/s],
+    [
+      `wal repair @/a --url ${env.KOMMANDER_URL}`,
+      /repairing: \d+ entries read.*there is nothing to repair/s,
+    ],
   ] as const) {
     const words = line.split(' ').map((word) => word.replace('@', folder));
     assert.match((await runCommand(words, env)).stderr, expected);

@@ -24,6 +24,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'base/bytes.ts#readUint53': 'its callers check that the bytes are there, and are fuzzed',
   'cluster/system-state.ts#readmitted': 'not from bytes: what a readmission does to the state',
   'node/formation/admissions.ts#readmitCommand': 'not from bytes: advice for operators',
+  'node/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
   'node/meta.ts#decodeMetadata': 'only gives an error its type; its callers are fuzzed',
   'node/snapshots/piece-buffers.ts#readPiece': 'reads a snapshot store, whose files are fuzzed',
   'node/membership/readmission.ts#readmissionOf': 'not from bytes: what is under way',

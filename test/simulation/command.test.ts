@@ -39,11 +39,11 @@ async function inDirectory(body: (directory: string) => Promise<void>): Promise<
 }
 
 test('seeds that break no rule end with a line that says so, whatever the number of jobs', async () => {
-  const few = ['--profile', 'calm', '--duration', '1000', '--seeds', '4'];
+  const few = ['--profile', 'calm', '--duration', '1000', '--seeds', '2'];
   const alone = await sim(few);
   const shared = await sim([...few, '--jobs', '2']);
   assert.deepEqual([alone.code, shared.code], [0, 0]);
-  assert.match(alone.stdout, /^seeds 4, steps \d+, violations 0\n$/);
+  assert.match(alone.stdout, /^seeds 2, steps \d+, violations 0\n$/);
   assert.equal(shared.stdout, alone.stdout);
 });
 

@@ -27,7 +27,7 @@ import type { MachineKind } from '../../src/testing/simulation/options.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/simulate.ts';
 import { watchedLog } from '../../src/testing/simulation/watched-log.ts';
 import { fileSnapshots } from '../../src/wal/snapshot-files.ts';
-import { sized } from '../support/test-size.ts';
+import { onlyInSoak, sized } from '../support/test-size.ts';
 
 function entryAt(index: number, text = `${index}`): CommittedEntry {
   const data = utf8Bytes(text);
@@ -188,7 +188,7 @@ test('logs without a machine are compacted as their option says, and all members
   }
 });
 
-test('a machine whose store does not get all of its state is found', async () => {
+test('a machine whose store does not get all of its state is found', onlyInSoak, async () => {
   const forgetful = (): ReturnType<typeof keyValueMachine> => {
     const machine = keyValueMachine();
     return {

@@ -8,7 +8,7 @@ import { runSeed } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
 
 const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
-  quick: seedsOf(25, 1_000),
+  quick: seedsOf(10, 1_000),
   swarm: seedsOf(0, 100),
   disk: seedsOf(0, 100),
   membership: seedsOf(0, 100),

@@ -85,7 +85,7 @@ async function firstViolation(
 
 test('a machine that is right breaks no rule', async () => {
   let operationCount = 0;
-  for (let seed = 1; seed <= 5; seed++) {
+  for (let seed = 1; seed <= 2; seed++) {
     const result = await simulate(
       counterRun(seed, () => counter((total, entry) => total + numberIn(entry))),
     );

@@ -18,3 +18,8 @@ export function seedsOf(quickCount: number, fullCount: number): readonly number[
   const first = isFullSize ? testSeed : 1;
   return Array.from({ length: sized(quickCount, fullCount) }, (_, at) => first + at);
 }
+
+/** Options of a slow test whose subject quicker ones cover too. */
+export const onlyInSoak: { readonly skip: string | false } = {
+  skip: !isFullSize && 'it is slow: npm run soak',
+};

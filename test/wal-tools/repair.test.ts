@@ -366,7 +366,7 @@ test('a repaired log ends before a merge whose source the store lacks, and the n
   });
   assert.match(
     await refusal(ahead, urls, 'REPAIR_REFUSED'),
-    /is a merge with a state that this store lacks/,
+    /is a merge whose source has no sealed snapshot in this store/,
   );
   const entries = entriesFrom(lastIndex + 1, term, 1);
   const range = { ...firstRangeState, isReleased: true };
