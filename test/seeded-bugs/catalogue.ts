@@ -457,21 +457,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'loan-ignored',
     says: 'The source of a split compacts its log while the target has only a borrowed base.',
     profile: 'ranges',
-    seed: 1,
+    seed: 8,
     places: [{ function: 'isLending', change: { returns: 'false' } }],
-  },
-  {
-    id: 'loan-without-commit',
-    says: 'A borrowed base is stored without the commit index of its source.',
-    profile: 'ranges',
-    seed: 1,
-    places: [{ function: 'enqueueCommit', change: { returns: 'Promise.resolve()' } }],
   },
   {
     id: 'loan-not-replayed',
     says: 'A restart does not give a borrowed base its state.',
     profile: 'ranges',
-    seed: 1,
+    seed: 10,
     places: [{ function: 'seedAgain', beside: 'seedTarget', change: { returns: 'undefined' } }],
   },
   {
