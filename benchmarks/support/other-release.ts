@@ -1,8 +1,9 @@
 // Builds another release of the library under this benchmark's own program of the nodes, so that only the library differs.
 
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { dependenciesIn, unpackCommit } from '../../test/support/release-files.ts';
 import { compile, compiledEntry } from './cluster-processes.ts';
 
 const root = join(import.meta.dirname, '../..');
@@ -20,9 +21,7 @@ export function entryOfRelease(release: string, directory: string): string {
     execFileSync('tar', ['xf', release, '-C', unpacked, '--strip-components=1']);
     renameSync(join(unpacked, 'dist'), library);
   } else {
-    const archive = ['archive', '--output', `${unpacked}.tar`, release, 'src', 'package.json'];
-    execFileSync('git', archive, { cwd: root });
-    execFileSync('tar', ['xf', `${unpacked}.tar`, '-C', unpacked]);
+    unpackCommit(release, unpacked);
     const from = join(unpacked, 'src');
     const names = readdirSync(from, { recursive: true, encoding: 'utf8' });
     const files = names
@@ -38,10 +37,4 @@ export function entryOfRelease(release: string, directory: string): string {
       );
   }
   return entry;
-}
-
-function dependenciesIn(directory: string): Record<string, string> {
-  const text = readFileSync(join(directory, 'package.json'), 'utf8');
-  const lists = JSON.parse(text) as Record<string, Record<string, string>>;
-  return { ...lists.dependencies, ...lists.optionalDependencies };
 }

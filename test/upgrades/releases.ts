@@ -3,8 +3,9 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { cpSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { dependenciesIn, releaseParts, unpackCommit } from '../support/release-files.ts';
 
 /** The generation of each, by commit. */
 export const releases: ReadonlyMap<string, number> = new Map([
@@ -19,19 +20,16 @@ export const releases: ReadonlyMap<string, number> = new Map([
 ]);
 
 const root = join(import.meta.dirname, '../..');
-const parts = ['src', 'package.json'];
 
 /** Copies a release, or without `commit` the present files, into `parent`. @returns the script of its command line */
 export function checkOut(parent: string, commit?: string): string {
   const directory = join(parent, commit ?? 'present');
   mkdirSync(directory);
   if (commit === undefined) {
-    for (const part of parts) cpSync(join(root, part), join(directory, part), { recursive: true });
+    for (const part of releaseParts)
+      cpSync(join(root, part), join(directory, part), { recursive: true });
   } else {
-    execFileSync('git', ['archive', '--output', `${directory}.tar`, commit, ...parts], {
-      cwd: root,
-    });
-    execFileSync('tar', ['xf', `${directory}.tar`, '-C', directory]);
+    unpackCommit(commit, directory);
   }
   const installed = dependenciesIn(root);
   for (const [name, version] of Object.entries(dependenciesIn(directory)))
@@ -40,10 +38,4 @@ export function checkOut(parent: string, commit?: string): string {
   // Fills the cache of compiled modules once, for all nodes.
   execFileSync(process.execPath, [join(directory, 'src/server/serve.ts')]);
   return join(directory, 'src/server/main.ts');
-}
-
-function dependenciesIn(directory: string): Record<string, string> {
-  const text = readFileSync(join(directory, 'package.json'), 'utf8');
-  const lists = JSON.parse(text) as Record<string, Record<string, string>>;
-  return { ...lists.dependencies, ...lists.optionalDependencies };
 }
