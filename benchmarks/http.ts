@@ -1,0 +1,189 @@
+// The key-value server with `kommander/client`, against etcd with `etcd3`: puts and linearizable gets of 1,024 keys, from this
+// process. `plain` is our client without batches, one HTTP request for each call. The cases take turns, and each reports its
+// median. It fails if a goal is missed.
+//
+//   npm run bench -- http [--clients etcd,kommander,plain] [--calls put,get] [--in-flight 1,64,512] [--bytes 16]
+//     [--partitions N] [--milliseconds 1000] [--warm-up 3000] [--repeat 3] [--profile DIRECTORY]
+
+import { spawnSync } from 'node:child_process';
+import { parseArgs } from 'node:util';
+import { Etcd3 } from 'etcd3';
+import { assert, must } from '../src/base/assert.ts';
+import { createClient } from '../src/client/index.ts';
+import { choicesOf, numberOf } from './support/arguments.ts';
+import { etcdLeader, type HttpCluster, startEtcd, startServers } from './support/http-clusters.ts';
+import { withStoreRoot } from './support/store-root.ts';
+
+const { values } = parseArgs({
+  options: {
+    clients: { type: 'string', default: 'etcd,kommander,plain' },
+    calls: { type: 'string', default: 'put,get' },
+    'in-flight': { type: 'string', default: '1,64,512' },
+    bytes: { type: 'string', default: '16' },
+    partitions: { type: 'string' },
+    milliseconds: { type: 'string', default: '1000' },
+    'warm-up': { type: 'string', default: '3000' },
+    repeat: { type: 'string', default: '3' },
+    profile: { type: 'string' },
+  },
+});
+const names = choicesOf('clients', values.clients, ['etcd', 'kommander', 'plain']);
+const calls = choicesOf('calls', values.calls, ['put', 'get']);
+const inFlights = values['in-flight']
+  .split(',')
+  .map((each) => numberOf('in-flight', each, { min: 1, max: 4_096 }));
+const value = 'v'.repeat(numberOf('bytes', values.bytes, { min: 0, max: 1_048_576 }));
+const roundMs = numberOf('milliseconds', values.milliseconds, { min: 100, max: 30_000 });
+const warmUpMs = numberOf('warm-up', values['warm-up'], { min: 100, max: 60_000 });
+const repeat = numberOf('repeat', values.repeat, { min: 1, max: 100 });
+if (names.includes('etcd') && spawnSync('etcd', ['--version']).error)
+  throw new Error('etcd is not installed: install it, or give --clients kommander,plain');
+
+const keys = Array.from({ length: 1_024 }, (_, at) => `bench/${at}`);
+
+interface Contender {
+  readonly name: (typeof names)[number];
+  readonly cluster: HttpCluster;
+  readonly put: (key: string) => PromiseLike<unknown>;
+  readonly get: (key: string) => PromiseLike<unknown>;
+}
+
+interface Case {
+  readonly contender: Contender;
+  readonly call: (typeof calls)[number];
+  readonly inFlight: number;
+  readonly rounds: Round[];
+}
+
+/** Calls per second, and CPU time per call. */
+type Round = Readonly<Record<'rate' | 'p99Ms' | 'clientMicros' | 'serverMicros', number>>;
+
+await withStoreRoot('http', async (directory) => {
+  await using stack = new AsyncDisposableStack();
+  const contenders = await openContenders(stack, directory);
+  for (const { put } of contenders)
+    for (let at = 0; at < keys.length; at += 64)
+      await Promise.all(keys.slice(at, at + 64).map(put));
+  const cases = calls.flatMap((call) =>
+    inFlights.flatMap((inFlight) =>
+      contenders.map((contender): Case => ({ contender, call, inFlight, rounds: [] })),
+    ),
+  );
+  for (const each of cases) await measure(each, warmUpMs);
+  for (let round = 0; round < repeat; round++)
+    for (const each of cases) each.rounds.push(await measure(each, roundMs));
+  printRow([
+    'call',
+    'in flight',
+    'client',
+    'calls/s',
+    'spread',
+    'p99 ms',
+    'client µs',
+    'server µs',
+  ]);
+  for (const each of cases) report(each, cases);
+});
+
+async function openContenders(
+  stack: AsyncDisposableStack,
+  directory: string,
+): Promise<Contender[]> {
+  const { partitions, profile } = values;
+  const flags = ['--wal=segment', ...(partitions ? [`--partitions=${partitions}`] : [])];
+  const nodeFlags = profile ? ['--cpu-prof', `--cpu-prof-dir=${profile}`] : [];
+  const servers = stack.use(await startServers(directory, { flags, nodeFlags }));
+  const open = async (name: Contender['name']): Promise<Contender> => {
+    if (name !== 'etcd') {
+      const client = createClient({ urls: servers.urls, ...(name === 'plain' && { fetch }) });
+      return {
+        name,
+        cluster: servers,
+        put: (key) => client.put(key, value),
+        get: (key) => client.get(key),
+      };
+    }
+    const cluster = stack.use(await startEtcd(directory));
+    const client = new Etcd3({ hosts: await etcdLeader(cluster) });
+    stack.defer(() => client.close());
+    return {
+      name,
+      cluster,
+      put: (key) => client.put(key).value(value).exec(),
+      get: (key) => client.get(key).buffer(),
+    };
+  };
+  return await Promise.all(names.map(open));
+}
+
+/** A closed loop. Rejects if a call fails. */
+async function measure({ contender, call, inFlight }: Case, durationMs: number): Promise<Round> {
+  const latencies: number[] = [];
+  const [serverMs, usage, startMs] = [
+    contender.cluster.cpuMs(),
+    process.cpuUsage(),
+    performance.now(),
+  ];
+  let count = 0;
+  const keepCalling = async (): Promise<void> => {
+    for (let nowMs = performance.now(); nowMs - startMs < durationMs; ) {
+      const sinceMs = nowMs;
+      const answer = await contender[call](keys[count++ % keys.length] as string);
+      assert(Boolean(answer), 'every key has a value');
+      nowMs = performance.now();
+      latencies.push(nowMs - sinceMs);
+    }
+  };
+  await Promise.all(Array.from({ length: inFlight }, keepCalling));
+  const { user, system } = process.cpuUsage(usage);
+  return {
+    rate: (1_000 * count) / (performance.now() - startMs),
+    clientMicros: (user + system) / count,
+    serverMicros: (1_000 * (contender.cluster.cpuMs() - serverMs)) / count,
+    p99Ms: quantile(latencies, 0.99),
+  };
+}
+
+function report(measured: Case, cases: readonly Case[]): void {
+  const { contender, call, inFlight, rounds } = measured;
+  const { name } = contender;
+  const rate = median(measured, 'rate');
+  const rates = rounds.map((round) => round.rate);
+  const alike = cases.filter((each) => each.inFlight === inFlight && each !== measured);
+  const etcd = alike.find((each) => each.call === call && each.contender.name === 'etcd');
+  const puts = alike.find((each) => each.call === 'put' && each.contender === contender);
+  const ratioTo = (other: Case | undefined, what: string, goal: number): string[] => {
+    if (other === undefined) return [];
+    const ratio = rate / median(other, 'rate');
+    const text = `${ratio.toFixed(1).padStart(6)} × ${what}`;
+    if (name !== 'kommander' || goal === 0) return [text];
+    if (ratio < goal) process.exitCode = 1;
+    return [`${text} (goal ${goal}: ${ratio < goal ? 'MISSED' : 'met'})`];
+  };
+  const putGoal = inFlight < 64 ? 2 : 10;
+  printRow([
+    ...[call, `${inFlight}`, name, Math.round(rate).toLocaleString('en')],
+    `${Math.round((100 * (Math.max(...rates) - Math.min(...rates))) / rate)}%`,
+    median(measured, 'p99Ms').toFixed(1),
+    median(measured, 'clientMicros').toFixed(0),
+    median(measured, 'serverMicros').toFixed(0),
+    ...ratioTo(etcd, 'etcd', call === 'put' ? putGoal : 0),
+    ...ratioTo(puts, 'puts', 3),
+  ]);
+}
+
+function printRow([first = '', ...cells]: readonly string[]): void {
+  console.log(first.padEnd(4) + cells.map((cell) => cell.padStart(11)).join(''));
+}
+
+function median({ rounds }: Case, figure: keyof Round): number {
+  return quantile(
+    rounds.map((round) => round[figure]),
+    0.5,
+  );
+}
+
+function quantile(figures: readonly number[], share: number): number {
+  const sorted = Float64Array.from(figures).sort();
+  return must(sorted[Math.floor(share * sorted.length)], 'a case was measured');
+}

@@ -1,0 +1,113 @@
+// The two clusters of the HTTP benchmark: three processes each, on loopback, with their stores on the same disk and their default
+// settings. Both answer a write when a quorum has synced it.
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { freePorts } from '../../test/support/ports.ts';
+
+export interface HttpCluster extends AsyncDisposable {
+  readonly urls: readonly string[];
+  /** Of all three processes since their start. It needs Linux. */
+  cpuMs(): number;
+}
+
+export interface ServerSettings {
+  /** For `kommander serve`. */
+  readonly flags: readonly string[];
+  readonly nodeFlags: readonly string[];
+}
+
+interface Member {
+  readonly name: string;
+  readonly peer: string;
+  readonly http: string;
+}
+
+const startMsMax = 30_000;
+
+export async function startServers(
+  directory: string,
+  { flags, nodeFlags }: ServerSettings,
+): Promise<HttpCluster> {
+  const members = await newMembers();
+  const all = members.map(({ name, peer }) => `${name}=${peer}`).join();
+  const main = join(import.meta.dirname, '../../dist/server/main.js');
+  return await start(members, '/readyz', ({ name, http }) => [
+    ...[process.execPath, ...nodeFlags, main, 'serve', ...flags],
+    ...[`--node-id=${name}`, `--members=${all}`, `--http=${http}`],
+    ...[`--data=${join(directory, name)}`, '--log-level=error', '--stop-with-parent'],
+  ]);
+}
+
+export async function startEtcd(directory: string): Promise<HttpCluster> {
+  const members = await newMembers();
+  const all = members.map(({ name, peer }) => `${name}=http://${peer}`).join();
+  return await start(members, '/health', ({ name, peer, http }) => [
+    ...['etcd', `--name=${name}`, `--initial-cluster=${all}`],
+    ...[`--listen-peer-urls=http://${peer}`, `--initial-advertise-peer-urls=http://${peer}`],
+    ...[`--listen-client-urls=http://${http}`, `--advertise-client-urls=http://${http}`],
+    ...[`--data-dir=${join(directory, `etcd-${name}`)}`, '--logger=zap', '--log-level=fatal'],
+  ]);
+}
+
+/** A client of etcd does best when it asks only the leader. */
+export async function etcdLeader({ urls }: HttpCluster): Promise<string> {
+  for (const url of urls) {
+    const metrics = await (await fetch(`${url}/metrics`)).text();
+    if (/^etcd_server_is_leader 1$/m.test(metrics)) return url;
+  }
+  throw new Error('etcd has no leader');
+}
+
+async function newMembers(): Promise<readonly Member[]> {
+  const ports = await freePorts(6);
+  return ['a', 'b', 'c'].map((name, at) => ({
+    name,
+    peer: `127.0.0.1:${ports[at]}`,
+    http: `127.0.0.1:${ports[3 + at]}`,
+  }));
+}
+
+async function start(
+  members: readonly Member[],
+  readyPath: string,
+  commandOf: (member: Member) => readonly string[],
+): Promise<HttpCluster> {
+  const children = members
+    .map(commandOf)
+    .map(([program = '', ...flags]) =>
+      spawn(program, flags, { stdio: ['pipe', 'ignore', 'inherit'] }),
+    );
+  const ends = children.map((child) => once(child, 'exit'));
+  process.once('exit', () => {
+    for (const child of children) child.kill('SIGKILL');
+  });
+  const urls = members.map(({ http }) => `http://${http}`);
+  for (const url of urls) await untilReady(url + readyPath);
+  return {
+    urls,
+    cpuMs: () => children.reduce((sum, child) => sum + cpuMsOf(child), 0),
+    async [Symbol.asyncDispose]() {
+      // A profile is written at an orderly end. That of etcd would wait for a new leader.
+      for (const child of children) child.kill(child.spawnfile === 'etcd' ? 'SIGKILL' : 'SIGTERM');
+      await Promise.all(ends);
+    },
+  };
+}
+
+async function untilReady(url: string): Promise<void> {
+  const signal = AbortSignal.timeout(startMsMax);
+  while (!(await fetch(url, { signal }).catch(() => undefined))?.ok) {
+    if (signal.aborted) throw new Error(`${url} is not ready after ${startMsMax} ms`);
+    await pause(100);
+  }
+}
+
+function cpuMsOf({ pid }: ChildProcess): number {
+  if (process.platform !== 'linux') return Number.NaN;
+  const [user, system] = readFileSync(`/proc/${pid}/stat`, 'utf8').split(' ').slice(13);
+  return 10 * (Number(user) + Number(system));
+}
