@@ -33,6 +33,7 @@ import { diagnosisMethods } from './diagnosis/methods.ts';
 import { feedOf } from './feed/feed.ts';
 import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
 import { writeOnce } from './ledger/sessions.ts';
+import { deliveredIndex } from './ledger/state.ts';
 import { ticketMethods } from './ledger/tickets.ts';
 import { partitionMethods } from './map/changing.ts';
 import { submitLeaderWait, submitTransfer } from './membership/leadership.ts';
@@ -56,7 +57,7 @@ import { metricsOf } from './telemetry/collecting.ts';
 import { writeProbe } from './telemetry/probes.ts';
 import type { Probe } from './telemetry/state.ts';
 import { guard, markDirty } from './turns.ts';
-import { typedPartition, typedRoute } from './typed/handles.ts';
+import { type Owner, typedPartition, typedRoute } from './typed/handles.ts';
 import type { Machine } from './typed/machine.ts';
 import { upgradeStatus } from './upgrade/status.ts';
 import { type Wait, waited } from './wait.ts';
@@ -135,10 +136,10 @@ export function nodeOf(host: Host): KommanderNode {
       options?.replica === undefined
         ? query(host, () => partitionId, request, options)
         : queryReplica(host, { partitionId, nodeId: options.replica }, request, options),
-    partition: (partitionId, machine) => typedPartition({ host, node }, partitionId, machine),
+    partition: (partitionId, machine) => typedPartition(owner, partitionId, machine),
     route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
       const route = routeOf(host, key);
-      return typeof machine === 'function' ? typedRoute({ host, node }, route, machine) : route;
+      return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
     }) as KommanderNode['route'],
     transferLeadership: async (partitionId, to, options) => {
       const { tickMs, electionTicks } = host.settings;
@@ -193,6 +194,11 @@ export function nodeOf(host: Host): KommanderNode {
     off: host.events.off,
     close: () => closeHost(host),
     [Symbol.asyncDispose]: () => closeHost(host),
+  };
+  const owner: Owner = {
+    node,
+    machineOf: (partitionId) => partitionOf(host, partitionId).machine,
+    indexOf: (partitionId) => deliveredIndex(partitionOf(host, partitionId)),
   };
   return node;
 }

@@ -1,5 +1,6 @@
 // The default transport: standard gRPC on the wire. The stream of frames uses node:http2 directly, for speed.
 
+import { portable } from '../ports/portable.ts';
 import { openGrpcLink } from './grpc/grpc-link.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';
 import { checkedOptions, type NetworkTransportOptions } from './transport-options.ts';
@@ -14,5 +15,6 @@ export type { NetworkTransportOptions } from './transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function grpcTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  return networkTransport(checkedOptions(options), openGrpcLink);
+  const transport = networkTransport(checkedOptions(options), openGrpcLink);
+  return portable(transport, { module: import.meta.url, factory: 'grpcTransport', options });
 }

@@ -1,5 +1,6 @@
 // A transport for debugging, with messages that people can read: JSON over HTTP/2 (docs/reference/rest-transport.md).
 
+import { portable } from '../ports/portable.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';
 import { openRestLink } from './rest/rest-link.ts';
 import { checkedOptions, type NetworkTransportOptions } from './transport-options.ts';
@@ -14,5 +15,6 @@ export type { NetworkTransportOptions } from './transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function restTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  return networkTransport(checkedOptions(options), openRestLink);
+  const transport = networkTransport(checkedOptions(options), openRestLink);
+  return portable(transport, { module: import.meta.url, factory: 'restTransport', options });
 }

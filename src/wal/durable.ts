@@ -3,6 +3,7 @@
 
 import { KommanderError } from '../base/errors.ts';
 import { type Observer, silentObserver } from '../ports/observer.ts';
+import { portable } from '../ports/portable.ts';
 import type { Wal } from '../ports/wal.ts';
 import { lazyWal } from './lazy-wal.ts';
 import { rocksdbWal } from './rocksdb.ts';
@@ -53,11 +54,12 @@ export interface DurableWalOptions {
 export function durableWal(options: DurableWalOptions): Wal {
   const path = storePath(options);
   const { logger = silentObserver } = options;
-  return lazyWal(path, async () => {
+  const wal = lazyWal(path, async () => {
     const choice = await chooseEngine(path);
     logger(choiceEvent(path, choice));
     return durableEngines[choice.engine].wal(path);
   });
+  return portable(wal, { module: import.meta.url, factory: 'durableWal', options });
 }
 
 /** The log event for a choice. */

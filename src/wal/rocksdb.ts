@@ -9,6 +9,7 @@
 
 import { assert, must } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { portable } from '../ports/portable.ts';
 import { encodeRuns, readRunHeader } from '../ports/run.ts';
 import type {
   PartitionId,
@@ -180,7 +181,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     interruption.end();
   }
 
-  return storeShell<OpenStore>({
+  const wal = storeShell<OpenStore>({
     blockedMs: ({ handle }) => handle.blockedMs?.(),
     path,
     isOnDisk: options.directory === undefined,
@@ -207,6 +208,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     unblockReads: ({ interruption }) => interruption?.end(),
     close,
   });
+  return portable(wal, { module: import.meta.url, factory: 'rocksdbWal', options });
 }
 
 /** Once the index in memory is changed, every failure is final, because the index may differ from the store. */

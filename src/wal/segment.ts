@@ -4,6 +4,7 @@
 
 import { must, unreachable } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { portable } from '../ports/portable.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../ports/run.ts';
 import type {
   PartitionWrite,
@@ -96,7 +97,7 @@ export function segmentWal(options: SegmentWalOptions): Wal {
   const { segmentBytes = segmentBytesDefault } = options;
   checkSegmentBytes(segmentBytes);
   const files = options.files ?? nodeFiles(path, segmentFormat);
-  return storeShell<OpenStore>({
+  const wal = storeShell<OpenStore>({
     path,
     snapshots: fileSnapshots(options.snapshotFiles ?? directoryFiles(path, 'snapshots')),
     isOnDisk: options.files === undefined,
@@ -120,6 +121,7 @@ export function segmentWal(options: SegmentWalOptions): Wal {
       }
     },
   });
+  return portable(wal, { module: import.meta.url, factory: 'segmentWal', options });
 }
 
 interface OpenStore {

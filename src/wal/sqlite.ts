@@ -6,6 +6,7 @@
 
 import { assert, must } from '../base/assert.ts';
 import { isKommanderError } from '../base/errors.ts';
+import { portable } from '../ports/portable.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../ports/run.ts';
 import type {
   PartitionId,
@@ -101,7 +102,7 @@ interface OpenStore {
  */
 export function sqliteWal(options: SqliteWalOptions): Wal {
   const path = storePath(options);
-  return storeShell<OpenStore>({
+  const wal = storeShell<OpenStore>({
     path,
     snapshots: fileSnapshots(directoryFiles(path, 'snapshots')),
     isOnDisk: true,
@@ -123,6 +124,7 @@ export function sqliteWal(options: SqliteWalOptions): Wal {
       }
     },
   });
+  return portable(wal, { module: import.meta.url, factory: 'sqliteWal', options });
 }
 
 async function write(

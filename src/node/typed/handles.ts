@@ -1,13 +1,12 @@
 // Typed handles. They encode commands, make the ordinary calls of the node, and turn failed commands into rejections.
 
 import { KommanderError } from '../../base/errors.ts';
+import type { StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { KommanderNode } from '../api.ts';
 import { badArgument } from '../bad-argument.ts';
 import type { CommitResult, ProposalInput, ReadOptions, WriteOptions } from '../call-types.ts';
-import { type Host, partitionOf } from '../host.ts';
-import { deliveredIndex } from '../ledger/state.ts';
 import type { Route } from '../routing/api.ts';
 import type { TypedPartition, TypedRoute } from './api.ts';
 import { copyOf, dataCodec, NotDataError } from './data-codec.ts';
@@ -15,9 +14,13 @@ import { jsonCodec } from './json-codec.ts';
 import { instanceOf, type Machine, refusedArgument } from './machine.ts';
 import { resultOf } from './outcome.ts';
 
-interface Owner {
-  readonly host: Host;
+/** Not the host, which may be in another thread. */
+export interface Owner {
   readonly node: KommanderNode;
+  /** @throws UNKNOWN_PARTITION */
+  readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
+  /** The index up to which that machine has all commands. */
+  readonly indexOf: (partitionId: PartitionId) => LogIndex;
 }
 
 /** The untyped calls for a partition or a key. */
@@ -75,12 +78,13 @@ export function typedRoute<State, Command, Result, Queries>(
 }
 
 function typedCalls<State, Command, Result, Queries>(
-  { host, node }: Owner,
+  owner: Owner,
   machine: Machine<State, Command, Result, Queries>,
   target: Target,
 ): TypedRoute<State, Command, Result, Queries> {
+  const { node } = owner;
   // Once is enough for a key too: a range passes only to partitions of the same machine.
-  stateOf(host, target.partitionId(), machine);
+  stateOf(owner, target.partitionId(), machine);
   const placed = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId(),
     ...commit,
@@ -106,9 +110,7 @@ function typedCalls<State, Command, Result, Queries>(
     async read(reader: (state: State, index: LogIndex) => unknown, options?: ReadOptions) {
       if (typeof reader !== 'function') throw badArgument('reader', reader);
       const look = (id: PartitionId): unknown =>
-        detached(
-          reader(stateOf(host, id, machine) as State, deliveredIndex(partitionOf(host, id))),
-        );
+        detached(reader(stateOf(owner, id, machine) as State, owner.indexOf(id)));
       return (await target.read(look, options)) as never;
     },
     async query(name: string, ...[argument, options]: readonly unknown[]) {
@@ -118,8 +120,8 @@ function typedCalls<State, Command, Result, Queries>(
   };
 }
 
-function stateOf(host: Host, partitionId: PartitionId, machine: unknown): unknown {
-  const instance = instanceOf(partitionOf(host, partitionId).machine);
+function stateOf(owner: Owner, partitionId: PartitionId, machine: unknown): unknown {
+  const instance = instanceOf(owner.machineOf(partitionId));
   if (instance !== undefined && instance.machine === machine) return instance.state;
   const runs = instance === undefined ? 'no machine of defineMachine' : 'another machine';
   throw new KommanderError(

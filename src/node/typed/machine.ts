@@ -37,7 +37,7 @@ export interface Instance<State> {
 }
 
 /** A property rather than a table beside the machines, so that it survives `{ ...machine }`. */
-const instanceKey = Symbol('kommander.instance');
+export const instanceKey: unique symbol = Symbol('kommander.instance');
 const commandType = 'command';
 /**
  * A new state is encoded on trial after 1, 2, 4, … commands up to this number. So one that cannot be stored fails in the
