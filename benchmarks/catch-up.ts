@@ -24,8 +24,10 @@ import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
 import { choiceOf, numberOf } from './support/arguments.ts';
 import { type NodeProcess, startCluster } from './support/cluster-processes.ts';
-import type { Latencies, TableProgress } from './support/node-requests.ts';
+import { type Latencies, quantileMs } from './support/latencies.ts';
+import type { TableProgress } from './support/node-requests.ts';
 import { checkTables, comeBack, leaveBehind, profiled } from './support/returning-node.ts';
+import { rounded, sum } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
 import { tableEntryBytes } from './support/table-machine.ts';
 
@@ -125,13 +127,11 @@ async function measureLoad(leader: NodeProcess, work: () => Promise<void>): Prom
   };
 }
 
-function percentiles({
-  count,
-  perMilleNanos,
-}: Latencies): Pick<LoadResult, 'count' | 'p50Ms' | 'p99Ms' | 'maxMs'> {
-  const at = (perMille: number): number =>
-    rounded((perMilleNanos[perMille - 1] ?? Number.NaN) / 1e6);
-  return { count, p50Ms: at(500), p99Ms: at(990), maxMs: at(1_000) };
+function percentiles(
+  latencies: Latencies,
+): Pick<LoadResult, 'count' | 'p50Ms' | 'p99Ms' | 'maxMs'> {
+  const at = (share: number): number => quantileMs(latencies, share);
+  return { count: sum(latencies), p50Ms: at(0.5), p99Ms: at(0.99), maxMs: at(1) };
 }
 
 /** @throws Error the entries came one by one */
@@ -198,10 +198,6 @@ function loadLine(title: string, result: LoadResult): string {
   const failed = Object.entries(failures).map(([code, number]) => `, ${number} ${code}`);
   const changes = leaderChanges === 0 ? '' : `, ${leaderChanges} leader changes`;
   return `${title.padEnd(20)} p50 ${p50Ms} ms, p99 ${p99Ms} ms, max ${maxMs} ms (${count} writes${failed.join('')}${changes})`;
-}
-
-function rounded(value: number): number {
-  return value >= 1_000 ? Math.round(value) : Number(value.toPrecision(3));
 }
 
 await withStoreRoot('catch-up', main);

@@ -8,6 +8,7 @@ import { parseArgs } from 'node:util';
 import type { Frame, FrameItem } from '../src/ports/transport.ts';
 import { FrameDecoder } from '../src/transport/frames/frame-decoder.ts';
 import { FrameEncoder } from '../src/transport/frames/frame-encoder.ts';
+import { median } from './support/statistics.ts';
 
 const { values } = parseArgs({
   options: {
@@ -58,10 +59,6 @@ function travel(frame: Frame, version: number): Cost {
   }
   if (received !== frame.items.length) throw new Error(`${received} items arrived`);
   return { micros: (performance.now() - startedMs) * 1_000, bytes };
-}
-
-function median(numbers: readonly number[]): number {
-  return [...numbers].sort((a, b) => a - b)[Math.floor(numbers.length / 2)] ?? 0;
 }
 
 const results = [];

@@ -30,3 +30,10 @@ export function numberOf(
   if (Number.isInteger(number) && number >= min && number <= max) return number;
   throw new Error(`--${option} is ${value}; it is a whole number from ${min} to ${max}`);
 }
+
+/** The milliseconds of `value`, which is in seconds. */
+export function durationMsOf(option: string, value: string): number {
+  const seconds = Number(value);
+  if (seconds >= 0.1 && seconds <= 3_600) return seconds * 1_000;
+  throw new Error(`--${option} is ${value}; it is a number of seconds from 0.1 to 3600`);
+}

@@ -1,20 +1,17 @@
 // What became of the calls of a load: how many were answered, how long they took, and which failed.
 
-import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
-import { isKommanderError } from '../../src/index.ts';
-import type { Latencies } from './node-requests.ts';
-
-const levels = 1_000;
+import { isKommanderError } from '../../src/base/errors.ts';
+import { type Latencies, noLatencies, noteLatency } from './latencies.ts';
 
 export class CallRecord {
   completedCount = 0;
   readonly failures: Map<string, number> = new Map();
-  #latencies: RecordableHistogram = createHistogram();
+  #latencies: number[] = noLatencies();
 
-  noteAnswer(sinceMs: number): void {
-    const nanos = Math.round((performance.now() - sinceMs) * 1e6);
-    this.#latencies.record(Math.max(1, nanos));
+  /** @param sinceMs when the call began, if it is one of those that are timed */
+  noteAnswer(sinceMs: number | undefined): void {
     this.completedCount += 1;
+    if (sinceMs !== undefined) noteLatency(this.#latencies, performance.now() - sinceMs);
   }
 
   /** Rethrows errors that did not come from the node. */
@@ -26,14 +23,7 @@ export class CallRecord {
   /** Takes the latencies since the last time. */
   takeLatencies(): Latencies {
     const latencies = this.#latencies;
-    this.#latencies = createHistogram();
-    const { count } = latencies;
-    const perMilleNanos =
-      count === 0
-        ? []
-        : Array.from({ length: levels }, (_, at) =>
-            latencies.percentile(((at + 1) * 100) / levels),
-          );
-    return { count, perMilleNanos };
+    this.#latencies = noLatencies();
+    return latencies;
   }
 }

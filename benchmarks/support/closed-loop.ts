@@ -2,26 +2,24 @@
 // call as soon as the last one is answered, so that a fixed number is under way at any time.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import type { KommanderNode, PartitionId } from '../../src/index.ts';
-import { CallRecord } from './call-record.ts';
-import type { LoadRequest } from './node-requests.ts';
+import type { CallRecord } from './call-record.ts';
 
 /** Milliseconds before a caller continues after a failure, so that an outage does not become a busy loop. */
 const failurePauseMs = 20;
+/** Callers that time their calls, evenly spread. They always have a call under way, so they miss no stall. */
+const timedCallersMax = 64;
 
 export class ClosedLoop {
-  readonly record: CallRecord = new CallRecord();
-  readonly #node: KommanderNode;
-  readonly #load: LoadRequest;
-  readonly #data: Uint8Array;
+  readonly #record: CallRecord;
   readonly #callers: readonly Promise<void>[];
   #isStopped = false;
 
-  constructor(node: KommanderNode, load: LoadRequest) {
-    this.#node = node;
-    this.#load = load;
-    this.#data = Uint8Array.from({ length: load.bytes }, (_, at) => (at * 31) & 0xff);
-    this.#callers = Array.from({ length: load.inFlight }, (_, at) => this.#callOn(at));
+  constructor(record: CallRecord, inFlight: number, call: () => Promise<unknown>) {
+    this.#record = record;
+    const stride = Math.ceil(inFlight / timedCallersMax);
+    this.#callers = Array.from({ length: inFlight }, (_, at) =>
+      this.#callOn(call, at % stride === 0),
+    );
   }
 
   /** Resolves when the last call is answered. */
@@ -30,26 +28,16 @@ export class ClosedLoop {
     await Promise.all(this.#callers);
   }
 
-  async #callOn(caller: number): Promise<void> {
-    const { partitionIds } = this.#load;
-    for (let turn = caller; !this.#isStopped; turn++) {
-      const partitionId = partitionIds[turn % partitionIds.length] as PartitionId;
-      const startedMs = performance.now();
+  async #callOn(call: () => Promise<unknown>, isTimed: boolean): Promise<void> {
+    while (!this.#isStopped) {
+      const startedMs = isTimed ? performance.now() : undefined;
       try {
-        await this.#call(partitionId);
+        await call();
+        this.#record.noteAnswer(startedMs);
       } catch (error) {
-        this.record.noteFailure(error);
+        this.#record.noteFailure(error);
         await pause(failurePauseMs);
-        continue;
       }
-      this.record.noteAnswer(startedMs);
     }
-  }
-
-  #call(partitionId: PartitionId): Promise<unknown> {
-    const { operation, mayForward: forward } = this.#load;
-    return operation === 'write'
-      ? this.#node.replicate(partitionId, 'bench', this.#data, { forward })
-      : this.#node.read(partitionId, { forward });
   }
 }

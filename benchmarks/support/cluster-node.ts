@@ -1,5 +1,6 @@
 // One node of the benchmark's cluster: a process that does what its parent asks (`node-requests.ts`) and ends with it.
 
+import { randomFillSync } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { Session } from 'node:inspector/promises';
 import { must, unreachable } from '../../src/base/assert.ts';
@@ -14,11 +15,13 @@ import {
   type StateMachine,
 } from '../../src/index.ts';
 import type { Wal } from '../../src/ports/wal.ts';
+import { durableWal } from '../../src/wal/durable.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
 import { sqliteWal } from '../../src/wal/sqlite.ts';
 import { callRate } from './call-rate.ts';
+import { CallRecord } from './call-record.ts';
 import { ClosedLoop } from './closed-loop.ts';
 import { FrameNotebook } from './frame-notes.ts';
 import { transportOf } from './network-choice.ts';
@@ -49,6 +52,7 @@ let table: TableMachine | undefined;
 let tableWriteCount = 0;
 let openedMs = 0;
 let profiler: Session | undefined;
+let record = new CallRecord();
 const notebook = new FrameNotebook();
 const applied = { entryCount: 0, dataBytes: 0 };
 let leaderChanges = 0;
@@ -66,22 +70,21 @@ const answers: {
   },
   callRate: (request) => callRate(opened(), request),
   startLoad(load: LoadRequest) {
-    loop = new ClosedLoop(opened(), load);
+    loop = load.duePerSecond
+      ? new OpenLoop(record, load.duePerSecond, callOf(load))
+      : new ClosedLoop(record, load.inFlight, callOf(load));
   },
   startSteadyLoad({ perSecond, bytes }) {
-    loop = new OpenLoop({
-      perSecond,
-      call: () => opened().replicate(1, 'bench', nextTableEntry(bytes), { forward: false }),
-    });
+    record = new CallRecord();
+    loop = new OpenLoop(record, perSecond, () =>
+      opened().replicate(1, 'bench', nextTableEntry(bytes), { forward: false }),
+    );
   },
   async stopLoad() {
-    const running = must(loop, 'a load was started');
-    await running.stop();
-    return running.record.completedCount;
+    await must(loop, 'a load was started').stop();
   },
   mark,
-  latencies: () => loop?.record.takeLatencies() ?? { count: 0, perMilleNanos: [] },
-  applied: () => applied,
+  latencies: () => record.takeLatencies(),
   fill: ({ entryCount }) => fill(entryCount),
   checkpoint: async () => (await opened().checkpoint(1, { timeoutMs: fillTimeoutMs })).index,
   async checkpointEach(partitionIds) {
@@ -118,8 +121,28 @@ async function answer({ id, name, body }: RequestMessage): Promise<void> {
   process.send?.(reply);
 }
 
+function callOf({
+  operation,
+  partitionIds,
+  bytes,
+  mayForward,
+}: LoadRequest): () => Promise<unknown> {
+  const [caller, options] = [opened(), { forward: mayForward }];
+  const data = randomFillSync(new Uint8Array(bytes));
+  let at = 0;
+  return () => {
+    at = at + 1 < partitionIds.length ? at + 1 : 0;
+    const partitionId = partitionIds[at] as PartitionId;
+    return operation === 'write'
+      ? caller.replicate(partitionId, 'bench', data, options)
+      : caller.read(partitionId, options);
+  };
+}
+
 function walOf(engine: WalEngine, path: string): Wal {
   switch (engine) {
+    case 'default':
+      return durableWal({ path });
     case 'rocksdb':
       return rocksdbWal({ path });
     case 'segment':
@@ -191,8 +214,10 @@ function mark(): Mark {
     residentBytes: process.memoryUsage.rss(),
     heapBytes: process.memoryUsage().heapUsed,
     wal: opened().status({ limit: 0 }).wal,
-    completedCount: loop?.record.completedCount ?? 0,
-    failures: Object.fromEntries(loop?.record.failures ?? []),
+    completedCount: record.completedCount,
+    appliedCount: applied.entryCount,
+    ...notebook.sentCounts,
+    failures: Object.fromEntries(record.failures),
     warnings: Object.fromEntries(warnings),
     leaderChanges,
   };

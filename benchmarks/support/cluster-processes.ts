@@ -1,7 +1,8 @@
-// Three node processes on loopback, and the questions to them. A process that ends before it was asked to, or an answer
+// Node processes on loopback, and the questions to them. A process that ends before it was asked to, or an answer
 // that does not come, fails the benchmark.
 
 import { type ChildProcess, execFileSync, fork } from 'node:child_process';
+import { globSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -10,7 +11,6 @@ import type { Endpoint, NodeId } from '../../src/index.ts';
 import { type SecurityKind, securityOf, type TransportKind } from './network-choice.ts';
 import type { NodeRequests, ReplyMessage, RequestName, WalEngine } from './node-requests.ts';
 
-const nodeIds: readonly NodeId[] = ['a', 'b', 'c'];
 /** Milliseconds until an answer is overdue. */
 const answerMsMax = 60_000;
 const startAttemptsMax = 3;
@@ -20,7 +20,9 @@ const sourceEntry = fileURLToPath(new URL('./cluster-node.ts', import.meta.url))
 
 /** Compiles the program of the nodes. Run as TypeScript, it takes time and memory that users do not pay. */
 export function compiledEntry(directory: string): string {
-  compile([sourceEntry, join(root, 'src/wal/sqlite-worker.ts')], { from: root, to: directory });
+  // Nothing imports the programs of threads.
+  const threads = globSync(join(root, 'src/{wal,worker}/**/!(*.test).ts'));
+  compile([sourceEntry, ...threads], { from: root, to: directory });
   return join(directory, 'benchmarks/support/cluster-node.js');
 }
 
@@ -67,6 +69,10 @@ export class NodeProcess {
     });
   }
 
+  get pid(): number {
+    return must(this.#child.pid, 'the process has started');
+  }
+
   ask<Name extends RequestName>(
     name: Name,
     ...[body]: NodeRequests[Name]['request'] extends undefined
@@ -106,6 +112,8 @@ export class NodeProcess {
 export type LeaderPlacement = 'spread' | 'one';
 
 export interface ClusterOptions {
+  /** Default 3; they are named a, b, c, … */
+  readonly nodeCount?: number | undefined;
   readonly partitions: number;
   readonly placement: LeaderPlacement;
   /** Only the leaders of so many partitions are placed (default: all). */
@@ -128,6 +136,7 @@ export interface ClusterOptions {
 /** A formed cluster. */
 export interface Cluster extends AsyncDisposable {
   readonly nodes: readonly NodeProcess[];
+  readonly endpoints: readonly Endpoint[];
   /** Leaders of partitions 1 … n. */
   readonly leaders: readonly NodeProcess[];
   /** Restarts a node on its store after its process was ended. */
@@ -152,6 +161,7 @@ export async function startCluster(options: ClusterOptions): Promise<Cluster> {
 }
 
 async function tryStart(options: ClusterOptions): Promise<Cluster> {
+  const nodeIds = Array.from({ length: options.nodeCount ?? 3 }, (_, at) => (10 + at).toString(36));
   const endpoints = await freeEndpoints(nodeIds.length);
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
   const { partitions, wal, directory, tableBytes = 0, hasSnapshots = false } = options;
@@ -176,7 +186,7 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
   try {
     await Promise.all(nodes.map(open));
     const leaders = await settleLeaders(nodes, options);
-    return { nodes, leaders, restart, open, [Symbol.asyncDispose]: end };
+    return { nodes, endpoints, leaders, restart, open, [Symbol.asyncDispose]: end };
   } catch (error) {
     await end();
     throw error;

@@ -1,4 +1,6 @@
-// What pairs of alternating rounds say about two releases. It claims a difference only if a sign test supports it.
+// What pairs of alternating rounds say about two candidates. It claims a difference only if a sign test supports it.
+
+import { median } from './statistics.ts';
 
 interface Round {
   readonly perSecond: number;
@@ -20,7 +22,7 @@ export interface Comparison {
 
 /** The kernel's work for the disk counts as that of others, so this is not 0. */
 export const othersCoresMax = 0.3;
-/** How likely the same result may be between equal releases. It takes six pairs to get below. */
+/** How likely the same result may be between equal candidates. It takes six pairs to get below. */
 const chanceMax = 0.05;
 
 export function compareRounds(
@@ -28,22 +30,17 @@ export function compareRounds(
 ): Comparison {
   const ratios = pairs.map(([ours, other]) => ours.perSecond / other.perSecond);
   const spread = {
-    median: medianOf(ratios),
+    median: median(ratios),
     lowest: Math.min(...ratios),
     highest: Math.max(...ratios),
   };
-  if (medianOf(pairs.flat().map(({ othersCores }) => othersCores)) > othersCoresMax)
+  if (median(pairs.flat().map(({ othersCores }) => othersCores)) > othersCoresMax)
     return { ...spread, verdict: 'the machine was too busy to judge' };
   const wins = ratios.filter((ratio) => ratio > 1).length;
   const losses = ratios.filter((ratio) => ratio < 1).length;
   if (chanceOf(Math.min(wins, losses), wins + losses) > chanceMax)
     return { ...spread, verdict: 'no clear difference' };
   return { ...spread, verdict: wins > losses ? 'faster' : 'slower' };
-}
-
-function medianOf(values: readonly number[]): number {
-  const sorted = values.toSorted((a, b) => a - b);
-  return ((sorted[(sorted.length - 1) >> 1] ?? 0) + (sorted[sorted.length >> 1] ?? 0)) / 2;
 }
 
 /** That one side of a fair coin comes up at most `rarer` times in `count` throws. */

@@ -30,6 +30,8 @@ export interface FrameNotes {
 const notesMax = 1_000_000;
 
 export class FrameNotebook {
+  /** Counted always, also while nothing is noted. */
+  readonly sentCounts = { frameCount: 0, messageCount: 0 };
   #cpuSince = process.cpuUsage();
   #notes: { readonly sent: FrameNote[]; readonly received: FrameNote[] } | undefined;
 
@@ -60,6 +62,8 @@ export class FrameNotebook {
         }),
       setPeer: (peer, endpoint) => transport.setPeer(peer, endpoint),
       send: (peer, lane, frame, sent) => {
+        this.sentCounts.frameCount += 1;
+        this.sentCounts.messageCount += frame.items.length;
         note(this.#notes?.sent, { peer, lane, frame });
         return transport.send(peer, lane, frame, sent);
       },

@@ -1,6 +1,7 @@
-// The share of the machine that other processes used during a measurement, which makes its figures unreliable.
+// The machine of a measurement, and the share of it that other processes used, which makes figures unreliable.
 
-import { cpus } from 'node:os';
+import { availableParallelism, cpus } from 'node:os';
+import { measureRawSync } from './raw-sync.ts';
 
 /** Processor time of the whole machine up to a moment. */
 export interface MachineMark {
@@ -21,4 +22,10 @@ export function othersCores(since: MachineMark, ownCpuMicros: number): number {
   const now = markMachine();
   const othersMs = now.busyMs - since.busyMs - ownCpuMicros / 1_000;
   return Number((Math.max(0, othersMs) / (now.atMs - since.atMs)).toFixed(2));
+}
+
+/** One line; it times the disk of `directory` for a quarter of a second. */
+export function describeMachine(directory: string): string {
+  const syncMs = measureRawSync(directory, 250).toFixed(2);
+  return `${availableParallelism()} cores (${cpus()[0]?.model}), Node.js ${process.version}, append and fdatasync ${syncMs} ms`;
 }

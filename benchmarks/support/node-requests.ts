@@ -4,10 +4,13 @@
 import type { Endpoint, LogIndex, NodeId, PartitionId, WalStats } from '../../src/index.ts';
 import type { RateRequest } from './call-rate.ts';
 import type { FrameNotes } from './frame-notes.ts';
+import type { Latencies } from './latencies.ts';
 import type { NetworkChoice } from './network-choice.ts';
 import type { TableRestore } from './table-machine.ts';
 
-export type WalEngine = 'rocksdb' | 'segment' | 'sqlite' | 'memory';
+/** `default` is the engine that the release gives a new directory. */
+export const walEngines = ['default', 'rocksdb', 'segment', 'sqlite', 'memory'] as const;
+export type WalEngine = (typeof walEngines)[number];
 
 export interface OpenRequest {
   readonly nodeId: NodeId;
@@ -31,6 +34,8 @@ export interface LoadRequest {
   readonly partitionIds: readonly PartitionId[];
   /** Calls that are under way at any time. */
   readonly inFlight: number;
+  /** Makes it an open loop with this rate, in place of `inFlight`. */
+  readonly duePerSecond?: number | undefined;
   /** Bytes of an entry's data. */
   readonly bytes: number;
   /** Whether the node may ask the leader, when another node leads. */
@@ -45,27 +50,19 @@ export interface Mark {
   readonly residentBytes: number;
   readonly heapBytes: number;
   readonly wal: WalStats;
-  /** Calls of its load that were answered. */
+  /** Frames that it sent, and the items in them. */
+  readonly frameCount?: number;
+  readonly messageCount?: number;
+  /** Entries that its state machines were given, unless they keep a table. */
+  readonly appliedCount: number;
+  /** Calls of its loads that were answered. */
   readonly completedCount: number;
-  /** Calls of its load that failed, by error code. */
+  /** Calls of its loads that failed, by error code. */
   readonly failures: Readonly<Record<string, number>>;
   /** Events of level warn and error, by name. */
   readonly warnings: Readonly<Record<string, number>>;
   /** Times that a leader became known for an application partition. */
   readonly leaderChanges: number;
-}
-
-/** Latencies of the calls between the last two marks. */
-export interface Latencies {
-  readonly count: number;
-  /** Nanoseconds at 0.1 %, 0.2 %, … 100 % of the calls; empty without calls. */
-  readonly perMilleNanos: readonly number[];
-}
-
-/** What the state machines of a node have applied. */
-export interface Applied {
-  readonly entryCount: number;
-  readonly dataBytes: number;
 }
 
 /** How far partition 1, with its table, is. Times are of the process's own clock. */
@@ -94,16 +91,15 @@ export interface NodeRequests {
   };
   callRate: { readonly request: RateRequest; readonly reply: number };
   startLoad: { readonly request: LoadRequest; readonly reply: undefined };
-  /** Writes entries of so many bytes to the table of partition 1 at a steady rate. */
+  /** Writes entries of so many bytes to the table of partition 1 at a steady rate; calls are counted anew. */
   startSteadyLoad: {
     readonly request: { readonly perSecond: number; readonly bytes: number };
     readonly reply: undefined;
   };
-  /** Resolves when the last call is answered; the answer is how many calls succeeded. */
-  stopLoad: { readonly request: undefined; readonly reply: number };
+  /** Resolves when the last call is answered. */
+  stopLoad: { readonly request: undefined; readonly reply: undefined };
   mark: { readonly request: undefined; readonly reply: Mark };
   latencies: { readonly request: undefined; readonly reply: Latencies };
-  applied: { readonly request: undefined; readonly reply: Applied };
   /** Writes so many entries to the table of partition 1, as fast as it can. */
   fill: { readonly request: { readonly entryCount: number }; readonly reply: undefined };
   /** Makes a checkpoint of partition 1; the answer is its index. */

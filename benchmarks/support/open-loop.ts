@@ -2,51 +2,55 @@
 // from the moment when it was due. So a stall of this process, or of the node, is seen by every call that fell into it.
 
 import { setTimeout as pause } from 'node:timers/promises';
-import { CallRecord } from './call-record.ts';
+import type { CallRecord } from './call-record.ts';
 
-export interface SteadyLoad {
-  readonly perSecond: number;
-  /** Makes call `number` (0 …). What is refused at once is a failure: so the node bounds what is under way. */
-  readonly call: (number: number) => Promise<unknown>;
-}
+/** Calls that are timed, evenly spread. */
+const timedPerSecondMax = 10_000;
 
 export class OpenLoop {
-  readonly record: CallRecord = new CallRecord();
-  readonly #load: SteadyLoad;
-  readonly #underWay: Set<Promise<void>> = new Set();
+  readonly #record: CallRecord;
   readonly #driving: Promise<void>;
+  #endedCount = 0;
   #isStopped = false;
 
-  constructor(load: SteadyLoad) {
-    this.#load = load;
-    this.#driving = this.#drive();
+  /** @param call what it refuses at once is a failure: so the node bounds what is under way */
+  constructor(record: CallRecord, perSecond: number, call: () => Promise<unknown>) {
+    this.#record = record;
+    this.#driving = this.#drive(perSecond, call);
   }
 
   /** Resolves when the last call is answered. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#driving;
-    await Promise.all(this.#underWay);
   }
 
-  async #drive(): Promise<void> {
-    const perMs = this.#load.perSecond / 1_000;
+  async #drive(perSecond: number, call: () => Promise<unknown>): Promise<void> {
+    const answered = (dueMs?: number) => (): void => {
+      this.#endedCount += 1;
+      this.#record.noteAnswer(dueMs);
+    };
+    const failed = (error: unknown): void => {
+      this.#endedCount += 1;
+      this.#record.noteFailure(error);
+    };
+    const untimed = answered();
+    const stride = Math.ceil(perSecond / timedPerSecondMax);
+    const perMs = perSecond / 1_000;
     const startedMs = performance.now();
-    for (let number = 0; !this.#isStopped; ) {
-      const dueCount = Math.floor((performance.now() - startedMs) * perMs);
-      for (; number < dueCount; number++) this.#begin(number, startedMs + number / perMs);
+    let count = 0;
+    while (!this.#isStopped) {
+      // A second's calls at most, so that an overloaded process still hears that it should stop.
+      const dueCount = Math.min(
+        Math.floor((performance.now() - startedMs) * perMs),
+        count + perSecond,
+      );
+      for (; count < dueCount; count++) {
+        const dueMs = startedMs + (count + 1) / perMs;
+        call().then(count % stride === 0 ? answered(dueMs) : untimed, failed);
+      }
       await pause(1);
     }
-  }
-
-  #begin(number: number, dueMs: number): void {
-    const call = this.#load
-      .call(number)
-      .then(
-        () => this.record.noteAnswer(dueMs),
-        (error: unknown) => this.record.noteFailure(error),
-      )
-      .finally(() => this.#underWay.delete(call));
-    this.#underWay.add(call);
+    while (this.#endedCount < count) await pause(1);
   }
 }

@@ -3,6 +3,7 @@
 
 import { closeSync, fdatasyncSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import { median } from './statistics.ts';
 
 const appendBytes = 512;
 
@@ -24,6 +25,5 @@ export function measureRawSync(directory: string, durationMs: number): number {
     closeSync(file);
     rmSync(path);
   }
-  samples.sort((a, b) => a - b);
-  return samples[samples.length >> 1] ?? Number.NaN;
+  return median(samples);
 }

@@ -1,0 +1,82 @@
+// The order of measurements. The clusters of all candidates run side by side and get the load in turn, so that each
+// warms up once, and the rounds that are compared lie seconds apart.
+
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { must } from '../../src/base/assert.ts';
+import { type Candidate, type Case, caseName, type RunningCluster } from './candidate.ts';
+import { disturbancesOf, measureRound, type Round, type Timing } from './round.ts';
+
+export interface Schedule extends Timing {
+  readonly roundCount: number;
+  /** Directory of the stores; removed at the end. */
+  readonly directory: string;
+}
+
+export interface Outcome {
+  readonly asked: Case;
+  /** By the name of the candidate, in the order of the candidates. */
+  readonly rounds: ReadonlyMap<string, readonly Round[]>;
+}
+
+/** Times that a round is measured while leadership moves or calls fail. */
+const attemptsMax = 3;
+/** A round begins with this much load that is not measured. */
+const leadInMs = 200;
+/** The part of the warm-up that a further case on the same cluster gets. */
+const rewarmShare = 1 / 3;
+
+/** Measures `cases`, which have the same nodes and partitions, on one cluster of each candidate that can run them. */
+export async function* alternate(
+  candidates: readonly Candidate[],
+  cases: readonly Case[],
+  schedule: Schedule,
+): AsyncGenerator<Outcome> {
+  const clusters = new Map<Candidate, RunningCluster>();
+  try {
+    for (const asked of cases) {
+      const able = candidates.filter((candidate) => candidate.canRun(asked));
+      const turns: { name: string; cluster: RunningCluster; rounds: Round[] }[] = [];
+      for (const candidate of able) {
+        const { name, warmUpMsMax = Infinity } = candidate;
+        const share = clusters.has(candidate) ? rewarmShare : 1;
+        const directory = join(schedule.directory, String(candidates.indexOf(candidate)));
+        const cluster = clusters.get(candidate) ?? (await candidate.start(asked, directory));
+        clusters.set(candidate, cluster);
+        const warmUpMs = share * Math.min(schedule.warmUpMs, warmUpMsMax);
+        await measureRound(cluster, asked, { warmUpMs, measureMs: 0 });
+        turns.push({ name, cluster, rounds: [] });
+      }
+      for (let round = 0; round < schedule.roundCount; round++) {
+        // Forward and backward, so that a drift of the machine favours nobody.
+        for (const turn of round % 2 === 0 ? turns : turns.toReversed()) {
+          const profileDirectory = turn === turns[0] ? schedule.profileDirectory : undefined;
+          const timing = { ...schedule, warmUpMs: leadInMs, profileDirectory };
+          turn.rounds.push(await undisturbed(turn, asked, timing));
+        }
+      }
+      yield { asked, rounds: new Map(turns.map(({ name, rounds }) => [name, rounds])) };
+    }
+  } finally {
+    for (const cluster of clusters.values()) await cluster[Symbol.asyncDispose]();
+    rmSync(schedule.directory, { recursive: true, force: true });
+  }
+}
+
+/** The rounds of the first candidate, with which the others are compared. */
+export function ourRounds({ rounds }: Outcome): readonly Round[] {
+  return must(rounds.values().next().value, 'the first candidate runs every case');
+}
+
+async function undisturbed(
+  { name, cluster }: { readonly name: string; readonly cluster: RunningCluster },
+  asked: Case,
+  timing: Timing,
+): Promise<Round> {
+  for (let attempt = 1; ; attempt++) {
+    const round = await measureRound(cluster, asked, timing);
+    const disturbances = disturbancesOf(round);
+    if (disturbances.length === 0 || attempt === attemptsMax) return round;
+    console.error(`${name}, ${caseName(asked)}: ${disturbances.join(', ')}; measuring again`);
+  }
+}
