@@ -8,6 +8,22 @@ export class MalformedBytesError extends Error {
   override readonly name = 'MalformedBytesError';
 }
 
+/** Small, because one array that is kept keeps its whole slab. */
+const slabBytes = 1_024;
+let slab = new ArrayBuffer(0);
+let slabUsed = 0;
+
+/** New bytes. Short ones share their buffer with others, since a buffer costs ten times as much as a view. */
+export function zeroBytes(length: number): Uint8Array {
+  if (length === 0 || length > slabBytes / 4) return new Uint8Array(length);
+  if (slabUsed + length > slab.byteLength) {
+    slab = new ArrayBuffer(slabBytes);
+    slabUsed = 0;
+  }
+  slabUsed += length;
+  return new Uint8Array(slab, slabUsed - length, length);
+}
+
 /** Bytes that a varint of `value` takes: 1 … 8. */
 export function varintBytes(value: number): number {
   let bytes = 1;
@@ -25,7 +41,7 @@ export function writeVarint(target: Uint8Array, offset: number, value: number): 
   let rest = value;
   let at = offset;
   while (rest >= 0x80) {
-    target[at++] = (rest % 0x80) | 0x80;
+    target[at++] = (rest & 0x7f) | 0x80;
     rest = rest > 0x7fff_ffff ? Math.floor(rest / 0x80) : rest >>> 7;
   }
   target[at++] = rest;
@@ -203,7 +219,7 @@ export class ByteWriter {
 
   uint53(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, 'uint53 is a safe, non-negative integer');
-    this.uint32(value % 0x1_0000_0000);
+    this.uint32(value >>> 0);
     this.uint32(Math.floor(value / 0x1_0000_0000));
   }
 
@@ -261,7 +277,7 @@ export function writeUint32(target: Uint8Array, offset: number, value: number): 
 
 /** Writes a safe integer in 8 bytes. */
 export function writeUint53(target: Uint8Array, offset: number, value: number): void {
-  writeUint32(target, offset, value % 0x1_0000_0000);
+  writeUint32(target, offset, value >>> 0);
   writeUint32(target, offset + 4, Math.floor(value / 0x1_0000_0000));
 }
 
@@ -278,7 +294,8 @@ export function tryReadUint53(bytes: Uint8Array, offset: number): number | undef
   return high > 0x1f_ffff ? undefined : high * 0x1_0000_0000 + readUint32(bytes, offset);
 }
 
-function readUint32(bytes: Uint8Array, offset: number): number {
+/** The 4 bytes at `offset`, which must exist. */
+export function readUint32(bytes: Uint8Array, offset: number): number {
   return (
     ((bytes[offset] as number) |
       ((bytes[offset + 1] as number) << 8) |

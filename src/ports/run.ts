@@ -7,15 +7,17 @@
 //
 // The body is one record per entry: kind (u8), payload length (varint), payload.
 
-import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
 import {
   ByteReader,
   MalformedBytesError,
+  readUint32,
+  tryReadUint53,
   varintBytes,
   writeUint32,
   writeUint53,
   writeVarint,
+  zeroBytes,
 } from '../base/bytes.ts';
 import { plainConstructor, type Unfinished } from '../base/plain-object.ts';
 import {
@@ -26,6 +28,7 @@ import {
   type ProposedEntry,
   type Term,
 } from '../raft/types.ts';
+import { checksum } from './checksum.ts';
 
 export const runHeaderBytes = 32;
 const runFormatVersion = 1;
@@ -52,11 +55,13 @@ export interface RunPayload {
 
 /**
  * Writes payloads as the body of one run. `encodeRuns` fills in the header once the core has assigned index and term.
+ *
+ * @param bytes exactly as long as the run, with zeros in place of the header
  */
-export function layOutRun(payloads: readonly RunPayload[]): ProposedEntry[] {
-  let totalBytes = runHeaderBytes;
-  for (const payload of payloads) totalBytes += recordBytes(payload.byteLength);
-  const bytes = new Uint8Array(totalBytes);
+export function layOutRun(
+  payloads: readonly RunPayload[],
+  bytes: Uint8Array = roomFor(payloads),
+): ProposedEntry[] {
   let at = runHeaderBytes;
   return payloads.map((payload) => {
     bytes[at] = payload.kind;
@@ -65,6 +70,12 @@ export function layOutRun(payloads: readonly RunPayload[]): ProposedEntry[] {
     at = start + payload.byteLength;
     return new LaidOutEntry(payload.kind, bytes, start, at);
   });
+}
+
+function roomFor(payloads: readonly RunPayload[]): Uint8Array {
+  let totalBytes = runHeaderBytes;
+  for (const payload of payloads) totalBytes += recordBytes(payload.byteLength);
+  return zeroBytes(totalBytes);
 }
 
 const LaidOutEntry = plainConstructor(function (
@@ -110,8 +121,8 @@ export function decodeRun(given: Uint8Array): Entry[] {
   const { firstIndex, term, entryCount, totalBytes } = readRunHeader(bytes);
   if (totalBytes !== bytes.byteLength)
     throw new MalformedBytesError(`run of ${totalBytes} bytes in ${bytes.byteLength}`);
-  const expected = new ByteReader(bytes, 4).uint32();
-  const actual = crc32(bytes.subarray(crcStart));
+  const expected = readUint32(bytes, 4);
+  const actual = checksum(bytes, crcStart, totalBytes);
   if (expected !== actual)
     throw new MalformedBytesError(`run checksum is ${actual}, expected ${expected}`);
   const entries: Entry[] = [];
@@ -162,7 +173,8 @@ export function readRunHeader(bytes: Uint8Array): RunHeader {
   return { firstIndex, term, entryCount, totalBytes: runHeaderBytes + bodyBytes };
 }
 
-function recordBytes(payloadBytes: number): number {
+/** What a payload takes in a run. */
+export function recordBytes(payloadBytes: number): number {
   return 1 + varintBytes(payloadBytes) + payloadBytes;
 }
 
@@ -202,21 +214,13 @@ function isBlankRun(entries: readonly Entry[], from: number, end: number): boole
 }
 
 function isSealedRun(bytes: Uint8Array, first: Entry, entryCount: number): boolean {
-  const reader = new ByteReader(bytes);
-  if (reader.uint32() !== runFormatVersion) return false;
-  reader.skip(4);
   return (
-    looseUint53(reader) === first.index &&
-    looseUint53(reader) === first.term &&
-    reader.uint32() === entryCount &&
-    reader.uint32() === bytes.byteLength - runHeaderBytes
+    readUint32(bytes, 0) === runFormatVersion &&
+    tryReadUint53(bytes, 8) === first.index &&
+    tryReadUint53(bytes, 16) === first.term &&
+    readUint32(bytes, 24) === entryCount &&
+    readUint32(bytes, 28) === bytes.byteLength - runHeaderBytes
   );
-}
-
-/** The bytes are untrusted. A value above 2^53 - 1 never equals an index or a term. */
-function looseUint53(reader: ByteReader): number {
-  const low = reader.uint32();
-  return reader.uint32() * 0x1_0000_0000 + low;
 }
 
 /** End of the entries of one term from `from` on that do not form a complete run. */
@@ -239,7 +243,7 @@ function copyRun(entries: readonly Entry[], from: number, end: number): Uint8Arr
     const entry = entries[i] as Entry;
     totalBytes += recordBytes(entry.end - entry.start);
   }
-  const bytes = new Uint8Array(totalBytes);
+  const bytes = zeroBytes(totalBytes);
   let at = runHeaderBytes;
   for (let i = from; i < end; ) {
     const stretchEnd = recordsEnd(entries, i, end);
@@ -304,5 +308,5 @@ function sealRun(bytes: Uint8Array, first: Entry, entryCount: number): void {
   writeUint53(bytes, 16, first.term);
   writeUint32(bytes, 24, entryCount);
   writeUint32(bytes, 28, bytes.byteLength - runHeaderBytes);
-  writeUint32(bytes, 4, crc32(bytes.subarray(crcStart)));
+  writeUint32(bytes, 4, checksum(bytes, crcStart, bytes.length));
 }

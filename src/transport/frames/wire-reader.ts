@@ -1,7 +1,7 @@
 // Reads the wire format of Protocol Buffers: tags, varints, lengths. Also the checks that all readers of frames share. A
 // reader never leaves its message, and throws `MalformedBytesError` if the message is incomplete.
 
-import { MalformedBytesError } from '../../base/bytes.ts';
+import { MalformedBytesError, zeroBytes } from '../../base/bytes.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import { wireType } from './wire-fields.ts';
@@ -99,9 +99,14 @@ export function viewOf(bytes: Uint8Array, start: number, end: number): Uint8Arra
 /**
  * For bytes that may be kept for long: a view if it fills a good part of its buffer, otherwise a copy, so that a small
  * entry does not keep a whole received chunk in memory.
+ *
+ * @param keptBytes of the same buffer that are kept as long, these included
  */
-export function ownedBytes(view: Uint8Array): Uint8Array {
-  return view.byteLength * 4 >= view.buffer.byteLength ? view : view.slice();
+export function ownedBytes(view: Uint8Array, keptBytes: number = view.byteLength): Uint8Array {
+  if (keptBytes * 4 >= view.buffer.byteLength) return view;
+  const copy = zeroBytes(view.byteLength);
+  copy.set(view);
+  return copy;
 }
 
 const int32Max = 2_147_483_647;
@@ -132,13 +137,15 @@ export class FieldReader {
   #presentBits = 0;
   /** Field number, start and end of every byte field, in order. */
   readonly #ranges: number[] = [];
+  /** How much of `#ranges` is in use. Emptying the list would free its memory. */
+  #rangesEnd = 0;
 
   /** @throws MalformedBytesError */
   read(bytes: Uint8Array, start: number, end: number): void {
     const reader = this.#reader;
     reader.reset(bytes, start, end);
     this.#presentBits = 0;
-    this.#ranges.length = 0;
+    this.#rangesEnd = 0;
     while (reader.at < end) {
       const tag = reader.varint();
       const field = tag >>> 3;
@@ -149,9 +156,11 @@ export class FieldReader {
         this.#presentBits |= 1 << field;
       } else if (type === wireType.bytes) {
         const length = reader.varint();
-        this.#ranges.push(field, reader.at, reader.at + length);
+        this.#ranges[this.#rangesEnd++] = field;
+        this.#ranges[this.#rangesEnd++] = reader.at;
+        this.#ranges[this.#rangesEnd++] = reader.at + length;
         reader.skip(length);
-        checkListed(this.#ranges.length / 3, end - start);
+        checkListed(this.#rangesEnd / 3, end - start);
       } else reader.skipField(tag);
     }
   }
@@ -198,8 +207,7 @@ export class FieldReader {
 
   /** Position in `#ranges`. */
   #lastRange(field: number): number | undefined {
-    for (let at = this.#ranges.length - 3; at >= 0; at -= 3)
-      if (this.#ranges[at] === field) return at;
+    for (let at = this.#rangesEnd - 3; at >= 0; at -= 3) if (this.#ranges[at] === field) return at;
     return undefined;
   }
 
@@ -208,7 +216,7 @@ export class FieldReader {
     const { bytes } = this.#reader;
     const ranges = this.#ranges;
     const views: Uint8Array[] = [];
-    for (let i = 0; i < ranges.length; i += 3) {
+    for (let i = 0; i < this.#rangesEnd; i += 3) {
       if (ranges[i] === field)
         views.push(viewOf(bytes, ranges[i + 1] as number, ranges[i + 2] as number));
     }

@@ -21,8 +21,8 @@ export const streamPath = '/kommander.v1.Raft/Stream';
 export const grpcContentType = 'application/grpc+proto';
 /** In front of every message: one byte of flags, and four bytes of length, big-endian. */
 export const prefixBytes = 5;
-/** Bytes allocated when the length of a message is known; more only as they arrive. */
-const partialBytesMin = 262_144;
+/** Bytes allocated when the length of a message is known, enough for a usual full frame; more only as they arrive. */
+const partialBytesMin = 1_114_112;
 /** Characters of a cluster id in a handshake. */
 const clusterIdCharsMax = 256;
 
