@@ -3,6 +3,7 @@
 //
 //   npm run bench -- cluster [--goals] [--in-flight 1,64,512,4096] [--partitions 1,16] [--bytes 16,1024] [--forward] [--read]
 //     [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
+//     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor]
 //     [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
 
 import { readdirSync } from 'node:fs';
@@ -19,6 +20,7 @@ import { libraryCandidate } from './support/library-candidate.ts';
 import { describeMachine } from './support/machine-load.ts';
 import { walEngines } from './support/node-requests.ts';
 import { entryOfRelease } from './support/other-release.ts';
+import { peerCandidate, peerNames } from './support/peers.ts';
 import { withStoreRoot } from './support/store-root.ts';
 
 const { values } = parseArgs({
@@ -32,6 +34,7 @@ const { values } = parseArgs({
     cases: { type: 'string', default: '' },
     wal: { type: 'string', default: 'default' },
     leaders: { type: 'string', default: 'spread' },
+    peer: { type: 'string' },
     compare: { type: 'string' },
     'warm-up': { type: 'string', default: '5' },
     seconds: { type: 'string', default: '1' },
@@ -77,7 +80,9 @@ function wantedCandidates(root: string): readonly Candidate[] {
     const entry = entryOfRelease(values.compare, join(root, 'other'));
     candidates.push(libraryCandidate(basename(values.compare), { ...ours, entry }));
   }
-  return candidates;
+  if (values.peer === undefined) return candidates;
+  const peers = values.peer === 'all' ? peerNames : choicesOf('peer', values.peer, peerNames);
+  return [...candidates, ...peers.map((name) => peerCandidate(name, root))];
 }
 
 function wantedCases(): readonly Case[] {

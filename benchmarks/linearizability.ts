@@ -19,6 +19,7 @@ import {
   type HistoryShape,
   keyValueHistory,
 } from '../test/support/concurrent-history.ts';
+import { median, rounded } from './support/statistics.ts';
 
 const { values } = parseArgs({
   options: {
@@ -98,7 +99,7 @@ function lineOf({ object, keyCount, operationCount, ...result }: Result): string
     String(operationCount).padStart(10),
     `${result.unknownShare * 100} %`.padStart(7),
     (result.fault === 'none' ? 'right' : 'stale reads').padEnd(11),
-    String(sorted[Math.floor(sorted.length / 2)]).padStart(9),
+    String(rounded(median(sorted))).padStart(9),
     String(sorted.at(-1)).padStart(7),
     counted.join(', '),
   ].join('  ');

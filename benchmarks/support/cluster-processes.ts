@@ -228,7 +228,7 @@ function nodeOf(nodes: readonly NodeProcess[], nodeId: NodeId): NodeProcess {
 }
 
 /** Loopback endpoints that were free a moment ago. */
-async function freeEndpoints(count: number): Promise<readonly Endpoint[]> {
+export async function freeEndpoints(count: number): Promise<readonly Endpoint[]> {
   const servers = await Promise.all(Array.from({ length: count }, listen));
   const endpoints = servers.map((server) => {
     const address = server.address();

@@ -11,7 +11,7 @@ import { median, rounded } from './statistics.ts';
 type Rounds = readonly Round[];
 type Figure = { [Name in keyof Round]: Round[Name] extends number ? Name : never }[keyof Round];
 
-const nameWidth = 14;
+const nameWidth = 16;
 const columns: readonly (readonly [
   title: string,
   width: number,

@@ -9,7 +9,7 @@ import { sum } from './statistics.ts';
 export interface Traffic {
   /** TCP payload of the open connections between the nodes, in both directions. */
   readonly sentBytes: number;
-  /** Whole pages that the processes had written to the disk. */
+  /** Written past the page cache, or made dirty in it, where a large page counts whole. */
   readonly diskBytes: number;
 }
 
