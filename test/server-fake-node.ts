@@ -208,7 +208,7 @@ export function fakeService(partitionCount = 2): FakeService {
     })) as KommanderNode['route'],
     async query(partitionId, request, options) {
       const position = await node.read(partitionId, options);
-      const answer = machines.get(partitionId)?.query(request) ?? new Uint8Array();
+      const answer = (await machines.get(partitionId)?.query(request)) ?? new Uint8Array();
       return { partitionId, ...position, answer };
     },
     partitionMap: () => ({

@@ -8,7 +8,7 @@ import { KommanderError } from '../base/errors.ts';
 import { hashEnd, keyRange } from '../cluster/hash-ranges.ts';
 import type { CommittedEntry } from '../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
-import { KeyValueMachine, type KeyValueResult, keysPerTurn } from './key-value.ts';
+import { KeyValueMachine, type KeyValueResult } from './key-value.ts';
 import {
   commandEntryType,
   commandOverheadBytesMax,
@@ -268,15 +268,6 @@ test('a range that is copied in memory gives the same bytes as one that is resto
   }
 });
 
-test('other work goes on while a large range is forgotten', async () => {
-  const machine = new KeyValueMachine();
-  applyAll(machine, ...Array.from({ length: keysPerTurn + 1 }, (_, at) => put(`${at}`, '')));
-  const counts: number[] = [];
-  setImmediate(() => counts.push(machine.keyCount));
-  await machine.restoreRange(allKeys, undefined);
-  assert.deepEqual([...counts, machine.keyCount], [1, 0]);
-});
-
 test('what is encoded is decoded again, for any key, value and condition', () => {
   const keys = fc.string({ unit: 'binary', minLength: 1, maxLength: 40 }).filter(isValidKey);
   fc.assert(
@@ -326,20 +317,23 @@ test('bytes that are not a command throw a typed error and no other', () => {
   assert.throws(() => machine.apply([entryOf(command, 1, 'other')]), { code: 'MALFORMED_COMMAND' });
 });
 
-test('a query and its answer have the documented bytes', () => {
+test('a query and its answer have the documented bytes', async () => {
   const machine = new KeyValueMachine();
   const writes = Array.from({ length: 300 }, () => put('köy', 'value'));
   applyAll(machine, ...writes, put('none', ''));
-  const ask = (hex: string): string =>
-    Buffer.from(machine.query(Buffer.from(hex, 'hex'))).toString('hex');
-  assert.equal(ask('016bc3b679'), 'ac02' + '76616c7565');
-  assert.equal(ask('016e6f6e65'), 'ad02');
-  assert.equal(ask('0161'), '');
-  assert.equal(ask('0200' + '046e6f6e65'), '01' + 'ad02' + '07' + '00');
-  assert.equal(ask('0201' + '016e' + '0000' + '09'), '01' + '046e6f6e65' + 'ad02' + '07' + '00');
-  assert.equal(ask('0202'), '02' + '4d');
+  const ask = async (hex: string): Promise<string> =>
+    Buffer.from(await machine.query(Buffer.from(hex, 'hex'))).toString('hex');
+  assert.equal(await ask('016bc3b679'), 'ac02' + '76616c7565');
+  assert.equal(await ask('016e6f6e65'), 'ad02');
+  assert.equal(await ask('0161'), '');
+  assert.equal(await ask('0200' + '046e6f6e65'), '01' + 'ad02' + '07' + '00');
+  assert.equal(
+    await ask('0201' + '016e' + '0000' + '09'),
+    '01' + '046e6f6e65' + 'ad02' + '07' + '00',
+  );
+  assert.equal(await ask('0202'), '02' + '4d');
   for (const hex of ['', '01', '0261', '01ff', `01${'61'.repeat(1_025)}`]) {
-    assert.throws(() => ask(hex), MalformedBytesError, hex);
+    await assert.rejects(ask(hex), MalformedBytesError, hex);
   }
 });
 

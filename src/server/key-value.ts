@@ -2,17 +2,18 @@
 // answers reads from memory. The index of a key's last write is its version: conditions compare it. Whether a read is
 // linearizable is decided by the caller (`node.read` first), not here.
 
-import { setImmediate as nextTurn } from 'node:timers/promises';
-import { assert, must } from '../base/assert.ts';
+import { assert } from '../base/assert.ts';
 import { decode, encode } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
 import type {
   CommittedEntry,
   KeyRange,
+  SnapshotBytes,
   SnapshotData,
   StateMachine,
 } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
+import { KeyTable, recordBytes } from './key-table.ts';
 import { commandEntryType, decodeCommand, type KeyValueCommand } from './key-value-command.ts';
 import { decodeQuery, encodeAnswer } from './key-value-query.ts';
 import {
@@ -25,9 +26,9 @@ import {
   sizeCodec,
   valueCodec,
 } from './key-value-requests.ts';
-import { readState, type StateView, viewState } from './key-value-snapshot.ts';
-import { type SortedKeys, sortedKeys } from './sorted-keys.ts';
+import { readState } from './key-value-snapshot.ts';
 import type { StoredValue } from './stored-value.ts';
+import { type FormerTables, TableMove } from './table-move.ts';
 import { type Change, watchFormat } from './watch/queries.ts';
 
 /** What `apply` returns for a command. */
@@ -46,33 +47,18 @@ interface Watching {
   answer(request: Uint8Array): Uint8Array;
 }
 
-/** The state from which a range is taken. */
-interface OtherState {
-  /** Ascending. */
-  readonly keys: Iterable<string>;
-  readonly values: ReadonlyMap<string, StoredValue>;
-  readonly versionFloor: number;
-}
-
-/** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
-const recordOverheadBytes = 32;
-/** Keys that a split or merge handles before the node may answer its peers again. */
-export const keysPerTurn = 2_048;
-
 export class KeyValueMachine implements StateMachine {
   readonly concurrentSnapshots = true;
-  #values = new Map<string, StoredValue>();
-  #keys: SortedKeys = sortedKeys();
-  /** Snapshots that are being taken. */
-  readonly #views = new Set<StateView>();
-  /** Invariant: no stored version is higher, and every later one is. */
-  #lastVersion = 0;
+  /** Incomplete until the move is done. */
+  #table = new KeyTable();
+  #move: TableMove | undefined;
+  /** Another machine reads the table, so it must not change. */
+  #isLent = false;
   /**
    * A merge brings keys from a log that may be longer. Until this log has caught up, versions count on from here instead of
    * being log indexes, so that those of a key never repeat. Otherwise 0. Part of the replicated state.
    */
   #versionFloor = 0;
-  #stateBytes = 0;
   #writeCount = 0;
   #sample: { readonly keys: string[]; readonly count: number } | undefined;
   readonly #watching: Watching | undefined;
@@ -90,13 +76,14 @@ export class KeyValueMachine implements StateMachine {
     return this.#writeCount;
   }
 
+  /** Too low for a moment after a split or merge, as is `stateBytes`. A query waits for the exact size. */
   get keyCount(): number {
-    return this.#values.size;
+    return this.#table.values.size;
   }
 
   /** Bytes of all keys and values with their overhead: about the size of a snapshot. */
   get stateBytes(): number {
-    return this.#stateBytes;
+    return this.#table.bytes;
   }
 
   /** @throws MALFORMED_COMMAND an entry is not a command; the replica stops */
@@ -122,29 +109,29 @@ export class KeyValueMachine implements StateMachine {
    *
    * @throws MalformedBytesError
    */
-  query(request: Uint8Array): Uint8Array {
+  query(request: Uint8Array): Uint8Array | Promise<Uint8Array> {
     if (request[0] === watchFormat && this.#watching) return this.#watching.answer(request);
     if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
     const asked = decode(requestCodec, request);
     if (asked.kind === 'value') return encode(valueCodec, this.get(asked.key));
-    if (asked.kind === 'size') return encode(sizeCodec, this);
+    if (asked.kind === 'size') return this.#size();
     const limit = Math.min(asked.limit, answeredKeysMax);
     return encode(keysCodec, this.list({ ...asked, limit }));
   }
 
   get(key: string): StoredValue | undefined {
-    return this.#values.get(key);
+    return this.#state.get(key);
   }
 
   /** The selected keys, ascending. */
   list({ prefix, after, before, limit }: KeySelection): readonly ListedKey[] {
     const listed: ListedKey[] = [];
     const from = after !== undefined && after > prefix ? after : prefix;
-    for (const key of this.#keys.from(from)) {
+    for (const key of this.#state.keysFrom(from)) {
       if (listed.length >= limit || !key.startsWith(prefix)) break;
       if (before !== undefined && key >= before) break;
       if (key === after) continue;
-      const stored = this.#values.get(key);
+      const stored = this.get(key);
       if (stored === undefined) continue;
       const { index, term, value } = stored;
       listed.push({ key, index, term, valueBytes: value.byteLength });
@@ -156,9 +143,9 @@ export class KeyValueMachine implements StateMachine {
   sampleBytes(count: number): readonly string[] {
     const keys: string[] = [];
     let bytes = 0;
-    for (const [key, stored] of this.#values) {
+    for (const [key, stored] of this.#table.values) {
       bytes += recordBytes(key, stored);
-      while ((keys.length + 0.5) * this.#stateBytes < bytes * count) keys.push(key);
+      while ((keys.length + 0.5) * this.stateBytes < bytes * count) keys.push(key);
     }
     return keys;
   }
@@ -171,16 +158,15 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /** The whole state as bytes, in pieces; deterministic for equal states. Writes may continue while the pieces are taken. */
-  snapshot(): Iterable<Uint8Array> {
-    return this.#view(this.#keys);
+  snapshot(): SnapshotBytes {
+    return this.#state.view(this.#versionFloor);
   }
 
-  async snapshotRange(range: KeyRange): Promise<Iterable<Uint8Array>> {
-    const keys: string[] = [];
-    await visitInTurns(this.#keys.from(''), (key) => {
-      if (range.has(key)) keys.push(key);
-    });
-    return this.#view(sortedKeys(keys));
+  async snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
+    await this.#move?.done;
+    const move = new TableMove({ range, inside: this.#table, outside: new KeyTable() });
+    await move.done;
+    return move.table.view(this.#versionFloor);
   }
 
   /**
@@ -190,13 +176,8 @@ export class KeyValueMachine implements StateMachine {
    */
   async restore(data: SnapshotData): Promise<void> {
     const restored = await readState(data);
-    this.#values = restored;
-    this.#keys = sortedKeys([...restored.keys()].sort());
-    this.#views.clear();
+    this.#adopt(new KeyTable(restored));
     this.#versionFloor = restored.versionFloor;
-    this.#stateBytes = 0;
-    this.#lastVersion = 0;
-    for (const [key, stored] of restored) this.#count(key, stored);
   }
 
   /** On an error nothing is changed. @throws SNAPSHOT_CORRUPT */
@@ -206,62 +187,56 @@ export class KeyValueMachine implements StateMachine {
     sourceIndex = 0,
   ): Promise<void> {
     const taken = data && (await readState(data));
-    const other = taken && { keys: taken.keys(), values: taken, versionFloor: taken.versionFloor };
-    await this.#replace(range, other, sourceIndex);
+    await this.#move?.done;
+    const inside = new KeyTable(taken);
+    if (taken !== undefined)
+      this.#raiseFloor(range, inside, Math.max(taken.versionFloor, sourceIndex));
+    this.#replace(range, inside);
   }
 
-  /** Values never change, so both machines share them. */
+  /** Takes no longer for many keys than for few. Values never change, so both machines share them. */
   async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
     assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
-    const { versionFloor } = source;
-    const other = { keys: source.#keys.from(''), values: source.#values, versionFloor };
-    await this.#replace(range, other, sourceIndex ?? 0);
+    await this.#move?.done;
+    await source.#move?.done;
+    source.#isLent = true;
     // The log of a split continues that of its source.
-    if (sourceIndex === undefined) this.#versionFloor = versionFloor;
+    if (sourceIndex === undefined) this.#versionFloor = source.versionFloor;
+    else this.#raiseFloor(range, source.#table, Math.max(source.versionFloor, sourceIndex));
+    this.#replace(range, source.#table);
   }
 
-  async #replace(
-    range: KeyRange,
-    other: OtherState | undefined,
-    sourceIndex: LogIndex,
-  ): Promise<void> {
-    // Unfinished snapshots keep the former state.
-    if (this.#views.size > 0) this.#values = new Map(this.#values);
-    this.#views.clear();
-    const keys: string[] = [];
-    await visitInTurns(this.#keys.from(''), (key) => {
-      if (range.has(key)) this.#forget(key);
-      else keys.push(key);
+  get #state(): KeyTable | TableMove {
+    return this.#move?.isDone === false ? this.#move : this.#table;
+  }
+
+  /** @param sourceFloor no version of the source was higher, not even that of a deleted key; 0 if that is not known */
+  #raiseFloor(range: KeyRange, taken: KeyTable, sourceFloor: number): void {
+    this.#versionFloor = Math.max(this.#versionFloor, sourceFloor);
+    if (taken.lastVersion <= this.#versionFloor) return;
+    for (const [key, { index }] of taken.values)
+      if (index > this.#versionFloor && range.has(key)) this.#versionFloor = index;
+  }
+
+  /** The range counts in a merge too: a program that names partitions itself may have written a key to the wrong one. */
+  #replace(range: FormerTables['range'], inside: KeyTable): void {
+    const move = new TableMove({ range, inside, outside: this.#table });
+    this.#adopt(move.table, move);
+    // This frees the former tables.
+    void move.done.then(() => {
+      if (this.#move === move) this.#move = undefined;
     });
-    const keptCount = keys.length;
-    if (other !== undefined) {
-      // Deleted keys have left no version, but none was above the source's index and floor.
-      this.#versionFloor = Math.max(this.#versionFloor, other.versionFloor, sourceIndex);
-      await visitInTurns(other.keys, (key) => {
-        // In a merge too: a program that names partitions itself may have written a key to the wrong one.
-        if (!range.has(key)) return;
-        const stored = must(other.values.get(key), 'every key has a value');
-        keys.push(key);
-        this.#values.set(key, stored);
-        this.#count(key, stored);
-        this.#versionFloor = Math.max(this.#versionFloor, stored.index);
-      });
-      // Two ascending runs, which are sorted in one pass.
-      if (keptCount > 0) keys.sort();
-    }
-    this.#keys = sortedKeys(keys);
   }
 
-  #view(keys: SortedKeys): StateView {
-    const state = {
-      values: this.#values,
-      keys,
-      index: this.#lastVersion,
-      versionFloor: this.#versionFloor,
-    };
-    const view = viewState(state, (ended) => this.#views.delete(ended));
-    this.#views.add(view);
-    return view;
+  #adopt(table: KeyTable, move?: TableMove): void {
+    this.#table = table;
+    this.#move = move;
+    this.#isLent = false;
+  }
+
+  async #size(): Promise<Uint8Array> {
+    await this.#move?.done;
+    return encode(sizeCodec, this);
   }
 
   #noteWrite(key: string): void {
@@ -272,7 +247,7 @@ export class KeyValueMachine implements StateMachine {
 
   #applyCommand(command: KeyValueCommand, entry: CommittedEntry): KeyValueResult {
     const { key, ifIndex } = command;
-    const presentIndex = this.#values.get(key)?.index ?? 0;
+    const presentIndex = this.get(key)?.index ?? 0;
     if (ifIndex !== undefined && ifIndex !== presentIndex) {
       return { outcome: 'conditionFailed', presentIndex };
     }
@@ -281,59 +256,11 @@ export class KeyValueMachine implements StateMachine {
     this.#versionFloor = index > entry.index ? index : 0;
     const value = command.operation === 'put' ? copyOf(command.value) : undefined;
     this.#watching?.note(index, { key, version: index, value });
-    if (value !== undefined) {
-      this.#put(key, { value, index, term: entry.term });
-    } else {
-      this.#forget(key);
-      this.#keys.remove(key);
-    }
+    if (this.#isLent) this.#replace({ has: () => false }, new KeyTable());
+    if (value === undefined) this.#state.remove(key);
+    else this.#state.put(key, { value, index, term: entry.term });
     return { outcome: 'applied', index };
   }
-
-  #put(key: string, stored: StoredValue): void {
-    const replaced = this.#values.get(key);
-    if (replaced === undefined) {
-      this.#keys.add(key);
-    } else {
-      this.#noteChange(key, replaced, false);
-      this.#stateBytes -= recordBytes(key, replaced);
-    }
-    this.#values.set(key, stored);
-    this.#count(key, stored);
-  }
-
-  #count(key: string, stored: StoredValue): void {
-    this.#stateBytes += recordBytes(key, stored);
-    this.#lastVersion = Math.max(this.#lastVersion, stored.index);
-  }
-
-  /** The caller takes the key out of the sorted ones. */
-  #forget(key: string): void {
-    const removed = must(this.#values.get(key), 'only a stored key is removed');
-    this.#noteChange(key, removed, true);
-    this.#values.delete(key);
-    this.#stateBytes -= recordBytes(key, removed);
-  }
-
-  #noteChange(key: string, present: StoredValue, isRemoved: boolean): void {
-    for (const view of this.#views) view.noteChange(key, present, isRemoved);
-  }
-}
-
-async function visitInTurns<Item>(
-  items: Iterable<Item>,
-  visit: (item: Item) => void,
-): Promise<void> {
-  let count = 0;
-  for (const item of items) {
-    visit(item);
-    count += 1;
-    if (count % keysPerTurn === 0) await nextTurn();
-  }
-}
-
-function recordBytes(key: string, { value }: StoredValue): number {
-  return Buffer.byteLength(key) + recordOverheadBytes + value.byteLength;
 }
 
 /** A copy that shares nothing; `slice` of a Node.js buffer would be a view. */

@@ -35,9 +35,15 @@ export function sortedKeys(ascending: readonly string[] = []): SortedKeys {
       return size;
     },
     add(key) {
+      size += 1;
+      const last = blocks.at(-1);
+      // A move adds its keys in order.
+      if (last !== undefined && last.length < blockKeysMax && (last.at(-1) as string) < key) {
+        last.push(key);
+        return;
+      }
       const blockIndex = blockIndexOf(key);
       const block = blocks[blockIndex];
-      size += 1;
       if (block === undefined) {
         blocks.push([key]);
         return;
@@ -67,6 +73,18 @@ export function sortedKeys(ascending: readonly string[] = []): SortedKeys {
       }
     },
   };
+}
+
+/** The keys of two ascending sequences, ascending, each once. */
+export function* unionOf(some: Iterable<string>, others: Iterable<string>): Iterable<string> {
+  const rest = others[Symbol.iterator]();
+  let other = rest.next();
+  for (const key of some) {
+    for (; other.done !== true && other.value <= key; other = rest.next())
+      if (other.value !== key) yield other.value;
+    yield key;
+  }
+  for (; other.done !== true; other = rest.next()) yield other.value;
 }
 
 /** Where `key` is in the block, or would be. */
