@@ -40,6 +40,7 @@ export type PlainVerb =
   | 'campaign'
   | 'forgetLeader'
   | 'stepDown'
+  | 'inheritLeadership'
   | 'leaveGroup'
   | 'restartElectionTimer'
   | 'skipElectionTimeout'

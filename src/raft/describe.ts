@@ -61,6 +61,7 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
     case 'campaign':
     case 'forgetLeader':
     case 'stepDown':
+    case 'inheritLeadership':
     case 'leaveGroup':
     case 'restartElectionTimer':
     case 'skipElectionTimeout':

@@ -286,6 +286,18 @@ function becomeCandidate(state: RaftState): void {
   setRole(state, Role.candidate);
 }
 
+/** Leads the term of a seeded log without an election (docs/internals/divergence.md). */
+export function leadSeededTerm(state: RaftState): void {
+  if (!isPromotable(state)) return;
+  assert(state.currentTerm === lastTerm(state.log), 'only the term of the seed is inherited');
+  assert(state.leader === undefined, 'a seeded term has one heir');
+  assert(state.votedFor === undefined, 'nobody campaigns for a seeded term');
+  state.votedFor = state.id;
+  setRole(state, Role.candidate);
+  becomeLeader(state);
+  sendAppends(state);
+}
+
 function becomeLeader(state: RaftState): void {
   assert(state.role === Role.candidate, 'only a candidate becomes leader');
   reset(state, state.currentTerm);

@@ -10,6 +10,7 @@ import {
   handleRequestVoteResponse,
   holdsLease,
   isCampaignDue,
+  leadSeededTerm,
   sendVote,
   setLeader,
   startCampaign,
@@ -512,6 +513,15 @@ export function seedLog(raft: Raft, snapshot: Snapshot): void {
   if (raft.log.lastIndex > 0) return;
   if (raft.currentTerm < snapshot.term) becomeFollower(raft, snapshot.term, undefined);
   tryRestore(raft, snapshot);
+}
+
+/**
+ * Makes a voter the leader of the term of its stored seed. Every campaign is for a later term, so this is safe if the node
+ * makes sure that at most one replica ever does it, and only once.
+ */
+export function inheritLeadership(raft: Raft): void {
+  recordInput(raft, { kind: 'inheritLeadership' });
+  leadSeededTerm(raft);
 }
 
 /** The node knows that this replica was removed. It forgets its members, so it campaigns no more; it still votes by its log. */

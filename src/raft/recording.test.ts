@@ -185,6 +185,7 @@ const examples: Readonly<Record<CoreInput['kind'], readonly CoreInput[]>> = {
   reportSilent: [{ kind: 'reportSilent', peer: 2 }],
   offerSnapshot: [{ kind: 'offerSnapshot', peer: 2 }],
   seedLog: [{ kind: 'seedLog', snapshot }],
+  inheritLeadership: [{ kind: 'inheritLeadership' }],
   leaveGroup: [{ kind: 'leaveGroup' }],
   storageReady: [{ kind: 'storageReady' }],
   compactLog: [{ kind: 'compactLog', index: 1 }],

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type CounterCluster, type Counters, counterCluster } from '../support/counter-cluster.ts';
+import { type CounterCluster, counterCluster, withCopies } from '../support/counter-cluster.ts';
 import { electionMs, type NodeClusterOptions, text } from '../support/node-cluster.ts';
 
 async function copyingCluster(
@@ -12,11 +12,7 @@ async function copyingCluster(
   const cluster = await counterCluster(
     { settings: { trailingEntries: 0 }, ...options },
     (machine, nodeId, id) => ({
-      ...machine,
-      copyRange(range, source) {
-        for (const [key, count] of (source as Counters).counts)
-          if (range.has(key)) machine.counts.set(key, count);
-      },
+      ...withCopies(machine),
       ...changesOf(nodeId, id),
     }),
   );
@@ -205,4 +201,15 @@ test('a hold keeps the log of a merged source whose snapshot was refused at firs
   hold.release();
   await cluster.run(electionMs);
   assert.deepEqual(released, [2]);
+});
+
+test('the leader that appended a split leads both halves in its term, but not after a restart', async () => {
+  await using cluster = await copyingCluster();
+  const termOf = (id: number): number => cluster.node('b').status().partitions[id]?.term ?? 0;
+  const term = termOf(1);
+  await beginWithoutSnapshots(cluster, () => cluster.node('a').splitPartition(1));
+  await cluster.countAll('b');
+  assert.deepEqual([await cluster.leader(2), termOf(2)], ['a', term]);
+  await crashAndCompare(cluster, cluster.nodeIds);
+  assert.ok(termOf(2) > term);
 });

@@ -47,6 +47,17 @@ export function counters(): Counters {
   };
 }
 
+/** The same machine, which takes ranges in memory. */
+export function withCopies(machine: Counters): Counters {
+  return {
+    ...machine,
+    copyRange(range, source) {
+      for (const [key, count] of (source as Counters).counts)
+        if (range.has(key)) machine.counts.set(key, count);
+    },
+  };
+}
+
 export const keys: readonly string[] = Array.from({ length: 16 }, (_, at) => `key-${at}`);
 
 export interface CounterCluster extends NodeCluster {

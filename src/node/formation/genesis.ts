@@ -9,6 +9,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import { decodeRoster, isRemoved } from '../../cluster/roster.ts';
 import type { GenesisAcceptance, GenesisItem, MemberStart, NodeId } from '../../ports/transport.ts';
 import type { Host } from '../host.ts';
+import { followMap } from '../map/upkeep.ts';
 import { hasLeft, hearRoster } from '../roster/adoption.ts';
 import { hearRelease } from '../upgrade/releases.ts';
 import {
@@ -46,6 +47,7 @@ export function handleGenesis(host: Host, from: NodeId, item: GenesisItem): void
   if (genesis.isComplete) {
     checkDirectory(host, presented, !item.complete);
     if (!item.complete || item.wantsAnswer === true) sendGenesis(host, from);
+    followMap(host);
     return;
   }
   // A complete cluster exists already: nodes with empty directories must not form a second one.

@@ -6,7 +6,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { checkOpen } from '../arguments.ts';
 import { peerHas } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
-import { backOff } from '../map/adoption.ts';
+import { pauseAfter } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
 import { partitionMoved, routedVersion } from '../ranges/fence.ts';
@@ -57,7 +57,7 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
   const payload = ledgerPayload(request);
   let attemptMs = firstAttemptElectionTimeouts * host.settings.tickMs * host.settings.electionTicks;
   let wasUncertain = false;
-  for (let count = 0; ; count++) {
+  for (let count = 0; ; ) {
     const deadlineMs = Math.min(limits.deadlineMs, nowMs(host) + attemptMs);
     const { version } = host.map;
     try {
@@ -85,7 +85,7 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
         fail(error);
       limits.trace?.attemptFailed(error);
       if (nowMs(host) >= deadlineMs) attemptMs *= 2;
-      if (host.map.version === version) await backOff(host, limits, count).catch(fail);
+      count = await pauseAfter(host, limits, { error, version, count }).catch(fail);
       if (nowMs(host) >= limits.deadlineMs) fail(error);
     }
   }

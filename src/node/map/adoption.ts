@@ -2,13 +2,19 @@
 // A node opens every partition of the map, with or without a replica, and stores it in one batch with the map.
 
 import { encode } from '../../base/codec.ts';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { mapCodec } from '../../cluster/map-format.ts';
-import { type FirstReplicas, isRetired, type PartitionMap } from '../../cluster/partition-map.ts';
+import {
+  changeOf,
+  type FirstReplicas,
+  isRetired,
+  type PartitionMap,
+} from '../../cluster/partition-map.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { tellPeers } from '../formation/genesis-message.ts';
 import { type Host, isLeading, nowMs, partitionOf } from '../host.ts';
 import { metaKeys } from '../meta.ts';
-import { newStoredPartition, type Partition } from '../partition.ts';
+import { hasReplica, newStoredPartition, type Partition } from '../partition.ts';
 import { campaignEagerly } from '../ranges/first-leader.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
 import { enqueueBase } from '../storage/storage-queue.ts';
@@ -25,6 +31,7 @@ export function adoptMap(host: Host, map: PartitionMap): void {
   for (const { partitionId, origin } of map.entries.values()) {
     if (host.partitions.has(partitionId)) continue;
     const partition = addPartition(host, partitionId, origin.kind === 'created' ? origin : nobody);
+    if (origin.kind === 'split') expectLeader(partition, host.partitions.get(origin.parentId));
     const {
       id,
       confState: { voters },
@@ -37,6 +44,11 @@ export function adoptMap(host: Host, map: PartitionMap): void {
   for (const wake of host.mapWork.sleepers) wake();
   host.observe({ level: 'debug', name: 'map-changed', fields: { version } });
   host.events.emit('partitionsChanged', { version });
+}
+
+/** The parent's leader will lead the new partition, so a node without a replica need not search for it. */
+function expectLeader({ leadership }: Partition, parent: Partition | undefined): void {
+  if (parent !== undefined && !hasReplica(parent)) leadership.found = parent.leadership.found;
 }
 
 const nobody: FirstReplicas = { voters: [], learners: [] };
@@ -95,4 +107,30 @@ export async function backOff(host: Host, limits: WaitLimits, attempt: number): 
     const timer = clock.setTimer(pauseMs, wake);
     host.mapWork.sleepers.add(wake);
   });
+}
+
+/** An attempt that has failed. */
+interface Miss {
+  readonly error: KommanderError;
+  /** Of the map by which it was routed. */
+  readonly version: number;
+  /** Earlier misses with that map. */
+  readonly count: number;
+}
+
+/** Pauses until a routed request is worth repeating. @returns the `count` of its next miss @throws ABORTED */
+export async function pauseAfter(
+  host: Host,
+  limits: WaitLimits,
+  { error, version, count }: Miss,
+): Promise<number> {
+  if (host.map.version === version)
+    await backOff(host, limits, needsNextMap(host, error) ? Number.POSITIVE_INFINITY : count);
+  return host.map.version === version ? count + 1 : 0;
+}
+
+/** Attempts before the next map would fail too, and slow the change down. */
+function needsNextMap({ map }: Host, error: KommanderError): boolean {
+  if (!isKommanderError(error, 'PARTITION_MOVED')) return false;
+  return changeOf(map, error.details.partitionId)?.phase === 'applying';
 }

@@ -24,7 +24,7 @@ import { LocalOrigin, systemProposal } from '../proposals/proposal.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import { submitRead } from '../reads/reads.ts';
 import { type WaitLimits, waited } from '../wait.ts';
-import { adoptMap, backOff } from './adoption.ts';
+import { adoptMap, pauseAfter } from './adoption.ts';
 
 /** Of the map right after a command. */
 export type Committed = Pick<PartitionMap, 'version' | 'nextPartitionId'>;
@@ -173,7 +173,7 @@ export async function persistently<Result>(
   attempt: () => Promise<Result>,
   retried: ReadonlySet<string> = misses,
 ): Promise<Result> {
-  for (let count = 0; ; count++) {
+  for (let count = 0; ; ) {
     checkOpen(host);
     const { version } = host.map;
     try {
@@ -183,7 +183,7 @@ export async function persistently<Result>(
         throw error;
       if (host.mapWork.sleepers.size >= host.settings.queuedEntriesMax) throw error;
       limits.trace?.attemptFailed(error);
-      if (host.map.version === version) await backOff(host, limits, count);
+      count = await pauseAfter(host, limits, { error, version, count });
       if (nowMs(host) >= limits.deadlineMs) throw error;
     }
   }

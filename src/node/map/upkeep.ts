@@ -14,8 +14,8 @@ import { driveChanges } from './driving.ts';
 export function tickMap(host: Host): void {
   if (host.state !== 'running') return;
   const isRound = host.tickCount % host.settings.electionTicks === 0;
-  // A replica of partition 0 that has a leader gets the same from its log, in far fewer bytes.
-  if (isRound || !isLed(host, partitionOf(host, 0))) void fetchMap(host);
+  if (isRound) void fetchMap(host);
+  else followMap(host);
   repeatCampaigns(host);
   driveChanges(host);
   dropRetired(host);
@@ -25,6 +25,11 @@ export function tickMap(host: Host): void {
   stopStrandedLenders(host);
   // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
   if (host.map.version > 0 || host.map.policy.isBalancing === true) releaseStrays(host);
+}
+
+/** Fetches a newer map. A replica of partition 0 that has a leader gets the same from its log, in far fewer bytes. */
+export function followMap(host: Host): void {
+  if (host.state === 'running' && !isLed(host, partitionOf(host, 0))) void fetchMap(host);
 }
 
 function repeatVersion(host: Host): void {

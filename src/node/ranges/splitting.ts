@@ -9,7 +9,7 @@ import { isMember } from '../../raft/membership.ts';
 import { seedLog } from '../../raft/raft.ts';
 import { type ConfState, type Entry, emptyConfState, type Snapshot } from '../../raft/types.ts';
 import { isAvailable } from '../features.ts';
-import { type Host, isLeading, nowMs, retryAtMs } from '../host.ts';
+import { type Host, nowMs, retryAtMs } from '../host.ts';
 import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
 import { addPartition, backOff } from '../map/adoption.ts';
 import { hasReplica, type Partition } from '../partition.ts';
@@ -30,7 +30,7 @@ import { isHostStopped, takePostponedSnapshot } from '../snapshots/snapshots.ts'
 import { isStoreFailure, sweepSnapshots } from '../snapshots/stored-snapshots.ts';
 import { enqueueBase, enqueueCommit } from '../storage/storage-queue.ts';
 import { guard, markDirty, resumeApplying } from '../turns.ts';
-import { campaignEagerly } from './first-leader.ts';
+import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './loans.ts';
 import { copyRange, machineFailed, type Sides } from './range-machine.ts';
 import { firstRangeState } from './state.ts';
@@ -67,9 +67,9 @@ function canLend(host: Host, { source, target }: Sides, { entry }: Split): boole
 async function seedInMemory(host: Host, { source, target }: Sides, split: Split): Promise<void> {
   target.applying.isBusy = true;
   // In one batch with the target's base: a restart that finds this base must apply the split again.
-  void enqueueCommit(host, source).then(() => {
-    if (isLeading(host, source)) campaignEagerly(host, target);
-  });
+  void enqueueCommit(host, source).then(() =>
+    leadAfterSplit(host, { source, target }, split.entry.term),
+  );
   const parts = [{ name: borrowedPart, byteLength: 0 }];
   guard(host, target, () =>
     seedLog(target.raft, baseOf(host, split, { stored: undefined, parts })),
@@ -105,7 +105,7 @@ async function seedFromDisk(host: Host, { source, target }: Sides, split: Split)
   host.loop.runTurn();
   if (target.stopped !== undefined && target.storage.baseIndex === 0) throw target.stopped;
   await enqueueCommit(host, source);
-  if (isLeading(host, source)) campaignEagerly(host, target);
+  leadAfterSplit(host, { source, target }, split.entry.term);
 }
 
 /** At a start: the target had not stored its state yet. It keeps its log. */

@@ -287,6 +287,8 @@ function checkOwnVote(
   const { currentTerm: term, id } = raft;
   const hardState = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
   if (hardState?.term === term && hardState.votedFor === id) return;
+  // The first leader after a split has the term of its base, for which nobody campaigns.
+  if (hardState?.term === term && termAt(raft.log, raft.log.compactedIndex) === term) return;
   throw new ViolationError(
     "Durable before acknowledged: a leader's own vote is on disk before it leads",
     `${watch.nodeId} leads term ${term}; its disk has term ${hardState?.term ?? 0}`,
