@@ -3,7 +3,7 @@
 //
 //   npm run bench -- cluster [--goals] [--in-flight 1,64,512,4096] [--partitions 1,16] [--bytes 16,1024] [--forward] [--read]
 //     [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
-//     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor]
+//     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--snapshots]
 //     [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
 
 import { readdirSync } from 'node:fs';
@@ -34,6 +34,7 @@ const { values } = parseArgs({
     cases: { type: 'string', default: '' },
     wal: { type: 'string', default: 'default' },
     leaders: { type: 'string', default: 'spread' },
+    snapshots: { type: 'boolean' },
     peer: { type: 'string' },
     compare: { type: 'string' },
     'warm-up': { type: 'string', default: '5' },
@@ -76,6 +77,8 @@ function wantedCandidates(root: string): readonly Candidate[] {
   const ours = { wal, placement, entry: compiledEntry(join(root, 'ours')) };
   const candidates = [libraryCandidate('Kommander', ours)];
   for (const other of otherWals) candidates.push(libraryCandidate(other, { ...ours, wal: other }));
+  if (values.snapshots)
+    candidates.push(libraryCandidate('snapshots', { ...ours, hasSnapshots: true }));
   if (values.compare !== undefined) {
     const entry = entryOfRelease(values.compare, join(root, 'other'));
     candidates.push(libraryCandidate(basename(values.compare), { ...ours, entry }));

@@ -20,7 +20,7 @@ test('a difference is claimed only if the rounds agree beyond chance, on a quiet
     highest: 4,
     verdict: 'faster',
   });
-  assert.equal(compared([3, 4, 5, 6, 7]).verdict, 'no clear difference');
+  assert.equal(compared([3, 4, 5, 6, 7]).verdict, 'too few rounds to judge');
   assert.equal(compared([1, 1, 1, 1, 1, 1, 1, 3]).verdict, 'no clear difference');
   assert.equal(compared([1, 1, 1, 1, 1, 1, 1, 1, 3]).verdict, 'slower');
   assert.equal(compared([3, 4, 5, 6, 7, 8], 1).verdict, 'the machine was too busy to judge');

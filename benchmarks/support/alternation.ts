@@ -29,7 +29,7 @@ const rewarmShare = 1 / 3;
 /** Measures `cases`, which have the same nodes and partitions, on one cluster of each candidate that can run them. */
 export async function* alternate(
   candidates: readonly Candidate[],
-  cases: readonly Case[],
+  cases: Iterable<Case>,
   schedule: Schedule,
 ): AsyncGenerator<Outcome> {
   const clusters = new Map<Candidate, RunningCluster>();

@@ -158,7 +158,7 @@ function walOf(engine: WalEngine, path: string): Wal {
 
 async function open(request: OpenRequest): Promise<undefined> {
   const { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network } = request;
-  const machine = request.hasSnapshots ? snapshotMachine : countingMachine;
+  const machine = request.hasSnapshots ? snapshotMachine : () => countingMachine;
   node = await openNode({
     nodeId,
     members,
@@ -167,7 +167,7 @@ async function open(request: OpenRequest): Promise<undefined> {
     wal: walOf(wal, path),
     transport: notebook.watch(transportOf(network)),
     discovery: staticDiscovery(members),
-    stateMachine: () => (tableBytes > 0 ? newTable(tableBytes) : machine),
+    stateMachine: () => (tableBytes > 0 ? newTable(tableBytes) : machine()),
     snapshotsFrom,
     logger: noteEvent,
     listeners: {
@@ -180,20 +180,29 @@ async function open(request: OpenRequest): Promise<undefined> {
 }
 
 /** Looks at every entry, as any state machine does, and keeps none. */
-const countingMachine: StateMachine = {
-  apply(entries: readonly CommittedEntry[]): void {
-    applied.entryCount += entries.length;
-    for (const { data } of entries) applied.dataBytes += data.byteLength;
-  },
-};
+function countEntries(entries: readonly CommittedEntry[]): void {
+  applied.entryCount += entries.length;
+  for (const { data } of entries) applied.dataBytes += data.byteLength;
+}
 
-const snapshotMachine: StateMachine = {
-  ...countingMachine,
-  snapshot: () => new Uint8Array(1_024),
-  async restore(data) {
-    applied.dataBytes += (await data.bytes()).byteLength;
-  },
-};
+const countingMachine: StateMachine = { apply: countEntries };
+
+/** Its snapshot of 1 KiB holds its count, so that a node that was sent one has still counted every entry. */
+function snapshotMachine(): StateMachine {
+  let count = 0;
+  return {
+    apply(entries) {
+      count += entries.length;
+      countEntries(entries);
+    },
+    snapshot: () => Buffer.from(String(count).padEnd(1_024)),
+    async restore(data) {
+      const restoredCount = Number(Buffer.from(await data.bytes()).toString());
+      applied.entryCount += restoredCount - count;
+      count = restoredCount;
+    },
+  };
+}
 
 function noteEvent({ level, name }: ObservedEvent): void {
   if (level === 'warn' || level === 'error') warnings.set(name, (warnings.get(name) ?? 0) + 1);

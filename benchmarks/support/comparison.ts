@@ -17,6 +17,7 @@ export interface Comparison {
     | 'faster'
     | 'slower'
     | 'no clear difference'
+    | 'too few rounds to judge'
     | 'the machine was too busy to judge';
 }
 
@@ -36,6 +37,8 @@ export function compareRounds(
   };
   if (median(pairs.flat().map(({ othersCores }) => othersCores)) > othersCoresMax)
     return { ...spread, verdict: 'the machine was too busy to judge' };
+  if (chanceOf(0, pairs.length) > chanceMax)
+    return { ...spread, verdict: 'too few rounds to judge' };
   const wins = ratios.filter((ratio) => ratio > 1).length;
   const losses = ratios.filter((ratio) => ratio < 1).length;
   if (chanceOf(Math.min(wins, losses), wins + losses) > chanceMax)

@@ -12,7 +12,7 @@ import {
   startCluster,
 } from './cluster-processes.ts';
 
-export type LibraryOptions = Pick<ClusterOptions, 'wal' | 'placement' | 'entry'>;
+export type LibraryOptions = Pick<ClusterOptions, 'wal' | 'placement' | 'entry' | 'hasSnapshots'>;
 
 /** Leaders that are moved, one by one. Elections spread a larger number well enough. */
 const placedMax = 256;
