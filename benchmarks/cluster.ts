@@ -10,7 +10,14 @@ import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { alternate, type Outcome } from './support/alternation.ts';
-import { choiceOf, choicesOf, durationMsOf, numberOf } from './support/arguments.ts';
+import {
+  choiceOf,
+  choicesOf,
+  durationMsOf,
+  numberOf,
+  reportUsage,
+  UsageError,
+} from './support/arguments.ts';
 import { type Candidate, type Case, caseName } from './support/candidate.ts';
 import { compiledEntry } from './support/cluster-processes.ts';
 import { comparisonsOf, headLine, outcomeLines } from './support/cluster-report.ts';
@@ -93,11 +100,15 @@ function wantedCases(): readonly Case[] {
     (name) => name in values,
   );
   if (values.goals && given)
-    throw new Error(`--goals has its own cases: choose among them with --cases, not --${given}`);
+    throw new UsageError(
+      `--goals has its own cases: choose among them with --cases, not --${given}`,
+    );
   const all = values.goals ? goalCases : combinedCases();
   const cases = all.filter((each) => caseName(each).includes(values.cases));
   if (cases.length > 0) return cases;
-  throw new Error(`--cases is ${values.cases}; it is a part of ${all.map(caseName).join(', ')}`);
+  throw new UsageError(
+    `--cases is ${values.cases}; it is a part of ${all.map(caseName).join(', ')}`,
+  );
 }
 
 function combinedCases(): readonly Case[] {
@@ -159,4 +170,4 @@ function printProfiles(directory: string): void {
   }
 }
 
-await withStoreRoot('cluster', main);
+await withStoreRoot('cluster', main).catch(reportUsage);

@@ -8,7 +8,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { alternate, ourRounds } from './support/alternation.ts';
-import { choiceOf, durationMsOf, numberOf } from './support/arguments.ts';
+import { choiceOf, durationMsOf, numberOf, reportUsage, UsageError } from './support/arguments.ts';
 import type { Case } from './support/candidate.ts';
 import { compiledEntry } from './support/cluster-processes.ts';
 import { doubtsOf, shown } from './support/cluster-report.ts';
@@ -78,7 +78,7 @@ async function main(root: string): Promise<void> {
   const all = Object.keys(curves) as (keyof typeof curves)[];
   const names = positionals.map((name) => choiceOf('curve', name, all));
   if (values.at !== undefined && (names.length !== 1 || values.draw))
-    throw new Error('--at needs the name of one curve, and no --draw');
+    throw new UsageError('--at needs the name of one curve, and no --draw');
   mkdirSync(values.out, { recursive: true });
   for (const name of names.length > 0 ? names : all) {
     const file = join(values.out, `curve-${name}`);
@@ -178,4 +178,4 @@ function resultOf(round: Round, more: Point['figures']): Pick<Point, 'figures' |
   };
 }
 
-await withStoreRoot('curves', main);
+await withStoreRoot('curves', main).catch(reportUsage);

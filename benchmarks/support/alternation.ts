@@ -51,7 +51,11 @@ export async function* alternate(
         // Forward and backward, so that a drift of the machine favours nobody.
         for (const turn of round % 2 === 0 ? turns : turns.toReversed()) {
           const profileDirectory = turn === turns[0] ? schedule.profileDirectory : undefined;
-          const timing = { ...schedule, warmUpMs: leadInMs, profileDirectory };
+          const timing = {
+            ...schedule,
+            warmUpMs: Math.min(leadInMs, schedule.warmUpMs),
+            profileDirectory,
+          };
           turn.rounds.push(await undisturbed(turn, asked, timing));
         }
       }

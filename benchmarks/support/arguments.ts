@@ -1,5 +1,15 @@
 // What benchmarks read from their command lines: a wrong value is told, not replaced.
 
+/** The user can mend it, so its message says all. */
+export class UsageError extends Error {}
+
+/** Prints a `UsageError` without a stack, and rethrows others. */
+export function reportUsage(error: unknown): void {
+  if (!(error instanceof UsageError)) throw error;
+  console.error(error.message);
+  process.exitCode = 2;
+}
+
 /** The choice that `value` names. */
 export function choiceOf<const Choice extends string>(
   option: string,
@@ -8,7 +18,7 @@ export function choiceOf<const Choice extends string>(
 ): Choice {
   const chosen = choices.find((choice) => choice === value);
   if (chosen !== undefined) return chosen;
-  throw new Error(`--${option} is ${value}; it is one of ${choices.join(', ')}`);
+  throw new UsageError(`--${option} is ${value}; it is one of ${choices.join(', ')}`);
 }
 
 /** The choices that `value` names, with commas between them. */
@@ -28,12 +38,12 @@ export function numberOf(
 ): number {
   const number = Number(value);
   if (Number.isInteger(number) && number >= min && number <= max) return number;
-  throw new Error(`--${option} is ${value}; it is a whole number from ${min} to ${max}`);
+  throw new UsageError(`--${option} is ${value}; it is a whole number from ${min} to ${max}`);
 }
 
 /** The milliseconds of `value`, which is in seconds. */
 export function durationMsOf(option: string, value: string): number {
   const seconds = Number(value);
   if (seconds >= 0.1 && seconds <= 3_600) return seconds * 1_000;
-  throw new Error(`--${option} is ${value}; it is a number of seconds from 0.1 to 3600`);
+  throw new UsageError(`--${option} is ${value}; it is a number of seconds from 0.1 to 3600`);
 }

@@ -200,11 +200,12 @@ async function settleLeaders(
   const elected = await agreedLeaders(nodes);
   // A single partition keeps the leader that was elected.
   const offset = nodes.findIndex((node) => node.nodeId === elected[0]);
-  for (const [at, leader] of elected.slice(0, placedCount).entries()) {
+  const transfers = elected.slice(0, placedCount).map(async (leader, at) => {
     const turn = placement === 'spread' ? at : 0;
     const { nodeId: to } = nodes[(offset + turn) % nodes.length] as NodeProcess;
     if (to !== leader) await nodeOf(nodes, leader).ask('transfer', { partitionId: at + 1, to });
-  }
+  });
+  await Promise.all(transfers);
   return (await agreedLeaders(nodes)).map((nodeId) => nodeOf(nodes, nodeId));
 }
 

@@ -14,7 +14,7 @@ import {
 
 export type LibraryOptions = Pick<ClusterOptions, 'wal' | 'placement' | 'entry' | 'hasSnapshots'>;
 
-/** Leaders that are moved, one by one. Elections spread a larger number well enough. */
+/** Leaders that are moved. Elections spread a larger number well enough. */
 const placedMax = 256;
 
 export function libraryCandidate(name: string, options: LibraryOptions): Candidate {

@@ -6,6 +6,8 @@ import type { CallRecord } from './call-record.ts';
 
 /** Calls that are timed, evenly spread. */
 const timedPerSecondMax = 10_000;
+/** Further calls begin late, which their latency shows. Refusals would cost the process more than the calls. */
+const underWayMax = 16_384;
 
 export class OpenLoop {
   readonly #record: CallRecord;
@@ -13,7 +15,6 @@ export class OpenLoop {
   #endedCount = 0;
   #isStopped = false;
 
-  /** @param call what it refuses at once is a failure: so the node bounds what is under way */
   constructor(record: CallRecord, perSecond: number, call: () => Promise<unknown>) {
     this.#record = record;
     this.#driving = this.#drive(perSecond, call);
@@ -40,10 +41,9 @@ export class OpenLoop {
     const startedMs = performance.now();
     let count = 0;
     while (!this.#isStopped) {
-      // A second's calls at most, so that an overloaded process still hears that it should stop.
       const dueCount = Math.min(
         Math.floor((performance.now() - startedMs) * perMs),
-        count + perSecond,
+        this.#endedCount + underWayMax,
       );
       for (; count < dueCount; count++) {
         const dueMs = startedMs + (count + 1) / perMs;

@@ -3,6 +3,7 @@
 
 import { spawnSync } from 'node:child_process';
 import { join, resolve } from 'node:path';
+import { UsageError } from './arguments.ts';
 import type { Candidate, Case } from './candidate.ts';
 import { startPeer } from './peer-cluster.ts';
 
@@ -49,7 +50,7 @@ const builds: Readonly<Record<Exclude<PeerName, 'floor'>, Build>> = {
 /**
  * Builds the driver of a peer in `directory`.
  *
- * @throws Error that names the packages to install
+ * @throws UsageError that names the packages to install
  */
 export function peerCandidate(name: PeerName, directory: string): Candidate {
   const command =
@@ -85,7 +86,7 @@ function build(name: keyof typeof builds, directory: string): string {
     encoding: 'utf8',
   });
   if (status === 0) return program;
-  throw new Error(
+  throw new UsageError(
     `the peer ${name} cannot be built. On Debian 12: apt-get install ${packages}\n${error?.message ?? stderr}`,
   );
 }
