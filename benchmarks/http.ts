@@ -8,10 +8,12 @@
 import { spawnSync } from 'node:child_process';
 import { parseArgs } from 'node:util';
 import { Etcd3 } from 'etcd3';
-import { assert, must } from '../src/base/assert.ts';
+import { assert } from '../src/base/assert.ts';
 import { createClient } from '../src/client/index.ts';
 import { choicesOf, numberOf } from './support/arguments.ts';
 import { etcdLeader, type HttpCluster, startEtcd, startServers } from './support/http-clusters.ts';
+import { noLatencies, noteLatency, quantileMs } from './support/latencies.ts';
+import { median } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
 
 const { values } = parseArgs({
@@ -95,7 +97,10 @@ async function openContenders(
   const servers = stack.use(await startServers(directory, { flags, nodeFlags }));
   const open = async (name: Contender['name']): Promise<Contender> => {
     if (name !== 'etcd') {
-      const client = createClient({ urls: servers.urls, ...(name === 'plain' && { fetch }) });
+      const client = createClient({
+        urls: servers.urls,
+        ...(name === 'plain' && { batch: false }),
+      });
       return {
         name,
         cluster: servers,
@@ -118,7 +123,7 @@ async function openContenders(
 
 /** A closed loop. Rejects if a call fails. */
 async function measure({ contender, call, inFlight }: Case, durationMs: number): Promise<Round> {
-  const latencies: number[] = [];
+  const latencies = noLatencies();
   const [serverMs, usage, startMs] = [
     contender.cluster.cpuMs(),
     process.cpuUsage(),
@@ -131,7 +136,7 @@ async function measure({ contender, call, inFlight }: Case, durationMs: number):
       const answer = await contender[call](keys[count++ % keys.length] as string);
       assert(Boolean(answer), 'every key has a value');
       nowMs = performance.now();
-      latencies.push(nowMs - sinceMs);
+      noteLatency(latencies, nowMs - sinceMs);
     }
   };
   await Promise.all(Array.from({ length: inFlight }, keepCalling));
@@ -140,21 +145,21 @@ async function measure({ contender, call, inFlight }: Case, durationMs: number):
     rate: (1_000 * count) / (performance.now() - startMs),
     clientMicros: (user + system) / count,
     serverMicros: (1_000 * (contender.cluster.cpuMs() - serverMs)) / count,
-    p99Ms: quantile(latencies, 0.99),
+    p99Ms: quantileMs(latencies, 0.99),
   };
 }
 
 function report(measured: Case, cases: readonly Case[]): void {
   const { contender, call, inFlight, rounds } = measured;
   const { name } = contender;
-  const rate = median(measured, 'rate');
+  const rate = medianOf(measured, 'rate');
   const rates = rounds.map((round) => round.rate);
   const alike = cases.filter((each) => each.inFlight === inFlight && each !== measured);
   const etcd = alike.find((each) => each.call === call && each.contender.name === 'etcd');
   const puts = alike.find((each) => each.call === 'put' && each.contender === contender);
   const ratioTo = (other: Case | undefined, what: string, goal: number): string[] => {
     if (other === undefined) return [];
-    const ratio = rate / median(other, 'rate');
+    const ratio = rate / medianOf(other, 'rate');
     const text = `${ratio.toFixed(1).padStart(6)} × ${what}`;
     if (name !== 'kommander' || goal === 0) return [text];
     if (ratio < goal) process.exitCode = 1;
@@ -164,9 +169,9 @@ function report(measured: Case, cases: readonly Case[]): void {
   printRow([
     ...[call, `${inFlight}`, name, Math.round(rate).toLocaleString('en')],
     `${Math.round((100 * (Math.max(...rates) - Math.min(...rates))) / rate)}%`,
-    median(measured, 'p99Ms').toFixed(1),
-    median(measured, 'clientMicros').toFixed(0),
-    median(measured, 'serverMicros').toFixed(0),
+    medianOf(measured, 'p99Ms').toFixed(1),
+    medianOf(measured, 'clientMicros').toFixed(0),
+    medianOf(measured, 'serverMicros').toFixed(0),
     ...ratioTo(etcd, 'etcd', call === 'put' ? putGoal : 0),
     ...ratioTo(puts, 'puts', 3),
   ]);
@@ -176,14 +181,6 @@ function printRow([first = '', ...cells]: readonly string[]): void {
   console.log(first.padEnd(4) + cells.map((cell) => cell.padStart(11)).join(''));
 }
 
-function median({ rounds }: Case, figure: keyof Round): number {
-  return quantile(
-    rounds.map((round) => round[figure]),
-    0.5,
-  );
-}
-
-function quantile(figures: readonly number[], share: number): number {
-  const sorted = Float64Array.from(figures).sort();
-  return must(sorted[Math.floor(share * sorted.length)], 'a case was measured');
+function medianOf({ rounds }: Case, figure: keyof Round): number {
+  return median(rounds.map((round) => round[figure]));
 }

@@ -1,4 +1,4 @@
-// Reads of each consistency, compared with writes of 16 B in the same cluster: three processes, one partition, RocksDB,
+// Reads of each consistency, compared with writes of 16 B in the same cluster: three processes, one partition, segment store,
 // gRPC on loopback. The cases take turns, and each reports its median. It fails if a read on the leader misses its goal.
 //
 //   npm run bench -- reads [--in-flight 512] [--milliseconds 700] [--repeat 3]
@@ -9,6 +9,7 @@ import { type Consistency, consistencies } from '../src/ports/calls.ts';
 import { numberOf } from './support/arguments.ts';
 import type { RateRequest } from './support/call-rate.ts';
 import { type NodeProcess, startCluster } from './support/cluster-processes.ts';
+import { median } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
 
 const { values } = parseArgs({
@@ -37,7 +38,7 @@ await withStoreRoot('reads', async (directory) => {
   await using cluster = await startCluster({
     partitions: 1,
     placement: 'one',
-    wal: 'rocksdb',
+    wal: 'segment',
     directory,
   });
   const leader = must(cluster.leaders[0], 'the partition has a leader');
@@ -83,8 +84,4 @@ function casesOf(leader: NodeProcess, follower: NodeProcess): Case[] {
     { name: 'write with retry, leader', node: leader, call: 'retry', options: {} },
     ...reads,
   ];
-}
-
-function median(rates: readonly number[]): number {
-  return must(rates.toSorted((a, b) => a - b)[rates.length >> 1], 'a case was measured');
 }

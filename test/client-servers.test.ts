@@ -35,7 +35,7 @@ function lossy(t: TestContext, url: string, isLost: () => boolean): Promise<stri
   return listening(t, (asked, response) => {
     const { method, headers } = asked;
     const passed = request(url + asked.url, { method, headers }, (answer) => {
-      if ((method === 'PUT' || method === 'DELETE') && isLost()) response.destroy();
+      if (method !== 'GET' && method !== 'OPTIONS' && isLost()) response.destroy();
       if (response.destroyed) answer.resume();
       else pipeline(answer, response.writeHead(answer.statusCode ?? 0, answer.headers), () => {});
     });
@@ -96,6 +96,36 @@ test('calls keep their connections, and a refused one is known to have sent noth
     fetch: (...call) => fetch(...call).finally(() => end.abort()),
   });
   await assert.rejects(unheard.delete('k', { signal: end.signal }), { mayHaveCommitted: false });
+});
+
+test('in Node.js calls take the dispatcher of `fetch`, unless the program has replaced `fetch`', async (t) => {
+  const seen: unknown[] = [];
+  const end = new AbortController();
+  const hungUp = Promise.withResolvers<void>();
+  const url = await listening(t, ({ headers, url: target = '' }, response) => {
+    seen.push(`${target.split('?')[0]} ${headers['sec-fetch-mode'] ? 'fetch' : 'direct'}`);
+    if (target.includes('silent')) end.abort(response.once('close', hungUp.resolve));
+    else response.setHeader('Idempotent-Replayed', 'true').end('{"index":2}');
+  });
+  await fetch(url);
+  const client = createClient({ urls: [`${url}/base`] });
+  assert.equal((await client.delete('k'))?.repeated, true);
+  await assert.rejects(client.delete('silent', { signal: end.signal }), { code: 'ABORTED' });
+  await hungUp.promise;
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const unheard = createClient({
+    urls: [`http://127.0.0.1:${(await freePorts(1))[0]}`],
+    timeoutMs: 1,
+  });
+  await assert.rejects(unheard.delete('k'), { message: /ECONNREFUSED/, mayHaveCommitted: false });
+  t.mock.timers.reset();
+  t.mock.method(globalThis, 'fetch');
+  await client.delete('k');
+  assert.deepEqual(seen.slice(1), [
+    '/base/v1/kv/k direct',
+    '/base/v1/kv/silent direct',
+    '/base/v1/kv/k fetch',
+  ]);
 });
 
 test('every write takes effect once and is watched once, while answers are lost, the partition splits and the leader is killed', async (t) => {
@@ -159,6 +189,7 @@ const pageOf = (open: string, closed: string): string => `<script type="module">
     const client = createClient({ urls: ['${open}'], token: '${token}' });
     const { index, repeated } = await client.put('..', '🦊', { ifIndex: 0 });
     seen.push(repeated, (await client.get('..')).text(), (await client.list().next()).value.key);
+    seen.push((await Promise.all([client.get('..'), client.get('none')])).map((each) => each?.text()).join());
     for await (const { type } of client.watch({ list: true })) {
       if (type !== 'progress') seen.push(type);
       if (type === 'ready') await client.delete('..', { ifIndex: index });
@@ -205,6 +236,6 @@ test('the client runs in a browser, on the pages of a named origin', {
     await rm(profile, { recursive: true, force: true, maxRetries: 10 });
   });
   assert.deepEqual(await Promise.race([report.promise, ended]), [
-    ...[true, '🦊', '..', 'reset', 'put', 'ready', 'delete', 'NOT_AUTHENTICATED', 'hidden'],
+    ...[true, '🦊', '..', '🦊,', 'reset', 'put', 'ready', 'delete', 'NOT_AUTHENTICATED', 'hidden'],
   ]);
 });

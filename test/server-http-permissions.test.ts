@@ -82,7 +82,14 @@ test('a read-only token sees the cluster, but no data, and changes nothing', asy
   const { endpoint, calls } = await open(t, { tokens: { token } });
   const looks = { authorization: 'Bearer the-token-that-looks' };
   for (const line of [
-    ...[transfer, 'POST /v1/members', 'POST /v1/backup', 'PUT /v1/kv/k', 'DELETE /v1/kv/k'],
+    ...[
+      transfer,
+      'POST /v1/members',
+      'POST /v1/backup',
+      'POST /v1/kv',
+      'PUT /v1/kv/k',
+      'DELETE /v1/kv/k',
+    ],
     ...['GET /v1/kv/k', 'GET /v1/kv', 'GET /v1/watch', 'GET /v1/partitions/1/log'],
   ])
     assert.equal(await ask(endpoint, line, looks), 'read-only', line);

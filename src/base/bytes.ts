@@ -252,6 +252,11 @@ export class ByteWriter {
     this.raw(bytes);
   }
 
+  /** A view of the bytes from `start` on. Later writes do not change it. */
+  since(start: number): Uint8Array {
+    return this.#bytes.subarray(start, this.#at);
+  }
+
   finish(): Uint8Array {
     const bytes = this.#bytes.subarray(0, this.#at);
     this.#bytes = new Uint8Array(0);

@@ -17,6 +17,21 @@ export function encode<Value>(codec: Codec<Value>, value: Value): Uint8Array {
   return writer.finish();
 }
 
+const sharedBytes = 16_384;
+let shared = new ByteWriter(sharedBytes);
+
+/**
+ * As `encode`, for frequent values that are soon dropped: a buffer of its own would cost more than the encoding. The result is
+ * a view of a buffer that it shares with others, and keeps alive. `codec` must not call this function.
+ */
+export function encodeShared<Value>(codec: Pick<Codec<Value>, 'write'>, value: Value): Uint8Array {
+  const start = shared.length;
+  codec.write(shared, value);
+  const encoded = shared.since(start);
+  if (shared.length > 0.875 * sharedBytes) shared = new ByteWriter(sharedBytes);
+  return encoded;
+}
+
 /** The result may hold views of `encoded`. @throws MalformedBytesError */
 export function decode<Value>(codec: Codec<Value>, encoded: Uint8Array): Value {
   const reader = new ByteReader(encoded);
@@ -91,24 +106,25 @@ export function record<Value extends object>(fields: Fields<Value>): Codec<Value
   };
 }
 
-/** The position of its `kind` in one byte, and the fields of that kind. */
+/** The position of its `kind` in one byte, and the fields of that kind; or what a codec for that kind makes of them. */
 export function variant<Value extends { readonly kind: string }>(
-  kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> },
+  kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> | (() => Codec<One>) },
 ): Codec<Value> {
   const tag = choice(Object.keys(kinds));
   const codecs = new Map(
-    Object.entries(kinds).map(([kind, fields]) => [kind, record(fields as object)]),
+    Object.entries(kinds).map(([kind, fields]) => {
+      if (typeof fields === 'function') return [kind, (fields as () => Codec<object>)()];
+      const known: Codec<string> = { write: () => {}, read: () => kind };
+      return [kind, record<object>({ kind: known, ...(fields as object) })];
+    }),
   );
-  const fieldsOf = (kind: string): Codec<object> => codecs.get(kind) as Codec<object>;
+  const codecOf = (kind: string): Codec<Value> => codecs.get(kind) as Codec<Value>;
   return {
     write(writer, value) {
       tag.write(writer, value.kind);
-      fieldsOf(value.kind).write(writer, value);
+      codecOf(value.kind).write(writer, value);
     },
-    read(reader) {
-      const kind = tag.read(reader);
-      return { kind, ...fieldsOf(kind).read(reader) } as Value;
-    },
+    read: (reader) => codecOf(tag.read(reader)).read(reader),
   };
 }
 

@@ -116,14 +116,17 @@ export function clientError(error: unknown): KommanderError {
 
 /** The JSON body of an error, newline included. */
 export function errorBody(error: KommanderError): string {
-  const body: HttpErrorBody = {
+  return `${harmless(JSON.stringify(errorFields(error)))}\n`;
+}
+
+export function errorFields(error: KommanderError): HttpErrorBody {
+  return {
     code: error.code,
     message: error.message,
     retryable: error.retryable,
     mayHaveCommitted: error.mayHaveCommitted,
     details: error.details,
   };
-  return `${harmless(JSON.stringify(body))}\n`;
 }
 
 /** A request that the client has to change. */

@@ -1,13 +1,25 @@
 // What the answer of a server means, and the lack of one. Whatever does not look like a node's answer may come from a proxy,
 // after the node has done what was asked.
 
+import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
 import { FreeKommanderError, isErrorCode, isErrorDetails, KommanderError } from '../base/errors.ts';
 import type { Value } from './api.ts';
 
+export type Fields = Readonly<Record<string, unknown>>;
+
 /** The error in an answer that is not 2xx. */
 export function errorIn(url: string, status: number, body: string): KommanderError {
-  const { code, message, details, mayHaveCommitted } = fieldsIn(body);
-  if (!isErrorCode(code) || typeof message !== 'string') return strangeAnswer(url, status);
+  return errorOf(fieldsIn(body)) ?? strangeAnswer(url, status);
+}
+
+/** Undefined if the fields are not those of a node's error. */
+export function errorOf({
+  code,
+  message,
+  details,
+  mayHaveCommitted,
+}: Fields): KommanderError | undefined {
+  if (!isErrorCode(code) || typeof message !== 'string') return undefined;
   return new FreeKommanderError(message, {
     code,
     details: isErrorDetails(details) ? details : {},
@@ -39,8 +51,13 @@ export function noAnswer(url: string, cause: unknown): KommanderError {
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }
 
+/** Why a request is given up. */
+export function timePassed(limitMs: number): Error {
+  return new Error(`${limitMs} ms have passed`);
+}
+
 /** The fields of a JSON object; any other text has none. */
-export function fieldsIn(text: string): Readonly<Record<string, unknown>> {
+export function fieldsIn(text: string): Fields {
   try {
     return Object(JSON.parse(text)) as Record<string, unknown>;
   } catch (error) {
@@ -49,6 +66,26 @@ export function fieldsIn(text: string): Readonly<Record<string, unknown>> {
   }
 }
 
+/** Up to this length, a loop is faster than the call of an encoder. */
+const shortCharsMax = 64;
+
+/** The value in the JSON of a change or an outcome; undefined if it has none. */
+export function bytesIn({ value, valueBase64 }: Fields): Uint8Array | undefined {
+  if (typeof value === 'string') {
+    const bytes = value.length <= shortCharsMax && new Uint8Array(value.length);
+    return bytes && tryWriteAscii(bytes, 0, value) ? bytes : utf8Bytes(value);
+  }
+  try {
+    const binary = atob(valueBase64 as string);
+    return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
+  } catch {
+    // It is not base64.
+    return undefined;
+  }
+}
+
+const valueDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
+
 export function withText(value: Uint8Array): Value {
-  return { value, text: () => new TextDecoder('utf-8', { ignoreBOM: true }).decode(value) };
+  return { value, text: () => valueDecoder.decode(value) };
 }

@@ -11,6 +11,8 @@ export interface ClientOptions {
   readonly attemptMs?: number | undefined;
   /** Instead of the global `fetch`: for certificates, proxies and tracing. It must obey `init.signal`. */
   readonly fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
+  /** Whether calls that begin together share a request. Default: true, unless `fetch` is given. */
+  readonly batch?: boolean | undefined;
 }
 
 export interface CallOptions {

@@ -10,6 +10,7 @@ type Rules = Readonly<Record<string, Rule>>;
 
 const consistencies: readonly unknown[] = ['linearizable', 'lease', 'bounded', 'local'];
 const duration = wholeNumber(1, 2_147_483_647);
+const flag: Rule = [(value) => typeof value === 'boolean', 'true or false'];
 const text: Rule = [isText, 'a string without lone surrogates'];
 
 export const clientRules: Rules = {
@@ -20,6 +21,7 @@ export const clientRules: Rules = {
   ],
   timeoutMs: duration,
   attemptMs: duration,
+  batch: flag,
   fetch: [(value) => typeof value === 'function', 'a function'],
 };
 
@@ -40,7 +42,7 @@ export const watchRules: Rules = {
   ...callRules,
   prefix: text,
   from: text,
-  list: [(value) => typeof value === 'boolean', 'true or false'],
+  list: flag,
 };
 
 export const writeRules: Rules = {
@@ -56,7 +58,8 @@ export const writeRules: Rules = {
 export function checkOptions(options: object, rules: Rules): void {
   if (typeof options !== 'object' || options === null)
     throw badArgument('options', 'the options must be an object');
-  for (const [name, value] of Object.entries(options)) {
+  for (const name of Object.keys(options)) {
+    const value: unknown = Reflect.get(options, name);
     const rule = Object.hasOwn(rules, name) ? rules[name] : undefined;
     if (rule === undefined)
       throw invalidOption(name, `is unknown; the options are ${Object.keys(rules).join(', ')}`);
@@ -90,9 +93,9 @@ export function checkKey(key: string): void {
 }
 
 /** A copy, so that all attempts send the same. @throws INVALID_ARGUMENT */
-export function checkedValue(value: string | Uint8Array): Uint8Array<ArrayBuffer> {
+export function checkedValue(value: string | Uint8Array): string | Uint8Array<ArrayBuffer> {
   if (value instanceof Uint8Array) return new Uint8Array(value);
-  if (isText(value)) return new TextEncoder().encode(value);
+  if (isText(value)) return value;
   throw badArgument('value', `the value must be a Uint8Array or ${text[1]}`);
 }
 

@@ -3,31 +3,35 @@
 
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
 import { httpStatusOf } from '../base/http-errors.ts';
-import { errorIn, noAnswer, strangeAnswer } from './answers.ts';
+import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from './answers.ts';
 import type { CallOptions, ClientOptions } from './api.ts';
 import { checkedToken } from './arguments.ts';
+import type { Operation } from './batch-format.ts';
+import { type Batcher, joinBatch, takesBatches } from './batching.ts';
 import { alarm, pause, stopwatch } from './runtime.ts';
-import { noteFailure, noteLeader, ranked, type Server, type Servers } from './servers.ts';
+import { type Reply, send } from './sending.ts';
+import { noteFailure, noteHeaders, ranked, type Server } from './servers.ts';
 
 /** What the calls of a client share. */
-export interface Caller extends Pick<ClientOptions, 'token' | 'fetch'> {
-  readonly servers: Servers;
+export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
   readonly timeoutMs: number;
-  readonly attemptMs: number;
 }
 
 export interface Request<Result> {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   /** @param ageMs since the first attempt that may have taken effect; otherwise 0 */
   readonly path: (ageMs: number) => string;
-  readonly headers?: Readonly<Record<string, string>>;
-  readonly body?: Uint8Array<ArrayBuffer> | undefined;
+  readonly headers?: () => Readonly<Record<string, string>>;
+  readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
   /** What to ask, without `headers`, where an earlier release refuses `path`. Such a write is not safe to repeat. */
-  readonly earlierPath?: string | undefined;
+  readonly earlierPath?: (() => string) | undefined;
   /** The leader of this key is asked first. */
   readonly key?: string | undefined;
   /** Reads a 2xx answer. @returns undefined if it is not that of a node */
-  readonly take: (response: Response, server: Server) => Promise<Result | undefined>;
+  readonly take: (reply: Reply, server: Server) => Promise<Result | undefined>;
+  /** The same as `path` and `take`, for a request that can be a part of a batch. */
+  readonly operation?: ((ageMs: number) => Operation) | undefined;
+  readonly takeOutcome?: (outcome: Fields) => Result | undefined;
 }
 
 interface Call<Result> {
@@ -87,12 +91,24 @@ async function attempt<Result>(
   call: Call<Result>,
   server: Server,
 ): Promise<Result | KommanderError> {
-  const { request, signal } = call;
+  const { caller, request, credentials, signal } = call;
   const ageMs = stopwatch();
-  let outcome = await exchange(call, server, request.path(call.ageMs?.() ?? 0), request.headers);
+  let outcome: Result | KommanderError | undefined;
+  if (request.operation && takesBatches(caller, server)) {
+    const operation = request.operation(call.ageMs?.() ?? 0);
+    const joined = await joinBatch(caller, server, {
+      operation,
+      credentials,
+      limitMs: limitMsOf(call),
+      signal,
+    });
+    if (joined instanceof KommanderError) outcome = joined;
+    else if (joined) outcome = request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200);
+  }
+  outcome ??= await exchange(call, server, request.path(call.ageMs?.() ?? 0), request.headers?.());
   const earlierPath =
     !call.ageMs && isKommanderError(outcome, 'UPGRADE_NEEDED') && request.earlierPath;
-  if (earlierPath) outcome = await exchange(call, server, earlierPath);
+  if (earlierPath) outcome = await exchange(call, server, earlierPath());
   if (!isKommanderError(outcome) || isVerdict(outcome)) {
     server.failure = undefined;
     if (isKommanderError(outcome)) throw outcome;
@@ -111,29 +127,29 @@ async function attempt<Result>(
   return outcome;
 }
 
+function limitMsOf<Result>({ caller, restMs }: Call<Result>): number {
+  return Math.max(1, Math.min(caller.attemptMs, restMs()));
+}
+
 async function exchange<Result>(
-  { caller, request, credentials, signal, restMs }: Call<Result>,
+  call: Call<Result>,
   server: Server,
   path: string,
-  headers: Request<Result>['headers'] = {},
+  ownHeaders?: Readonly<Record<string, string>>,
 ): Promise<Result | KommanderError> {
+  const { caller, request, credentials, signal } = call;
   const { url } = server;
-  const limitMs = Math.max(1, Math.min(caller.attemptMs, restMs()));
-  const end = new AbortController();
-  const cancel = alarm(limitMs, signal, () => end.abort(new Error(`${limitMs} ms have passed`)));
+  const { method, body, key } = request;
+  const limitMs = limitMsOf(call);
+  const headers = { ...ownHeaders, ...credentials };
+  const sending = send(caller.fetch, server, { method, path, headers, body });
+  const cancel = alarm(limitMs, signal, () => sending.abort(timePassed(limitMs)));
   try {
-    const response = await (caller.fetch ?? fetch)(url + path, {
-      method: request.method,
-      headers: { ...credentials, ...headers },
-      body: request.body ?? null,
-      redirect: 'manual',
-      signal: end.signal,
-    });
-    if (request.key !== undefined && (response.ok || response.headers.has('kommander-node')))
-      noteLeader(caller.servers, server, response.headers);
-    if (response.ok)
-      return (await request.take(response, server)) ?? strangeAnswer(url, response.status);
-    const error = errorIn(url, response.status, await response.text());
+    const reply = await sending.reply;
+    if (key !== undefined && (reply.ok || reply.headers.get('kommander-node') !== null))
+      noteHeaders(caller.servers, server, reply.headers);
+    if (reply.ok) return (await request.take(reply, server)) ?? strangeAnswer(url, reply.status);
+    const error = errorIn(url, reply.status, await reply.text());
     if (!isOfEarlierRelease(error)) return error;
     const message = `${url} runs an earlier release, which cannot do this: upgrade it`;
     return new KommanderError(message, {

@@ -14,7 +14,16 @@ export function createClient(clientOptions: ClientOptions): Client {
   // A server gives up after five seconds, and says why.
   const { urls, token, fetch, timeoutMs = 30_000, attemptMs = 6_000 } = clientOptions;
   const servers = serversAt(checkedUrls(urls));
-  const state: Writer = { servers, token, fetch, timeoutMs, attemptMs, idleSessions: [] };
+  const gathering = (clientOptions.batch ?? fetch === undefined) ? new Map() : undefined;
+  const state: Writer = {
+    servers,
+    token,
+    fetch,
+    timeoutMs,
+    attemptMs,
+    gathering,
+    idleSessions: [],
+  };
   return {
     get: (key, options = {}) => getValue(state, key, options).catch(absence),
     put: async (key, value, options = {}) =>

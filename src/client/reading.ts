@@ -1,7 +1,7 @@
 // Reads of the client: a key, a listing, the status. They may be repeated at will.
 
 import { invalidOption } from '../base/errors.ts';
-import { fieldsIn, withText } from './answers.ts';
+import { bytesIn, type Fields, fieldsIn, withText } from './answers.ts';
 import type {
   CallOptions,
   Found,
@@ -13,30 +13,40 @@ import type {
 import { callRules, checkKey, checkOptions, getRules, listRules } from './arguments.ts';
 import { type Caller, callServers, type Request } from './calling.ts';
 import { keyPath, pageKeys, type Query, queryOf } from './paths.ts';
+import type { Reply } from './sending.ts';
 
 /** @throws KEY_NOT_FOUND */
 export async function getValue(caller: Caller, key: string, options: GetOptions): Promise<Found> {
   checkKey(key);
   checkOptions(options, getRules);
-  const path = keyPath(key, consistencyQuery(options));
-  const needsLeader = options.consistency !== 'local' && options.consistency !== 'bounded';
+  const query = consistencyQuery(options);
+  const { consistency, maxStalenessMs } = options;
+  const needsLeader = consistency !== 'local' && consistency !== 'bounded';
   const request: Request<Found> = {
     method: 'GET',
-    path: () => path,
+    path: () => keyPath(key, query),
     // A linearizable read keeps the promises of all others.
-    earlierPath: keyPath(key, {}),
+    earlierPath: () => keyPath(key, {}),
     key: needsLeader ? key : undefined,
     take: foundIn,
+    operation: () => ({ op: 'get', key, consistency, maxStalenessMs }),
+    takeOutcome: foundOf,
   };
   return await callServers(caller, request, options);
 }
 
-async function foundIn(response: Response): Promise<Found | undefined> {
+async function foundIn(response: Reply): Promise<Found | undefined> {
   const value = new Uint8Array(await response.arrayBuffer());
   const [partition, index, term] = ['partition', 'index', 'term'].map((name) =>
     Number(response.headers.get(`kommander-${name}`)),
   );
   return partition && index && term ? { partition, index, term, ...withText(value) } : undefined;
+}
+
+function foundOf(outcome: Fields): Found | undefined {
+  const { partition, index, term } = outcome;
+  const value = bytesIn(outcome);
+  return value && ({ partition, index, term, value, text: withText(value).text } as Found);
 }
 
 interface Page {
@@ -59,7 +69,7 @@ export async function* listKeys(
     const request: Request<Page> = {
       method: 'GET',
       path: () => `/v1/kv${queryOf({ ...selection, ...freshness })}`,
-      earlierPath: mayBeLocal ? `/v1/kv${queryOf(selection)}` : undefined,
+      earlierPath: mayBeLocal ? () => `/v1/kv${queryOf(selection)}` : undefined,
       take: jsonWith('keys'),
     };
     const page = await callServers(caller, request, options);

@@ -2,7 +2,8 @@
 
 /** Returns a function for the milliseconds since now. They include a suspension of the machine, which only the wall clock sees. */
 export function stopwatch(): () => number {
-  const [wallMs, monotonicMs] = [Date.now(), performance.now()];
+  const wallMs = Date.now();
+  const monotonicMs = performance.now();
   return () => Math.ceil(Math.max(Date.now() - wallMs, performance.now() - monotonicMs));
 }
 
@@ -28,6 +29,26 @@ export function pause(delayMs: number, signal: AbortSignal | undefined): Promise
       resolve();
     });
   });
+}
+
+let lastFetch: unknown;
+let isFetchOfNode = false;
+
+/** Whether the global `fetch` is that of Node.js. One that a test or a framework has put in its place must see every call. */
+export function hasFetchOfNode(): boolean {
+  if (globalThis.fetch !== lastFetch) {
+    lastFetch = globalThis.fetch;
+    isFetchOfNode = String(lastFetch).includes('internal/deps/undici');
+  }
+  return isFetchOfNode;
+}
+
+const { setImmediate } = globalThis as { setImmediate?: (callback: () => void) => void };
+
+/** In Node.js, calls back after all I/O events of this turn, each of which may begin a call. Elsewhere, after the running code. */
+export function afterTurn(callback: () => void): void {
+  if (setImmediate && hasFetchOfNode()) setImmediate(callback);
+  else queueMicrotask(callback);
 }
 
 /** 128 bits. Pages that are not served securely have no `randomUUID`. */

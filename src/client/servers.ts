@@ -2,6 +2,7 @@
 // Answers name leaders by node id, so a server cannot send the client, and its token, to another address.
 
 import { hashEnd, hashOfKey, type KeyRouting } from '../cluster/hash-ranges.ts';
+import type { LeaderHint } from './batch-format.ts';
 import { stopwatch } from './runtime.ts';
 
 /** Milliseconds for which a server is avoided: doubled with each failure in a row. */
@@ -12,6 +13,11 @@ const slotCount = 16_384;
 
 export interface Server {
   readonly url: string;
+  readonly origin: string;
+  /** Since it has refused a batch. */
+  batchRefusalAgeMs?: () => number;
+  /** Resolves when the next batch may be sent. */
+  batchGate?: Promise<void>;
   /** Empty if it does not say; undefined until it has answered for a key. */
   nodeId?: string;
   /** Its last failure was that it did not answer. */
@@ -23,12 +29,19 @@ export interface Servers {
   readonly all: readonly Server[];
   /** Node ids by slot. */
   readonly leaders: (string | undefined)[];
+  /** Leaders by range: hints that `leaders` agrees with. At most `slotCount`. */
+  readonly hints: Map<string, string>;
   keyRouting: KeyRouting;
 }
 
 export function serversAt(urls: readonly string[]): Servers {
   const leaders = Array<string | undefined>(slotCount);
-  return { all: urls.map((url) => ({ url })), leaders, keyRouting: 'key' };
+  return {
+    all: urls.map((url) => ({ url, origin: new URL(url).origin })),
+    leaders,
+    hints: new Map(),
+    keyRouting: 'key',
+  };
 }
 
 /** All servers, the most promising first. @param key undefined: any node will do */
@@ -39,17 +52,34 @@ export function ranked(servers: Servers, key: string | undefined): readonly Serv
     if (leader === undefined || server.nodeId === leader) return 0;
     return server.nodeId === undefined ? 1 : 2;
   };
-  return servers.all.toSorted((one, other) => rankOf(one) - rankOf(other));
+  // Several times faster than a sort.
+  const sorted: Server[] = [];
+  const ranks = servers.all.map(rankOf);
+  for (let rank = 0; sorted.length < ranks.length; rank++)
+    for (let at = 0; at < ranks.length; at++)
+      if (ranks[at] === rank) sorted.push(servers.all[at] as Server);
+  return sorted;
 }
 
 /** Learns from the answer to a request for a key. */
-export function noteLeader(servers: Servers, server: Server, headers: Headers): void {
+export function noteHeaders(servers: Servers, server: Server, headers: Pick<Headers, 'get'>): void {
   server.nodeId = headers.get('kommander-node') ?? '';
   const leader = headers.get('kommander-leader');
-  const range = /^(key|prefix) (\d+) (\d+)$/.exec(headers.get('kommander-range') ?? '');
-  if (leader === null || range === null) return;
-  servers.keyRouting = range[1] as KeyRouting;
-  servers.leaders.fill(leader, slotOf(Number(range[2])), slotOf(Number(range[3]) - 1) + 1);
+  if (leader !== null) noteLeader(servers, { leader, range: headers.get('kommander-range') ?? '' });
+}
+
+export function noteLeader(servers: Servers, { leader, range }: LeaderHint): void {
+  const { leaders, hints } = servers;
+  if (hints.get(range) === leader) return;
+  const parts = /^(key|prefix) (\d{1,10}) (\d{1,10})$/.exec(range);
+  if (parts === null) return;
+  servers.keyRouting = parts[1] as KeyRouting;
+  const [first, last] = [slotOf(Number(parts[2])), slotOf(Number(parts[3]) - 1)];
+  // The slots at the ends may be shared with neighbours.
+  const isChange = leaders.slice(first + 1, last).some((known) => known !== leader);
+  if (isChange || hints.size >= slotCount) hints.clear();
+  leaders.fill(leader, first, last + 1);
+  hints.set(range, leader);
 }
 
 export function noteFailure(server: Server, wasSilent = true): void {

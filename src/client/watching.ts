@@ -2,13 +2,14 @@
 // includes it, and continues from there on any node: so none is missed or repeated.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
-import { errorIn, fieldsIn, withText } from './answers.ts';
+import { bytesIn, errorIn, fieldsIn, withText } from './answers.ts';
 import type { WatchEvent, WatchOptions } from './api.ts';
 import { checkOptions, watchRules } from './arguments.ts';
 import { aborted, type Caller, callServers, pauseMsOf } from './calling.ts';
 import { heldCharsMax, malformedWatch, type SentEvent, sentEvents } from './event-stream.ts';
 import { queryOf } from './paths.ts';
 import { pause, stopwatch } from './runtime.ts';
+import type { Reply } from './sending.ts';
 import { noteFailure, type Server } from './servers.ts';
 
 /** Connections in a row that end before they bring a new revision or last `healthyMs`; then the watch fails. */
@@ -73,10 +74,12 @@ function connect(caller: Caller, { options, revision }: Watch): Promise<Connecti
   });
   const method = isLong ? 'POST' : 'GET';
   const body = isLong ? new TextEncoder().encode(revision) : undefined;
-  return callServers(caller, { method, path: () => `/v1/watch${query}`, body, take }, options);
+  // Only `fetch` gives a stream.
+  const streaming = { ...caller, fetch: caller.fetch ?? fetch };
+  return callServers(streaming, { method, path: () => `/v1/watch${query}`, body, take }, options);
 }
 
-async function take({ headers, body }: Response, server: Server): Promise<Connection | undefined> {
+async function take({ headers, body }: Reply, server: Server): Promise<Connection | undefined> {
   if (body && headers.get('content-type')?.startsWith('text/event-stream')) return { server, body };
   await body?.cancel();
   return undefined;
@@ -117,18 +120,12 @@ function eventOf(
     if (typeof key !== 'string' || typeof index !== 'number')
       throw malformedWatch('a change without key or index');
     const change = { key, index, revision };
-    return type === 'put' ? { type, ...change, ...withText(bytesIn(rest)) } : { type, ...change };
+    if (type === 'delete') return { type, ...change };
+    const value = bytesIn(rest);
+    if (value === undefined) throw malformedWatch('a change without a value');
+    return { type, ...change, ...withText(value) };
   }
   if (revision === undefined) return undefined;
   if (!watch.isReady) return { type: 'ready', revision };
   return revision === watch.revision ? undefined : { type: 'progress', revision };
-}
-
-function bytesIn({ value, valueBase64 }: Readonly<Record<string, unknown>>): Uint8Array {
-  if (typeof value === 'string') return new TextEncoder().encode(value);
-  try {
-    return Uint8Array.from(atob(valueBase64 as string), (character) => character.charCodeAt(0));
-  } catch (cause) {
-    throw malformedWatch('a change without a value', cause);
-  }
 }

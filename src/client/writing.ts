@@ -1,12 +1,14 @@
 // Writes that take effect once (thesis 6.3). Each borrows a session, an idempotency key with a rising sequence: so a partition
 // remembers as many keys of a client as that has writes under way at once, and not one for each write.
 
-import { fieldsIn } from './answers.ts';
+import { type Fields, fieldsIn } from './answers.ts';
 import type { WriteOptions, Written } from './api.ts';
 import { checkKey, checkOptions, writeRules } from './arguments.ts';
-import { type Caller, callServers } from './calling.ts';
+import { batchLimits, type Operation } from './batch-format.ts';
+import { type Caller, callServers, type Request } from './calling.ts';
 import { keyPath } from './paths.ts';
 import { randomId } from './runtime.ts';
+import type { Reply } from './sending.ts';
 
 /** Sessions that are kept for later writes. */
 export const idleSessionsMax = 1_024;
@@ -19,7 +21,7 @@ export interface Writer extends Caller {
 interface Write {
   readonly method: 'PUT' | 'DELETE';
   readonly key: string;
-  readonly body?: Uint8Array<ArrayBuffer>;
+  readonly body?: string | Uint8Array<ArrayBuffer>;
 }
 
 export async function writeOnce(
@@ -29,31 +31,64 @@ export async function writeOnce(
 ): Promise<Written> {
   checkKey(write.key);
   checkOptions(options, writeRules);
-  const condition = { 'if-index': options.ifIndex };
-  // An earlier release would ignore the headers, but it refuses this parameter.
-  const path = (ageMs: number): string =>
-    keyPath(write.key, { ...condition, 'idempotency-age-ms': ageMs });
-  const request = { ...write, path, take: writtenIn };
-  if (options.idempotencyKey !== undefined) {
-    const headers = { 'idempotency-key': JSON.stringify(options.idempotencyKey) };
-    return await callServers(writer, { ...request, headers }, options);
-  }
+  const { ifIndex, idempotencyKey } = options;
+  if (idempotencyKey !== undefined)
+    return await callServers(writer, requestOf(write, { ifIndex, idempotencyKey }), options);
   const session = writer.idleSessions.pop() ?? { id: randomId(), sequence: 0 };
   session.sequence += 1;
-  const headers = {
-    'idempotency-key': `"${session.id}"`,
-    'idempotency-sequence': `${session.sequence}`,
-  };
   try {
-    const earlierPath = keyPath(write.key, condition);
-    return await callServers(writer, { ...request, headers, earlierPath }, options);
+    const terms = { ifIndex, idempotencyKey: session.id, sequence: session.sequence };
+    return await callServers(writer, requestOf(write, terms), options);
   } finally {
     if (writer.idleSessions.length < idleSessionsMax) writer.idleSessions.push(session);
   }
 }
 
-async function writtenIn(response: Response): Promise<Written | undefined> {
-  const fields = fieldsIn(await response.text());
-  const repeated = response.headers.has('idempotent-replayed');
-  return typeof fields.index === 'number' ? ({ ...fields, repeated } as Written) : undefined;
+/** A write has no `sequence` if its caller has named the idempotency key. */
+function requestOf(
+  { method, key, body }: Write,
+  { ifIndex, idempotencyKey, sequence }: Pick<Operation, 'ifIndex' | 'idempotencyKey' | 'sequence'>,
+): Request<Written> {
+  const bytesMost = typeof body === 'string' ? 3 * body.length : (body?.length ?? 0);
+  const operation = (ageMs: number): Operation => ({
+    op: method === 'PUT' ? 'put' : 'delete',
+    key,
+    value: typeof body === 'string' ? body : undefined,
+    valueBase64: typeof body === 'object' ? base64Of(body) : undefined,
+    ifIndex,
+    idempotencyKey,
+    sequence,
+    ageMs,
+  });
+  return {
+    method,
+    key,
+    body,
+    // An earlier release would ignore the headers, but it refuses this parameter.
+    path: (ageMs) => keyPath(key, { 'if-index': ifIndex, 'idempotency-age-ms': ageMs }),
+    headers: () => ({
+      'idempotency-key': JSON.stringify(idempotencyKey),
+      ...(sequence === undefined ? {} : { 'idempotency-sequence': `${sequence}` }),
+    }),
+    earlierPath: sequence === undefined ? undefined : () => keyPath(key, { 'if-index': ifIndex }),
+    take: writtenIn,
+    operation: bytesMost <= batchLimits.valueBytesMax ? operation : undefined,
+    takeOutcome: writtenOf,
+  };
+}
+
+/** A spread of the bytes would take several times as long. */
+function base64Of(bytes: Uint8Array): string {
+  return btoa(Reflect.apply(String.fromCharCode, undefined, bytes) as string);
+}
+
+async function writtenIn(reply: Reply): Promise<Written | undefined> {
+  return writtenOf(fieldsIn(await reply.text()), reply.headers.get('idempotent-replayed') !== null);
+}
+
+function writtenOf(fields: Fields, repeated = fields.repeated): Written | undefined {
+  const { partition, index, term, timestamp } = fields;
+  return typeof index === 'number'
+    ? ({ partition, index, term, timestamp, repeated } as Written)
+    : undefined;
 }

@@ -3,6 +3,7 @@
 
 import { KommanderError } from '../base/errors.ts';
 import { badArgument } from '../base/http-errors.ts';
+import type { Operation } from '../client/batch-format.ts';
 import type { WriteOptions } from '../index.ts';
 import { parseInteger } from '../transport/http/request-target.ts';
 import type { RouteContext } from '../transport/http/route-server.ts';
@@ -40,14 +41,22 @@ export function parseIdempotency(
       'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
     throw badArgument('idempotency-key', message);
   }
-  const idempotencyKey = keyIn(given);
+  return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, sessionMs);
+}
+
+/** The same for checked fields. @throws SESSION_EXPIRED */
+export function onceOptions(
+  { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
+  sessionMs: number,
+): WriteOptions {
+  if (idempotencyKey === undefined) return {};
   if (ageMs !== undefined && ageMs > sessionMs / 2) {
     throw new KommanderError(
       `the first attempt is ${ageMs} ms old, more than half of --session-ms, and may be forgotten: read the key to find out whether it took effect`,
       { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
     );
   }
-  return { idempotencyKey, timeoutMs, ...(sequence === undefined ? {} : { sequence }) };
+  return { idempotencyKey, timeoutMs, sequence };
 }
 
 function keyIn(header: string): string {

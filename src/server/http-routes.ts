@@ -4,6 +4,7 @@
 import type { RouteTable } from '../transport/http/router.ts';
 import { getAccess, getDashboardFile } from './dashboard/routes.ts';
 import { clusterRoute, explainRoute } from './explain/routes.ts';
+import { runBatch } from './http-batch.ts';
 import { deleteValue, getValue, listKeys, putValue } from './http-key-routes.ts';
 import { getLog } from './http-log.ts';
 import {
@@ -37,6 +38,7 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'PUT /v1/kv/{key}': { answer: putValue },
   'DELETE /v1/kv/{key}': { answer: deleteValue },
   'GET /v1/kv': { answer: listKeys },
+  'POST /v1/kv': { answer: runBatch },
   'GET /v1/watch': { answer: watchKeys },
   'POST /v1/watch': { answer: watchKeys },
   'GET /v1/status': { answer: getStatus, isForOperators },

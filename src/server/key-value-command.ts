@@ -4,13 +4,8 @@
 // they send makes `decodeCommand` throw.
 
 import { assert } from '../base/assert.ts';
-import {
-  ByteReader,
-  ByteWriter,
-  MalformedBytesError,
-  utf8Bytes,
-  varintBytes,
-} from '../base/bytes.ts';
+import { ByteReader, type ByteWriter, MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
+import { encodeShared } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
 import type { LogIndex } from '../raft/types.ts';
 
@@ -62,23 +57,23 @@ export function isValidKey(key: string): boolean {
   );
 }
 
-/** The entry data of a command. The value is copied. */
+/** The entry data of a command. The value is copied, as by `encodeShared`. */
 export function encodeCommand(command: KeyValueCommand): Uint8Array {
   assert(isValidKey(command.key), 'a key is checked before it becomes a command');
   const value = command.operation === 'put' ? command.value : undefined;
   assert((value?.byteLength ?? 0) <= keyValueLimits.valueBytesMax, 'a value is checked before');
-  const key = utf8Bytes(command.key);
-  const condition = command.ifIndex === undefined ? 0 : command.ifIndex + 1;
-  const keyBytes = varintBytes(key.byteLength) + key.byteLength;
-  const writer = new ByteWriter(10 + keyBytes + (value?.byteLength ?? 0));
-  writer.uint8(formatVersion);
-  writer.uint8(operationCodes[command.operation]);
-  writer.varint(condition);
-  writer.varint(key.byteLength);
-  writer.raw(key);
-  if (value !== undefined) writer.raw(value);
-  return writer.finish();
+  return encodeShared(commandWriting, command);
 }
+
+const commandWriting = {
+  write(writer: ByteWriter, command: KeyValueCommand): void {
+    writer.uint8(formatVersion);
+    writer.uint8(operationCodes[command.operation]);
+    writer.varint(command.ifIndex === undefined ? 0 : command.ifIndex + 1);
+    writer.text(command.key);
+    if (command.operation === 'put') writer.raw(command.value);
+  },
+};
 
 /**
  * Reads a command. Its value is a view of `data`.

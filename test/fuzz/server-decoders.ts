@@ -6,6 +6,7 @@ import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
 import { parseProfiles } from '../../src/server/cli/profiles.ts';
 import { readDemoOptions } from '../../src/server/demo/demo-options.ts';
+import { parseBatch, parseOperation, parseValue } from '../../src/server/http-batch-operations.ts';
 import { parseIdempotency } from '../../src/server/http-idempotency.ts';
 import {
   parseConsistency,
@@ -160,6 +161,23 @@ export const serverDecoders: readonly Decoder[] = [
     encode: (revision) =>
       Buffer.from(formatRevision(revision, { clusterId: 'one', roster: [] }), 'base64url'),
     throws: ['INVALID_ARGUMENT', 'REVISION_GONE'],
+    bytesPerByte: 200,
+  }),
+  decoderOf({
+    name: 'http-batch',
+    covers: ['parseBatch', 'parseOperation', 'parseValue'].map(
+      (name) => `server/http-batch-operations.ts#${name}`,
+    ),
+    form: 'text',
+    samples: [
+      '[{"op":"put","key":"k","value":"v","ifIndex":3,"idempotencyKey":"i","sequence":1,"ageMs":0}]',
+      '[{"op":"get","key":"k","consistency":"lease"},{"op":"put","key":"ö","valueBase64":"AP8="}]',
+    ].map(textSample),
+    decode(bytes) {
+      for (const operation of parseBatch(bytes).map(parseOperation))
+        if (operation.op === 'put') parseValue(operation);
+    },
+    throws: ['INVALID_ARGUMENT', 'BODY_TOO_LARGE'],
     bytesPerByte: 200,
   }),
   decoderOf({

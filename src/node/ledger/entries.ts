@@ -3,15 +3,12 @@
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import {
-  block,
   type Codec,
   choice,
   decode,
-  encode,
+  encodeShared,
   flag,
-  list,
   optional,
-  record,
   text,
   variant,
   versioned,
@@ -22,7 +19,12 @@ import type { CommittedEntry } from '../../ports/state-machine.ts';
 import { type Entry, EntryKind, type LogIndex } from '../../raft/types.ts';
 import { isSystemType, reservedPrefix, systemTypes } from '../apply/system-types.ts';
 import type { ProposalInput } from '../call-types.ts';
-import { decodePayload, OutgoingPayload, payloadTimestamp } from '../proposals/payload.ts';
+import {
+  decodePayload,
+  OutgoingPayload,
+  payloadTimestamp,
+  typeText,
+} from '../proposals/payload.ts';
 
 /** Commands in one entry. */
 export const commandsMax = 16_384;
@@ -83,22 +85,59 @@ export type LedgerEntry =
 
 export const noCommands: Commands = { commands: [], isBatch: false };
 
-export const writeIdCodec: Codec<WriteId> = record<WriteId>({
-  session: text,
-  sequence: whole,
-  stamp: whole,
-  fingerprint: whole,
-});
-export const commandsCodec: Codec<readonly ProposalInput[]> = list(
-  record<ProposalInput>({ type: text, data: block }),
-  commandsMax,
-);
+// Every replica reads these for every write of a session, so they are written by hand.
+export const writeIdCodec: Codec<WriteId> = {
+  write(writer, { session, sequence, stamp, fingerprint }) {
+    writer.text(session);
+    writer.varint(sequence);
+    writer.varint(stamp);
+    writer.varint(fingerprint);
+  },
+  read: (reader) => ({
+    session: reader.text(),
+    sequence: reader.varint(),
+    stamp: reader.varint(),
+    fingerprint: reader.varint(),
+  }),
+};
+export const commandsCodec: Codec<readonly ProposalInput[]> = {
+  write(writer, inputs) {
+    writer.varint(inputs.length);
+    for (const { type, data } of inputs) {
+      writer.text(type);
+      writer.block(data);
+    }
+  },
+  read(reader) {
+    return reader.list(commandsMax, () => {
+      const typeBytes = reader.varint();
+      reader.skip(typeBytes);
+      return {
+        type: typeText(reader.bytes, reader.at - typeBytes, reader.at),
+        data: reader.block(),
+      };
+    });
+  },
+};
+const writeCodec: Codec<Extract<LedgerEntry, { readonly kind: 'write' }>> = {
+  write(writer, entry) {
+    writeIdCodec.write(writer, entry.id);
+    flag.write(writer, entry.isBatch);
+    commandsCodec.write(writer, entry.commands);
+  },
+  read: (reader) => ({
+    kind: 'write',
+    id: writeIdCodec.read(reader),
+    isBatch: flag.read(reader),
+    commands: commandsCodec.read(reader),
+  }),
+};
 const commands = { isBatch: flag, commands: commandsCodec };
 
 export const ledgerEntryCodec: Codec<LedgerEntry> = versioned(
   1,
   variant<LedgerEntry>({
-    write: { id: writeIdCodec, ...commands },
+    write: () => writeCodec,
     prepare: {
       id: writeIdCodec,
       ticketMs: whole,
@@ -117,7 +156,7 @@ export const ledgerEntryCodec: Codec<LedgerEntry> = versioned(
 const ledgerType = utf8Bytes(systemTypes.ledger);
 
 export function ledgerPayload(entry: LedgerEntry): OutgoingPayload {
-  return new OutgoingPayload(ledgerType, encode(ledgerEntryCodec, entry));
+  return new OutgoingPayload(ledgerType, encodeShared(ledgerEntryCodec, entry));
 }
 
 /** Decodes what a peer asks for. @throws MalformedBytesError also for an entry that only a leader may make */

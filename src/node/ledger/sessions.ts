@@ -3,7 +3,7 @@
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
-import { encode } from '../../base/codec.ts';
+import { encodeShared } from '../../base/codec.ts';
 import type { Write } from '../arguments.ts';
 import { type Host, nowMs, ownReplicaId, partitionOf } from '../host.ts';
 import { typeText } from '../proposals/payload.ts';
@@ -27,7 +27,7 @@ export async function writeOnce(
 ): Promise<RoutedCommit> {
   const { idempotencyKey, sequence } = must(write.once, 'the write is one of a session');
   if (idempotencyKey !== undefined)
-    return probed(
+    return await probed(
       probe,
       writeIn(host, { session: keyPrefix + idempotencyKey, sequence }, { write, to }),
     );
@@ -105,7 +105,7 @@ function stampedRequest(
   const ticketMs = once?.ticketMs;
   const shape = (isBatch ? 1 : 0) + (ticketMs === undefined ? 0 : 2);
   const fingerprint =
-    once?.idempotencyKey === undefined ? 0 : crc32(encode(commandsCodec, commands), shape);
+    once?.idempotencyKey === undefined ? 0 : crc32(encodeShared(commandsCodec, commands), shape);
   const id = { session, sequence, stamp: work.lastStamp, fingerprint };
   if (ticketMs === undefined) return { kind: 'write', id, isBatch, commands };
   const hash = to.hash ?? host.map.entries.get(to.partitionId)?.range?.fromHash;

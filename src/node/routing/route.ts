@@ -27,31 +27,44 @@ const movedRange: ReadonlySet<string> = new Set(['PARTITION_MOVED']);
 
 /** @throws INVALID_ARGUMENT */
 export function routeOf(host: Host, key: unknown): Route {
-  const hash = hashOfKey(checkedKey(key), host.map.keyRouting);
-  const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
-  return {
-    get partitionId() {
-      return owner();
-    },
-    replicate: ((...given: WriteArguments) => replicate(host, hash, given)) as Route['replicate'],
-    async read(reader, options) {
-      if (typeof reader !== 'function') throw badArgument('reader', reader);
-      const read = checkedRead(host, options);
-      return persistently(
-        host,
-        read,
-        () => {
-          const partition = partitionOf(host, owner());
-          const rangeVersion = routedVersion(host, partition.id);
-          return readAndUse(host, partition, routedRead(read, rangeVersion), () =>
-            reader(partition.id),
-          );
-        },
-        movedRange,
-      );
-    },
-    query: (request, options) => query(host, owner, request, options),
+  return new KeyRoute(host, hashOfKey(checkedKey(key), host.map.keyRouting));
+}
+
+/** A class, because an object with a getter of its own costs more than a read. Its functions work without it, too. */
+class KeyRoute implements Route {
+  readonly #owner: () => PartitionId;
+  readonly replicate: Route['replicate'];
+  readonly read: Route['read'];
+  readonly query: Route['query'];
+
+  constructor(host: Host, hash: number) {
+    const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
+    this.#owner = owner;
+    this.replicate = ((...given: WriteArguments) =>
+      replicate(host, hash, given)) as Route['replicate'];
+    this.read = (reader, options) => readWith(host, owner, reader, options);
+    this.query = (request, options) => query(host, owner, request, options);
+  }
+
+  get partitionId(): PartitionId {
+    return this.#owner();
+  }
+}
+
+async function readWith<Result>(
+  host: Host,
+  owner: () => PartitionId,
+  reader: (partitionId: PartitionId) => Result | Promise<Result>,
+  options: ReadOptions | undefined,
+): Promise<Result> {
+  if (typeof reader !== 'function') throw badArgument('reader', reader);
+  const read = checkedRead(host, options);
+  const attempt = (): Promise<Result> => {
+    const partition = partitionOf(host, owner());
+    const routed = routedRead(read, routedVersion(host, partition.id));
+    return readAndUse(host, partition, routed, () => reader(partition.id));
   };
+  return await persistently(host, read, attempt, movedRange);
 }
 
 async function replicate(host: Host, hash: number, given: WriteArguments): Promise<RoutedCommit> {
@@ -66,7 +79,7 @@ async function replicate(host: Host, hash: number, given: WriteArguments): Promi
   write.trace = probe.trace;
   const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
   if (write.once !== undefined)
-    return writeOnce(host, write, { partitionId: owner(), hash }, probe);
+    return await writeOnce(host, write, { partitionId: owner(), hash }, probe);
   const attempt = async (): Promise<RoutedCommit> => {
     const partition = partitionOf(host, owner());
     write.trace?.routed(partition.id);
@@ -99,10 +112,13 @@ export async function query(
     const partition = partitionOf(host, owner());
     const submit = !read.mayForward || isServedHere(host, partition) ? queryHere : queryThere;
     const rangeVersion = routedVersion(host, partition.id);
-    return {
-      partitionId: partition.id,
-      ...(await submit(host, partition, routedRead(read, rangeVersion), request)),
-    };
+    const { index, term, answer } = await submit(
+      host,
+      partition,
+      routedRead(read, rangeVersion),
+      request,
+    );
+    return { partitionId: partition.id, index, term, answer };
   };
-  return persistently(host, read, attempt, read.mayForward ? undefined : movedRange);
+  return await persistently(host, read, attempt, read.mayForward ? undefined : movedRange);
 }

@@ -83,18 +83,16 @@ function hangUpWhenStalled(request: HttpRequest, response: HttpResponse, stalled
 
 function writeHead(response: HttpResponse, answer: Answer): void {
   // It is the same function over HTTP/1.1 and HTTP/2, with types that do not fit together.
-  (response as ServerResponse).writeHead(answer.status, {
-    ...contentHeaders(answer),
-    'cache-control': 'no-store',
-    'x-content-type-options': 'nosniff',
-    ...answer.headers,
-  });
+  (response as ServerResponse).writeHead(answer.status, headersOf(answer));
 }
 
-function contentHeaders(answer: Answer): AnswerHeaders {
-  if ('stream' in answer) return { 'content-type': 'application/octet-stream' };
-  const { body } = answer;
-  return typeof body === 'string'
-    ? { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) }
-    : { 'content-type': 'application/octet-stream', 'content-length': body.byteLength };
+function headersOf(answer: Answer): AnswerHeaders {
+  const body = 'body' in answer ? answer.body : undefined;
+  const headers: Record<string, string | number> = {
+    'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream',
+  };
+  if (body !== undefined) headers['content-length'] = Buffer.byteLength(body);
+  headers['cache-control'] = 'no-store';
+  headers['x-content-type-options'] = 'nosniff';
+  return Object.assign(headers, answer.headers);
 }

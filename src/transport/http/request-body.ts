@@ -66,7 +66,10 @@ export function wholeBody(
       isDone = true;
       resolve(whole.finish());
     });
-    const abort = (): void => refuse(bodyIncomplete());
+    // Every request is closed in the end, and an error is costly to make.
+    const abort = (): void => {
+      if (!isDone) refuse(bodyIncomplete());
+    };
     request.on('aborted', abort);
     request.on('error', abort);
     request.on('close', abort);

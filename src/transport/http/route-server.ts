@@ -49,6 +49,8 @@ export interface RouteContext {
   readonly signal: AbortSignal;
   /** Checks the credentials again, for an answer that lasts long. */
   readonly authorize: () => void | Promise<void>;
+  /** Counts the parts of a request as requests. `end` follows every `begin`, also one that throws QUEUE_FULL. */
+  readonly parts: { begin(): void; end(): void };
 }
 
 export interface RouteServerOptions<Route> {
@@ -80,6 +82,16 @@ export class RouteServer<Route extends BoundedRoute> {
   /** Requests that were taken and not yet answered. */
   #requestCount = 0;
   #onIdle: () => void = () => {};
+  readonly #parts: RouteContext['parts'] = {
+    begin: () => {
+      this.#requestCount += 1;
+      this.#checkRoom();
+    },
+    end: () => {
+      this.#requestCount -= 1;
+      if (this.#requestCount === 0) this.#onIdle();
+    },
+  };
 
   constructor(options: RouteServerOptions<Route>) {
     this.#options = options;
@@ -127,8 +139,7 @@ export class RouteServer<Route extends BoundedRoute> {
     } catch (error) {
       await this.refuse(request, response, error);
     } finally {
-      this.#requestCount -= 1;
-      if (this.#requestCount === 0) this.#onIdle();
+      this.#parts.end();
       body?.then(
         ({ byteLength }) => {
           this.#held.bytes -= byteLength;
@@ -158,16 +169,12 @@ export class RouteServer<Route extends BoundedRoute> {
     request: HttpRequest,
     { readBody, signal }: Pick<RouteContext, 'readBody' | 'signal'>,
   ): Promise<Answer> {
-    const { router, limits, authorize, answer } = this.#options;
+    const { router, authorize, answer } = this.#options;
     await authorize(request, readBody);
     const { path, query } = parseTarget(request.url);
     const { method = '', headers } = request;
     const { route, captured } = router(method, path);
-    if (this.#requestCount > limits.requestsMax && !route.isForOperators) {
-      const { requestsMax } = limits;
-      const message = `more than ${requestsMax} requests are being worked on; nothing was written`;
-      throw new KommanderError(message, { code: 'QUEUE_FULL', details: { requestsMax } });
-    }
+    if (!route.isForOperators) this.#checkRoom();
     return await answer(route, {
       method,
       captured,
@@ -175,8 +182,16 @@ export class RouteServer<Route extends BoundedRoute> {
       headers,
       readBody,
       signal,
+      parts: this.#parts,
       authorize: () => authorize(request, readBody),
     });
+  }
+
+  #checkRoom(): void {
+    const { requestsMax } = this.#options.limits;
+    if (this.#requestCount <= requestsMax) return;
+    const message = `more than ${requestsMax} requests are being worked on; nothing was written`;
+    throw new KommanderError(message, { code: 'QUEUE_FULL', details: { requestsMax } });
   }
 
   #readBody(request: HttpRequest, bytesMax: number): Promise<Uint8Array> {

@@ -1,0 +1,49 @@
+// The JSON of `POST /v1/kv`, as the client and the server know it: many operations on keys in one request, each with its own
+// outcome. The contract is docs/reference/http-api.md.
+
+import type { HttpErrorBody } from '../base/http-errors.ts';
+import type { GetOptions, Version, Written } from './api.ts';
+
+export const batchLimits = {
+  operationsMax: 256,
+  /** Bytes of a request's body, and of all values in its answer. */
+  bytesMax: 1_048_576,
+  /** Bytes of one value. A larger one costs less in a request of its own than in JSON. */
+  valueBytesMax: 16_384,
+} as const;
+
+/** One of the two. */
+export interface ValueFields {
+  readonly value?: string | undefined;
+  readonly valueBase64?: string | undefined;
+}
+
+export interface Operation extends ValueFields, Pick<GetOptions, 'consistency' | 'maxStalenessMs'> {
+  readonly op: 'get' | 'put' | 'delete';
+  readonly key: string;
+  readonly ifIndex?: number | undefined;
+  readonly idempotencyKey?: string | undefined;
+  readonly sequence?: number | undefined;
+  readonly ageMs?: number | undefined;
+}
+
+/** `at` is the position of the operation in the request. */
+export type Outcome = { readonly at: number } & (
+  | Written
+  | (Version & ValueFields)
+  | { readonly tooLarge: true }
+  | { readonly error: HttpErrorBody }
+);
+
+/** As the headers `kommander-leader` and `kommander-range`. */
+export interface LeaderHint {
+  readonly leader: string;
+  readonly range: string;
+}
+
+/** One line of an answer. */
+export interface OutcomeLine {
+  readonly node: string;
+  readonly leaders: readonly LeaderHint[];
+  readonly outcomes: readonly Outcome[];
+}

@@ -1,0 +1,200 @@
+// Attempts that begin in one turn of the event loop, for the same server and with the same token, share a request. Each keeps
+// its own outcome, time limit and signal. What to repeat is up to calling.ts.
+
+import { utf8Text } from '../base/bytes.ts';
+import { KommanderError } from '../base/errors.ts';
+import {
+  errorIn,
+  errorOf,
+  type Fields,
+  fieldsIn,
+  noAnswer,
+  strangeAnswer,
+  timePassed,
+} from './answers.ts';
+import type { ClientOptions } from './api.ts';
+import { batchLimits, type Operation, type OutcomeLine } from './batch-format.ts';
+import { afterTurn, alarm, stopwatch } from './runtime.ts';
+import { type Sending, send } from './sending.ts';
+import { noteLeader, type Server, type Servers } from './servers.ts';
+
+/**
+ * Until a batch has its first answer, but at most for so many milliseconds, the next one gathers. Otherwise callers that go from
+ * one leader to another would break up into ever smaller batches.
+ */
+export const gateMs = 10;
+/** Milliseconds without batches for a server that has refused one: it may be upgraded meanwhile. */
+export const unbatchedMs = 60_000;
+/** Characters of a line of an answer, above all that a node sends. */
+export const lineCharsMax = 8_388_608;
+/** With these, an earlier release or a proxy refuses the batch as such. */
+const refusals: ReadonlySet<number> = new Set([400, 401, 403, 404, 405, 413, 415, 501]);
+
+export interface Batcher extends Pick<ClientOptions, 'fetch'> {
+  readonly servers: Servers;
+  readonly attemptMs: number;
+  /** The batches that still take attempts. Undefined: this client makes none. */
+  readonly gathering: Map<Server, Batch> | undefined;
+}
+
+export interface Attempt {
+  readonly operation: Operation;
+  readonly credentials: Readonly<Record<string, string>>;
+  readonly limitMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** The fields of a success; undefined if the attempt is to be made in a request of its own. */
+type Result = Fields | KommanderError | undefined;
+
+interface Member {
+  readonly operation: Operation;
+  /** Undefined once it has its result. */
+  resolve: ((result: Result) => void) | undefined;
+  cancelAlarm: (() => void) | undefined;
+}
+
+interface Batch extends Pick<Attempt, 'credentials'> {
+  readonly server: Server;
+  members: Member[];
+  /** Not below those of the body. */
+  bytes: number;
+  sending: Sending | undefined;
+}
+
+export function takesBatches({ gathering }: Batcher, { batchRefusalAgeMs }: Server): boolean {
+  return gathering !== undefined && (batchRefusalAgeMs?.() ?? unbatchedMs) >= unbatchedMs;
+}
+
+/** Makes an attempt together with others. Never rejects. */
+export function joinBatch(batcher: Batcher, server: Server, attempt: Attempt): Promise<Result> {
+  const { operation, limitMs, signal } = attempt;
+  const batch = batchFor(batcher, server, attempt);
+  return new Promise((resolve) => {
+    const member: Member = { operation, resolve, cancelAlarm: undefined };
+    batch.members.push(member);
+    // Most attempts need only the alarm of their batch.
+    if (signal !== undefined || limitMs < batcher.attemptMs)
+      member.cancelAlarm = alarm(limitMs, signal, () => giveUp(batch, member, limitMs));
+  });
+}
+
+function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {
+  const { key, value = '', valueBase64 = '' } = operation;
+  // JSON takes up to six bytes for a character.
+  const bytes = 1_024 + 6 * (key.length + value.length) + valueBase64.length;
+  const open = batcher.gathering?.get(server);
+  if (
+    open !== undefined &&
+    open.credentials.authorization === credentials.authorization &&
+    open.members.length < batchLimits.operationsMax &&
+    open.bytes + bytes <= batchLimits.bytesMax
+  ) {
+    open.bytes += bytes;
+    return open;
+  }
+  const batch: Batch = { server, credentials, members: [], bytes, sending: undefined };
+  batcher.gathering?.set(server, batch);
+  void Promise.resolve(server.batchGate).then(() =>
+    afterTurn(() => void sendBatch(batcher, batch)),
+  );
+  return batch;
+}
+
+/** Never rejects. */
+async function sendBatch(batcher: Batcher, batch: Batch): Promise<void> {
+  if (batcher.gathering?.get(batch.server) === batch) batcher.gathering.delete(batch.server);
+  batch.members = batch.members.filter(isWaiting);
+  const failure = batch.members.length > 1 ? await exchange(batcher, batch) : undefined;
+  for (const member of batch.members) settle(member, failure);
+}
+
+/** @returns the result of the members for which no outcome has come */
+async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError | undefined> {
+  const { server, credentials, members } = batch;
+  const { attemptMs } = batcher;
+  const { promise, resolve: openGate } = Promise.withResolvers<void>();
+  server.batchGate = promise;
+  const cancelGate = alarm(gateMs, undefined, openGate);
+  batch.sending = send(batcher.fetch, server, {
+    method: 'POST',
+    path: '/v1/kv',
+    headers: { 'content-type': 'application/json', ...credentials },
+    body: JSON.stringify(members.map(({ operation }) => operation)),
+    onPiece: byLine((line) => {
+      openGate();
+      takeLine(batcher, batch, line);
+    }),
+  });
+  const cancel = alarm(attemptMs, undefined, () => batch.sending?.abort(timePassed(attemptMs)));
+  try {
+    const reply = await batch.sending.reply;
+    if (reply.ok)
+      return members.some(isWaiting) ? strangeAnswer(server.url, reply.status) : undefined;
+    const error = errorIn(server.url, reply.status, await reply.text());
+    const isOfToken = error.code === 'NOT_AUTHENTICATED' || error.code === 'PERMISSION_DENIED';
+    if (isOfToken || !refusals.has(reply.status)) return error;
+    server.batchRefusalAgeMs = stopwatch();
+    return undefined;
+  } catch (error) {
+    return noAnswer(server.url, error);
+  } finally {
+    cancel();
+    cancelGate();
+    openGate();
+  }
+}
+
+function byLine(onLine: (line: string) => void): (piece: Uint8Array) => void {
+  let decoder: InstanceType<typeof TextDecoder> | undefined;
+  let begun = '';
+  return (piece) => {
+    // A decoder is much faster if it never has to keep a part of a character.
+    if ((piece.at(-1) ?? 0) > 0x7f) decoder ??= new TextDecoder('utf-8', { ignoreBOM: true });
+    const lines = (decoder?.decode(piece, { stream: true }) ?? utf8Text(piece)).split('\n');
+    lines[0] = begun + lines[0];
+    begun = lines.pop() ?? '';
+    for (const line of lines) onLine(line);
+    if (begun.length > lineCharsMax) throw new Error('a line of its answer has no end');
+  };
+}
+
+function takeLine({ servers }: Batcher, { server, members }: Batch, line: string): void {
+  const { node, leaders = [], outcomes = [] } = fieldsIn(line) as Partial<OutcomeLine>;
+  if (typeof node !== 'string') return;
+  server.nodeId = node;
+  for (const hint of leaders) noteLeader(servers, hint);
+  for (const outcome of outcomes) {
+    const member = members[outcome.at];
+    if (member === undefined) continue;
+    if ('error' in outcome)
+      settle(member, errorOf({ ...outcome.error }) ?? strangeAnswer(server.url, 200));
+    else settle(member, 'tooLarge' in outcome ? undefined : (outcome as object as Fields));
+  }
+}
+
+function giveUp(
+  { server: { url }, members, sending }: Batch,
+  member: Member,
+  limitMs: number,
+): void {
+  const cause = timePassed(limitMs);
+  const message = `the call has ended before its request to ${url} began; nothing was sent`;
+  settle(
+    member,
+    sending
+      ? noAnswer(url, cause)
+      : new KommanderError(message, { code: 'TRANSPORT_FAILED', details: { url } }),
+  );
+  if (!members.some(isWaiting)) sending?.abort(cause);
+}
+
+function isWaiting({ resolve }: Member): boolean {
+  return resolve !== undefined;
+}
+
+function settle(member: Member, result: Result): void {
+  member.cancelAlarm?.();
+  member.resolve?.(result);
+  member.resolve = undefined;
+}
