@@ -15,9 +15,10 @@ import {
   lastIndexOf,
   writeToModel,
 } from '../src/testing/wal-model.ts';
+import { nodeFiles } from '../src/wal/node-files.ts';
 import { rocksdbWal } from '../src/wal/rocksdb.ts';
 import { fileDirectory } from '../src/wal/rocksdb-directory.ts';
-import { segmentWal } from '../src/wal/segment.ts';
+import { segmentFormat, segmentWal } from '../src/wal/segment.ts';
 import { sqliteWal } from '../src/wal/sqlite.ts';
 import { walWriterBatch } from './fixtures/wal-writer.ts';
 import { type ServerPlace, ServersInProcess } from './server-in-process.ts';
@@ -41,14 +42,14 @@ interface Engine {
 /** Engines that `kommander serve` has. */
 const engines: readonly Engine[] = [
   { wal: 'rocksdb', reserveMebibytes: 128 },
-  { wal: 'segment' },
+  { wal: 'segment', reserveMebibytes: 8 },
   { wal: 'sqlite' },
 ];
 
 /** Stores that only find out during a write that the disk is full. */
 const greedyStores: readonly { readonly wal: string; readonly open: (path: string) => Wal }[] = [
   { wal: 'rocksdb', open: greedyRocksDb },
-  { wal: 'segment', open: (path) => segmentWal({ path, segmentBytes: 1_048_576 }) },
+  { wal: 'segment', open: greedySegments },
   { wal: 'sqlite', open: (path) => sqliteWal({ path }) },
 ];
 
@@ -57,6 +58,11 @@ function greedyRocksDb(path: string): Wal {
   const directory = fileDirectory(path);
   const freeBytes = (): number => directory.freeBytes() + 65_536;
   return rocksdbWal({ path, reserveBytes: 0, directory: { ...directory, freeBytes } });
+}
+
+function greedySegments(path: string): Wal {
+  const files = { ...nodeFiles(path, segmentFormat), freeBytes: () => Number.MAX_SAFE_INTEGER };
+  return segmentWal({ path, segmentBytes: 1_048_576, files });
 }
 
 const mebibyte = 1_048_576;

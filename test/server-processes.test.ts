@@ -27,7 +27,7 @@ test('a cluster of processes', async (t) => {
       assert.ok(leaving !== undefined);
       assert.match(
         leaving.stdout,
-        /^kommander ready node=. http=http:\S+ raft=\S+ partitions=3 wal=rocksdb data=\S+\n$/,
+        /^kommander ready node=. http=http:\S+ raft=\S+ partitions=3 wal=segment data=\S+\n$/,
       );
 
       const exit = await leaving.end('SIGTERM');

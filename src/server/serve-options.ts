@@ -144,8 +144,7 @@ export const serveOptionTable = {
     value: choice('ENGINE', walNames),
     help: 'engine of the log',
     note: 'memory is lost with the process',
-    otherwise:
-      'the engine that wrote the directory; in a new one rocksdb where it works, otherwise segment',
+    otherwise: 'the engine that wrote the directory; in a new one segment',
   },
   partitions: {
     value: integer('N', 1, 65_535),

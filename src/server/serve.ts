@@ -272,7 +272,7 @@ interface ServerLog {
 }
 
 /**
- * The log store that the options name, or the one that suits the directory and the machine.
+ * The log store that the options name, or the one that suits the directory.
  *
  * @throws what `chooseEngine` throws
  */

@@ -1,4 +1,4 @@
-// The engine is chosen by the content of the directory and then by the machine. The result is a normal log store.
+// The engine is chosen by the content of the directory. The result is a normal log store.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -9,14 +9,7 @@ import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { ObservedEvent } from '../ports/observer.ts';
 import { walContract } from '../testing/wal-contract.ts';
-import {
-  chooseEngine,
-  type DurableEngineName,
-  durableEngines,
-  durableWal,
-  engineForNewStore,
-} from './durable.ts';
-import { thisMachine } from './rocksdb-machine.ts';
+import { chooseEngine, type DurableEngineName, durableEngines, durableWal } from './durable.ts';
 
 async function newDirectory(): Promise<string> {
   return await mkdtemp(join(tmpdir(), 'kommander-durable-'));
@@ -39,19 +32,6 @@ walContract(
   },
   { seeds: [1] },
 );
-
-test('a new store gets RocksDB where it works, and segment files elsewhere, with the reason', async () => {
-  const machine = thisMachine();
-  const elsewhere = await engineForNewStore({
-    ...machine,
-    platform: 'linux',
-    architecture: 'arm64',
-  });
-  assert.equal(elsewhere.engine, 'segment');
-  assert.match(elsewhere.reason, /no build for linux arm64/);
-  const missing = await engineForNewStore({ ...machine, packageBuild: 'missing' });
-  assert.equal(missing.engine, 'segment');
-});
 
 test('a directory is opened with the engine that wrote it, even if a new one would get another engine', async (t) => {
   const path = await folder(t);
@@ -93,9 +73,9 @@ test('a directory that is damaged, unfinished or from another program gets no en
   }
 });
 
-test('choosing an engine writes nothing', async (t) => {
+test('a new directory gets segment files, and choosing writes nothing', async (t) => {
   const path = await folder(t);
-  await chooseEngine(join(path, 'new'));
+  assert.equal((await chooseEngine(join(path, 'new'))).engine, 'segment');
   assert.deepEqual(await readdir(path), []);
 });
 

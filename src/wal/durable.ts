@@ -1,5 +1,5 @@
 // Chooses the engine for a node's log. An existing directory is opened with the engine that wrote it. A new one gets
-// RocksDB where that is installed and works, and otherwise the segment engine.
+// the segment engine, which is the fastest and works on every machine.
 
 import { KommanderError } from '../base/errors.ts';
 import { type Observer, silentObserver } from '../ports/observer.ts';
@@ -8,8 +8,7 @@ import type { Wal } from '../ports/wal.ts';
 import { lazyWal } from './lazy-wal.ts';
 import { rocksdbWal } from './rocksdb.ts';
 import { rocksdbFormat } from './rocksdb-directory.ts';
-import { importRocksDb } from './rocksdb-library.ts';
-import { type Machine, rocksDbObstacle, thisMachine } from './rocksdb-machine.ts';
+import { rocksDbObstacle, thisMachine } from './rocksdb-machine.ts';
 import { segmentFormat, segmentWal } from './segment.ts';
 import { sqliteFormat, sqliteWal } from './sqlite.ts';
 import { findStoreFormat, type StoreFormat, storePath } from './store-directory.ts';
@@ -32,7 +31,7 @@ export interface EngineChoice {
   readonly engine: DurableEngineName;
   /** For people to read. */
   readonly reason: string;
-  /** Whether the engine is not the usual one for this kind of machine, or is not safe on it. */
+  /** Whether the engine is not safe on this machine. */
   readonly isNotable: boolean;
 }
 
@@ -44,8 +43,8 @@ export interface DurableWalOptions {
 }
 
 /**
- * Creates a durable log store and chooses its engine: the one that wrote the directory, or for a new directory RocksDB
- * where it works, and otherwise segment files. The engine is chosen by `open`.
+ * Creates a durable log store and chooses its engine: the one that wrote the directory, or for a new directory
+ * segment files. The engine is chosen by `open`.
  *
  * @throws INVALID_OPTION there is no path
  * @throws WAL_VERSION (from `open`) the directory holds other files, or a store of an unknown engine
@@ -77,7 +76,8 @@ export function choiceEvent(path: string, choice: EngineChoice): Parameters<Obse
  */
 export async function chooseEngine(path: string): Promise<EngineChoice> {
   const format = await findStoreFormat(path);
-  return format === undefined ? await engineForNewStore() : engineOfStore(path, format);
+  if (format !== undefined) return engineOfStore(path, format);
+  return { engine: 'segment', reason: 'the directory is new', isNotable: false };
 }
 
 function engineOfStore(path: string, { engine: name }: StoreFormat): EngineChoice {
@@ -101,25 +101,4 @@ function engineOfStore(path: string, { engine: name }: StoreFormat): EngineChoic
 
 function isEngineName(name: string): name is DurableEngineName {
   return Object.hasOwn(durableEngines, name);
-}
-
-/** The engine for a new store on this machine. */
-export async function engineForNewStore(machine: Machine = thisMachine()): Promise<EngineChoice> {
-  const obstacle = rocksDbObstacle(machine)?.reason ?? (await loadingProblem());
-  return obstacle === undefined
-    ? {
-        engine: 'rocksdb',
-        reason: 'the directory is new, and RocksDB works here',
-        isNotable: false,
-      }
-    : { engine: 'segment', reason: `the directory is new, and ${obstacle}`, isNotable: true };
-}
-
-async function loadingProblem(): Promise<string | undefined> {
-  try {
-    await importRocksDb();
-    return undefined;
-  } catch (error) {
-    return `RocksDB does not load (${error instanceof Error ? error.message : String(error)})`;
-  }
 }

@@ -23,6 +23,12 @@ export interface Files {
   remove(name: string): Promise<void>;
   /** After this, earlier creations, renames and removals survive a power loss. */
   syncNames(): Promise<void>;
+  /** A number below 2^52 that nobody can guess. Absent on a simulated disk, whose runs must repeat. */
+  secretNumber?(): number;
+  /** What this process may still write. Absent: the disk cannot tell. */
+  freeBytes?(): number;
+  /** For how long syncs, writes and reads have blocked the event loop since `claim`. */
+  blockedMs?(): number;
 }
 
 export interface FileEntry {

@@ -20,7 +20,7 @@ import type {
   WalBatch,
   WalContents,
 } from '../ports/wal.ts';
-import { type Entry, type LogIndex, payloadBytesOf } from '../raft/types.ts';
+import type { Entry, LogIndex } from '../raft/types.ts';
 import { missing } from './damage.ts';
 import type { Files } from './files.ts';
 import { directoryFiles } from './node-files.ts';
@@ -32,6 +32,7 @@ import {
   encodeHardState,
   encodeMeta,
 } from './record.ts';
+import { contentBytes, isEssential, noRoom } from './reserve.ts';
 import { fileDirectory, type RocksDbDirectory } from './rocksdb-directory.ts';
 import { decodedRun, entriesIn, readEntries, readValue } from './rocksdb-entries.ts';
 import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb-keys.ts';
@@ -87,8 +88,6 @@ export interface RocksDbWalOptions {
 }
 
 export const reserveBytesByDefault = 134_217_728;
-/** Maximum size of metadata in a batch that may use the reserve. The partition map is the largest. */
-const metadataBytesMax = 524_288;
 
 interface RocksDbPartition {
   stored: StoredPartition;
@@ -395,45 +394,6 @@ async function fillReserve(
     // full disk.
     store.keptBytes = Number.POSITIVE_INFINITY;
   }
-}
-
-/**
- * Whether a batch has no data of the application, but only what a node needs to start, vote and lead: terms, votes, the
- * first entry of a leader, metadata. Such a batch may use the reserve, so that a node on a full disk can continue to
- * serve reads.
- */
-function isEssential({ writes, meta }: WalBatch): boolean {
-  return logBytesOf(writes) === 0 && metadataBytes(meta) <= metadataBytesMax;
-}
-
-function metadataBytes(meta: WalBatch['meta']): number {
-  let bytes = 0;
-  for (const value of meta.values()) bytes += value?.byteLength ?? 0;
-  return bytes;
-}
-
-function noRoom(
-  path: string,
-  room: { readonly freeBytes: number; readonly neededBytes: number },
-): KommanderError {
-  const { freeBytes, neededBytes } = room;
-  return new KommanderError(
-    `the disk of the log store ${path} has ${freeBytes} bytes free and needs ${neededBytes}, including its reserve: free some space`,
-    { code: 'DISK_FULL', details: { path, freeBytes, neededBytes } },
-  );
-}
-
-/** Approximate size of a batch. */
-function contentBytes({ writes, meta }: WalBatch): number {
-  return logBytesOf(writes) + metadataBytes(meta);
-}
-
-function logBytesOf(writes: WalBatch['writes']): number {
-  let bytes = 0;
-  for (const { entries, base } of writes) {
-    bytes += payloadBytesOf(entries) + (base?.data?.byteLength ?? 0);
-  }
-  return bytes;
 }
 
 /** If something is lost, the copies of the logs stay, so that the next `open` finds out too. */

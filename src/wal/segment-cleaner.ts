@@ -11,10 +11,16 @@ import { decodeBase, encodeCompactionMark, encodeHardState } from './record.ts';
 import { runOf } from './run-index.ts';
 import { segmentName } from './segment-open.ts';
 import { encodeMetadata, recordBytes, StreamKind, type StreamRecord } from './segment-record.ts';
-import { readFrom, releaseOldest, type Segment, type SegmentStore } from './segment-store.ts';
+import { releaseOldest } from './segment-room.ts';
+import { readFrom, type Segment, type SegmentStore } from './segment-store.ts';
 
 /** Number of segments of dead data that are always allowed. */
 const deadSegmentsMax = 2;
+/**
+ * The same, while the oldest segment is wholly dead: it waits to be used again. That is half the traffic of a new file,
+ * and a checkpoint of the default size frees this many at once.
+ */
+const idleSegmentsMax = 5;
 /** Bytes moved with one batch: as many as the batch has, but within these limits. */
 const movedBytesMin = 65_536;
 const movedBytesMax = 1_048_576;
@@ -50,6 +56,8 @@ export interface Cleaner {
   reading: Promise<void> | undefined;
   /** The batch with the last copy. Once it is synced, the victim is removed. */
   emptyAtBatch: number | undefined;
+  /** The file of the last victim is being removed or made the spare one. */
+  isReleasing: boolean;
 }
 
 export function newCleaner(): Cleaner {
@@ -60,6 +68,7 @@ export function newCleaner(): Cleaner {
     moves: [],
     reading: undefined,
     emptyAtBatch: undefined,
+    isReleasing: false,
   };
 }
 
@@ -72,15 +81,21 @@ export interface CleanerEvents extends WalEvents {
 export function clean(store: SegmentStore, cleaner: Cleaner, events: CleanerEvents): void {
   const { emptyAtBatch } = cleaner;
   if (emptyAtBatch !== undefined && emptyAtBatch <= store.syncedBatch) {
-    releaseOldest(store).catch((cause: unknown) => events.failed(cause));
+    cleaner.isReleasing = true;
+    releaseOldest(store).then(
+      () => {
+        cleaner.isReleasing = false;
+      },
+      (cause: unknown) => events.failed(cause),
+    );
     cleaner.victim = undefined;
     cleaner.emptyAtBatch = undefined;
   }
   if (cleaner.victim === undefined) {
-    if (!isWorthCleaning(store)) return;
+    if (!isWorthCleaning(store, cleaner)) return;
     const victim = must(store.segments[0], 'a store that is worth cleaning has segments');
     cleaner.victim = victim;
-    cleaner.waiting = survivorsOf(store, victim.number);
+    cleaner.waiting = survivorsOf(store, victim);
   }
   const isIdle = cleaner.reading === undefined && cleaner.moves.length === 0;
   if (!isIdle || cleaner.waiting.length === 0 || isHeldUp(store, cleaner)) return;
@@ -100,25 +115,26 @@ function isHeldUp(store: SegmentStore, cleaner: Cleaner): boolean {
   return false;
 }
 
-function isWorthCleaning({ segments, segmentBytes }: SegmentStore): boolean {
-  const [oldest] = segments;
+function isWorthCleaning(store: SegmentStore, { isReleasing }: Cleaner): boolean {
+  const { segments, segmentBytes, totalBytes, liveBytes, hasSpare } = store;
+  const oldest = segments[0];
   if (oldest === undefined || segments.length < 2) return false;
-  if (oldest.liveBytes === 0) return true;
-  let live = 0;
-  let total = 0;
-  for (const segment of segments) {
-    live += segment.liveBytes;
-    total += segment.byteLength;
-  }
-  return total - live > live + (deadSegmentsMax + 1) * segmentBytes;
+  const deadBytes = totalBytes - liveBytes;
+  if (oldest.liveBytes > 0) return deadBytes > liveBytes + (deadSegmentsMax + 1) * segmentBytes;
+  if (!hasSpare && !isReleasing) return true;
+  return deadBytes > liveBytes + (idleSegmentsMax + 1) * segmentBytes;
 }
 
-function survivorsOf(store: SegmentStore, segmentNumber: number): Survivor[] {
+function survivorsOf(
+  store: SegmentStore,
+  { number: segmentNumber, liveBytes }: Segment,
+): Survivor[] {
   const survivors: Survivor[] = [];
   for (const [partitionId, { runs, base }] of store.partitions) {
     if (base?.segmentNumber === segmentNumber) {
       survivors.push({ kind: StreamKind.base, partitionId, ...base });
     }
+    if (liveBytes === 0) continue;
     const { firstIndex, segmentNumber: numbers, offset, byteLength } = runs.columns;
     for (let at = runs.head; at < numbers.length; at++) {
       if (numbers[at] !== segmentNumber) continue;
@@ -131,9 +147,7 @@ function survivorsOf(store: SegmentStore, segmentNumber: number): Survivor[] {
       });
     }
   }
-  // They are taken from the end. Copies are then written in the order of the log, which is cheap for the summary of a
-  // segment.
-  return survivors.reverse();
+  return survivors.sort((a, b) => b.offset - a.offset);
 }
 
 async function readPortion(
@@ -143,11 +157,21 @@ async function readPortion(
 ): Promise<void> {
   const { number } = must(cleaner.victim, 'something is being emptied');
   let bytes = 0;
+  // One read for many survivors: on a busy node each takes a turn of the event loop.
+  let piece: Uint8Array = new Uint8Array(0);
+  let position = 0;
   while (cleaner.waiting.length > 0 && bytes < movedBytesMax) {
     const survivor = must(cleaner.waiting.pop(), 'there is one');
     if (!isAlive(store, survivor, number)) continue;
     const { partitionId, offset, byteLength } = survivor;
-    const read = await readFrom(store, number, { position: offset, byteLength });
+    if (offset + byteLength > position + piece.byteLength) {
+      position = offset;
+      piece = await readFrom(store, number, {
+        position,
+        byteLength: Math.max(byteLength, movedBytesMax),
+      });
+    }
+    const read = piece.subarray(offset - position, offset - position + byteLength);
     try {
       checkSurvivor(survivor, read, segmentName(number));
     } catch (error) {
@@ -211,7 +235,7 @@ export function planMoves(store: SegmentStore, cleaner: Cleaner, batchBytes: num
 
 /** Notes that the copies were written with the last batch. */
 export function noteMoved(store: SegmentStore, cleaner: Cleaner, planned: PlannedMoves): void {
-  cleaner.moves.splice(0, planned.doneCount);
+  if (planned.doneCount > 0) cleaner.moves.splice(0, planned.doneCount);
   if (planned.isLast) cleaner.emptyAtBatch = store.lastBatch;
 }
 

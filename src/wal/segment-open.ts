@@ -4,14 +4,14 @@
 // new records.
 
 import { crc32 } from 'node:zlib';
-import { must } from '../base/assert.ts';
+import { assert, must } from '../base/assert.ts';
 import { ByteReader, MalformedBytesError } from '../base/bytes.ts';
 import type { LogBase, PartitionId, StoredPartition } from '../ports/wal.ts';
 import { emptyHardState, type HardState, type LogIndex, type TermRun } from '../raft/types.ts';
 import { corrupt, decoded, missing } from './damage.ts';
-import type { Files, StoredFile } from './files.ts';
+import type { FileEntry, Files, StoredFile } from './files.ts';
 import { type CompactionMark, decodeBase, decodeMeta } from './record.ts';
-import { addRun, emptyRunIndex, type IndexedRun, lastRun, type RunIndex } from './run-index.ts';
+import { emptyRunIndex, type IndexedRun, lastRun, type RunIndex } from './run-index.ts';
 import { type ChainEnd, leftoversIn, lostBatch, scanSegment } from './segment-scan.ts';
 import {
   decodeFooter,
@@ -28,6 +28,9 @@ import { emptyPartition } from './stored-partition.ts';
 
 /** Names of segments. */
 export const namePattern: RegExp = /^(\d{10})\.segment$/;
+
+/** A released segment that waits to be used again. */
+export const spareName = 'spare';
 
 /** Number of the first segment of a new store. */
 export const firstNumber = 1;
@@ -49,6 +52,16 @@ export interface FoundSegment extends SegmentEnd {
 type RunPlace = 'segmentNumber' | 'offset' | 'byteLength';
 export type PlacedRun = IndexedRun<RunPlace>;
 export type PlacedRuns = RunIndex<RunPlace>;
+
+/** `addRun` for these columns, several times as fast as its loop over their names. */
+export function addPlacedRun(runs: PlacedRuns, run: PlacedRun): void {
+  assert(run.firstIndex > (lastRun(runs) ?? 0), 'runs ascend');
+  const { columns } = runs;
+  columns.firstIndex.push(run.firstIndex);
+  columns.segmentNumber.push(run.segmentNumber);
+  columns.offset.push(run.offset);
+  columns.byteLength.push(run.byteLength);
+}
 
 /** What is stored of a partition, and in which segments. */
 export interface FoundPartition {
@@ -76,6 +89,8 @@ export interface FoundStore {
   readonly segments: readonly FoundSegment[];
   /** A segment without records that can be used next. */
   readonly prepared: { readonly number: number; readonly byteLength: number } | undefined;
+  /** Size of the spare file, if there is one. */
+  readonly spareBytes: number | undefined;
   /** Ascending by id. */
   readonly partitions: readonly FoundPartition[];
   readonly metadata: ReadonlyMap<string, PlacedMetadata>;
@@ -83,7 +98,8 @@ export interface FoundStore {
 
 /** Reads the content of the files. @throws WAL_CORRUPT */
 export async function findStore(files: Files): Promise<FoundStore> {
-  const listed = await listSegments(files);
+  const entries = await files.list();
+  const listed = segmentsAmong(entries);
   const { segments, empty } = await readSegments(files, listed);
   const partitions = new Map<PartitionId, MergedPartition>();
   const metadata = new Map<string, PlacedMetadata>();
@@ -91,7 +107,8 @@ export async function findStore(files: Files): Promise<FoundStore> {
   const found: FoundPartition[] = [];
   for (const partition of partitions.values()) found.push(await finish(files, partition));
   found.sort((a, b) => a.stored.partitionId - b.stored.partitionId);
-  return { segments, prepared: empty, partitions: found, metadata };
+  const spareBytes = entries.find(({ name }) => name === spareName)?.byteLength;
+  return { segments, prepared: empty, spareBytes, partitions: found, metadata };
 }
 
 interface ListedSegment {
@@ -100,9 +117,9 @@ interface ListedSegment {
   readonly byteLength: number;
 }
 
-async function listSegments(files: Files): Promise<readonly ListedSegment[]> {
+function segmentsAmong(entries: readonly FileEntry[]): readonly ListedSegment[] {
   const listed: ListedSegment[] = [];
-  for (const { name, byteLength } of await files.list()) {
+  for (const { name, byteLength } of entries) {
     const match = namePattern.exec(name);
     if (match !== null) listed.push({ number: Number(match[1]), name, byteLength });
   }
@@ -161,7 +178,8 @@ async function readSegments(
       } else {
         surplus.push(segment);
       }
-      const { syncedBatch, endOffset } = leftoversIn(bytes, offset, segment.number);
+      const known = { number: segment.number, lastBatch: before.batch };
+      const { syncedBatch, endOffset } = leftoversIn(bytes, offset, known);
       if (endOffset === offset) continue;
       broken ??= { segment, offset, batch: (before.batch ?? 0) + 1 };
       doubtful.push({ segment, from: offset, end: endOffset });
@@ -326,7 +344,13 @@ function mergeChanges(
   }
   if (cutIndex > 0) partition.runs.length = placeOf(partition.runs, cutIndex);
   if (moved.length > 0) partition.runs = withMoved(partition.runs, moved, segmentNumber);
-  for (const run of runs) partition.runs.push({ ...run, segmentNumber });
+  for (const run of runs) partition.runs.push(mergedRun(run, segmentNumber));
+}
+
+/** Spelled out: a spread takes several times the time and the memory. */
+function mergedRun(run: SummaryRun, segmentNumber: number): MergedRun {
+  const { firstIndex, term, entryCount, offset, byteLength } = run;
+  return { firstIndex, term, entryCount, offset, byteLength, segmentNumber };
 }
 
 /** Merges two sorted lists. A copy replaces the run with the same first index. There may be many of both. */
@@ -344,7 +368,7 @@ function withMoved(
       merged.push(kept);
     }
     if (runs[at]?.firstIndex === run.firstIndex) at += 1;
-    merged.push({ ...run, segmentNumber });
+    merged.push(mergedRun(run, segmentNumber));
   }
   for (; at < runs.length; at++) merged.push(runs[at] as MergedRun);
   return merged;
@@ -419,7 +443,7 @@ function joinedRuns({ partitionId, compaction, runs }: MergedPartition): {
       const firstIndex = Math.max(run.firstIndex, compaction.index + 1);
       termRuns.push({ firstIndex, term: run.term });
     }
-    addRun(placed, run);
+    addPlacedRun(placed, run);
     lastIndex = endIndex - 1;
     lastTerm = run.term;
   }

@@ -153,7 +153,7 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
       offset = batch.endOffset;
       join = batch.end;
     }
-    const broken = { offset, batch: (join.batch ?? 0) + 1 };
+    const broken = { offset, lastBatch: join.batch };
     const isSealedEnd = broken.offset === end && end < bytes.byteLength;
     const next = nextRecord(records, broken.offset, number);
     if (isSealedEnd || (next === undefined && (await isFollowed(walk, join)))) break;
@@ -161,7 +161,7 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
       isEnd = true;
       break;
     }
-    const what = `batch ${broken.batch}, which was acknowledged, cannot be read at ${broken.offset}`;
+    const what = `a batch that was acknowledged cannot be read at ${broken.offset}`;
     store.damages.push(wholeDamage(what, file));
     join = { crc: undefined, batch: undefined };
     if (next === undefined) break;
@@ -204,11 +204,14 @@ async function isFollowed(walk: SegmentWalk, join: ChainEnd): Promise<boolean> {
 async function isProven(
   walk: SegmentWalk,
   records: Uint8Array,
-  broken: { readonly offset: number; readonly batch: number },
+  { offset, lastBatch }: { readonly offset: number; readonly lastBatch: number | undefined },
 ): Promise<boolean> {
-  if (leftoversIn(records, broken.offset, walk.number).syncedBatch >= broken.batch) return true;
+  if (
+    leftoversIn(records, offset, { number: walk.number, lastBatch }).syncedBatch > (lastBatch ?? 0)
+  )
+    return true;
   for await (const { number, bytes } of walk.later()) {
-    if (leftoversIn(bytes, 0, number).syncedBatch >= broken.batch) return true;
+    if (leftoversIn(bytes, 0, { number, lastBatch }).syncedBatch > (lastBatch ?? 0)) return true;
   }
   return false;
 }

@@ -114,17 +114,26 @@ export interface Leftovers {
   readonly endOffset: number;
 }
 
-/** Searches for intact records at every possible offset. */
+/**
+ * Searches for intact records at every possible offset. The rest of a reused file holds old entries, whose data may look
+ * like records. So only those count whose batch can follow the known ones: each store begins at a random number.
+ */
 export function leftoversIn(
   bytes: Uint8Array,
   fromOffset: number,
-  segmentNumber: number,
+  { number, lastBatch }: { readonly number: number; readonly lastBatch: number | undefined },
 ): Leftovers {
+  // The data of an entry is never at the start of a file.
+  const knownBatch = tryReadRecord(bytes, 0, number)?.batchNumber ?? lastBatch;
+  // As many as fit into five files of this size.
+  const batchesMax = bytes.byteLength / alignment;
   let syncedBatch = 0;
   let endOffset = fromOffset;
   for (let offset = fromOffset; offset < bytes.byteLength; offset += alignment) {
-    const record = tryReadRecord(bytes, offset, segmentNumber);
+    const record = tryReadRecord(bytes, offset, number);
     if (record === undefined) continue;
+    if (knownBatch !== undefined && Math.abs(record.batchNumber - knownBatch) > batchesMax)
+      continue;
     syncedBatch = Math.max(syncedBatch, record.syncedBatch);
     endOffset = Math.max(endOffset, record.endOffset);
   }

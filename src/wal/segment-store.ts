@@ -1,12 +1,11 @@
-// The state of an open segment store, and the functions that change its files. Segments form a queue: records are added
+// The state of an open segment store, and access to its files. Segments form a queue: records are added
 // to the last one, and the first one is removed once nothing in it is needed. They are never removed out of order,
 // because what a segment says (entries replaced, a log dropped) applies to all older ones. Only the copy of a run may
 // outlive the run that replaced its end: see `liveEnd` in `segment-open.ts`.
 
-import { assert, must } from '../base/assert.ts';
-import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { must } from '../base/assert.ts';
 import type { PartitionId, StoredPartition } from '../ports/wal.ts';
-import { type Files, isOutOfSpace, type StoredFile } from './files.ts';
+import type { Files, StoredFile } from './files.ts';
 import { emptyRunIndex } from './run-index.ts';
 import {
   type FoundStore,
@@ -17,18 +16,9 @@ import {
   type PlacedRuns,
   segmentName,
 } from './segment-open.ts';
-import {
-  emptySummary,
-  encodeFooter,
-  footerBytesLikely,
-  type SegmentSummary,
-  trailerBytes,
-} from './segment-summary.ts';
+import type { SegmentSummary } from './segment-summary.ts';
 import { emptyPartition } from './stored-partition.ts';
 
-const spareName = 'spare';
-const draftName = 'spare.draft';
-const zerosBytesMax = 1_048_576;
 /** How many sealed segments stay open for reading. */
 const openFilesMax = 64;
 
@@ -49,6 +39,8 @@ export interface Segment {
 
 export interface SegmentPartition {
   stored: StoredPartition;
+  /** The batch that has set `stored`; 0 if none has since `open`. */
+  storedBatch: number;
   readonly runs: PlacedRuns;
   /** Numbers of the segments with the newest records. */
   hardStateAt: number | undefined;
@@ -65,6 +57,11 @@ export interface SegmentStore {
   /** Oldest first, without gaps in their numbers. Records are added to the last one unless `isSealed` is set. */
   readonly segments: Segment[];
   isSealed: boolean;
+  /** The sums of `byteLength` and `liveBytes` over `segments`. */
+  totalBytes: number;
+  liveBytes: number;
+  /** Whether there is a spare file of `segmentBytes`. */
+  hasSpare: boolean;
   /** Where the next record begins in the last segment. */
   endOffset: number;
   lastCrc: number;
@@ -95,9 +92,13 @@ export function newStore(
       segmentOf(number, byteLength, endOffset === undefined ? undefined : summary),
     ),
     isSealed: last?.endOffset === undefined,
+    totalBytes: found.segments.reduce((sum, { byteLength }) => sum + byteLength, 0),
+    liveBytes: 0,
+    hasSpare: found.spareBytes === options.segmentBytes,
     endOffset: last?.endOffset ?? 0,
     lastCrc: last?.lastCrc ?? 0,
-    lastBatch: last?.lastBatch ?? 0,
+    // `leftoversIn` tells the records of this store from other data by their numbers.
+    lastBatch: last?.lastBatch ?? files.secretNumber?.() ?? 0,
     syncedBatch: last?.lastBatch ?? 0,
     prepared: undefined,
     preparing: undefined,
@@ -110,6 +111,7 @@ export function newStore(
   for (const { stored, runs, hardStateAt, base, compactionAt } of found.partitions) {
     store.partitions.set(stored.partitionId, {
       stored,
+      storedBatch: 0,
       runs,
       hardStateAt,
       base,
@@ -127,6 +129,7 @@ export function partitionOf(store: SegmentStore, partitionId: PartitionId): Segm
   if (known !== undefined) return known;
   const made: SegmentPartition = {
     stored: emptyPartition(partitionId),
+    storedBatch: 0,
     runs: emptyRunIndex('segmentNumber', 'offset', 'byteLength'),
     hardStateAt: undefined,
     base: undefined,
@@ -136,7 +139,7 @@ export function partitionOf(store: SegmentStore, partitionId: PartitionId): Segm
   return made;
 }
 
-function segmentOf(
+export function segmentOf(
   number: number,
   byteLength: number,
   summary: SegmentSummary | undefined,
@@ -145,7 +148,7 @@ function segmentOf(
   return { number, byteLength, liveBytes: 0, summary, ...idle };
 }
 
-function nextNumber(store: SegmentStore): number {
+export function nextNumber(store: SegmentStore): number {
   const last = store.segments.at(-1);
   return last === undefined ? firstNumber : last.number + 1;
 }
@@ -160,17 +163,20 @@ export function noteLive(
   run: Pick<PlacedRun, 'segmentNumber' | 'byteLength'>,
 ): void {
   segmentAt(store, run.segmentNumber).liveBytes += run.byteLength;
+  store.liveBytes += run.byteLength;
 }
 
 export function noteDead(store: SegmentStore, runs: readonly PlacedRun[]): void {
   for (const { segmentNumber, byteLength } of runs) {
     segmentAt(store, segmentNumber).liveBytes -= byteLength;
+    store.liveBytes -= byteLength;
   }
 }
 
 /** The segment's file. Opens it if necessary. */
 export function fileOf(store: SegmentStore, segment: Segment): Promise<StoredFile> {
-  store.openFiles.delete(segment);
+  // The last one is never closed, so its place in the order does not matter.
+  if (segment !== store.segments.at(-1)) store.openFiles.delete(segment);
   store.openFiles.add(segment);
   segment.file ??= store.files.open(segmentName(segment.number), { create: false });
   return segment.file;
@@ -212,159 +218,10 @@ export async function readFrom(
   }
 }
 
-/** Runs `task` after the earlier changes of the directory. */
-function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promise<void> {
-  const done = store.directoryChanges.then(task);
-  store.directoryChanges = done.catch(() => {});
-  return done;
-}
-
-/**
- * Makes sure that the last segment has space for `byteLength` bytes of records.
- *
- * @throws DISK_FULL nothing was changed
- */
-export async function makeRoom(store: SegmentStore, byteLength: number): Promise<void> {
+/** Makes all written batches durable. Those of earlier segments are. */
+export async function syncLast(store: SegmentStore): Promise<void> {
   const last = store.segments.at(-1);
-  if (last !== undefined && !store.isSealed && fits(store, last, byteLength)) return;
-  const fresh = emptySummary();
-  const needed = byteLength + footerBytesLikely(fresh) + byteLength / 2;
-  await prepare(store, Math.max(store.segmentBytes, needed));
-  if (last !== undefined && !store.isSealed) await seal(store, last);
-  const next = must(store.prepared, 'it was prepared');
-  next.summary = fresh;
-  store.prepared = undefined;
-  store.segments.push(next);
-  store.isSealed = false;
-  store.endOffset = 0;
-}
-
-function fits(store: SegmentStore, last: Segment, byteLength: number): boolean {
-  const summary = must(last.summary, 'the current segment has a summary');
-  const footerBytes = footerBytesLikely(summary) + byteLength / 2;
-  return store.endOffset + byteLength + footerBytes <= last.byteLength;
-}
-
-/**
- * Starts to prepare the next segment when the last one is half full, so that no write has to wait for it. A full disk
- * is ignored: the write that needs the segment tries again and reports it. Any other error is given to `fail`.
- */
-export function prepareAhead(store: SegmentStore, fail: (cause: unknown) => void): void {
-  const last = must(store.segments.at(-1), 'something was written');
-  if (store.endOffset * 2 < last.byteLength || store.prepared !== undefined) return;
-  if (store.preparing !== undefined) return;
-  prepare(store, store.segmentBytes).catch((error: unknown) => {
-    if (!isKommanderError(error, 'DISK_FULL')) fail(error);
-  });
-}
-
-/** @throws DISK_FULL */
-async function prepare(store: SegmentStore, byteLength: number): Promise<void> {
-  if (store.preparing !== undefined) await store.preparing.catch(() => {});
-  // A second file with the same number could replace the first one after records were written to it.
-  assert(store.preparing === undefined, 'one file is prepared at a time');
-  const { prepared } = store;
-  if (prepared !== undefined && prepared.byteLength >= byteLength) return;
-  const preparing = changeDirectory(store, async () => {
-    try {
-      await nameNext(store, byteLength);
-    } catch (cause) {
-      throw isOutOfSpace(cause) ? diskFull(store, byteLength, cause) : cause;
-    }
-    await store.files.syncNames();
-    store.prepared = segmentOf(nextNumber(store), byteLength, undefined);
-  });
-  store.preparing = preparing.finally(() => {
-    store.preparing = undefined;
-  });
-  await store.preparing;
-}
-
-/** Gives the name of the next segment to a file of the right size. Can be repeated after a failure. */
-async function nameNext(store: SegmentStore, byteLength: number): Promise<void> {
-  const { files, prepared } = store;
-  const isRecycled = byteLength === store.segmentBytes && (await hasSpare(store));
-  if (!isRecycled) await fillDraft(store, byteLength);
-  if (prepared !== undefined) {
-    store.prepared = undefined;
-    await closeFile(store, prepared);
-  }
-  // Replaces a prepared file that is too short, so that there is always a file after a footer.
-  await files.rename(isRecycled ? spareName : draftName, segmentName(nextNumber(store)));
-}
-
-async function hasSpare(store: SegmentStore): Promise<boolean> {
-  const listed = await store.files.list();
-  return listed.some(
-    ({ name, byteLength }) => name === spareName && byteLength === store.segmentBytes,
-  );
-}
-
-/** Fills the file with zeros to allocate its blocks. So only this step can find the disk full. */
-async function fillDraft(store: SegmentStore, byteLength: number): Promise<void> {
-  await store.files.remove(draftName);
-  try {
-    const file = await store.files.open(draftName, { create: true });
-    try {
-      const zeros = new Uint8Array(Math.min(zerosBytesMax, byteLength));
-      for (let at = 0; at < byteLength; at += zerosBytesMax) {
-        await file.write([zeros.subarray(0, Math.min(zerosBytesMax, byteLength - at))], at);
-      }
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-  } catch (cause) {
-    // Gives the space back, because others need it too. The next attempt starts from the beginning.
-    await store.files.remove(draftName).catch(() => {});
-    throw cause;
-  }
-}
-
-function diskFull(store: SegmentStore, byteLength: number, cause: unknown): KommanderError {
-  const { path } = store;
-  return new KommanderError(
-    `the disk of the log store ${path} has no space for the next segment of ${byteLength} bytes: free some space, and the store continues`,
-    { code: 'DISK_FULL', details: { path, byteLength }, cause },
-  );
-}
-
-/** Closes the last segment with a footer. Its records are synced first, because the footer will be trusted. */
-async function seal(store: SegmentStore, last: Segment): Promise<void> {
-  const file = await fileOf(store, last);
-  if (store.syncedBatch < store.lastBatch) {
-    await file.sync();
-    store.syncedBatch = store.lastBatch;
-  }
-  const summary = must(last.summary, 'the current segment has a summary');
-  const { endOffset: offset, lastCrc, lastBatch } = store;
-  const place = { segmentNumber: last.number, offset, lastCrc, lastBatch };
-  const { body, trailer } = encodeFooter(summary, place);
-  // The footer only makes `open` faster. Without it, the records are read.
-  if (offset + body.byteLength + trailerBytes > last.byteLength) return;
-  await file.write([body], offset);
-  await file.write([trailer], last.byteLength - trailerBytes);
-  last.summary = undefined;
-}
-
-/** Removes the oldest segment. Nothing in it is needed, and all copies are synced. */
-export function releaseOldest(store: SegmentStore): Promise<void> {
-  const [oldest] = store.segments;
-  assert(oldest !== undefined && oldest !== store.segments.at(-1), 'the last segment is written');
-  assert(oldest.liveBytes === 0, 'what is needed was moved');
-  store.segments.shift();
-  return changeDirectory(store, async () => {
-    while (oldest.readerCount > 0) {
-      await new Promise<void>((resolve) => {
-        oldest.idle = resolve;
-      });
-    }
-    await closeFile(store, oldest);
-    const isKept = oldest.byteLength === store.segmentBytes && !(await hasSpare(store));
-    if (isKept) await store.files.rename(segmentName(oldest.number), spareName);
-    else await store.files.remove(segmentName(oldest.number));
-    // Must be durable before a newer segment is removed: a gap would look like a lost file, and replaced entries would
-    // come back.
-    await store.files.syncNames();
-  });
+  if (last === undefined) return;
+  await (await fileOf(store, last)).sync();
+  store.syncedBatch = store.lastBatch;
 }

@@ -26,7 +26,13 @@ import {
   decodeHardState,
   encodeHardState,
 } from './record.ts';
-import { decodeMetadata, partitionIdEnd, type ReadRecord, StreamKind } from './segment-record.ts';
+import {
+  decodeMetadata,
+  partitionIdEnd,
+  type ReadRecord,
+  StreamKind,
+  type StreamRecord,
+} from './segment-record.ts';
 
 /** A run in the segment. */
 export interface SummaryRun {
@@ -89,8 +95,7 @@ export function noteRecord(
   const { kind, partitionId } = record;
   if (kind === StreamKind.closed) return;
   if (kind === StreamKind.metadata) {
-    const { name, value } = decodeMetadata(body);
-    summary.metadata.set(name, value);
+    noteMetadata(summary, body);
     return;
   }
   const partition = summaryOf(summary, partitionId);
@@ -104,13 +109,31 @@ export function noteRecord(
     case StreamKind.compaction:
       partition.compaction = decodeCompactionMark(body);
       return;
-    case StreamKind.run:
-      summary.runCount += 1;
-      noteRun(partition, record, body);
+    case StreamKind.run: {
+      const { firstIndex, term, entryCount } = readRunHeader(body);
+      const { bodyOffset: offset } = record;
+      noteRun(summary, record, {
+        firstIndex,
+        term,
+        entryCount,
+        offset,
+        byteLength: body.byteLength,
+      });
       return;
+    }
     default:
       unreachable(kind);
   }
+}
+
+/** Adds a record of metadata, and returns its content. @throws MalformedBytesError */
+export function noteMetadata(
+  summary: SegmentSummary,
+  body: Uint8Array,
+): ReturnType<typeof decodeMetadata> {
+  const metadata = decodeMetadata(body);
+  summary.metadata.set(metadata.name, metadata.value);
+  return metadata;
 }
 
 function summaryOf(summary: SegmentSummary, partitionId: PartitionId): PartitionSummary {
@@ -144,15 +167,16 @@ function noteBase(
   partition.runs = [];
 }
 
-function noteRun(
-  partition: PartitionSummary,
-  { bodyOffset, isMoved }: Pick<ReadRecord, 'bodyOffset' | 'isMoved'>,
-  body: Uint8Array,
+/** Adds the record of a run. */
+export function noteRun(
+  summary: SegmentSummary,
+  { partitionId, isMoved }: Pick<StreamRecord, 'partitionId' | 'isMoved'>,
+  run: SummaryRun,
 ): void {
-  const { firstIndex, term, entryCount } = readRunHeader(body);
-  const run = { firstIndex, term, entryCount, offset: bodyOffset, byteLength: body.byteLength };
-  const below = ({ firstIndex: other }: SummaryRun): boolean => other < firstIndex;
-  if (isMoved) {
+  const partition = summaryOf(summary, partitionId);
+  const { firstIndex } = run;
+  summary.runCount += 1;
+  if (isMoved === true) {
     const place = placeOf(partition.moved, firstIndex);
     const isReplacing = partition.moved[place]?.firstIndex === firstIndex;
     partition.moved.splice(place, isReplacing ? 1 : 0, run);
@@ -160,11 +184,11 @@ function noteRun(
   }
   const last = partition.runs.at(-1);
   if (last !== undefined && last.firstIndex >= firstIndex) {
-    partition.runs = partition.runs.filter(below);
+    partition.runs.length = placeOf(partition.runs, firstIndex);
   }
   if (partition.runs.length === 0) {
     partition.cutIndex = firstIndex;
-    partition.moved = partition.moved.filter(below);
+    partition.moved.length = placeOf(partition.moved, firstIndex);
   }
   partition.runs.push(run);
 }
@@ -198,7 +222,7 @@ export function encodeFooter(
   summary: SegmentSummary,
   place: SegmentEnd & { readonly segmentNumber: number; readonly offset: number },
 ): { readonly body: Uint8Array; readonly trailer: Uint8Array } {
-  const writer = new ByteWriter(4_096);
+  const writer = new ByteWriter(footerBytesLikely(summary));
   writer.varint(summary.runCount);
   writer.varint(summary.metadata.size);
   for (const [name, value] of summary.metadata) {
@@ -338,7 +362,11 @@ function readMark(reader: ByteReader): CompactionMark {
 function writeRuns(writer: ByteWriter, runs: readonly SummaryRun[]): void {
   writer.varint(runs.length);
   for (const { firstIndex, term, entryCount, offset, byteLength } of runs) {
-    for (const value of [firstIndex, term, entryCount, offset, byteLength]) writer.varint(value);
+    writer.varint(firstIndex);
+    writer.varint(term);
+    writer.varint(entryCount);
+    writer.varint(offset);
+    writer.varint(byteLength);
   }
 }
 
@@ -348,7 +376,8 @@ function readRuns(reader: ByteReader, recordsEnd: number): SummaryRun[] {
     const firstIndex = reader.varint();
     const term = reader.varint();
     const entryCount = reader.varint();
-    runs.push({ firstIndex, term, entryCount, ...readPlace(reader, recordsEnd) });
+    const { offset, byteLength } = readPlace(reader, recordsEnd);
+    runs.push({ firstIndex, term, entryCount, offset, byteLength });
   }
   return runs;
 }

@@ -72,7 +72,9 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   let store: Store | undefined;
   let failure: KommanderError | undefined;
   let checkNotRemoved = (): void => {};
-  let writing: Promise<void> | undefined;
+  let isWriting = false;
+  /** Only made when `close` has to wait for a write. */
+  let writeEnd: PromiseWithResolvers<void> | undefined;
   const reading = new Set<Promise<unknown>>();
   let stats = noWalStats;
 
@@ -116,32 +118,27 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
 
   async function write(batch: WalBatch): Promise<void> {
     const current = checkOpen();
-    assert(writing === undefined, 'one write at a time');
-    writing = commit(current, batch);
+    assert(!isWriting, 'one write at a time');
+    isWriting = true;
     try {
-      await writing;
+      if (engine.prepareWrite !== undefined)
+        await engine.prepareWrite(current, batch).catch(throwWriteError);
+      const after = afterBatch((id) => engine.stored(current, id), batch);
+      try {
+        const byteLength = await engine.write(current, batch, after);
+        checkNotRemoved();
+        if (byteLength !== undefined) stats = countedIn(stats, batch, byteLength);
+      } catch (error) {
+        throwWriteError(error);
+      }
     } finally {
-      writing = undefined;
+      isWriting = false;
+      writeEnd?.resolve();
     }
   }
 
-  async function commit(current: Store, batch: WalBatch): Promise<void> {
-    await attempt(async () => engine.prepareWrite?.(current, batch));
-    const after = afterBatch((id) => engine.stored(current, id), batch);
-    const byteLength = await attempt(async () => {
-      const written = await engine.write(current, batch, after);
-      checkNotRemoved();
-      return written;
-    });
-    if (byteLength !== undefined) stats = countedIn(stats, batch, byteLength);
-  }
-
-  async function attempt<Result>(task: () => Promise<Result>): Promise<Result> {
-    try {
-      return await task();
-    } catch (error) {
-      throw isKommanderError(error, 'DISK_FULL') ? error : fail(error);
-    }
+  function throwWriteError(error: unknown): never {
+    throw isKommanderError(error, 'DISK_FULL') ? error : fail(error);
   }
 
   async function read(range: ReadRange): Promise<readonly Entry[]> {
@@ -170,7 +167,9 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     store = undefined;
     try {
       engine.unblockReads?.(last);
-      await Promise.allSettled([writing, ...reading]);
+      writeEnd = isWriting ? Promise.withResolvers() : undefined;
+      await Promise.allSettled([writeEnd?.promise, ...reading]);
+      writeEnd = undefined;
       await engine.close(last, failure === undefined);
     } catch (error) {
       throw isKommanderError(error) ? error : fail(error);

@@ -150,18 +150,21 @@ function afterAppend(stored: StoredPartition, entries: readonly Entry[]): Stored
   assert(first.index <= stored.lastIndex + 1, 'a log has no gap');
   assert(first.index > stored.base.index, 'entries up to the base are settled');
   const termRuns = termRunsAfter(stored, entries);
-  return { ...stored, termRuns, lastIndex: (entries.at(-1) as Entry).index };
+  const lastIndex = (entries[entries.length - 1] as Entry).index;
+  // Spelled out, because a spread costs several times as much.
+  const { partitionId, hardState, base, compactedIndex, compactedTerm } = stored;
+  return { partitionId, hardState, base, compactedIndex, compactedTerm, lastIndex, termRuns };
 }
 
 function termRunsAfter(stored: StoredPartition, entries: readonly Entry[]): readonly TermRun[] {
   const first = entries[0] as Entry;
-  assert(first.term >= storedTerm(stored, first.index - 1), 'terms never fall along the log');
   checkContiguous(entries);
   const tail = stored.termRuns.at(-1);
   const last = entries[entries.length - 1] as Entry;
   // The common case: the entries extend the last run, and the list does not change.
-  if (tail !== undefined && tail.firstIndex < first.index && tail.term === last.term)
+  if (tail?.term === first.term && tail.term === last.term && tail.firstIndex < first.index)
     return stored.termRuns;
+  assert(first.term >= storedTerm(stored, first.index - 1), 'terms never fall along the log');
   const runs = stored.termRuns.filter((run) => run.firstIndex < first.index);
   for (const entry of entries) {
     // The first stored entry starts a run, even if the removed entry before it had the same term.

@@ -59,7 +59,7 @@ export async function check(image: Image): Promise<void> {
 
 async function checkStart(project: Project): Promise<void> {
   const a = await up(project, 'a');
-  await soon(() => assert.match(a.output(), /kommander ready .* wal=rocksdb/));
+  await soon(() => assert.match(a.output(), /kommander ready .* wal=segment/));
   await assert.rejects(a.exec(...project.image.healthCheck), { code: 1, stdout: /forming/ });
   const [b] = await Promise.all([up(project, 'b'), up(project, 'c')]);
   await healthy(project);

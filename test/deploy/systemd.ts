@@ -64,7 +64,7 @@ async function checkHardening(machine: Machine): Promise<void> {
     / \/ \w+ ro,/,
   ])
     assert.match(facts, fact);
-  await logs(machine, /kommander ready .* wal=rocksdb/);
+  await logs(machine, /kommander ready .* wal=segment/);
   passed('user, file limit, system call filter and read-only root are in force');
 }
 

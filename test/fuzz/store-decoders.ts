@@ -404,7 +404,7 @@ export const storeDecoders: readonly Decoder[] = [
     samples: [segment],
     decode(bytes) {
       const { endOffset } = scanSegment(bytes, { number: segmentNumber, name: 'fuzzed', before });
-      leftoversIn(bytes, endOffset, segmentNumber);
+      leftoversIn(bytes, endOffset, { number: segmentNumber, lastBatch: 0 });
       if (tryReadRecord(bytes, endOffset, segmentNumber) !== undefined)
         lostBatch(bytes, { name: 'fuzzed', number: segmentNumber, offset: endOffset });
     },

@@ -34,7 +34,7 @@ export const demoOptionTable = {
     value: choice('ENGINE', walNames),
     help: 'engine of the log',
     note: 'memory uses no disk',
-    otherwise: 'rocksdb where it works, otherwise segment',
+    byDefault: 'segment',
   },
   partitions: {
     value: integer('N', 1, 1_024),

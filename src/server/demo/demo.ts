@@ -6,8 +6,6 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { WriteStream } from 'node:tty';
 import { type Random, seededRandom } from '../../base/random.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { engineForNewStore } from '../../wal/durable.ts';
-import type { WalName } from '../serve-options.ts';
 import { onEndSignals } from '../signals.ts';
 import { Cluster, mustBecomeHealthy } from './cluster.ts';
 import type { DemoOptions } from './demo-options.ts';
@@ -41,7 +39,7 @@ const progressMs = 2_000;
 
 /** What the parts of a run share. */
 interface Run {
-  readonly options: DemoOptions & { readonly wal: WalName };
+  readonly options: DemoOptions;
   readonly cluster: Cluster;
   readonly security: NodeSecurity;
   readonly random: Random;
@@ -72,12 +70,11 @@ interface Screen {
  * @throws KommanderError the cluster did not come up
  */
 export async function runDemo(
-  given: DemoOptions,
+  options: DemoOptions,
   entryFile: string,
   note: (text: string) => void = linesTo(process.stderr),
 ): Promise<number> {
-  const screen = given.json ? lineScreen(note) : textScreen();
-  const options = { ...given, wal: given.wal ?? (await usualEngine(screen)) };
+  const screen = options.json ? lineScreen(note) : textScreen();
   const directory = makeRunDirectory(options.data, systemClock.wallMs());
   const nodeIds: readonly string[] = options.grow || options.split ? growingIds : usualIds;
   const ports = await findFreePorts(nodeIds.length);
@@ -130,13 +127,6 @@ export async function runDemo(
   } finally {
     await cluster.stop();
   }
-}
-
-async function usualEngine(screen: Screen): Promise<WalName> {
-  const { engine, reason, isNotable } = await engineForNewStore();
-  if (isNotable)
-    screen.say(`The nodes keep their logs with the engine ${engine}, because ${reason}`);
-  return engine;
 }
 
 /** How the node at position `at` comes to its cluster, as flags of `serve`. */

@@ -13,6 +13,7 @@ import { diskSpaceAt } from '../../wal/free-bytes.ts';
 import { dataNamesIn } from '../../wal/ignored-names.ts';
 import { reserveBytesByDefault } from '../../wal/rocksdb.ts';
 import { checkRocksDb } from '../../wal/rocksdb-machine.ts';
+import { freeBytesMin } from '../../wal/segment-room.ts';
 import { holdsStore } from '../../wal/store-directory.ts';
 import { lockStoreForReading } from '../../wal/store-lock.ts';
 import type { ServeOptions } from '../serve-options.ts';
@@ -22,8 +23,6 @@ import { judgeSpace, judgeSync } from './verdicts.ts';
 const syncCountMax = 50;
 /** No further sync begins after this time. */
 const syncingMsMax = 2_000;
-/** Below this, an engine without a reserve counts as full. */
-const freeBytesMin = 1_048_576;
 
 /** By the numbers of Linux. */
 const unfitFileSystems: ReadonlyMap<number, string> = new Map([
