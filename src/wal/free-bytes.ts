@@ -3,6 +3,7 @@
 // 256 times as large.
 
 import { statfsSync } from 'node:fs';
+import { uptime } from 'node:process';
 import type { DiskSpace } from '../ports/wal.ts';
 
 export interface DiskFigures {
@@ -32,4 +33,20 @@ export function diskSpaceAt(path: string): DiskSpace {
   const bytesOf = (bavail: number): number =>
     Math.min(freeBytesOf({ ...figures, bavail }), Number.MAX_SAFE_INTEGER);
   return { freeBytes: bytesOf(figures.bavail), totalBytes: bytesOf(figures.blocks) };
+}
+
+/** No disk loses this much in `plentySeconds` by being written. */
+const plentyBytes = 4_294_967_296;
+const plentySeconds = 0.1;
+
+/** Makes a function that gives the free bytes at `path`. While there are plenty, it asks only now and then. */
+export function freeBytesGauge(path: string): () => number {
+  let freeBytes = 0;
+  let askedSeconds = 0;
+  return () => {
+    if (freeBytes > plentyBytes && uptime() - askedSeconds < plentySeconds) return freeBytes;
+    askedSeconds = uptime();
+    ({ freeBytes } = diskSpaceAt(path));
+    return freeBytes;
+  };
 }

@@ -5,7 +5,7 @@ import * as fs from 'node:fs';
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type FileEntry, type Files, isMissing } from './files.ts';
-import { diskSpaceAt } from './free-bytes.ts';
+import { freeBytesGauge } from './free-bytes.ts';
 import { type DiskPace, newPace, openStoredFile } from './node-file.ts';
 import { importSqlite } from './node-sqlite.ts';
 import { claimStoreDirectory, type StoreFormat, syncDirectory } from './store-directory.ts';
@@ -28,7 +28,7 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
       lock = undefined;
     },
     secretNumber: () => randomInt(2 ** 47) * 32,
-    freeBytes: () => diskSpaceAt(path).freeBytes,
+    freeBytes: freeBytesGauge(path),
     blockedMs: () => pace.blockedMs,
     ...filesIn(path, pace),
   };

@@ -4,9 +4,17 @@
 //   0  u8  format version (1)     2  2 B  zero                              8  body
 //   1  u8  kind                   4  u32  CRC-32 of bytes 8 … end
 
-import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
-import { ByteReader, ByteWriter, MalformedBytesError, writeUint32 } from '../base/bytes.ts';
+import {
+  ByteReader,
+  ByteWriter,
+  MalformedBytesError,
+  varintBytes,
+  writeUint32,
+  writeUint53,
+  writeVarint,
+} from '../base/bytes.ts';
+import { checksum } from '../ports/checksum.ts';
 import type { LogBase } from '../ports/wal.ts';
 import type { ConfState, HardState, LogIndex, ReplicaId, Term } from '../raft/types.ts';
 
@@ -44,7 +52,7 @@ export function encodeBatchMark(mark: BatchMark): Uint8Array {
   writer.uint53(mark.syncedBatch);
   writer.text(mark.identity);
   assert(writer.length <= batchMarkBytesMax, 'the name of a store is short');
-  return sealRecord(writer);
+  return sealRecord(writer.finish());
 }
 
 /** @throws MalformedBytesError */
@@ -63,12 +71,18 @@ export function decodeBatchMark(bytes: Uint8Array): BatchMark {
 
 /** Body: term u53, commit index u53, voted for varint (0: nobody). */
 export function encodeHardState(hardState: HardState): Uint8Array {
-  const writer = openRecord(RecordKind.hardState);
-  writer.uint53(hardState.term);
-  writer.uint53(hardState.commitIndex);
   assert(hardState.votedFor !== 0, 'replica ids begin at 1');
-  writer.varint(hardState.votedFor ?? 0);
-  return sealRecord(writer);
+  const { term, commitIndex, votedFor = 0 } = hardState;
+  for (const value of [term, commitIndex, votedFor])
+    assert(
+      Number.isSafeInteger(value) && value >= 0,
+      'a hard state has safe, non-negative integers',
+    );
+  const bytes = blankRecord(RecordKind.hardState, 16 + varintBytes(votedFor));
+  writeUint53(bytes, headerBytes, term);
+  writeUint53(bytes, headerBytes + 8, commitIndex);
+  writeVarint(bytes, headerBytes + 16, votedFor);
+  return sealRecord(bytes);
 }
 
 /** @throws MalformedBytesError */
@@ -93,7 +107,7 @@ export function encodeBase(base: LogBase): Uint8Array {
   writeReplicas(writer, confState.learnersNext);
   writer.uint8((confState.autoLeave ? 1 : 0) | (base.data === undefined ? 0 : 2));
   if (base.data !== undefined) writer.raw(base.data);
-  return sealRecord(writer);
+  return sealRecord(writer.finish());
 }
 
 /**
@@ -123,7 +137,7 @@ export function encodeCompactionMark(mark: CompactionMark): Uint8Array {
   const writer = openRecord(RecordKind.compaction);
   writer.uint53(mark.index);
   writer.uint53(mark.term);
-  return sealRecord(writer);
+  return sealRecord(writer.finish());
 }
 
 /** @throws MalformedBytesError */
@@ -136,9 +150,9 @@ export function decodeCompactionMark(bytes: Uint8Array): CompactionMark {
 
 /** Body: the value. */
 export function encodeMeta(value: Uint8Array): Uint8Array {
-  const writer = openRecord(RecordKind.meta, headerBytes + value.byteLength);
-  writer.raw(value);
-  return sealRecord(writer);
+  const bytes = blankRecord(RecordKind.meta, value.byteLength);
+  bytes.set(value, headerBytes);
+  return sealRecord(bytes);
 }
 
 /** @throws MalformedBytesError */
@@ -157,9 +171,16 @@ function openRecord(kind: RecordKind, capacity = 40): ByteWriter {
   return writer;
 }
 
-function sealRecord(writer: ByteWriter): Uint8Array {
-  const bytes = writer.finish();
-  writeUint32(bytes, 4, crc32(bytes.subarray(headerBytes)));
+/** For the frequent records: a writer and its view cost more than all the rest. */
+function blankRecord(kind: RecordKind, bodyBytes: number): Uint8Array {
+  const bytes = new Uint8Array(headerBytes + bodyBytes);
+  bytes[0] = formatVersion;
+  bytes[1] = kind;
+  return bytes;
+}
+
+function sealRecord(bytes: Uint8Array): Uint8Array {
+  writeUint32(bytes, 4, checksum(bytes, headerBytes, bytes.byteLength));
   return bytes;
 }
 
@@ -169,10 +190,10 @@ function openBody(bytes: Uint8Array, kind: RecordKind): ByteReader {
   const head = reader.uint32();
   if (head !== expected)
     throw new MalformedBytesError(`record head is ${head}, expected ${expected}`);
-  const checksum = reader.uint32();
-  const actual = crc32(bytes.subarray(headerBytes));
-  if (checksum !== actual)
-    throw new MalformedBytesError(`record checksum is ${actual}, expected ${checksum}`);
+  const stored = reader.uint32();
+  const actual = checksum(bytes, headerBytes, bytes.byteLength);
+  if (stored !== actual)
+    throw new MalformedBytesError(`record checksum is ${actual}, expected ${stored}`);
   return reader;
 }
 

@@ -10,7 +10,7 @@ import { decoded } from './damage.ts';
 import { decodeBase, encodeCompactionMark, encodeHardState } from './record.ts';
 import { runOf } from './run-index.ts';
 import { segmentName } from './segment-open.ts';
-import { encodeMetadata, recordBytes, StreamKind, type StreamRecord } from './segment-record.ts';
+import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './segment-record.ts';
 import { releaseOldest } from './segment-room.ts';
 import { readFrom, type Segment, type SegmentStore } from './segment-store.ts';
 
@@ -251,7 +251,7 @@ function isAlive(store: SegmentStore, survivor: Survivor, segmentNumber: number)
 function* pinnedRecords(store: SegmentStore, segmentNumber: number): Iterable<StreamRecord> {
   for (const [name, { record, segmentNumber: at }] of store.metadata) {
     if (at !== segmentNumber) continue;
-    yield { kind: StreamKind.metadata, partitionId: 0, body: encodeMetadata(name, record) };
+    yield metadataRecord(name, record);
   }
   for (const [partitionId, { stored, hardStateAt, compactionAt }] of store.partitions) {
     if (hardStateAt === segmentNumber) {

@@ -6,17 +6,18 @@
 //   5  u8   kind            6  u8  flags           7  u8  zero           24  u53  batch number
 //   8  u32  segment number                        12  u32 body bytes     32  u53  last batch that was known to be synced
 
-import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
 import {
   ByteReader,
   MalformedBytesError,
   tryReadUint53,
+  tryWriteAscii,
   utf8Bytes,
   utf8Text,
   writeUint32,
   writeUint53,
 } from '../base/bytes.ts';
+import { checksum } from '../ports/checksum.ts';
 import { runHeaderBytes } from '../ports/run.ts';
 import type { PartitionId } from '../ports/wal.ts';
 
@@ -58,6 +59,14 @@ export interface StreamRecord {
    * were replaced at the end of that run. They stay replaced.
    */
   readonly isMoved?: boolean;
+  /** For metadata: what the body says. */
+  readonly metadata?: Metadata;
+}
+
+interface Metadata {
+  readonly name: string;
+  /** The record of the value; undefined removes the metadata. */
+  readonly value: Uint8Array | undefined;
 }
 
 /** Position of a record in the stream. */
@@ -92,7 +101,7 @@ function aligned(byteCount: number): number {
 }
 
 /** Bodies of at least this size are not copied before they are written. */
-const copiedBytesMax = 16_384;
+const copiedBytesMax = 4_096;
 
 /** Encoded records, and the checksum that the next record must contain. */
 export interface EncodedBatch {
@@ -103,11 +112,12 @@ export interface EncodedBatch {
   readonly bodyOffsets: readonly number[];
 }
 
-/** Encodes the records of one batch, in order. */
+/** Encodes the records of one batch, in order. @param buffer is used for the result, if it is large enough */
 export function encodeBatchRecords(
   records: readonly StreamRecord[],
   place: StreamPlace,
   previousCrc: number,
+  buffer?: Uint8Array,
 ): EncodedBatch {
   assert(place.syncedBatch < place.batchNumber, 'a batch names an earlier one as synced');
   let copiedBytes = 0;
@@ -115,7 +125,8 @@ export function encodeBatchRecords(
     const isCopied = body.byteLength < copiedBytesMax;
     copiedBytes += recordBytes(isCopied ? body.byteLength : 0) + recordAlignment;
   }
-  const staging = new Uint8Array(copiedBytes);
+  const isUsable = buffer !== undefined && buffer.byteLength >= copiedBytes;
+  const staging = isUsable ? buffer.fill(0, 0, copiedBytes) : new Uint8Array(copiedBytes);
   const parts: Uint8Array[] = [];
   const bodyOffsets: number[] = [];
   let crc = previousCrc;
@@ -169,8 +180,8 @@ function writeHeader(
 }
 
 function sealHeader(target: Uint8Array, at: number, { kind, body }: StreamRecord): number {
-  const covered = kind === StreamKind.run ? body.subarray(0, runHeaderBytes) : body;
-  const crc = crc32(covered, crc32(target.subarray(at + 4, at + recordHeaderBytes)));
+  const coveredBytes = kind === StreamKind.run ? runHeaderBytes : body.byteLength;
+  const crc = checksum(body, 0, coveredBytes, checksum(target, at + 4, at + recordHeaderBytes));
   writeUint32(target, at, crc);
   return crc;
 }
@@ -199,7 +210,7 @@ export function tryReadRecord(
   if (bodyOffset + bodyBytes > segment.byteLength) return undefined;
   if (kind === StreamKind.run && bodyBytes < runHeaderBytes) return undefined;
   const coveredEnd = bodyOffset + (kind === StreamKind.run ? runHeaderBytes : bodyBytes);
-  if (crc32(segment.subarray(offset + 4, coveredEnd)) !== crc) return undefined;
+  if (checksum(segment, offset + 4, coveredEnd) !== crc) return undefined;
   const previousCrc = reader.uint32();
   const partitionId = reader.uint32();
   const batchNumber = tryReadUint53(segment, offset + 24);
@@ -223,9 +234,16 @@ export function tryReadRecord(
   };
 }
 
+/** The record that sets or removes metadata. */
+export function metadataRecord(name: string, value: Metadata['value']): StreamRecord {
+  const body = encodeMetadata(name, value);
+  return { kind: StreamKind.metadata, partitionId: 0, body, metadata: { name, value } };
+}
+
 /** Body of a metadata record. `value` is the record of the value; undefined removes the metadata. */
 export function encodeMetadata(name: string, value: Uint8Array | undefined): Uint8Array {
-  const text = utf8Bytes(name);
+  const ascii = new Uint8Array(name.length);
+  const text = tryWriteAscii(ascii, 0, name) ? ascii : utf8Bytes(name);
   const body = new Uint8Array(4 + text.byteLength + (value?.byteLength ?? 0));
   writeUint32(body, 0, text.byteLength);
   body.set(text, 4);
@@ -234,10 +252,7 @@ export function encodeMetadata(name: string, value: Uint8Array | undefined): Uin
 }
 
 /** @throws MalformedBytesError */
-export function decodeMetadata(body: Uint8Array): {
-  readonly name: string;
-  readonly value: Uint8Array | undefined;
-} {
+export function decodeMetadata(body: Uint8Array): Metadata {
   const reader = new ByteReader(body);
   const length = reader.uint32();
   if (length > reader.remaining) throw new MalformedBytesError(`name of ${length} bytes`);

@@ -22,6 +22,11 @@ import type { StoreEvents } from './store-shell.ts';
 const draftName = 'spare.draft';
 /** Zeros are synced in pieces of this size, because the sync of a batch waits behind them. */
 const zerosBytesMax = 2_097_152;
+/**
+ * For short batches they are written in pieces of this size. Linux caches a file in the pieces of its first writes, and
+ * every later write and sync walks through a whole piece.
+ */
+const zerosBytesMin = 65_536;
 /** A new store starts sooner with a short file. */
 const firstBytesMax = 4_194_304;
 /** The reserve is an eighth of a segment, up to this size. */
@@ -30,6 +35,8 @@ const reserveBytesMax = 2_097_152;
 export const freeBytesMin = 8_388_608;
 /** What a record adds to the footer at most, unless it is metadata. */
 const footerBytesPerRecord = 148;
+
+let zeros: Uint8Array | undefined;
 
 /** The space that a batch needs. */
 export interface Need {
@@ -165,10 +172,12 @@ async function fillDraft(store: SegmentStore, byteLength: number): Promise<void>
   try {
     const file = await store.files.open(draftName, { create: true });
     try {
-      const zeros = new Uint8Array(Math.min(zerosBytesMax, byteLength));
-      for (let at = 0; at < byteLength; at += zerosBytesMax) {
-        await file.write([zeros.subarray(0, Math.min(zerosBytesMax, byteLength - at))], at);
-        await file.sync();
+      const pieceBytes = store.batchBytes < zerosBytesMin ? zerosBytesMin : zerosBytesMax;
+      zeros ??= new Uint8Array(zerosBytesMax);
+      for (let at = 0; at < byteLength; at += pieceBytes) {
+        const end = Math.min(at + pieceBytes, byteLength);
+        await file.write([zeros.subarray(0, end - at)], at);
+        if (end % zerosBytesMax === 0 || end === byteLength) await file.sync();
       }
     } finally {
       await file.close();

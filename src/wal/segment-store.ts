@@ -64,6 +64,10 @@ export interface SegmentStore {
   hasSpare: boolean;
   /** Where the next record begins in the last segment. */
   endOffset: number;
+  /** The average size of recent batches. */
+  batchBytes: number;
+  /** Where batches are encoded. A new buffer for each would cost page faults and garbage collections. */
+  readonly staging: Uint8Array;
   lastCrc: number;
   lastBatch: number;
   /** Invariant: syncedBatch <= lastBatch */
@@ -96,6 +100,8 @@ export function newStore(
     liveBytes: 0,
     hasSpare: found.spareBytes === options.segmentBytes,
     endOffset: last?.endOffset ?? 0,
+    batchBytes: 0,
+    staging: new Uint8Array(options.segmentBytes >>> 4),
     lastCrc: last?.lastCrc ?? 0,
     // `leftoversIn` tells the records of this store from other data by their numbers.
     lastBatch: last?.lastBatch ?? files.secretNumber?.() ?? 0,

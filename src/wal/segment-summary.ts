@@ -95,7 +95,8 @@ export function noteRecord(
   const { kind, partitionId } = record;
   if (kind === StreamKind.closed) return;
   if (kind === StreamKind.metadata) {
-    noteMetadata(summary, body);
+    const { name, value } = decodeMetadata(body);
+    summary.metadata.set(name, value);
     return;
   }
   const partition = summaryOf(summary, partitionId);
@@ -124,16 +125,6 @@ export function noteRecord(
     default:
       unreachable(kind);
   }
-}
-
-/** Adds a record of metadata, and returns its content. @throws MalformedBytesError */
-export function noteMetadata(
-  summary: SegmentSummary,
-  body: Uint8Array,
-): ReturnType<typeof decodeMetadata> {
-  const metadata = decodeMetadata(body);
-  summary.metadata.set(metadata.name, metadata.value);
-  return metadata;
 }
 
 function summaryOf(summary: SegmentSummary, partitionId: PartitionId): PartitionSummary {
@@ -211,9 +202,9 @@ const trailerSealedBytes = 28;
 /** Space to leave for the footer and the trailer. A larger footer is not written. */
 export function footerBytesLikely(summary: SegmentSummary): number {
   let metadataBytes = 0;
-  for (const [name, value] of summary.metadata) {
+  summary.metadata.forEach((value, name) => {
     metadataBytes += 16 + 3 * name.length + (value?.byteLength ?? 0);
-  }
+  });
   return 64 + trailerBytes + metadataBytes + 128 * summary.partitions.size + 20 * summary.runCount;
 }
 

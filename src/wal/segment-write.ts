@@ -19,7 +19,7 @@ import { type Cleaner, clean, noteMoved, planMoves } from './segment-cleaner.ts'
 import { addPlacedRun } from './segment-open.ts';
 import {
   encodeBatchRecords,
-  encodeMetadata,
+  metadataRecord,
   recordBytes,
   StreamKind,
   type StreamRecord,
@@ -41,7 +41,7 @@ import {
   type SegmentStore,
   syncLast,
 } from './segment-store.ts';
-import { noteMetadata, noteRecord, noteRun } from './segment-summary.ts';
+import { noteRecord, noteRun } from './segment-summary.ts';
 import type { StoreEvents } from './store-shell.ts';
 import { dropsLog, emptyPartition } from './stored-partition.ts';
 
@@ -131,7 +131,7 @@ function recordsOf(
   }
   for (const [name, value] of meta) {
     const record = value === undefined ? undefined : encodeMeta(value);
-    records.push({ kind: StreamKind.metadata, partitionId: 0, body: encodeMetadata(name, record) });
+    records.push(metadataRecord(name, record));
   }
   return records;
 }
@@ -165,10 +165,11 @@ async function appendRecords(
   const segment = must(store.segments.at(-1), 'there is room in a segment');
   const { endOffset, lastCrc, lastBatch, syncedBatch } = store;
   const place = { segmentNumber: segment.number, batchNumber: lastBatch + 1, syncedBatch };
-  const encoded = encodeBatchRecords(records, place, lastCrc);
+  const encoded = encodeBatchRecords(records, place, lastCrc, store.staging);
   const file = await fileOf(store, segment);
   await file.write(encoded.parts, endOffset);
   store.endOffset = endOffset + encoded.byteLength;
+  store.batchBytes += (encoded.byteLength - store.batchBytes) / 8;
   store.lastCrc = encoded.lastCrc;
   store.lastBatch = place.batchNumber;
   for (let i = 0; i < records.length; i++) {
@@ -216,7 +217,8 @@ function noteWritten(
   const segmentNumber = segment.number;
   if (kind === StreamKind.closed) return;
   if (kind === StreamKind.metadata) {
-    const { name, value } = noteMetadata(summary, body);
+    const { name, value } = must(record.metadata, 'the record was made with its content');
+    summary.metadata.set(name, value);
     if (value === undefined) store.metadata.delete(name);
     else store.metadata.set(name, { record: value, segmentNumber });
     return;

@@ -14,6 +14,7 @@ test('without flags the demo runs until it is stopped, with a durable log and wi
     clients: 64,
     discovery: 'static',
     transport: 'grpc',
+    wal: 'segment',
   });
   const given = { seconds: '30', killLeaderEvery: '5', json: true, partitions: '16' };
   const options = readDemoOptions(given);
