@@ -4,9 +4,8 @@
 //   npm run bench -- partitions saved   a start from the stores, with a snapshot of 1 KiB for each partition
 //   npm run bench -- partitions loss    until all have a leader again, after a node is killed, frozen or closed
 //   npm run bench -- partitions busy    100 busy partitions, alone and among the quiet ones, in turn
-//   npm run bench -- partitions curve   writes per second over 1, 10, 100, … partitions
 //
-//   [--partitions 10000] [--wal rocksdb] [--seconds 5] [--rest-seconds 130] [--in-flight 4096] [--repeat 1] [--profile DIR]
+//   [--partitions 10000] [--wal segment] [--seconds 5] [--rest-seconds 130] [--in-flight 4096] [--repeat 1] [--profile DIR]
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -30,7 +29,7 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     partitions: { type: 'string', default: '10000' },
-    wal: { type: 'string', default: 'rocksdb' },
+    wal: { type: 'string', default: 'segment' },
     seconds: { type: 'string', default: '5' },
     'rest-seconds': { type: 'string', default: '130' },
     'in-flight': { type: 'string', default: '4096' },
@@ -48,7 +47,7 @@ const busyCount = Math.min(100, partitions);
 /** Enough for all partitions to fall asleep. */
 const settleMs = 3_000;
 
-const parts = { idle, saved, loss, busy, curve };
+const parts = { idle, saved, loss, busy };
 const names = Object.keys(parts) as (keyof typeof parts)[];
 for (const name of positionals.length > 0 ? positionals : names) {
   const part = parts[choiceOf('part', name, names)];
@@ -115,11 +114,6 @@ async function loss(directory: string): Promise<void> {
 async function busy(directory: string): Promise<void> {
   await reportWrites(directory, { partitions: busyCount, quietPartitions: 0 });
   await reportWrites(directory, { partitions: busyCount, quietPartitions: partitions - busyCount });
-}
-
-async function curve(directory: string): Promise<void> {
-  for (let count = 1; count <= partitions; count *= 10)
-    await reportWrites(directory, { partitions: count, quietPartitions: 0 });
 }
 
 function optionsFor(directory: string): ClusterOptions {

@@ -98,6 +98,8 @@ export interface Host {
   state: NodeState;
   /** Set near the end of closing: state machines get no more entries. */
   isDrained: boolean;
+  /** The node is starting, and applies what its store has. It has no timer and no peers yet. */
+  isReplaying: boolean;
   /** The reason for the states `refused` and `failed`. */
   failure: KommanderError | undefined;
   endpoint: Endpoint;

@@ -77,7 +77,8 @@ function openOne(
     machine,
     partitionCount: host.map.entries.size + 1,
     firstReadContext: host.nextRequestId,
-    random: seededRandom(host.random.below(0x7fff_ffff)),
+    // A generator takes 300 bytes.
+    random: isCrowded(host) ? host.random : seededRandom(host.random.below(0x7fff_ffff)),
     trace: trace === undefined ? undefined : (event) => trace(partitionId, event),
   });
 }

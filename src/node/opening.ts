@@ -240,6 +240,7 @@ async function buildHost(
     promises: storedPromises(settings.clock, contents.meta),
     state: 'forming',
     isDrained: false,
+    isReplaying: false,
     failure: undefined,
     endpoint: settings.listen,
     reachable: new Set(),

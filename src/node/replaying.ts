@@ -31,6 +31,7 @@ export async function restoreAll(host: Host): Promise<void> {
     await begin(partition);
     if (unended.delete(partition)) await endRestore(host, partition);
   };
+  host.isReplaying = true;
   host.mapWork.restoreNow = restore;
   for (let at = 0; at < bases.length; at += readAheadCount) {
     const group = bases.slice(at, at + readAheadCount);
@@ -44,6 +45,7 @@ export async function restoreAll(host: Host): Promise<void> {
     for (const [each] of group) await restore(each);
   }
   host.mapWork.restoreNow = undefined;
+  host.isReplaying = false;
 }
 
 /** A partition, and the base that it had in the store. */

@@ -4,41 +4,25 @@
 
 import assert from 'node:assert/strict';
 import { must } from '../base/assert.ts';
-import { type Random, seededRandom } from '../base/random.ts';
-import { hashEnd, keyRange } from '../cluster/hash-ranges.ts';
-import type { CommittedEntry, SnapshotBytes, StateMachine } from '../ports/state-machine.ts';
-import type { LogIndex } from '../raft/types.ts';
+import type { Random } from '../base/random.ts';
+import type { SnapshotBytes, StateMachine } from '../ports/state-machine.ts';
 import { systemClock } from '../time/system-clock.ts';
 import type { ContractRunner } from './contract-runner.ts';
-import { bytesOfSnapshot, snapshotDataOf } from './snapshot-bytes.ts';
+import { bytesOfSnapshot } from './snapshot-bytes.ts';
+import {
+  applied,
+  type Bench,
+  benchOf,
+  type Rule,
+  restoreOf,
+  type StateMachineSubject,
+  snapshotOf,
+  sourceOf,
+  type Trial,
+} from './state-machine-bench.ts';
+import { defineRanges } from './state-machine-ranges.ts';
 
-/** What a proposer would write: the type and the data of an entry. */
-export interface SampleCommand {
-  readonly type: string;
-  readonly data: Uint8Array;
-}
-
-/** A kind of state machine to try out. */
-export interface StateMachineSubject<Machine extends StateMachine = StateMachine> {
-  /** A machine in its first state. Called often: the rules compare machines with each other. */
-  machine(): Machine;
-  /**
-   * The next valid command, all of whose decisions are drawn from `random`. Commands should meet: write what others
-   * wrote, delete what is there and what is not, hold data of 0 bytes if that is valid.
-   *
-   * @param index that the entry will have: larger than those before, with gaps
-   */
-  command(random: Random, index: LogIndex): SampleCommand;
-  /**
-   * The state as a value that `deepStrictEqual` can compare, sharing nothing with the machine. Without it states are
-   * compared by the bytes of their snapshots, so these must be equal for equal states.
-   */
-  state?(machine: Machine): unknown;
-  /** The next query for machines that have `query`. Default: bytes that mean nothing. */
-  query?(random: Random): Uint8Array;
-  /** Releases what the factory made. Called once, after the rule. */
-  dispose?(): Promise<void>;
-}
+export type { SampleCommand, StateMachineSubject } from './state-machine-bench.ts';
 
 export interface StateMachineContractOptions {
   /** Seeds of the commands (default 1 … 3): every rule is tried with each of them. */
@@ -83,39 +67,6 @@ export function stateMachineContract<Machine extends StateMachine>(
     if (ranges) defineRanges(rule);
   }
 }
-
-type Rule = (name: string, body: (bench: Bench) => Promise<void>) => void;
-
-/** A machine under test, and what it has answered. */
-interface Trial {
-  readonly machine: StateMachine;
-  /** Applies one batch; the results are checked to be one per entry, or none at all. */
-  apply(entries: readonly CommittedEntry[]): Promise<void>;
-  /** The result of every entry that was applied so far, in order. */
-  readonly results: unknown[];
-  state(): Promise<unknown>;
-}
-
-interface Bench {
-  /** A trial with a machine in its first state. */
-  trial(): Trial;
-  /** The commands of this seed as committed entries: fresh objects and fresh buffers at each call. */
-  entries(placing?: Placing): CommittedEntry[];
-  /** Other valid commands, at later places of the log. */
-  otherEntries(): CommittedEntry[];
-  /** A new stream of decisions of the rule itself. */
-  random(): Random;
-  query(random: Random): Uint8Array;
-}
-
-interface Placing {
-  /** Kind of view in which the data comes (default bytes). */
-  readonly kind?: 'bytes' | 'buffer';
-  readonly restored?: boolean;
-}
-
-/** First index of `otherEntries`, beyond those of any seed. */
-const otherFirstIndex = 1_000_000;
 
 function defineApply(rule: Rule): void {
   rule('the commands change the state', async (bench) => {
@@ -283,56 +234,6 @@ function defineSnapshots(rule: Rule): void {
   });
 }
 
-function defineRanges(rule: Rule): void {
-  const lower = keyRange({ fromHash: 0, endHash: hashEnd / 2 }, 'key');
-  const upper = keyRange({ fromHash: hashEnd / 2, endHash: hashEnd }, 'key');
-
-  rule(
-    'a split gives every key to one side, and a merge unites them, even if repeated',
-    async (bench) => {
-      const source = await applied(bench, [bench.entries()]);
-      const { machine } = source;
-      assert.ok(
-        machine.snapshotRange !== undefined && machine.restoreRange !== undefined,
-        'it has both methods',
-      );
-      const whole = await source.state();
-      const target = bench.trial();
-      await restoreOf(target.machine, await bytesOfSnapshot(await machine.snapshotRange(upper)));
-      assert.deepStrictEqual(await source.state(), whole, 'giving a range changes nothing');
-      const given = await target.state();
-      await target.machine.restoreRange?.(lower, undefined);
-      assert.deepStrictEqual(await target.state(), given, 'only the keys of the range are given');
-      await machine.restoreRange(upper, undefined);
-      assert.notDeepStrictEqual(await source.state(), whole, 'the range is forgotten');
-      for (const pieceBytes of [undefined, 7]) {
-        await machine.restoreRange(
-          upper,
-          snapshotDataOf(await snapshotOf(target.machine), pieceBytes),
-          otherFirstIndex,
-        );
-        assert.deepStrictEqual(await source.state(), whole, 'a merge undoes the split');
-      }
-    },
-  );
-
-  rule('copyRange, if there is one, ends as the way through a snapshot does', async (bench) => {
-    const source = await applied(bench, [bench.entries()]);
-    const [whole, copied, restored] = [await source.state(), bench.trial(), bench.trial()];
-    if (copied.machine.copyRange === undefined) return;
-    await copied.machine.copyRange(upper, source.machine);
-    assert.deepStrictEqual(await source.state(), whole, 'the source does not change');
-    const given = (await source.machine.snapshotRange?.(upper)) ?? [];
-    await restoreOf(restored.machine, await bytesOfSnapshot(given));
-    await source.machine.restoreRange?.(upper, undefined);
-    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a split');
-    await copied.machine.copyRange(lower, source.machine, otherFirstIndex);
-    const rest = snapshotDataOf(await snapshotOf(source.machine));
-    await restored.machine.restoreRange?.(lower, rest, otherFirstIndex);
-    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a merge');
-  });
-}
-
 function defineNoSnapshots(rule: Rule): void {
   rule('a machine without snapshots has neither snapshot nor restore', async (bench) => {
     const { machine } = bench.trial();
@@ -442,91 +343,6 @@ async function tryCuts(bench: Bench, into: () => Trial | Promise<Trial>): Promis
   }
 }
 
-function benchOf<Machine extends StateMachine>(
-  subject: StateMachineSubject<Machine>,
-  options: { readonly seed: number; readonly commandCount: number },
-): Bench {
-  const { seed, commandCount } = options;
-  const draw = (from: number, firstIndex: number, placing: Placing): CommittedEntry[] =>
-    drawEntries(subject, { seed: from, commandCount, firstIndex, placing });
-  return {
-    trial() {
-      const machine = subject.machine();
-      const results: unknown[] = [];
-      return {
-        machine,
-        results,
-        async apply(entries) {
-          const answer: readonly unknown[] | void = await machine.apply(entries);
-          if (answer === undefined) return;
-          assert.equal(Array.isArray(answer), true, 'apply returns an array, or nothing');
-          assert.equal(answer.length, entries.length, 'apply returns one result per entry');
-          results.push(...answer);
-        },
-        state: async () =>
-          subject.state === undefined
-            ? new Uint8Array(await snapshotOf(machine))
-            : await subject.state(machine),
-      };
-    },
-    entries: (placing = {}) => draw(seed, 1, placing),
-    otherEntries: () => draw(seed + 1_000, otherFirstIndex, {}),
-    random: () => seededRandom(seed),
-    query: (random) =>
-      subject.query?.(random) ??
-      Uint8Array.from({ length: random.below(20) }, () => random.below(256)),
-  };
-}
-
-/**
- * Entries as a partition would hand them over: ascending with gaps (the library's own entries take places, too), terms
- * that never fall, data somewhere inside of a buffer that holds other things around it.
- */
-function drawEntries(
-  subject: Pick<StateMachineSubject, 'command'>,
-  options: {
-    readonly seed: number;
-    readonly commandCount: number;
-    readonly firstIndex: number;
-    readonly placing: Placing;
-  },
-): CommittedEntry[] {
-  const { seed, commandCount, firstIndex, placing } = options;
-  const random = seededRandom(seed);
-  let index = firstIndex - 1;
-  let term = 1;
-  return Array.from({ length: commandCount }, () => {
-    index += 1 + (random.below(8) === 0 ? random.below(3) : 0);
-    if (random.below(20) === 0) term += 1 + random.below(2);
-    const { type, data } = subject.command(random, index);
-    const start = random.below(16);
-    const buffer = new ArrayBuffer(start + data.byteLength + random.below(16));
-    new Uint8Array(buffer).fill(0x5a).set(data, start);
-    return {
-      partitionId: 1,
-      index,
-      term,
-      timestamp: index * 4_096,
-      type,
-      data:
-        placing.kind === 'buffer'
-          ? Buffer.from(buffer, start, data.byteLength)
-          : new Uint8Array(buffer, start, data.byteLength),
-      restored: placing.restored ?? false,
-    };
-  });
-}
-
-/** A fresh machine that was given `batches`. */
-async function applied(
-  bench: Bench,
-  batches: readonly (readonly CommittedEntry[])[],
-): Promise<Trial> {
-  const trial = bench.trial();
-  for (const batch of batches) await trial.apply(batch);
-  return trial;
-}
-
 async function expectEqual(actual: Trial, expected: Trial): Promise<void> {
   assert.deepStrictEqual(actual.results, expected.results);
   assert.deepStrictEqual(await actual.state(), await expected.state());
@@ -549,26 +365,6 @@ async function wallClockMoved(): Promise<void> {
   while (systemClock.wallMs() === startMs) {
     await new Promise<void>((resolve) => systemClock.defer(resolve));
   }
-}
-
-async function snapshotOf(machine: StateMachine): Promise<Uint8Array> {
-  const bytes = await bytesOfSnapshot(await sourceOf(machine));
-  assert.ok(bytes instanceof Uint8Array, 'a snapshot is a Uint8Array, or pieces that are');
-  return bytes;
-}
-
-async function sourceOf(machine: StateMachine): Promise<SnapshotBytes> {
-  assert.ok(machine.snapshot !== undefined, 'the machine has snapshot(), or its subject state()');
-  return await machine.snapshot();
-}
-
-async function restoreOf(
-  machine: StateMachine,
-  data: Uint8Array,
-  pieceBytes?: number,
-): Promise<void> {
-  assert.ok(machine.restore !== undefined, 'a machine with snapshot() has restore()');
-  await machine.restore(snapshotDataOf(data, pieceBytes));
 }
 
 /** Takes a snapshot piece by piece; `between` is called before every piece but the first. */

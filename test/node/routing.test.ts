@@ -33,6 +33,32 @@ function withSlowSplits(nodeIds: string, mayGive: Promise<void>): Promise<Counte
   }));
 }
 
+test('a leader that applies its split late follows the one that the new partition has elected', async () => {
+  const { promise: mayGive, resolve } = Promise.withResolvers<void>();
+  await using cluster = await withSlowSplits('a', mayGive);
+  await cluster.makeLeader('a', 1);
+  await cluster.drive(cluster.node('b').splitPartition(1));
+  const elected = await cluster.leader(2);
+  resolve();
+  await cluster.countAll('a');
+  assert.equal(await cluster.leader(2), elected);
+  await cluster.check();
+});
+
+test('a later leader of the source does not lead the new partition in the term of the split', async () => {
+  const { promise: mayGive, resolve } = Promise.withResolvers<void>();
+  await using cluster = await withSlowSplits('bc', mayGive);
+  await cluster.makeLeader('a', 1);
+  const split = cluster.node('a').splitPartition(1);
+  await cluster.run(50);
+  assert.ok(cluster.node('a').isLeader(2));
+  await cluster.makeLeader('b', 1);
+  resolve();
+  await cluster.drive(split);
+  await cluster.countAll('b');
+  await cluster.check();
+});
+
 test('writes and reads that are under way during a split are refused, on the leader and on a follower', async () => {
   const { promise: mayGive, resolve } = Promise.withResolvers<void>();
   await using cluster = await withSlowSplits('abc', mayGive);

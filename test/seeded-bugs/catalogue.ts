@@ -468,6 +468,27 @@ export const seededBugs: readonly SeededBug[] = [
     places: [{ function: 'seedAgain', beside: 'seedTarget', change: { returns: 'undefined' } }],
   },
   {
+    id: 'every-replica-inherits',
+    says: 'Whoever applies a split in its term, even after a restart, leads the new partition.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'leadAfterSplit', change: { condition: 'never' } }],
+  },
+  {
+    id: 'later-leader-inherits',
+    says: 'A later leader of the source leads the new partition in the term of the split.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
+  },
+  {
+    id: 'heir-ignores-election',
+    says: 'The leader of a split leads the new partition although it has voted for another one there.',
+    profile: 'ranges',
+    seed: 1,
+    places: [{ function: 'leadAfterSplit', change: { only: 'left', of: '&&' } }],
+  },
+  {
     id: 'source-keeps-range',
     says: 'The source of a split keeps the keys that it has given away.',
     profile: 'ranges',

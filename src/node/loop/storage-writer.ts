@@ -83,7 +83,7 @@ function promiseOf(
 /** Starts the next write if the disk is idle and something must become durable. */
 export function startWrite(host: Host): void {
   const { writer } = host;
-  if (isDiskFull(host) && host.mapWork.restoreNow !== undefined) failReplay(host);
+  if (isDiskFull(host) && host.isReplaying) failReplay(host);
   if (isWriterBusy(host) || isDiskFull(host) || host.state === 'failed') return;
   if (writer.queue.length === 0 && writer.meta.size === 0) return;
   const requests = takeRequests(writer);

@@ -26,11 +26,10 @@ const sourceRule = 'Invariant: a log has a merge only beside its source';
 export async function takeSource(host: Host, target: Partition, merge: Merge): Promise<void> {
   const { sourceId, version } = merge.step;
   const source = must(host.partitions.get(sourceId), sourceRule);
-  const { restoreNow } = host.mapWork;
   const isInMemory = (): boolean =>
     source.ranging.applied.version === version && !source.applying.isRestoring;
-  if (storedVersion(source) !== version) await restoreNow?.(source);
-  else if (restoreNow !== undefined || !canCopy(source, target) || !isInMemory())
+  if (storedVersion(source) !== version) await host.mapWork.restoreNow?.(source);
+  else if (host.isReplaying || !canCopy(source, target) || !isInMemory())
     return readSource(host, { source, target }, merge);
   assert(isInMemory(), sourceRule);
   await copySource(host, { source, target }, merge);
