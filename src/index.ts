@@ -100,7 +100,6 @@ export type {
   RangeChange,
   SplitOptions,
 } from './node/map/api.ts';
-export { openNode } from './node/node.ts';
 export type { NodeOptions } from './node/option-types.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
 export { hashOfKey } from './node/routing/route.ts';
@@ -139,6 +138,7 @@ export type {
 export type { Clock, HybridClock, Timer, Timestamp } from './ports/clock.ts';
 export type { DiscoveredNode, Discovery, DiscoveryContext } from './ports/discovery.ts';
 export type { ObservedEvent, Observer } from './ports/observer.ts';
+export { type Blueprint, portable } from './ports/portable.ts';
 export { decodeRun, encodeRuns } from './ports/run.ts';
 export type {
   SnapshotFacts,
@@ -191,3 +191,4 @@ export {
 export { type LimitedObserver, limitRepeats } from './time/repeats.ts';
 export { systemClock } from './time/system-clock.ts';
 export { formatTimestamp, parseTimestamp, timestampWallMs } from './time/timestamp.ts';
+export { openNode } from './worker/open.ts';

@@ -41,7 +41,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   transport: ['base', 'raft/types', 'ports'],
   discovery: ['base', 'ports'],
   node: ['base', 'raft', 'cluster', 'ports', 'time'],
-  index: ['base', 'node', 'ports', 'raft/types', 'time'],
+  worker: ['base', 'raft/types', 'cluster', 'ports', 'time', 'node'],
+  index: ['base', 'node', 'ports', 'raft/types', 'time', 'worker/open'],
   recipes: ['index'],
   dashboard: ['index', 'server'],
   server: [

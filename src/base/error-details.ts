@@ -163,6 +163,7 @@ export const errorDetailNames = {
     'freeBytes?',
     'neededBytes?',
   ],
+  THREAD_FAILED: [],
   WAL_FAILED: ['path?', 'file?', 'snapshot?', 'draft?', 'timeoutMs?'],
   WAL_CORRUPT: [
     'partitionId?',

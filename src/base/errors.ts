@@ -216,6 +216,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The disk of the log store is full. Nothing was written; reads continue. Make room, then try again.',
   ),
+  THREAD_FAILED: entry(
+    false,
+    true,
+    'The thread of a node with the option `worker` has ended or does not answer; see the cause. Close the node and open it again.',
+  ),
   WAL_FAILED: entry(
     false,
     true,

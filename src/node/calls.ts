@@ -73,7 +73,10 @@ export function callsOnceJoined(
 }
 
 /** Only `true` accepts a command, so an `accepts()` that returns nothing rejects everything. */
-function checkAccepted({ id, machine }: Partition, { type, data }: ProposeCall): void {
+export function checkAccepted(
+  { id, machine }: Pick<Partition, 'id' | 'machine'>,
+  { type, data }: Pick<ProposeCall, 'type' | 'data'>,
+): void {
   if (machine?.accepts === undefined) throw notOffered(id, 'writes', 'accepts');
   let isAccepted: unknown;
   try {

@@ -108,7 +108,11 @@ async function closeStore(host: Host): Promise<void> {
   );
 }
 
-async function handLeadershipOver(host: Host, partitions: readonly Partition[]): Promise<void> {
+/** Resolves when other nodes lead these partitions, or after two election timeouts. */
+export async function handLeadershipOver(
+  host: Host,
+  partitions: readonly Partition[],
+): Promise<void> {
   const { tickMs, electionTicks } = host.settings;
   const led = (): Partition[] =>
     partitions.filter(

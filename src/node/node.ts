@@ -65,16 +65,7 @@ import { type Wait, waited } from './wait.ts';
 /** Milliseconds for `setMembers` by default: new replicas may need many gigabytes. */
 const setMembersMsMax = 600_000;
 
-/**
- * Opens a node. Resolves once the node has read its store, applied the entries that were already committed, and
- * started to listen. It joins the cluster as soon as it reaches its peers; use `waitForLeader` to learn when a
- * partition accepts writes. With `join` or `bootstrapExpect` and an empty store, it resolves once a cluster has admitted it.
- *
- * @throws INVALID_OPTION, WAL_LOCKED, WAL_CORRUPT, WAL_VERSION, DISK_FULL, MISSING_DEPENDENCY, TRANSPORT_FAILED,
- * APPLY_FAILED, NODE_REMOVED
- * @throws JOIN_TIMEOUT, NODE_ID_TAKEN, NODE_WIPED, WRONG_CLUSTER, MEMBERSHIP_REFUSED, NOT_AUTHENTICATED, PROTOCOL_VERSION it
- * could not join
- */
+/** Opens a node in this thread. The public function is in `worker/open.ts`. */
 export async function openNode(options: NodeOptions): Promise<KommanderNode> {
   return nodeOf(await openHost(options, nodeOf));
 }

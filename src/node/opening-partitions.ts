@@ -134,8 +134,15 @@ function withPartition(
 }
 
 function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefined {
-  if (partitionId === 0) return systemMachine(host);
-  const machine = host.settings.stateMachine?.(partitionId);
+  return partitionId === 0 ? systemMachine(host) : applicationMachine(host.settings, partitionId);
+}
+
+/** @throws INVALID_OPTION, and what the option `stateMachine` throws */
+export function applicationMachine(
+  settings: Host['settings'],
+  partitionId: PartitionId,
+): StateMachine | undefined {
+  const machine = settings.stateMachine?.(partitionId);
   if (machine !== undefined && typeof machine?.apply !== 'function') {
     throw invalidOption(
       'stateMachine',
@@ -156,6 +163,6 @@ function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefi
     );
   }
   const typed = instanceOf(machine);
-  if (typed !== undefined) typed.observe = host.observe;
+  if (typed !== undefined) typed.observe = settings.logger;
   return machine;
 }

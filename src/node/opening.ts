@@ -59,11 +59,15 @@ const driftMsMax = 60_000;
 
 export type { CoreTrace };
 
-/** @param faceOf makes the public interface, which handles calls from client programs */
+/**
+ * @param faceOf makes the public interface, which handles calls from client programs
+ * @param onBuilt is called before anything is restored
+ */
 export async function openHost(
   given: NodeOptions,
   faceOf: (host: Host) => KommanderNode,
   trace?: CoreTrace,
+  onBuilt?: (host: Host) => void,
 ): Promise<Host> {
   const settings = checkOptions(given);
   checkFrames(settings, given.transport.frameBytesMax);
@@ -94,6 +98,7 @@ export async function openHost(
     }
     const host = await buildHost(presence, wal, { first, contents, trace, processHold });
     built = host;
+    onBuilt?.(host);
     for (const damage of damages) stopReplica(host, ...damage);
     await restoreAll(host);
     checkOwnStores(host);

@@ -74,6 +74,11 @@ export interface NodeOptions {
   readonly discovery?: Discovery;
   /** Creates the state machine of a partition (1 … n). Default: only the log is replicated. */
   readonly stateMachine?: (partitionId: PartitionId) => StateMachine;
+  /**
+   * Runs log, network and elections in a thread of their own, so that the node keeps its leaderships while the application
+   * computes (default false). State machines and callbacks stay in this thread. See docs/guides/worker-thread.md.
+   */
+  readonly worker?: boolean;
   /** Default: the system's clock. */
   readonly clock?: Clock;
   /** Seed of this node's random numbers (default: drawn from the system). */

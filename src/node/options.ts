@@ -102,6 +102,7 @@ const knownOptions: ReadonlySet<string> = new Set<keyof NodeOptions>([
   'transport',
   'discovery',
   'stateMachine',
+  'worker',
   'clock',
   'seed',
   'logger',
@@ -180,6 +181,13 @@ export function checkOptions(options: NodeOptions): NodeSettings {
   if (options.clock !== undefined && !isObject(options.clock)) {
     throw invalidOption('clock', 'is not a clock; omit it to use the system clock');
   }
+  if (options.worker !== undefined && options.worker !== false)
+    throw invalidOption(
+      'worker',
+      options.worker === true
+        ? 'works only with openNode, not in a simulation'
+        : 'is neither true nor false',
+    );
   const seed = options.seed ?? drawSeed();
   if (!Number.isSafeInteger(seed))
     throw invalidOption('seed', `is ${seed}; expected a safe integer`);

@@ -119,17 +119,23 @@ export function storedData(
   return {
     byteLength,
     [Symbol.asyncIterator]: pieces,
-    async bytes() {
-      const bytes = new Uint8Array(byteLength);
-      let at = 0;
-      for await (const piece of pieces()) {
-        bytes.set(piece, at);
-        at += piece.byteLength;
-      }
-      return bytes;
-    },
+    bytes: () => joined(pieces(), byteLength),
     get failure() {
       return failure;
     },
   };
+}
+
+/** All pieces in one buffer. */
+export async function joined(
+  pieces: AsyncIterable<Uint8Array>,
+  byteLength: number,
+): Promise<Uint8Array> {
+  const bytes = new Uint8Array(byteLength);
+  let at = 0;
+  for await (const piece of pieces) {
+    bytes.set(piece, at);
+    at += piece.byteLength;
+  }
+  return bytes;
 }

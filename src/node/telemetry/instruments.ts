@@ -2,15 +2,19 @@
 // observable histogram, so durations are held until then and recorded in one loop, which is cheaper than one by one.
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
-import type { Host } from '../host.ts';
-import type { MetricPoint } from './api.ts';
-import { bucketBoundsSeconds, metricsOf } from './collecting.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { Metric, MetricPoint } from './api.ts';
+import { bucketBoundsSeconds } from './collecting.ts';
 import type { DurationName, Instruments } from './state.ts';
 import { metricTable } from './table.ts';
 
 export const heldDurationsMax = 256;
 
-export function openInstruments(host: Host, meter: Meter): Instruments {
+export function openInstruments(
+  nodeId: NodeId,
+  meter: Meter,
+  metrics: () => Metric[],
+): Instruments {
   const histograms = new Map<DurationName, Histogram>();
   const observables = new Map<string, Observable>();
   const advice = { explicitBucketBoundaries: [...bucketBoundsSeconds] };
@@ -22,13 +26,13 @@ export function openInstruments(host: Host, meter: Meter): Instruments {
       observables.set(name, meter.createObservableCounter(name, { unit, description }));
     else observables.set(name, meter.createObservableGauge(name, { unit, description }));
   }
-  const attributes = { 'node.id': host.settings.nodeId };
+  const attributes = { 'node.id': nodeId };
   const held: { readonly name: DurationName; readonly durationMs: number }[] = [];
   const flush = (): void => {
     for (const { name, durationMs } of held.splice(0))
       histograms.get(name)?.record(durationMs / 1_000, attributes);
   };
-  const observe = observerOf(host, observables);
+  const observe = observerOf(metrics, observables);
   const collect = (result: BatchObservableResult): void => {
     flush();
     observe(result);
@@ -47,13 +51,13 @@ export function openInstruments(host: Host, meter: Meter): Instruments {
 
 /** A series that has ended gets a last value of 0: SDKs repeat the last one, and a finding would never clear. */
 function observerOf(
-  host: Host,
+  metrics: () => Metric[],
   observables: ReadonlyMap<string, Observable>,
 ): (result: BatchObservableResult) => void {
   const lastPoints = new Map<string, readonly MetricPoint[]>();
   const keyOf = ({ attributes }: MetricPoint): string => JSON.stringify(attributes);
   return (result) => {
-    for (const { name, points } of metricsOf(host)) {
+    for (const { name, points } of metrics()) {
       const observable = observables.get(name);
       if (observable === undefined) continue;
       const present = new Set(points.map(keyOf));

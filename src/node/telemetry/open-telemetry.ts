@@ -5,9 +5,11 @@ import { createRequire } from 'node:module';
 import type * as Api from '@opentelemetry/api';
 import { releaseVersion } from '../../base/release.ts';
 import type { Host } from '../host.ts';
+import type { Metric } from './api.ts';
+import { metricsOf } from './collecting.ts';
 import { openInstruments } from './instruments.ts';
 import type { Providers } from './state.ts';
-import { writeTracer } from './write-spans.ts';
+import { type Observed, writeTracer } from './write-spans.ts';
 
 /** Where all copies of version 1 of the API share what is registered. */
 const registryKey = Symbol.for('opentelemetry.js.api.1');
@@ -15,16 +17,25 @@ const noProviders: Providers = {};
 
 /** Called at the start and at every tick. */
 export function followProviders(host: Host): void {
+  followProvidersWith(host, () => metricsOf(host));
+}
+
+/** The same for a node whose host is in another thread. */
+export function followProvidersWith(host: Observed, collect: () => Metric[]): void {
   const registered = (globalThis as { [registryKey]?: Providers })[registryKey];
-  useProviders(host, registered ?? noProviders);
+  useProviders(host, registered ?? noProviders, collect);
 }
 
 /** Otherwise a meter provider would keep the closed node in memory. */
-export function leaveProviders(host: Host): void {
-  useProviders(host, noProviders);
+export function leaveProviders(host: Observed): void {
+  useProviders(host, noProviders, () => []);
 }
 
-function useProviders(host: Host, { metrics, trace }: Providers): void {
+function useProviders(
+  host: Observed,
+  { metrics, trace }: Providers,
+  collect: () => Metric[],
+): void {
   const { telemetry } = host;
   const { providers, instruments } = telemetry;
   if (metrics === providers.metrics && trace === providers.trace) return;
@@ -37,8 +48,9 @@ function useProviders(host: Host, { metrics, trace }: Providers): void {
     const api = createRequire(import.meta.url)('@opentelemetry/api') as typeof Api;
     if (metrics !== undefined)
       telemetry.instruments = openInstruments(
-        host,
+        host.settings.nodeId,
         api.metrics.getMeter('kommander', releaseVersion),
+        collect,
       );
     if (trace !== undefined) telemetry.traceWrite = writeTracer(host, api);
   } catch (error) {

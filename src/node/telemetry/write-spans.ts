@@ -9,11 +9,14 @@ import type { Host } from '../host.ts';
 import { errorTypeOf } from './probes.ts';
 import type { Telemetry, WriteTrace } from './state.ts';
 
+/** What OpenTelemetry needs of a node. */
+export type Observed = Pick<Host, 'settings' | 'observe' | 'telemetry' | 'tickCount'>;
+
 /** For writes outside of any trace. Under load, a span costs more than its write. */
 export const rootSpansPerSecondMax = 32;
 
 /** Within a trace, a write gets a span if the trace is sampled. */
-export function writeTracer(host: Host, api: typeof Api): Telemetry['traceWrite'] {
+export function writeTracer(host: Observed, api: typeof Api): Telemetry['traceWrite'] {
   const { context, trace, ROOT_CONTEXT, TraceFlags } = api;
   const tracer = trace.getTracer('kommander', releaseVersion);
   const start = (): WriteTrace | undefined => {
@@ -37,7 +40,7 @@ export function writeTracer(host: Host, api: typeof Api): Telemetry['traceWrite'
   };
 }
 
-function traceOf(host: Host, api: typeof Api, span: Api.Span): WriteTrace {
+function traceOf(host: Observed, api: typeof Api, span: Api.Span): WriteTrace {
   const end = (attributes: Api.Attributes): void =>
     guarded(host, () => span.setAttributes(attributes).end());
   return {
@@ -68,7 +71,7 @@ function failureOf(error: unknown): Api.Attributes {
 }
 
 /** The start and end of a span run samplers and processors of the application. Their exceptions must not stop a replica. */
-function guarded<Result>(host: Host, step: () => Result): Result | undefined {
+function guarded<Result>(host: Observed, step: () => Result): Result | undefined {
   try {
     return step();
   } catch (error) {

@@ -1,0 +1,163 @@
+// The application's state machines, and the calls of the node's thread to them.
+
+import { isThenable } from '../../base/thenables.ts';
+import { keyRange } from '../../cluster/hash-ranges.ts';
+import { checkAccepted } from '../../node/calls.ts';
+import type { EventHub } from '../../node/events.ts';
+import { applicationMachine } from '../../node/opening-partitions.ts';
+import type { NodeSettings } from '../../node/options.ts';
+import { joined } from '../../node/snapshots/snapshot-stream.ts';
+import { instanceOf } from '../../node/typed/machine.ts';
+import type {
+  KeyRange,
+  SnapshotBytes,
+  SnapshotData,
+  StateMachine,
+} from '../../ports/state-machine.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { entriesOf, type FlatEntries } from '../entries.ts';
+import type {
+  LinkToThread,
+  MachineHandlers,
+  SentRange,
+  SentResults,
+  SentSnapshot,
+  SentState,
+  Shape,
+} from '../protocol.ts';
+import { receiveAll, type Sink, sendAll } from '../streams.ts';
+import { Results } from './results.ts';
+
+interface Replica {
+  readonly machine: StateMachine | undefined;
+  /** The machine has all commands up to here, and none after. The thread may not know that yet. */
+  index: LogIndex;
+}
+
+export class Machines {
+  readonly results: Results = new Results((id) => this.#replicas.get(id)?.machine);
+  readonly #settings: NodeSettings;
+  readonly #events: EventHub;
+  readonly #replicas = new Map<PartitionId, Replica>();
+  readonly #definitionIds = new WeakMap<object, number>();
+
+  constructor(settings: NodeSettings, events: EventHub) {
+    this.#settings = settings;
+    this.#events = events;
+  }
+
+  /** Creates the machine when either thread first needs it. @throws INVALID_OPTION, and what the option `stateMachine` throws */
+  replica(id: PartitionId): Replica {
+    let replica = this.#replicas.get(id);
+    if (replica === undefined) {
+      replica = {
+        machine: id === 0 ? undefined : applicationMachine(this.#settings, id),
+        index: 0,
+      };
+      this.#replicas.set(id, replica);
+    }
+    return replica;
+  }
+
+  noteIndex(id: PartitionId, index: LogIndex): void {
+    const replica = this.#replicas.get(id);
+    if (replica !== undefined) replica.index = Math.max(replica.index, index);
+  }
+
+  handlers(link: LinkToThread): MachineHandlers {
+    // A stand-in has only the methods of its machine.
+    const of = (id: PartitionId) => this.replica(id).machine as Required<StateMachine>;
+    return {
+      shapeOf: (id) => this.#shapeOf(id),
+      forgetMachine: (id) => void this.#replicas.delete(id),
+      apply: (id, entries) => this.#apply(of(id), id, entries),
+      snapshot: async (id) => sentSnapshot(link, await of(id).snapshot()),
+      async restore(id, data) {
+        await of(id).restore(dataOf(link, data));
+      },
+      snapshotRange: async (id, range) =>
+        sentSnapshot(link, await of(id).snapshotRange(rangeOf(range))),
+      async restoreRange(id, range, data, sourceIndex) {
+        await of(id).restoreRange(rangeOf(range), data && dataOf(link, data), sourceIndex);
+      },
+      async copyRange(id, range, sourceId, sourceIndex) {
+        await of(id).copyRange(rangeOf(range), of(sourceId), sourceIndex);
+      },
+      appliedIndex: async (id) => of(id).appliedIndex(),
+      accepts: (id, type, data) => checkAccepted({ id, machine: of(id) }, { type, data }),
+      query: async (id, request) => of(id).query(request),
+    };
+  }
+
+  #shapeOf(id: PartitionId): Shape | undefined {
+    const { machine } = this.replica(id);
+    if (machine === undefined) return undefined;
+    const definition = instanceOf(machine)?.machine;
+    if (definition !== undefined && !this.#definitionIds.has(definition))
+      this.#definitionIds.set(definition, id);
+    return {
+      has: {
+        apply: true,
+        // Its stand-in needs one in any case.
+        resultCodec: true,
+        snapshot: machine.snapshot !== undefined,
+        concurrentSnapshots: machine.concurrentSnapshots === true,
+        restore: machine.restore !== undefined,
+        snapshotRange: machine.snapshotRange !== undefined,
+        restoreRange: machine.restoreRange !== undefined,
+        copyRange: machine.copyRange !== undefined,
+        appliedIndex: machine.appliedIndex !== undefined,
+        accepts: machine.accepts !== undefined,
+        query: machine.query !== undefined,
+      },
+      definitionId: definition && this.#definitionIds.get(definition),
+    };
+  }
+
+  #apply(
+    machine: StateMachine,
+    id: PartitionId,
+    flat: FlatEntries,
+  ): SentResults | Promise<SentResults> {
+    const events = this.#events;
+    const entries = entriesOf(id, flat);
+    const settle = (given: readonly unknown[] | void): SentResults => {
+      const results = given ?? undefined;
+      const sent = results === undefined ? undefined : this.results.keep(machine, results);
+      // The node reports it.
+      if (results !== undefined && results.length !== entries.length) return sent;
+      this.noteIndex(id, entries.at(-1)?.index ?? 0);
+      if (events.has('entryReplicated') || events.has('entryRestored'))
+        for (const entry of entries)
+          events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
+      return sent;
+    };
+    // It gets a list of its own, which it may empty.
+    const outcome = machine.apply([...entries]);
+    return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
+  }
+}
+
+function rangeOf(sent: SentRange): KeyRange {
+  return keyRange(sent, sent.keyRouting);
+}
+
+function sentSnapshot(link: LinkToThread, bytes: SnapshotBytes): SentSnapshot {
+  if (bytes instanceof Uint8Array) return bytes;
+  if (
+    !(Symbol.iterator in Object(bytes) || Symbol.asyncIterator in Object(bytes)) ||
+    typeof bytes !== 'object'
+  )
+    throw new TypeError('snapshot() must return a Uint8Array or an iterable of Uint8Arrays');
+  const source = link.lend((sink: Sink<Uint8Array>): Promise<void> => {
+    link.revoke(source);
+    return sendAll(link, sink, bytes);
+  });
+  return source;
+}
+
+function dataOf(link: LinkToThread, { byteLength, source }: SentState): SnapshotData {
+  const pieces = () => receiveAll<Uint8Array>(link, (sink) => link.call(source, sink));
+  return { byteLength, [Symbol.asyncIterator]: pieces, bytes: () => joined(pieces(), byteLength) };
+}

@@ -1,0 +1,245 @@
+// The public interface of a node that runs in another thread. A new method of `KommanderNode` does not compile until it is here,
+// and `passed` takes only those whose arguments and results are plain data.
+
+import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
+import { partitionIdsOf } from '../../cluster/partition-map.ts';
+import type { CommitResult, KommanderNode, LogHold, ReadOptions } from '../../node/api.ts';
+import { checkedKey, checkedOptions, type WriteArguments } from '../../node/arguments.ts';
+import { badArgument } from '../../node/bad-argument.ts';
+import type { EventHub } from '../../node/events.ts';
+import type { FeedEntry, FeedOptions, KeyMove } from '../../node/feed/api.ts';
+import type { Route } from '../../node/routing/api.ts';
+import type { Telemetry } from '../../node/telemetry/state.ts';
+import { type Owner, typedPartition, typedRoute } from '../../node/typed/handles.ts';
+import type { Machine } from '../../node/typed/machine.ts';
+import { aborted } from '../../node/wait.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import type { Methods, PassedMethods, SentCommit, TraceStep, WritingMethods } from '../protocol.ts';
+import { receiveAll, type Sink } from '../streams.ts';
+import type { Machines } from './machines.ts';
+import type { Thread } from './thread.ts';
+import type { View } from './view.ts';
+
+export interface Parts {
+  readonly nodeId: NodeId;
+  readonly thread: Thread;
+  readonly view: View;
+  readonly machines: Machines;
+  readonly events: EventHub;
+  readonly telemetry: Telemetry;
+  readonly close: () => Promise<void>;
+}
+
+export function distantNode(parts: Parts): KommanderNode {
+  const { nodeId, thread, view, machines, events, close } = parts;
+  const passed = <Name extends keyof PassedMethods>(name: Name) =>
+    ((...given: Parameters<Methods[Name]>) => thread.call(name, given)) as PassedMethods[Name];
+  const node: KommanderNode = {
+    nodeId,
+    changeMembership: passed('changeMembership'),
+    createPartition: passed('createPartition'),
+    explain: passed('explain'),
+    explainBalance: passed('explainBalance'),
+    mergePartitions: passed('mergePartitions'),
+    overview: passed('overview'),
+    query: passed('query'),
+    readmit: passed('readmit'),
+    removePartition: passed('removePartition'),
+    rollback: passed('rollback'),
+    setBalance: passed('setBalance'),
+    setMembers: passed('setMembers'),
+    setPlacement: passed('setPlacement'),
+    splitPartition: passed('splitPartition'),
+    tickets: passed('tickets'),
+    transferLeadership: passed('transferLeadership'),
+    upgradeStatus: passed('upgradeStatus'),
+    waitForLeader: passed('waitForLeader'),
+
+    replicate: ((id: PartitionId, ...[first, second, third]: WriteArguments) => {
+      try {
+        return write(parts, 'replicate', [view.rangeVersion(id), id, first, second, third]);
+      } catch (error) {
+        return Promise.reject(error);
+      }
+    }) as KommanderNode['replicate'],
+    commit: ((...given) => write(parts, 'commit', given)) as KommanderNode['commit'],
+    checkpoint: (...given) => thread.call('checkpoint', given),
+    async read(id, options) {
+      const position = await thread.call('read', [view.rangeVersion(id), id, options]);
+      machines.noteIndex(id, position.index);
+      return position;
+    },
+    partition: (id, machine) => typedPartition(owner, id, machine),
+    route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
+      const route = routeOf(parts, checkedKey(key));
+      return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
+    }) as KommanderNode['route'],
+    entries: (id, options) => feedOf(thread, id, options),
+    backup: (options) =>
+      streamOf<Uint8Array>(thread, options?.signal, (sink, signal) =>
+        thread.call('backup', [sink, { signal }]),
+      ),
+    retain: (...given) => holdOf(thread, given),
+    forgetLeader: (id) => void thread.ask('ask', 'forgetLeader', [id]),
+
+    isLeader: (id) => view.followed(id) === nodeId,
+    leaderOf: (id) => view.leaderOf(id),
+    partitionOf: (key) => partitionOfKey(view.map().ranges, checkedKey(key), view.map().keyRouting),
+    partitionIds: () => partitionIdsOf(view.map()),
+    partitionMap() {
+      // A call that is routed by the answer must not count as routed by a later map.
+      view.map();
+      return view.get('partitionMap');
+    },
+    status: (page) => view.status(page),
+    metrics: () => view.get('metrics'),
+    report: () => view.get('report'),
+
+    on(name, listener) {
+      const isFirst = !events.has(name);
+      events.on(name, listener);
+      // Waits, because nothing that happens after this call may be missed.
+      if (isFirst && thread.endedBy === undefined) thread.ask('listen', name, true);
+    },
+    off(name, listener) {
+      if (!events.has(name)) return;
+      events.off(name, listener);
+      if (!events.has(name)) thread.link.tell('listen', name, false);
+    },
+    leave: (options) => thread.call('leave', [options]).then(close),
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+  const owner: Owner = {
+    node,
+    machineOf(id) {
+      view.checkKnown(id);
+      return machines.replica(id).machine;
+    },
+    indexOf: (id) => machines.replica(id).index,
+  };
+  return node;
+}
+
+function write<Name extends keyof WritingMethods>(
+  { thread, machines: { results }, telemetry }: Parts,
+  name: Name,
+  given: Parameters<Methods[Name]>,
+): Promise<CommitResult> {
+  const trace = name === 'commit' ? undefined : telemetry.traceWrite?.();
+  const steps =
+    trace &&
+    thread.link.lend<TraceStep>((step, ...facts) => void Reflect.apply(trace[step], trace, facts));
+  const batch = results.beginWrite();
+  const sending: Promise<SentCommit> = thread.call(name, given, steps);
+  const outcome = sending.then(
+    (sent) => {
+      try {
+        return results.commitOf(sent);
+      } finally {
+        results.endWrite(batch);
+      }
+    },
+    (error: unknown) => {
+      results.endWrite(batch);
+      throw error;
+    },
+  );
+  if (trace === undefined || steps === undefined) return outcome;
+  outcome.then(trace.succeed, trace.fail);
+  return outcome.finally(() => thread.link.revoke(steps));
+}
+
+function routeOf(parts: Parts, given: string | Uint8Array): Route {
+  const { thread, view, machines } = parts;
+  const key = typeof given === 'string' ? given : new Uint8Array(given);
+  let hash: number | undefined;
+  return {
+    get partitionId() {
+      const { ranges, keyRouting } = view.map();
+      hash ??= hashOfKey(key, keyRouting);
+      return partitionOfHash(ranges, hash);
+    },
+    replicate: ((...rest: WriteArguments) =>
+      write(parts, 'replicateByKey', [key, ...rest])) as Route['replicate'],
+    async read<Result>(
+      reader: (id: PartitionId) => Result | Promise<Result>,
+      options?: ReadOptions,
+    ) {
+      if (typeof reader !== 'function') throw badArgument('reader', reader);
+      // Its result or error stays here. The thread only decides which attempt counts.
+      let attempt: Promise<Result> | undefined;
+      const lent = thread.link.lend(async (id: PartitionId, index: LogIndex) => {
+        machines.noteIndex(id, index);
+        attempt = (async () => reader(id))();
+        await Promise.allSettled([attempt]);
+      });
+      await thread.call('readByKey', [key, lent, options]).finally(() => thread.link.revoke(lent));
+      return attempt as Promise<Result>;
+    },
+    query: (request, options) => thread.call('queryByKey', [key, request, options]),
+  };
+}
+
+async function* feedOf(
+  thread: Thread,
+  id: PartitionId,
+  given: FeedOptions | undefined,
+): AsyncGenerator<FeedEntry, void> {
+  const { onMove, ...options } = checkedOptions(given);
+  if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
+  const items = streamOf<FeedEntry | KeyMove>(thread, options.signal, (sink, signal) =>
+    thread.call('entries', [sink, id, { ...options, signal, wantsMoves: onMove !== undefined }]),
+  );
+  for await (const item of items) {
+    if ('kind' in item) await onMove?.(item);
+    else yield item;
+  }
+}
+
+/** A stream that the thread produces until the caller aborts or leaves it. */
+async function* streamOf<Item>(
+  { link }: Thread,
+  signal: AbortSignal | undefined,
+  start: (sink: Sink<Item>, signal: AbortSignal) => Promise<void>,
+): AsyncGenerator<Item, void> {
+  const ending = new AbortController();
+  const end = (): void => ending.abort(signal?.reason);
+  if (signal?.aborted) end();
+  signal?.addEventListener('abort', end);
+  try {
+    for await (const item of receiveAll<Item>(link, (sink) => start(sink, ending.signal), end)) {
+      if (signal?.aborted) throw aborted(signal, false);
+      yield item;
+    }
+  } finally {
+    signal?.removeEventListener('abort', end);
+  }
+}
+
+function holdOf(thread: Thread, given: Parameters<KommanderNode['retain']>): LogHold {
+  const id = thread.ask('retain', ...given);
+  const [partitionId, , owner] = given;
+  let [, fromIndex] = given;
+  let isReleased = false;
+  const release = (): void => {
+    isReleased = true;
+    thread.link.tell('releaseHold', id);
+  };
+  return {
+    partitionId,
+    owner,
+    get fromIndex() {
+      return fromIndex;
+    },
+    moveTo(index) {
+      if (isReleased) throw badArgument('hold', 'it was released; take a new one');
+      thread.ask('moveHold', id, index);
+      fromIndex = index;
+    },
+    release,
+    [Symbol.dispose]: release,
+  };
+}

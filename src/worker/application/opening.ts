@@ -1,0 +1,100 @@
+// Opens and closes a node that runs in a thread of its own, and connects to it what stays with the application.
+
+import { partitionIdsOf } from '../../cluster/partition-map.ts';
+import type { KommanderNode, NodeEvents } from '../../node/api.ts';
+import { eventHub } from '../../node/events.ts';
+import type { NodeOptions } from '../../node/option-types.ts';
+import { checkOptions } from '../../node/options.ts';
+import type { AdapterName, ApplicationHandlers } from '../protocol.ts';
+import { Machines } from './machines.ts';
+import { distantNode, type Parts } from './node.ts';
+import { openTelemetry } from './telemetry.ts';
+import { Thread } from './thread.ts';
+import { View } from './view.ts';
+
+/** Nothing is lost if these come before the node is open. */
+type Later = 'mapChanged' | 'duration';
+
+/** As `openNode`. */
+export async function openInWorker(options: NodeOptions): Promise<KommanderNode> {
+  const settings = checkOptions({ ...options, worker: false });
+  const { nodeId, logger, clock } = settings;
+  const { discovery } = options;
+  const events = eventHub(logger);
+  for (const [name, listener] of Object.entries(settings.listeners))
+    events.on(name as keyof NodeEvents, listener as never);
+  const machines = new Machines(settings, events);
+  const thread = new Thread(options);
+  const { link } = thread;
+  link.serve<Exclude<keyof ApplicationHandlers, Later>>({
+    ...machines.handlers(link),
+    ping() {},
+    event: (name, event) => events.emit(name, event),
+    log: logger,
+    openDiscovery: async (self) =>
+      discovery?.open((nodes) => link.tell('discovered', nodes), { self, clock, observer: logger }),
+    closeDiscovery: async () => discovery?.close(),
+  });
+  const picture = await link.call('open').catch(async (error: unknown) => {
+    await Promise.allSettled([thread.end(), (async () => discovery?.close())()]);
+    throw error;
+  });
+
+  const view = new View(thread, picture);
+  const observation = openTelemetry(settings, thread, view);
+  const { telemetry } = observation;
+  link.serve<Later>({
+    mapChanged() {
+      view.isMapStale = true;
+    },
+    duration: (name, durationMs) => telemetry.instruments?.record(name, durationMs),
+  });
+  const restorations = [
+    redirectStats(thread, options, 'wal'),
+    redirectStats(thread, options, 'transport'),
+  ];
+  void thread.failure.then((error) => {
+    observation.close();
+    logger({ level: 'error', name: 'node-failed', fields: { error } });
+    for (const partitionId of partitionIdsOf(view.map()))
+      events.emit('replicationError', { partitionId, error });
+  });
+  let closing: Promise<void> | undefined;
+  const close = (): Promise<void> => {
+    closing ??= closeThread({ thread, view }, options).finally(() => {
+      observation.close();
+      for (const restore of restorations) restore();
+    });
+    return closing;
+  };
+  return distantNode({ nodeId, thread, view, machines, events, telemetry, close });
+}
+
+async function closeThread(
+  { thread, view }: Pick<Parts, 'thread' | 'view'>,
+  { discovery }: NodeOptions,
+): Promise<void> {
+  const [closed] = await Promise.allSettled([thread.call('close', [])]);
+  const [picture] = await Promise.allSettled([thread.link.call('picture')]);
+  const ending = thread.end();
+  if (picture.status === 'rejected') {
+    // The thread has failed, and that was reported.
+    await Promise.all([ending, discovery?.close()]);
+    return;
+  }
+  view.picture = picture.value;
+  // A thread whose disk hangs may never end.
+  if (closed.status === 'rejected') throw closed.reason;
+  await ending;
+}
+
+/** The application's adapter is never opened, and would report zeros. @returns the function that undoes it */
+function redirectStats(thread: Thread, options: NodeOptions, name: AdapterName): () => void {
+  const adapter = options[name] as { stats?: () => unknown };
+  const { stats } = adapter;
+  if (stats === undefined) return () => {};
+  adapter.stats = () => thread.ask('stats', name);
+  return () => {
+    adapter.stats = stats;
+  };
+}

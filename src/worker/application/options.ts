@@ -1,0 +1,70 @@
+// Divides the options of a node into data and blueprints for its thread, and what stays with the application. What can do neither
+// is refused.
+
+import { invalidOption } from '../../base/errors.ts';
+import type { NodeEvents } from '../../node/api.ts';
+import type { NodeOptions } from '../../node/option-types.ts';
+import { guardedObserver, type Observer } from '../../ports/observer.ts';
+import { blueprintOf } from '../../ports/portable.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import type { AdapterName, LinkToThread, SentBlueprint, SentOptions } from '../protocol.ts';
+
+const builtIn = { wal: 'durableWal()', transport: 'grpcTransport()' } as const;
+const depthMax = 16;
+
+/** @throws INVALID_OPTION */
+export function sentOptions(link: LinkToThread, options: NodeOptions): SentOptions {
+  const {
+    wal,
+    transport,
+    discovery,
+    stateMachine,
+    clock,
+    logger,
+    listeners,
+    worker: _,
+    ...plain
+  } = options;
+  if (clock !== undefined && clock !== systemClock)
+    throw invalidOption(
+      'clock',
+      'cannot be used in a worker thread; omit it, or omit the option worker',
+    );
+  return {
+    plain,
+    wal: sentBlueprint(link, 'wal', wal),
+    transport: sentBlueprint(link, 'transport', transport),
+    discovery: discovery && { ...(discovery.fixedNodes && { fixedNodes: discovery.fixedNodes }) },
+    hasMachines: stateMachine !== undefined,
+    hasLogger: logger !== undefined,
+    eventNames: Object.keys(listeners ?? {}) as (keyof NodeEvents)[],
+  };
+}
+
+function sentBlueprint(link: LinkToThread, name: AdapterName, adapter: object): SentBlueprint {
+  const blueprint = blueprintOf(adapter);
+  if (blueprint === undefined)
+    throw invalidOption(
+      name,
+      `cannot be made again in a worker thread: it is in memory, wrapped, or your own; use ${builtIn[name]}, pass your own through portable(), or omit the option worker`,
+    );
+  const { logger, ...options } = blueprint.options as { readonly logger?: Observer };
+  for (const [field, value] of Object.entries(options)) {
+    if (!isPlain(value, 0))
+      throw invalidOption(
+        name,
+        `was made with the option ${field}, which is not plain data and cannot reach a worker thread; omit it, or omit the option worker`,
+      );
+  }
+  return { ...blueprint, options, logger: logger && link.lend(guardedObserver(logger)) };
+}
+
+/** A copy of anything else would lose its methods. */
+function isPlain(value: unknown, depth: number): boolean {
+  if (typeof value === 'function' || typeof value === 'symbol') return false;
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return true;
+  const isBare = [Object.prototype, Array.prototype, null].includes(Reflect.getPrototypeOf(value));
+  return (
+    isBare && depth < depthMax && Object.values(value).every((each) => isPlain(each, depth + 1))
+  );
+}

@@ -1,0 +1,37 @@
+// OpenTelemetry stays in the application's thread, where its providers and the caller's context are.
+
+import type { NodeSettings } from '../../node/options.ts';
+import { followProvidersWith, leaveProviders } from '../../node/telemetry/open-telemetry.ts';
+import { newTelemetry } from '../../node/telemetry/probes.ts';
+import type { Telemetry } from '../../node/telemetry/state.ts';
+import type { Timer } from '../../ports/clock.ts';
+import type { Thread } from './thread.ts';
+import type { View } from './view.ts';
+
+export interface OpenTelemetry {
+  readonly telemetry: Telemetry;
+  close(): void;
+}
+
+/** Looks for new providers at every tick, as a node does. */
+export function openTelemetry(settings: NodeSettings, thread: Thread, view: View): OpenTelemetry {
+  const { telemetry } = newTelemetry();
+  const observed = { settings, observe: settings.logger, telemetry, tickCount: 0 };
+  let timer: Timer;
+  const tick = (): void => {
+    const { instruments } = telemetry;
+    observed.tickCount += 1;
+    followProvidersWith(observed, () => view.get('metrics'));
+    if (telemetry.instruments !== instruments)
+      thread.link.tell('wantDurations', telemetry.instruments !== undefined);
+    timer = settings.clock.setTimer(settings.tickMs, tick);
+  };
+  tick();
+  return {
+    telemetry,
+    close() {
+      timer.cancel();
+      leaveProviders(observed);
+    },
+  };
+}

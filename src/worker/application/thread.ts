@@ -1,0 +1,144 @@
+// The node's thread as the application sees it: its start and end, and the calls that it takes meanwhile.
+
+import { Worker } from 'node:worker_threads';
+import {
+  FreeKommanderError,
+  isKommanderError,
+  KommanderError,
+  withoutEffect,
+} from '../../base/errors.ts';
+import type { WaitOptions } from '../../node/api.ts';
+import type { NodeOptions } from '../../node/option-types.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { type Lent, Link, linkEnds, sharedCounters } from '../link.ts';
+import type { LinkToThread, Methods, ThreadHandlers, ThreadStart, TraceStep } from '../protocol.ts';
+import { sentOptions } from './options.ts';
+
+/** In the sources and in the published package. */
+const program = new URL(
+  `../thread/main.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`,
+  import.meta.url,
+);
+/** Of calls that the thread has not taken yet. From then on, the limits of the node count. */
+const unreadBytesMax = 67_108_864;
+/** A blocked caller does not hear that the thread has run out of memory. */
+const askMsMax = 10_000;
+
+export class Thread {
+  readonly link: LinkToThread;
+  readonly leaderNews: Int32Array = sharedCounters(1);
+  /** Resolves if the thread ends by itself. */
+  readonly failure: Promise<KommanderError>;
+  /** NODE_CLOSED or THREAD_FAILED. */
+  endedBy: KommanderError | undefined;
+  readonly #worker: Worker;
+  #lastSignalId = 0;
+
+  /** @throws INVALID_OPTION, THREAD_FAILED */
+  constructor(given: NodeOptions) {
+    const [own, end] = linkEnds();
+    this.link = new Link(own, (flush) => systemClock.defer(flush));
+    try {
+      const workerData: ThreadStart = {
+        end,
+        leaderNews: this.leaderNews,
+        options: sentOptions(this.link, given),
+      };
+      this.#worker = new Worker(program, {
+        name: `kommander ${given.nodeId}`,
+        workerData,
+        transferList: [end.port, end.syncPort],
+        // Some flags of this process, such as `--input-type`, would prevent the worker from starting.
+        execArgv: [],
+      });
+    } catch (cause) {
+      const error = isKommanderError(cause) ? cause : threadFailed('could not be started', cause);
+      this.link.close(error);
+      throw error;
+    }
+    this.failure = new Promise((resolve) => {
+      const fail = (cause: unknown): void => {
+        if (this.endedBy !== undefined) return;
+        this.endedBy = threadFailed('has ended', cause);
+        resolve(this.endedBy);
+        this.link.close(this.endedBy);
+      };
+      this.#worker.on('error', fail).on('exit', (code) => fail(`exit code ${code}`));
+    });
+  }
+
+  /** @throws QUEUE_FULL, NODE_CLOSED, THREAD_FAILED, and what the method throws */
+  call<Name extends keyof Methods>(
+    name: Name,
+    given: Parameters<Methods[Name]>,
+    trace?: Lent<TraceStep>,
+  ): ReturnType<Methods[Name]>;
+  call(name: keyof Methods, given: unknown[], trace?: Lent<TraceStep>): Promise<unknown> {
+    if (this.endedBy !== undefined) return Promise.reject(withoutEffect(this.endedBy));
+    if (this.link.unreadBytes >= unreadBytesMax && name !== 'close')
+      return Promise.reject(queueFull());
+    const at = given.findIndex(hasSignal);
+    if (at < 0) return this.link.call('call', name, given, undefined, trace);
+    const { signal, ...options } = given[at] as Required<WaitOptions>;
+    const id = ++this.#lastSignalId;
+    const abort = (): void => this.link.tell('abort', id);
+    signal.addEventListener('abort', abort);
+    return this.link
+      .call('call', name, given.with(at, options), { id, at, isAborted: signal.aborted }, trace)
+      .catch((error: unknown) => {
+        if (!isKommanderError(error, 'ABORTED')) throw error;
+        const { message, code, details, mayHaveCommitted } = error;
+        throw new FreeKommanderError(message, {
+          code,
+          details,
+          mayHaveCommitted,
+          cause: signal.reason,
+        });
+      })
+      .finally(() => signal.removeEventListener('abort', abort));
+  }
+
+  /**
+   * Blocks until the thread has answered, which it does between two of its turns.
+   *
+   * @throws NODE_CLOSED, THREAD_FAILED, and what the handler throws
+   */
+  ask<Name extends keyof ThreadHandlers>(
+    name: Name,
+    ...given: Parameters<ThreadHandlers[Name]>
+  ): ReturnType<ThreadHandlers[Name]> {
+    const asked =
+      this.endedBy === undefined ? this.link.callSync(askMsMax, name, ...given) : undefined;
+    if (asked !== undefined) return asked.answer as ReturnType<ThreadHandlers[Name]>;
+    throw withoutEffect(
+      this.endedBy ?? threadFailed('does not answer', 'it has ended, or its disk hangs'),
+    );
+  }
+
+  async end(): Promise<void> {
+    this.endedBy ??= new KommanderError('this node is closed', { code: 'NODE_CLOSED' });
+    this.link.close(this.endedBy);
+    await this.#worker.terminate();
+  }
+}
+
+/** Anything else of that name crosses, and the node refuses it. */
+function hasSignal(argument: unknown): boolean {
+  if (typeof argument !== 'object' || argument === null) return false;
+  const { signal }: WaitOptions = argument;
+  return typeof signal?.aborted === 'boolean' && 'addEventListener' in signal;
+}
+
+function threadFailed(what: string, cause: unknown): KommanderError {
+  return new KommanderError(
+    `the thread of this node ${what} (${String(cause)}); close the node and open it again`,
+    { code: 'THREAD_FAILED', cause },
+  );
+}
+
+function queueFull(): KommanderError {
+  return new KommanderError(
+    `${unreadBytesMax} bytes of calls wait for the thread of this node; nothing was written, try again later`,
+    { code: 'QUEUE_FULL' },
+  );
+}

@@ -1,0 +1,86 @@
+// Answers the synchronous getters: the frequent ones from copies, the others by asking the thread, and after its end from its last
+// picture.
+
+import { unknownPartition } from '../../cluster/map-commands.ts';
+import type { PartitionMap } from '../../cluster/partition-map.ts';
+import type { NodeStatus, StatusOptions } from '../../node/api.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Picture } from '../protocol.ts';
+import type { Thread } from './thread.ts';
+
+export class View {
+  /** Taken when the node was opened, and again when it is closed. */
+  picture: Picture;
+  /** Set only between two turns, so a call is routed by the same map as the `partitionOf` before it. */
+  isMapStale = true;
+  readonly #thread: Thread;
+  readonly #leaders = new Map<PartitionId, NodeId>();
+  #map: PartitionMap;
+
+  constructor(thread: Thread, picture: Picture) {
+    this.#thread = thread;
+    this.picture = picture;
+    this.#map = picture.map;
+  }
+
+  get #isLive(): boolean {
+    return this.#thread.endedBy === undefined;
+  }
+
+  map(): PartitionMap {
+    if (!this.isMapStale) return this.#map;
+    const map = this.#isLive ? this.#thread.ask('map') : this.picture.map;
+    if (map.version > this.#map.version) this.#map = map;
+    this.isMapStale = false;
+    return this.#map;
+  }
+
+  rangeVersion(partitionId: PartitionId): number {
+    return this.map().entries.get(partitionId)?.rangeVersion ?? 0;
+  }
+
+  /** @throws UNKNOWN_PARTITION */
+  checkKnown(partitionId: PartitionId): void {
+    if (partitionId === 0 || this.map().entries.has(partitionId)) return;
+    if (!this.#isLive) throw unknownPartition(this.#map, partitionId);
+    // The thread may know it already.
+    this.#thread.ask('ask', 'isLeader', [partitionId]);
+  }
+
+  /** The leader that this node's replica follows. It is up to date even if this thread has just been blocked. */
+  followed(partitionId: PartitionId): NodeId | undefined {
+    this.checkKnown(partitionId);
+    if (!this.#isLive) return undefined;
+    if (Atomics.load(this.#thread.leaderNews, 0) !== 0) {
+      for (const [id, leader] of this.#thread.ask('leaders')) {
+        if (leader === undefined) this.#leaders.delete(id);
+        else this.#leaders.set(id, leader);
+      }
+    }
+    return this.#leaders.get(partitionId);
+  }
+
+  leaderOf(partitionId: PartitionId): NodeId | undefined {
+    const leader = this.followed(partitionId);
+    if (leader !== undefined || !this.#isLive) return leader;
+    return this.#thread.ask('ask', 'leaderOf', [partitionId]) as NodeId | undefined;
+  }
+
+  get<Name extends Exclude<keyof Picture, 'map'>>(name: Name, ...given: unknown[]): Picture[Name] {
+    return this.#isLive
+      ? (this.#thread.ask('ask', name, given) as Picture[Name])
+      : structuredClone(this.picture[name]);
+  }
+
+  status(page?: StatusOptions): NodeStatus {
+    const status = this.get('status', page);
+    const { endedBy } = this.#thread;
+    if (endedBy === undefined) return status;
+    if (endedBy.code === 'THREAD_FAILED')
+      return { ...status, state: 'failed', failure: endedBy.message, roster: [], partitions: [] };
+    const { fromPartition = 0, limit = Infinity } = page ?? {};
+    const rest = status.partitions.filter(({ partitionId }) => partitionId >= fromPartition);
+    return { ...status, partitions: rest.slice(0, limit), nextPartition: rest[limit]?.partitionId };
+  }
+}

@@ -1,0 +1,97 @@
+// What crosses a link, with both ends in one thread.
+
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import fc from 'fast-check';
+import { KommanderError } from '../base/errors.ts';
+import { systemClock } from '../time/system-clock.ts';
+import { Link, linkEnds } from './link.ts';
+import { itemBytes, receiveAll, type Sink, sendAll, windowBytes } from './streams.ts';
+
+interface Handlers {
+  echo(value: unknown): unknown;
+}
+
+function linked(t: TestContext) {
+  const [first, second] = linkEnds();
+  const near = new Link<Handlers, Handlers>(first, queueMicrotask);
+  const far = new Link<Handlers, Handlers>(second, queueMicrotask);
+  far.serve({ echo: (value) => value });
+  t.after(() => near.close(new Error('the test is over')));
+  return { near, far };
+}
+
+test('plain data arrives as it was', async (t) => {
+  const { near } = linked(t);
+  const check = async (value: unknown) => assert.deepEqual(await near.call('echo', value), value);
+  await fc.assert(fc.asyncProperty(fc.anything({ withMap: true, maxDepth: 4 }), check));
+  await check([-0, Number.NaN, JSON.parse('{"__proto__":{"a":1}}')]);
+  await check([0, 9_000, 65_535, 65_536].map((length) => new Uint8Array(length).fill(7)));
+});
+
+test('an error keeps its fields and a bounded chain of causes', async (t) => {
+  const { near } = linked(t);
+  const cause = new KommanderError('inner', {
+    code: 'ABORTED',
+    mayHaveCommitted: false,
+    cause: 'why',
+  });
+  const error = new KommanderError('outer', {
+    code: 'NO_LEADER',
+    details: { partitionId: 1 },
+    cause,
+  });
+  assert.deepEqual(await near.call('echo', error), error);
+  cause.cause = error;
+  assert.ok((await near.call('echo', error)) instanceof KommanderError);
+});
+
+test('a cycle fails only its own call', async (t) => {
+  const { near, far } = linked(t);
+  const cycle: unknown[] = [new Uint8Array([1])];
+  cycle.push(cycle);
+  const refusals = [near.call('echo', cycle), near.call(far.lend(() => cycle))].map((call) =>
+    assert.rejects(call, /cycle/),
+  );
+  assert.deepEqual(await near.call('echo', new Uint8Array([2])), new Uint8Array([2]));
+  await Promise.all(refusals);
+});
+
+test('a blocking call gives up, and its late answer is not taken for that of the next', async (t) => {
+  const { near } = linked(t);
+  assert.equal(near.callSync(1, 'echo', 1), undefined);
+  await near.call('echo', 2);
+  assert.equal(near.callSync(1, 'echo', 3), undefined);
+});
+
+test('a flood of messages leaves the receiver turns for other work', async (t) => {
+  const { near, far } = linked(t);
+  let count = 0;
+  let countAtTurn = 0;
+  const take = far.lend((_: Uint8Array) => {
+    if (++count > 1) return;
+    systemClock.defer(() => {
+      countAtTurn = count;
+    });
+  });
+  await Promise.all([1, 2, 3, 4, 5].map(() => near.call(take, new Uint8Array(1_048_576))));
+  assert.deepEqual([countAtTurn, near.unreadBytes], [2, 0]);
+});
+
+test('a producer may reuse its buffer, is one window ahead, and has cleaned up when the consumer has left', async (t) => {
+  const { near, far } = linked(t);
+  const state = { count: 0, isClean: false };
+  function* pieces() {
+    const piece = new Uint8Array(windowBytes / 4 - itemBytes);
+    try {
+      for (;;) yield piece.fill(++state.count);
+    } finally {
+      state.isClean = true;
+    }
+  }
+  const source = far.lend((sink: Sink<Uint8Array>) => sendAll(far, sink, pieces()));
+  const seen = [];
+  for await (const [first] of receiveAll<Uint8Array>(near, (sink) => near.call(source, sink)))
+    if (seen.push(first) === 5) break;
+  assert.deepEqual([seen, state], [[1, 2, 3, 4, 5], { count: 8, isClean: true }]);
+});

@@ -1,0 +1,233 @@
+// Calls between two threads. Calls, notices and answers arrive in the order in which they were made, and those of a turn travel
+// in one parcel. The link knows nothing of nodes: `protocol.ts` says what is called.
+
+import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
+import { badArgument } from '../node/bad-argument.ts';
+import { systemClock } from '../time/system-clock.ts';
+import { Packer, type Parcel, Unpacker } from './parcel.ts';
+
+/** What one thread needs for its side of a link. */
+export interface LinkEnd {
+  readonly port: MessagePort;
+  /** For the answers to a thread that is blocked in `callSync`. */
+  readonly syncPort: MessagePort;
+  /** Shared counters of what was sent to this end, and to the other. */
+  readonly own: Int32Array;
+  readonly other: Int32Array;
+}
+
+/** `lastAnswer` changes with each answer to a blocking call, and is negative when the sender has ended. */
+const counters = { lastAnswer: 0, unreadKib: 1 } as const;
+
+type Handler = (...given: never) => unknown;
+/** The number by which the other thread calls a function of this one. */
+export type Lent<Callback> = number & { readonly callback?: Callback };
+type Answer<Callback extends Handler> = Callback extends (...given: never) => infer Result
+  ? Awaited<Result>
+  : never;
+
+/** A parcel of this size leaves at once, so that both threads work at the same time. */
+const parcelBytes = 65_536;
+/** After this much, the receiver lets timers and sockets have a turn. Node.js would first deliver 1,000 parcels. */
+const turnBytesMax = 2_097_152;
+
+export function sharedCounters(count: number): Int32Array {
+  return new Int32Array(new SharedArrayBuffer(4 * count));
+}
+
+export function linkEnds(): [LinkEnd, LinkEnd] {
+  const [calls, answers] = [new MessageChannel(), new MessageChannel()];
+  const [first, second] = [sharedCounters(2), sharedCounters(2)];
+  return [
+    { port: calls.port1, syncPort: answers.port1, own: first, other: second },
+    { port: calls.port2, syncPort: answers.port2, own: second, other: first },
+  ];
+}
+
+/**
+ * A message has an id, a head and a body. The id is 0 for a notice and negative for a blocking call. The head names a handler,
+ * and the body has its arguments; in an answer, the head says whether the body is a result or an error.
+ */
+export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
+  readonly #end: LinkEnd;
+  readonly #schedule: (flush: () => void) => void;
+  readonly #packer = new Packer();
+  readonly #syncPacker = new Packer();
+  readonly #handlers = new Map<unknown, Handler>();
+  readonly #callers = new Map<number, Omit<PromiseWithResolvers<never>, 'promise'>>();
+  #lastId = 0;
+  #isScheduled = false;
+  #turnBytes = 0;
+  #closedBy: Error | undefined;
+
+  /** @param schedule calls its argument when the turn is over */
+  constructor(end: LinkEnd, schedule: (flush: () => void) => void) {
+    this.#end = end;
+    this.#schedule = schedule;
+    end.port.on('message', this.#receive);
+  }
+
+  /** Bytes that the other thread has not taken yet. */
+  get unreadBytes(): number {
+    return 1_024 * Atomics.load(this.#end.other, counters.unreadKib);
+  }
+
+  serve<Name extends keyof Own>(handlers: Pick<Own, Name>): void {
+    for (const [name, handler] of Object.entries(handlers))
+      this.#handlers.set(name, handler as Handler);
+  }
+
+  /** Lets the other thread call `callback`. After `revoke`, such calls do nothing and get `undefined`. */
+  lend<Callback extends Handler>(callback: Callback): Lent<Callback> {
+    this.#handlers.set(++this.#lastId, callback);
+    return this.#lastId;
+  }
+
+  revoke(lent: number): void {
+    this.#handlers.delete(lent);
+  }
+
+  /** A call without an answer. What the handler throws is an uncaught exception of its thread. */
+  tell<Name extends keyof Remote>(name: Name, ...given: Parameters<Remote[Name]>): void;
+  tell<Callback extends Handler>(lent: Lent<Callback>, ...given: Parameters<Callback>): void;
+  tell(head: unknown, ...given: unknown[]): void {
+    this.#send(0, head, given);
+  }
+
+  /** @throws what the handler throws; the reason of `close`; INVALID_ARGUMENT the arguments cannot be copied */
+  call<Name extends keyof Remote>(
+    name: Name,
+    ...given: Parameters<Remote[Name]>
+  ): Promise<Answer<Remote[Name]>>;
+  call<Callback extends Handler>(
+    lent: Lent<Callback>,
+    ...given: Parameters<Callback>
+  ): Promise<Answer<Callback> | undefined>;
+  call(head: unknown, ...given: unknown[]): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      if (this.#closedBy !== undefined) throw this.#closedBy;
+      const id = ++this.#lastId;
+      this.#send(id, head, given);
+      this.#callers.set(id, { resolve, reject });
+    });
+  }
+
+  /** Blocks this thread until the answer is there. @returns undefined after `timeoutMs`, or if the other thread has ended */
+  callSync<Name extends keyof Remote>(
+    timeoutMs: number,
+    name: Name,
+    ...given: Parameters<Remote[Name]>
+  ): { readonly answer: Answer<Remote[Name]> } | undefined {
+    const { syncPort, own } = this.#end;
+    const id = -++this.#lastId;
+    this.#send(id, name, given);
+    this.#flush();
+    for (;;) {
+      const mark = Atomics.load(own, counters.lastAnswer);
+      const received = receiveMessageOnPort(syncPort);
+      if (received === undefined) {
+        if (mark < 0 || Atomics.wait(own, counters.lastAnswer, mark, timeoutMs) === 'timed-out')
+          return undefined;
+        continue;
+      }
+      const message = new Unpacker(received.message as Parcel);
+      // Otherwise it is late, and its caller has given up.
+      if (message.next() !== id) continue;
+      if (message.next() === false) throw message.next();
+      return { answer: message.next() as Answer<Remote[Name]> };
+    }
+  }
+
+  /** Rejects the present and later calls of this thread, and wakes the other one if it waits for an answer. */
+  close(reason: Error): void {
+    this.#closedBy ??= reason;
+    for (const { reject } of this.#callers.values()) reject(reason);
+    this.#callers.clear();
+    this.#handlers.clear();
+    this.#wake(-1);
+    this.#end.port.close();
+    this.#end.syncPort.close();
+  }
+
+  #send(id: number, head: unknown, body: unknown): void {
+    try {
+      this.#packer.add(id, head, body);
+    } catch (error) {
+      throw badArgument('value', `it cannot be copied to another thread (${String(error)})`);
+    }
+    if (this.#packer.byteLength >= parcelBytes) this.#flush();
+    else if (!this.#isScheduled) {
+      this.#isScheduled = true;
+      this.#schedule(this.#flush);
+    }
+  }
+
+  readonly #flush = (): void => {
+    this.#isScheduled = false;
+    if (this.#packer.byteLength === 0) return;
+    const parcel = this.#packer.take();
+    Atomics.add(this.#end.other, counters.unreadKib, kibOf(parcel));
+    post(this.#end.port, parcel);
+  };
+
+  readonly #receive = (parcel: Parcel): void => {
+    const { port, own } = this.#end;
+    Atomics.sub(own, counters.unreadKib, kibOf(parcel));
+    for (const messages = new Unpacker(parcel); !messages.isDone; )
+      this.#handle(messages.next() as number, messages.next(), messages.next() as never);
+    this.#turnBytes += parcel.byteLength;
+    if (this.#turnBytes < turnBytesMax) return;
+    this.#turnBytes = 0;
+    port.off('message', this.#receive);
+    systemClock.defer(() => port.on('message', this.#receive));
+  };
+
+  #handle(id: number, head: unknown, body: never): void {
+    if (typeof head === 'boolean') {
+      const caller = this.#callers.get(id);
+      this.#callers.delete(id);
+      if (head) caller?.resolve(body);
+      else caller?.reject(body);
+      return;
+    }
+    try {
+      const result = this.#handlers.get(head)?.(...body);
+      if (id === 0) return;
+      if (!(result instanceof Promise)) this.#answer(id, true, result);
+      else
+        result.then(
+          (value) => this.#answer(id, true, value),
+          (error: unknown) => this.#answer(id, false, error),
+        );
+    } catch (error) {
+      if (id === 0) throw error;
+      this.#answer(id, false, error);
+    }
+  }
+
+  #answer(id: number, isResult: boolean, body: unknown): void {
+    try {
+      if (id > 0) this.#send(id, isResult, body);
+      else {
+        this.#syncPacker.add(id, isResult, body);
+        post(this.#end.syncPort, this.#syncPacker.take());
+        this.#wake(-id & 0x7fff_ffff);
+      }
+    } catch (error) {
+      this.#answer(id, false, new Error(String(error)));
+    }
+  }
+
+  #wake(mark: number): void {
+    Atomics.store(this.#end.other, counters.lastAnswer, mark);
+    Atomics.notify(this.#end.other, counters.lastAnswer);
+  }
+}
+
+function post(port: MessagePort, parcel: Parcel): void {
+  port.postMessage(parcel, [parcel.buffer, ...parcel.blocks]);
+}
+
+function kibOf({ byteLength }: Parcel): number {
+  return Math.ceil(byteLength / 1_024);
+}

@@ -1,0 +1,229 @@
+// What the application's thread and the node's thread ask of each other. Both run the same release, so nothing here has a
+// version. See docs/internals/worker-thread.md.
+
+import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
+import type { PartitionMap } from '../cluster/partition-map.ts';
+import type {
+  CommitResult,
+  KommanderNode,
+  NodeEvents,
+  ReadOptions,
+  ReadResult,
+  WaitOptions,
+} from '../node/api.ts';
+import type { WriteArguments } from '../node/arguments.ts';
+import type { FeedEntry, FeedOptions, KeyMove } from '../node/feed/api.ts';
+import type { NodeOptions } from '../node/option-types.ts';
+import type { PackedResult } from '../node/results.ts';
+import type { RoutedAnswer } from '../node/routing/api.ts';
+import type { DurationName, WriteTrace } from '../node/telemetry/state.ts';
+import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
+import type { ObservedEvent, Observer } from '../ports/observer.ts';
+import type { Blueprint } from '../ports/portable.ts';
+import type { StateMachine } from '../ports/state-machine.ts';
+import type { NodeId } from '../ports/transport.ts';
+import type { PartitionId } from '../ports/wal.ts';
+import type { LogIndex } from '../raft/types.ts';
+import type { FlatEntries } from './entries.ts';
+import type { Lent, Link, LinkEnd } from './link.ts';
+import type { Sink, Source } from './streams.ts';
+
+export type LinkToThread = Link<ApplicationHandlers, ThreadHandlers>;
+export type LinkToApplication = Link<ThreadHandlers, ApplicationHandlers>;
+
+/** `Value` is assignable to this only if it has no function at any depth. */
+type Plain<Value> = Value extends Uint8Array | AbortSignal
+  ? Value
+  : Value extends (...given: never) => unknown
+    ? never
+    : { [Key in keyof Value]: Plain<Value[Key]> };
+
+/** The methods of a node that take and give plain data. Every other one needs code of its own in `application/node.ts`. */
+type PlainMethods<IsAsync extends boolean> = {
+  [Name in keyof KommanderNode & string as KommanderNode[Name] extends (
+    ...given: infer Given
+  ) => infer Result
+    ? [Given, Awaited<Result>, Result extends Promise<unknown> ? true : false] extends [
+        Plain<Given>,
+        Plain<Awaited<Result>> | void,
+        IsAsync,
+      ]
+      ? Name
+      : never
+    : never]: KommanderNode[Name];
+};
+
+export type SyncMethods = PlainMethods<false>;
+export type PassedMethods = Omit<PlainMethods<true>, 'read'>;
+type Key = string | Uint8Array;
+
+/** `rangeVersion` is that of the map by which the application has chosen the partition. */
+export interface WritingMethods {
+  replicate(
+    rangeVersion: number,
+    partitionId: PartitionId,
+    ...given: WriteArguments
+  ): Promise<SentCommit>;
+  replicateByKey(key: Key, ...given: WriteArguments): Promise<SentCommit>;
+  commit(ticket: string, options?: WaitOptions): Promise<SentCommit>;
+}
+
+/** The calls that may have a signal among their options. */
+export interface Methods extends PassedMethods, WritingMethods, Pick<KommanderNode, 'checkpoint'> {
+  read(rangeVersion: number, partitionId: PartitionId, options?: ReadOptions): Promise<ReadResult>;
+  readByKey(
+    key: Key,
+    reader: Lent<(partitionId: PartitionId, index: LogIndex) => unknown>,
+    options?: ReadOptions,
+  ): Promise<unknown>;
+  queryByKey(key: Key, request: Uint8Array, options?: ReadOptions): Promise<RoutedAnswer>;
+  entries(
+    sink: Sink<FeedEntry | KeyMove>,
+    partitionId: PartitionId,
+    options: Omit<FeedOptions, 'onMove'> & { readonly wantsMoves: boolean },
+  ): Promise<void>;
+  backup(sink: Sink<Uint8Array>, options: { readonly signal: AbortSignal }): Promise<void>;
+}
+
+/** Stands for the signal in the argument number `at` of a call. */
+export interface SentSignal {
+  readonly id: number;
+  readonly at: number;
+  readonly isAborted: boolean;
+}
+
+export type TraceStep = (step: keyof WriteTrace, ...given: unknown[]) => void;
+
+export interface ThreadHandlers {
+  open(): Promise<Picture>;
+  call(
+    name: keyof Methods,
+    given: unknown[],
+    signal?: SentSignal,
+    trace?: Lent<TraceStep>,
+  ): Promise<unknown>;
+  abort(signalId: number): void;
+  ask(name: keyof SyncMethods, given: unknown[]): unknown;
+  stats(adapter: AdapterName): unknown;
+  picture(): Picture;
+  /** The next change is announced by `mapChanged`. */
+  map(): PartitionMap;
+  /** Those that may have changed since the last call. */
+  leaders(): (readonly [PartitionId, NodeId | undefined])[];
+  retain(...given: Parameters<KommanderNode['retain']>): number;
+  moveHold(holdId: number, fromIndex: LogIndex): void;
+  releaseHold(holdId: number): void;
+  listen(name: keyof NodeEvents, isWanted: boolean): void;
+  wantDurations(isWanted: boolean): void;
+  discovered(nodes: readonly DiscoveredNode[]): void;
+}
+
+export interface ApplicationHandlers extends MachineHandlers {
+  /** Its answer shows that all earlier messages were handled. */
+  ping(): void;
+  event(name: keyof NodeEvents, event: NodeEvents[keyof NodeEvents]): void;
+  log(event: ObservedEvent): void;
+  duration(name: DurationName, durationMs: number): void;
+  mapChanged(): void;
+  openDiscovery(self: DiscoveryContext['self']): Promise<void>;
+  closeDiscovery(): Promise<void>;
+}
+
+export interface MachineHandlers {
+  /** Undefined: the partition has no machine. */
+  shapeOf(id: PartitionId): Shape | undefined;
+  forgetMachine(id: PartitionId): void;
+  apply(id: PartitionId, entries: FlatEntries): SentResults | Promise<SentResults>;
+  snapshot(id: PartitionId): Promise<SentSnapshot>;
+  restore(id: PartitionId, data: SentState): Promise<void>;
+  snapshotRange(id: PartitionId, range: SentRange): Promise<SentSnapshot>;
+  restoreRange(
+    id: PartitionId,
+    range: SentRange,
+    data?: SentState,
+    sourceIndex?: LogIndex,
+  ): Promise<void>;
+  copyRange(
+    id: PartitionId,
+    range: SentRange,
+    sourceId: PartitionId,
+    sourceIndex?: LogIndex,
+  ): Promise<void>;
+  appliedIndex(id: PartitionId): Promise<LogIndex>;
+  /** @throws NOT_OFFERED, REQUEST_REFUSED */
+  accepts(id: PartitionId, type: string, data: Uint8Array): void;
+  query(id: PartitionId, request: Uint8Array): Promise<Uint8Array>;
+}
+
+/** What the node must know of a state machine without waiting. */
+export interface Shape {
+  readonly has: Readonly<Record<keyof StateMachine, boolean>>;
+  /** The same number for all machines of one `defineMachine`. */
+  readonly definitionId: number | undefined;
+}
+
+export type SentSnapshot = Uint8Array | Lent<Source<Uint8Array>>;
+
+export interface SentState {
+  readonly byteLength: number;
+  readonly source: Lent<Source<Uint8Array>>;
+}
+
+export interface SentRange extends Hashes {
+  readonly keyRouting: KeyRouting;
+}
+
+/** What `apply` has returned: as it is if those are primitive values, and otherwise what other nodes and clients may need of it. */
+export type SentResults =
+  | undefined
+  | unknown[]
+  | {
+      readonly batchId: number;
+      readonly packed: readonly (PackedResult | undefined)[];
+      /** Only if clients may write over the network. */
+      readonly json: readonly (string | undefined)[] | undefined;
+    };
+
+/** A result that is not primitive, with its place if this node's machine has just returned it. */
+export type ResultReference = [
+  partitionId: PartitionId,
+  packed: PackedResult | undefined,
+  batchId?: number,
+  at?: number,
+];
+
+/** Its `result` is primitive, a `ResultReference`, or `{ list }` of those. */
+export type SentCommit = CommitResult;
+
+export type AdapterName = 'wal' | 'transport';
+
+export interface SentBlueprint extends Blueprint {
+  readonly logger: Lent<Observer> | undefined;
+}
+
+export interface SentOptions extends Readonly<Record<AdapterName, SentBlueprint>> {
+  readonly plain: Plain<
+    Omit<
+      NodeOptions,
+      AdapterName | 'discovery' | 'stateMachine' | 'clock' | 'logger' | 'listeners' | 'worker'
+    >
+  >;
+  readonly discovery: Pick<Discovery, 'fixedNodes'> | undefined;
+  readonly hasMachines: boolean;
+  readonly hasLogger: boolean;
+  readonly eventNames: readonly (keyof NodeEvents)[];
+}
+
+/** What a node still tells when its thread has ended. */
+export type Picture = { readonly map: PartitionMap } & {
+  readonly [Name in 'status' | 'metrics' | 'report' | 'partitionMap']: ReturnType<
+    KommanderNode[Name]
+  >;
+};
+
+export interface ThreadStart {
+  readonly end: LinkEnd;
+  readonly options: SentOptions;
+  /** One shared flag: `leaders` has news. */
+  readonly leaderNews: Int32Array;
+}

@@ -1,0 +1,85 @@
+// Streams over a link: snapshots, backups and feeds. The producer sends a window of items, and then waits until the consumer
+// has taken them all.
+
+import type { Lent, Link } from './link.ts';
+
+type AnyLink = Pick<Link<unknown, Record<never, never>>, 'lend' | 'revoke' | 'tell' | 'call'>;
+
+/** The consumer, as the producer knows it. */
+export interface Sink<Item> {
+  readonly put: Lent<(item: Item) => void>;
+  /** Resolves with whether it wants more. */
+  readonly drained: Lent<() => Promise<boolean>>;
+}
+
+/** Sends a whole stream. */
+export type Source<Item> = (sink: Sink<Item>) => Promise<void>;
+
+export const windowBytes = 262_144;
+/** What an item counts besides its data. */
+export const itemBytes = 128;
+
+/** Each item is copied before the next is requested. Ends the iteration if the consumer has left. */
+export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Array }>(
+  link: AnyLink,
+  sink: Sink<Item>,
+  items: Iterable<Item> | AsyncIterable<Item>,
+): Promise<void> {
+  let bytes = 0;
+  for await (const item of items) {
+    link.tell(sink.put, item);
+    // A faulty `snapshot()` may yield anything, which the consumer reports.
+    bytes += itemBytes + (item instanceof Uint8Array ? item.length : (item?.data?.length ?? 0));
+    if (bytes < windowBytes) continue;
+    if (!(await link.call(sink.drained))) return;
+    bytes = 0;
+  }
+}
+
+/**
+ * The items of `source`, then its error if it has one. Leaving early waits until the producer has cleaned up.
+ *
+ * @param stop ends a producer that may be waiting for its next item
+ */
+export async function* receiveAll<Item>(
+  link: AnyLink,
+  source: Source<Item>,
+  stop?: () => void,
+): AsyncGenerator<Item, void> {
+  const items: Item[] = [];
+  let isOver = false;
+  let wake: (() => void) | undefined;
+  let reply: ((wantsMore: boolean) => void) | undefined;
+  const put = link.lend((item: Item) => {
+    items.push(item);
+    wake?.();
+  });
+  const drained = link.lend(
+    () =>
+      new Promise<boolean>((resolve) => {
+        reply = resolve;
+        wake?.();
+      }),
+  );
+  const sending = source({ put, drained });
+  const ended = Promise.allSettled([sending]).then(() => {
+    isOver = true;
+    wake?.();
+  });
+  try {
+    for (;;) {
+      while (items.length > 0) yield* items.splice(0);
+      if (isOver) return await sending;
+      reply?.(true);
+      await new Promise<void>((resolve) => {
+        wake = resolve;
+      });
+    }
+  } finally {
+    link.revoke(put);
+    link.revoke(drained);
+    reply?.(false);
+    stop?.();
+    await ended;
+  }
+}

@@ -1,0 +1,101 @@
+// Makes the application's asynchronous calls on the node. Most pass as they are; here are those with results of a machine,
+// callbacks or streams, and the signals of all.
+
+import type { KommanderNode } from '../../node/api.ts';
+import type { FeedEntry, KeyMove } from '../../node/feed/api.ts';
+import { type Host, partitionOf } from '../../node/host.ts';
+import { deliveredIndex } from '../../node/ledger/state.ts';
+import { partitionMoved, routedVersion } from '../../node/ranges/fence.ts';
+import type { WriteTrace } from '../../node/telemetry/state.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Lent } from '../link.ts';
+import type { LinkToApplication, Methods, ThreadHandlers, TraceStep } from '../protocol.ts';
+import { sendAll } from '../streams.ts';
+import type { StandIns } from './machines.ts';
+import { sentCommit } from './results.ts';
+
+interface Parts {
+  readonly link: LinkToApplication;
+  readonly host: Host;
+  readonly node: KommanderNode;
+  readonly standIns: StandIns;
+}
+
+export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort'> {
+  const { link, host, node } = parts;
+  const methods = methodsOf(parts);
+  const controllers = new Map<number, AbortController>();
+  return {
+    call(name, given, signal, trace) {
+      let controller: AbortController | undefined;
+      if (signal !== undefined) {
+        controller = new AbortController();
+        if (signal.isAborted) controller.abort();
+        given[signal.at] = { ...(given[signal.at] as object), signal: controller.signal };
+      }
+      // A write asks for its trace before it returns.
+      host.telemetry.traceWrite = trace === undefined ? undefined : () => traceOf(link, trace);
+      try {
+        const outcome = Reflect.apply(methods[name], node, given) as Promise<unknown>;
+        if (signal === undefined || controller === undefined) return outcome;
+        controllers.set(signal.id, controller);
+        return outcome.finally(() => controllers.delete(signal.id));
+      } finally {
+        host.telemetry.traceWrite = undefined;
+      }
+    },
+    abort: (signalId) => controllers.get(signalId)?.abort(),
+  };
+}
+
+function methodsOf({ link, host, node, standIns }: Parts): Methods {
+  /** The node would count the call as routed by its own map, which may be newer than the application's. */
+  const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
+    if (routedVersion(host, partitionId) !== rangeVersion) throw partitionMoved(partitionId);
+    return partitionId;
+  };
+  return {
+    ...node,
+    replicate: (rangeVersion, id, first, second, third) =>
+      node
+        .replicate(fenced(id, rangeVersion), first as string, second as Uint8Array, third)
+        .then(sentCommit),
+    replicateByKey: (key, first, second, third) =>
+      node
+        .route(key)
+        .replicate(first as string, second as Uint8Array, third)
+        .then(sentCommit),
+    commit: (ticket, options) => node.commit(ticket, options).then(sentCommit),
+    read: (rangeVersion, id, options) => node.read(fenced(id, rangeVersion), options),
+    readByKey: (key, reader, options) =>
+      node
+        .route(key)
+        .read((id) => link.call(reader, id, deliveredIndex(partitionOf(host, id))), options),
+    queryByKey: (key, request, options) => node.route(key).query(request, options),
+    entries(sink, id, { wantsMoves, ...options }) {
+      const onMove = (move: KeyMove): void => link.tell(sink.put, move);
+      return sendAll<FeedEntry>(
+        link,
+        sink,
+        node.entries(id, wantsMoves ? { ...options, onMove } : options),
+      );
+    },
+    backup: (sink, options) => sendAll(link, sink, node.backup(options)),
+    async splitPartition(id, options) {
+      await standIns.prepareSplit(id);
+      return node.splitPartition(id, options);
+    },
+  };
+}
+
+/** The span is in the application's thread, which ends it when it has the answer. */
+function traceOf(link: LinkToApplication, step: Lent<TraceStep>): WriteTrace {
+  return {
+    routed: (partitionId) => link.tell(step, 'routed', partitionId),
+    forwarded: (peer) => link.tell(step, 'forwarded', peer),
+    appended: (index, term) => link.tell(step, 'appended', index, term),
+    attemptFailed: (error) => link.tell(step, 'attemptFailed', error),
+    succeed() {},
+    fail() {},
+  };
+}

@@ -1,0 +1,173 @@
+// Stand-ins for the application's state machines. To the node they are asynchronous machines, so its own limits hold entries back
+// while the application is busy.
+
+import { must } from '../../base/assert.ts';
+import { KommanderError } from '../../base/errors.ts';
+import type { KommanderNode } from '../../node/api.ts';
+import type { WriteOptions } from '../../node/call-types.ts';
+import type { Host } from '../../node/host.ts';
+import { instanceKey } from '../../node/typed/machine.ts';
+import type {
+  KeyRange,
+  SnapshotBytes,
+  SnapshotData,
+  StateMachine,
+} from '../../ports/state-machine.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { flatEntries } from '../entries.ts';
+import type { LinkToApplication, SentRange, SentSnapshot, SentState, Shape } from '../protocol.ts';
+import { itemBytes, receiveAll, type Sink, sendAll } from '../streams.ts';
+import { resultsOf, standInCodec } from './results.ts';
+
+type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
+
+/** Of the queries and the commands of clients that wait for the application. */
+const askedBytesMax = 67_108_864;
+
+export class StandIns {
+  readonly #link: LinkToApplication;
+  readonly #shapes = new Map<PartitionId, Shape | undefined>();
+  #provisionalCount = 0;
+  #askedBytes = 0;
+  /** Until then, nobody suffers if this thread waits for the application. */
+  #hasPeers = false;
+  #built: Host | undefined;
+
+  constructor(link: LinkToApplication) {
+    this.#link = link;
+  }
+
+  get #host(): Host {
+    return must(this.#built, 'a host is built before its machines are called');
+  }
+
+  attach(host: Host): void {
+    this.#built = host;
+    host.events.on('replicaReleased', ({ partitionId, isFinal }) => {
+      if (!isFinal) return;
+      this.#shapes.delete(partitionId);
+      this.#link.tell('forgetMachine', partitionId);
+    });
+  }
+
+  /** The option `stateMachine`. The node needs to know the machine's methods at once, but once it runs, it waits only one tick. */
+  create(id: PartitionId): StateMachine {
+    if (!this.#shapes.has(id)) {
+      const waitMs = this.#hasPeers ? this.#host.settings.tickMs : Infinity;
+      const asked =
+        this.#provisionalCount > 0 ? undefined : this.#link.callSync(waitMs, 'shapeOf', id);
+      if (asked === undefined) return this.#provisional(id);
+      this.#shapes.set(id, asked.answer);
+    }
+    const shape = this.#shapes.get(id);
+    return (shape && shaped(this.#standIn(id), shape)) as StateMachine;
+  }
+
+  /** A split compares a typed machine with that of the next partition, which must not be provisional then. */
+  async prepareSplit(sourceId: PartitionId): Promise<void> {
+    if (this.#shapes.get(sourceId)?.definitionId === undefined) return;
+    const id = this.#host.map.nextPartitionId;
+    this.#shapes.set(id, await this.#link.call('shapeOf', id));
+  }
+
+  /** The node for clients of the network. A stand-in cannot answer `accepts` at once, so the real machine is asked here. */
+  screened(node: KommanderNode): KommanderNode {
+    this.#hasPeers = true;
+    const replicate = async (
+      id: PartitionId,
+      type: string,
+      data: Uint8Array,
+      options?: WriteOptions,
+    ) => {
+      await this.#ask(data, () => this.#link.call('accepts', id, type, data));
+      return node.replicate(id, type, data, options);
+    };
+    return { ...node, replicate: replicate as KommanderNode['replicate'] };
+  }
+
+  /** Poses as a machine with a store of its own: the node applies nothing to one before `appliedIndex` has answered. */
+  #provisional(id: PartitionId): StateMachine {
+    this.#provisionalCount += 1;
+    const asking = this.#link.call('shapeOf', id);
+    void Promise.allSettled([asking]).then(() => this.#provisionalCount--);
+    const machine = this.#standIn(id);
+    const { appliedIndex } = machine;
+    machine.appliedIndex = async () => {
+      const shape = await asking;
+      if (shape === undefined) throw new Error('the option stateMachine has returned nothing');
+      const index = shape.has.appliedIndex ? await appliedIndex() : 0;
+      this.#shapes.set(id, shape);
+      shaped(Object.assign(machine, { appliedIndex }), shape);
+      return index;
+    };
+    return machine;
+  }
+
+  #standIn(id: PartitionId): StandIn {
+    const link = this.#link;
+    const sent = ({ fromHash, endHash }: KeyRange): SentRange => ({
+      fromHash,
+      endHash,
+      keyRouting: this.#host.map.keyRouting,
+    });
+    return {
+      partitionId: id,
+      apply: async (entries) => resultsOf(id, await link.call('apply', id, flatEntries(entries))),
+      resultCodec: standInCodec(id),
+      snapshot: async () => bytesOf(link, await link.call('snapshot', id)),
+      concurrentSnapshots: true,
+      restore: (data) => replaceState(link, data, (state) => link.call('restore', id, state)),
+      snapshotRange: async (range) =>
+        bytesOf(link, await link.call('snapshotRange', id, sent(range))),
+      restoreRange: (range, data, sourceIndex) =>
+        replaceState(link, data, (state) =>
+          link.call('restoreRange', id, sent(range), data && state, sourceIndex),
+        ),
+      copyRange: (range, source, sourceIndex) =>
+        link.call('copyRange', id, sent(range), (source as StandIn).partitionId, sourceIndex),
+      appliedIndex: () => link.call('appliedIndex', id),
+      accepts: () => true,
+      query: (request) => this.#ask(request, () => link.call('query', id, request)),
+    };
+  }
+
+  async #ask<Answer>({ length }: Uint8Array, call: () => Promise<Answer>): Promise<Answer> {
+    if (this.#askedBytes >= askedBytesMax)
+      throw new KommanderError(
+        'too many requests wait for the application of this node; try again later, or ask another node',
+        { code: 'QUEUE_FULL' },
+      );
+    this.#askedBytes += itemBytes + length;
+    try {
+      return await call();
+    } finally {
+      this.#askedBytes -= itemBytes + length;
+    }
+  }
+}
+
+/** Takes away what the real machine lacks. */
+function shaped(machine: StateMachine, { has, definitionId }: Shape): StateMachine {
+  for (const [name, isThere] of Object.entries(has))
+    if (!isThere) Reflect.set(machine, name, undefined);
+  if (definitionId !== undefined) Reflect.set(machine, instanceKey, { machine: definitionId });
+  return machine;
+}
+
+function bytesOf(link: LinkToApplication, sent: SentSnapshot): SnapshotBytes {
+  return typeof sent === 'number'
+    ? receiveAll<Uint8Array>(link, (sink) => link.call(sent, sink))
+    : sent;
+}
+
+async function replaceState(
+  link: LinkToApplication,
+  data: SnapshotData | undefined,
+  call: (state: SentState) => Promise<void>,
+): Promise<void> {
+  // In a later parcel than the answers to earlier reads, whose callers must look at the state first.
+  await new Promise<void>((resolve) => systemClock.defer(resolve));
+  const source = link.lend((sink: Sink<Uint8Array>) => sendAll(link, sink, data ?? []));
+  await call({ source, byteLength: data?.byteLength ?? 0 }).finally(() => link.revoke(source));
+}

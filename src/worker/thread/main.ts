@@ -1,0 +1,131 @@
+// The program of a node's thread. It opens an ordinary node, whose state machines, discovery, listeners and logger are stand-ins
+// for those of the application.
+
+import { workerData } from 'node:worker_threads';
+import { must } from '../../base/assert.ts';
+import { invalidOption } from '../../base/errors.ts';
+import type { KommanderNode, LogHold } from '../../node/api.ts';
+import type { Host } from '../../node/host.ts';
+import { nodeOf } from '../../node/node.ts';
+import { openHost } from '../../node/opening.ts';
+import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
+import type { Observer } from '../../ports/observer.ts';
+import type { Transport } from '../../ports/transport.ts';
+import type { Wal } from '../../ports/wal.ts';
+import { Link } from '../link.ts';
+import type {
+  AdapterName,
+  LinkToApplication,
+  Picture,
+  SentOptions,
+  ThreadHandlers,
+  ThreadStart,
+} from '../protocol.ts';
+import { callHandlers } from './calls.ts';
+import { StandIns } from './machines.ts';
+import { newsHandlers } from './news.ts';
+import { Notices } from './notices.ts';
+import { watchApplication } from './watchdog.ts';
+
+const { end, leaderNews, options } = workerData as ThreadStart;
+// After the promises of this turn, but before the log store may block the thread in a sync.
+const link: LinkToApplication = new Link(
+  end,
+  (flush) => void Promise.resolve(flush).then((run) => process.nextTick(run)),
+);
+const notices = new Notices(link);
+const standIns = new StandIns(link);
+let discovered: ((nodes: readonly DiscoveredNode[]) => void) | undefined;
+
+process.once('exit', () => link.close(new Error('the thread has ended')));
+link.serve<'open' | 'discovered'>({ open, discovered: (nodes) => discovered?.(nodes) });
+
+async function open(): Promise<Picture> {
+  const adapters = {
+    wal: await adapterOf<Wal>('wal'),
+    transport: await adapterOf<Transport>('transport'),
+  };
+  const host = await openHost(
+    {
+      ...options.plain,
+      ...adapters,
+      ...(options.discovery && { discovery: discoveryOf(options.discovery) }),
+      ...(options.hasMachines && { stateMachine: (id) => standIns.create(id) }),
+      ...(options.hasLogger && { logger: (event) => notices.log(event) }),
+    },
+    (built) => standIns.screened(nodeOf(built)),
+    undefined,
+    (built) => {
+      for (const name of options.eventNames) notices.listen(built, name, true);
+      standIns.attach(built);
+    },
+  );
+  const node = nodeOf(host);
+  link.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered'>>({
+    ...callHandlers({ link, host, node, standIns }),
+    ...newsHandlers(link, host, leaderNews),
+    ...holdHandlers(node),
+    ask: (name, given): unknown => Reflect.apply(node[name], node, given),
+    stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
+    picture: () => pictureOf(host, node),
+    listen: (name, isWanted) => notices.listen(host, name, isWanted),
+    wantDurations: (isWanted) => notices.wantDurations(host, isWanted),
+  });
+  void watchApplication(link, host);
+  return pictureOf(host, node);
+}
+
+async function adapterOf<Adapter>(name: AdapterName): Promise<Adapter> {
+  const { module, factory, options: given, logger: lent } = options[name];
+  const exported = (await import(module).catch((error: unknown) => {
+    throw invalidOption(name, `is made by ${module}, which does not load: ${String(error)}`);
+  })) as Record<string, ((given: object) => Adapter) | undefined>;
+  const make = exported[factory];
+  if (typeof make !== 'function')
+    throw invalidOption(name, `is made by ${factory}(), which ${module} must export`);
+  const logger: Observer = (event) => notices.log(event, lent);
+  return make(lent === undefined ? given : { ...given, logger });
+}
+
+function discoveryOf(known: SentOptions['discovery']): Discovery {
+  return {
+    ...known,
+    open(changed, { self }) {
+      discovered = changed;
+      return link.call('openDiscovery', self);
+    },
+    close() {
+      discovered = undefined;
+      return link.call('closeDiscovery');
+    },
+  };
+}
+
+function holdHandlers(
+  node: KommanderNode,
+): Pick<ThreadHandlers, 'retain' | 'moveHold' | 'releaseHold'> {
+  const holds = new Map<number, LogHold>();
+  let lastId = 0;
+  return {
+    retain(...given) {
+      holds.set(++lastId, node.retain(...given));
+      return lastId;
+    },
+    moveHold: (id, fromIndex) =>
+      must(holds.get(id), 'a released hold is not moved').moveTo(fromIndex),
+    releaseHold(id) {
+      holds.get(id)?.release();
+      holds.delete(id);
+    },
+  };
+}
+
+function pictureOf({ map }: Host, node: KommanderNode): Picture {
+  return {
+    map,
+    status: node.status(),
+    metrics: node.metrics(),
+    report: node.report(),
+    partitionMap: node.partitionMap(),
+  };
+}

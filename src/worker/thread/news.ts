@@ -1,0 +1,52 @@
+// Tells the application when its copies of the partition map and of the leaders are out of date. It fetches them when it needs
+// them, so nothing piles up while it is busy.
+
+import { type Host, leaderNode } from '../../node/host.ts';
+import { hasReplica } from '../../node/partition.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LinkToApplication, ThreadHandlers } from '../protocol.ts';
+
+export function newsHandlers(
+  link: LinkToApplication,
+  host: Host,
+  leaderNews: Int32Array,
+): Pick<ThreadHandlers, 'map' | 'leaders'> {
+  const { events, partitions } = host;
+  const changed = new Set<PartitionId>();
+  const note = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
+    changed.add(partitionId);
+    Atomics.store(leaderNews, 0, 1);
+  };
+  const noteAll = (): void => {
+    for (const partitionId of partitions.keys()) note({ partitionId });
+  };
+  noteAll();
+  events.on('removed', noteAll);
+  for (const name of [
+    'leaderChanged',
+    'membershipChanged',
+    'replicationError',
+    'replicaReleased',
+  ] as const)
+    events.on(name, note);
+  let hasMap = true;
+  events.on('partitionsChanged', () => {
+    if (hasMap) link.tell('mapChanged');
+    hasMap = false;
+  });
+  return {
+    map() {
+      hasMap = true;
+      return host.map;
+    },
+    leaders() {
+      Atomics.store(leaderNews, 0, 0);
+      const ids = [...changed];
+      changed.clear();
+      return ids.map((id) => {
+        const partition = partitions.get(id);
+        return [id, partition && hasReplica(partition) ? leaderNode(host, partition) : undefined];
+      });
+    },
+  };
+}

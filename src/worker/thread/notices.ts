@@ -1,0 +1,115 @@
+// Sends events, lines of the log and durations to the application, and bounds how many wait for it. Entries are never dropped:
+// their partition stops applying instead.
+
+import type { NodeEvents } from '../../node/api.ts';
+import type { Host } from '../../node/host.ts';
+import type { Instruments } from '../../node/telemetry/state.ts';
+import { resumeApplying } from '../../node/turns.ts';
+import type { ObservedEvent, Observer } from '../../ports/observer.ts';
+import type { Lent } from '../link.ts';
+import type { LinkToApplication } from '../protocol.ts';
+import { itemBytes } from '../streams.ts';
+
+type Name = keyof NodeEvents;
+
+export const noticeLimits = {
+  /** Lines of the log, and durations. */
+  linesMax: 16_384,
+  /** Four for each of the most partitions that a node can have. */
+  eventsMax: 262_144,
+  entryBytesMax: 4_194_304,
+} as const;
+
+export class Notices {
+  readonly #link: LinkToApplication;
+  readonly #lines: Backlog;
+  readonly #events: Backlog;
+  readonly #entries: Backlog;
+  readonly #listeners = new Map<Name, (event: NodeEvents[Name]) => void>();
+
+  constructor(link: LinkToApplication) {
+    this.#link = link;
+    this.#lines = new Backlog(link, noticeLimits.linesMax);
+    this.#events = new Backlog(link, noticeLimits.eventsMax);
+    this.#entries = new Backlog(link, noticeLimits.entryBytesMax);
+  }
+
+  /** @param logger that of an adapter; default: that of the node */
+  log(event: ObservedEvent, logger?: Lent<Observer>): void {
+    if (!this.#lines.tryAdd('log')) return;
+    if (logger === undefined) this.#link.tell('log', event);
+    else this.#link.tell(logger, event);
+  }
+
+  wantDurations({ telemetry }: Host, isWanted: boolean): void {
+    const record: Instruments['record'] = (name, durationMs) => {
+      if (this.#lines.tryAdd('log')) this.#link.tell('duration', name, durationMs);
+    };
+    telemetry.instruments = isWanted ? { record, close() {} } : undefined;
+  }
+
+  listen(host: Host, name: Name, isWanted: boolean): void {
+    const listener = this.#listeners.get(name) ?? ((event) => this.#send(host, name, event));
+    this.#listeners.set(name, listener);
+    host.events[isWanted ? 'on' : 'off'](name, listener);
+  }
+
+  #send(host: Host, name: Name, event: NodeEvents[Name]): void {
+    if (!('entry' in event)) {
+      if (this.#events.tryAdd('events')) this.#link.tell('event', name, event);
+      return;
+    }
+    const partition = host.partitions.get(event.entry.partitionId);
+    // The application's thread announces the entries that it has applied itself.
+    if (partition === undefined || (partition.id !== 0 && partition.machine !== undefined)) return;
+    this.#link.tell('event', name, event);
+    this.#entries.add(itemBytes + event.entry.data.length);
+    if (!this.#entries.isFull || partition.applying.isBusy) return;
+    partition.applying.isBusy = true;
+    void this.#link.call('ping').then(() => resumeApplying(host, partition));
+  }
+}
+
+/** How much the application may not have handled yet. It is asked four times on the way to the limit. */
+class Backlog {
+  readonly #link: LinkToApplication;
+  readonly #max: number;
+  #sent = 0;
+  #asked = 0;
+  #handled = 0;
+  #droppedCount = 0;
+
+  constructor(link: LinkToApplication, max: number) {
+    this.#link = link;
+    this.#max = max;
+  }
+
+  get isFull(): boolean {
+    return this.#sent - this.#handled >= this.#max;
+  }
+
+  add(amount: number): void {
+    this.#sent += amount;
+    const sent = this.#sent;
+    if (sent - this.#asked < this.#max / 4) return;
+    this.#asked = sent;
+    void this.#link.call('ping').then(() => {
+      this.#handled = sent;
+    });
+  }
+
+  /** Adds one. If there is no room, the log later says how many of this kind were dropped. */
+  tryAdd(kind: 'log' | 'events'): boolean {
+    if (!this.isFull) {
+      this.add(1);
+      return true;
+    }
+    if (++this.#droppedCount > 1) return false;
+    void this.#link.call('ping').then(() => {
+      const fields = { kind, count: this.#droppedCount };
+      this.#droppedCount = 0;
+      this.#link.tell('log', { level: 'error', name: 'notices-dropped', fields });
+    });
+    return false;
+  }
+}
