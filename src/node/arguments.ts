@@ -9,13 +9,9 @@ import type { WriteOptions } from './call-types.ts';
 import { type Host, nowMs } from './host.ts';
 import { commandsMax } from './ledger/entries.ts';
 import { checkedOnce, type Once } from './ledger/write-options.ts';
-import {
-  copiedPayload,
-  type OutgoingPayload,
-  typeBytes,
-  typeBytesMax,
-} from './proposals/payload.ts';
+import { type OutgoingPayload, typeBytes, typeBytesMax } from './proposals/payload.ts';
 import { notEncoded } from './proposals/proposal-errors.ts';
+import { copiedPayload } from './proposals/staging.ts';
 import { checkFreshness, type Freshness } from './reads/consistency.ts';
 import type { WaitLimits } from './wait.ts';
 

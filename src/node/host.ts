@@ -29,6 +29,7 @@ import type { LedgerWork } from './ledger/state.ts';
 import type { MapWork } from './map/state.ts';
 import type { NodeSettings } from './options.ts';
 import type { Outbox } from './outbox.ts';
+import type { Pacing } from './pacing/state.ts';
 import type { Partition } from './partition.ts';
 import type { PeerCalls } from './peer-calls/state.ts';
 import type { Link } from './quiet/state.ts';
@@ -38,6 +39,7 @@ import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts
 import type { StorageWriter } from './storage/requests.ts';
 import type { Meters, Telemetry } from './telemetry/state.ts';
 import type { Releases } from './upgrade/state.ts';
+import type { Worklist } from './worklist.ts';
 
 export type NodeState = 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';
 
@@ -117,9 +119,11 @@ export interface Host {
 
   readonly loop: Loop;
   /** Partitions whose core may have work to hand out in the next turn. */
-  readonly dirty: Set<Partition>;
+  readonly dirty: Worklist;
   /** Partitions that have committed entries to apply. */
-  readonly toApply: Set<Partition>;
+  readonly toApply: Worklist;
+  /** The entries of those partitions, and the turns for which they have waited. */
+  readonly backlog: { entryCount: number; turnCount: number };
   /** Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have stopped or have no replica. */
   readonly watched: Set<Partition>;
   /** Partitions that wait for their turn to campaign (`loop/campaigns.ts`), each at most once. */
@@ -127,6 +131,8 @@ export interface Host {
   /** By the peer's current replica id. */
   readonly links: Map<ReplicaId, Link>;
   isTurnScheduled: boolean;
+  turnCount: number;
+  readonly pacing: Pacing<Partition>;
   readonly outbox: Outbox;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;

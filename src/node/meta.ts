@@ -1,6 +1,6 @@
 // The node's metadata in the store (`meta`): keys and encodings.
 
-import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
+import { ByteReader, MalformedBytesError, writeUint53 } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
 
 export const metaKeys = {
@@ -33,9 +33,9 @@ export const metaKeys = {
 } as const;
 
 export function encodeNumber(value: number): Uint8Array {
-  const writer = new ByteWriter(8);
-  writer.uint53(value);
-  return writer.finish();
+  const bytes = new Uint8Array(8);
+  writeUint53(bytes, 0, value);
+  return bytes;
 }
 
 /** @throws WAL_CORRUPT */

@@ -53,6 +53,7 @@ import { followProviders } from './telemetry/open-telemetry.ts';
 import { newTelemetry } from './telemetry/probes.ts';
 import { releasesMetadata, storedReleases } from './upgrade/releases.ts';
 import { findStarts } from './upgrade/untimed-starts.ts';
+import { Worklist } from './worklist.ts';
 
 /** Largest lead of a peer's clock whose timestamps are still accepted. */
 const driftMsMax = 60_000;
@@ -253,12 +254,15 @@ async function buildHost(
     discovered: [],
     addresses: new Map(),
     starts: storedStarts(starts.members),
-    dirty: new Set(),
-    toApply: new Set(),
+    dirty: new Worklist('dirty'),
+    toApply: new Worklist('toApply'),
+    backlog: { entryCount: 0, turnCount: 0 },
     watched: new Set(),
     campaigners: [],
     links: new Map(),
     isTurnScheduled: false,
+    turnCount: 0,
+    pacing: { holders: [], appendedInTurn: 0, heldInTurn: 0 },
     loop: {
       runTurn: () => runTurn(host),
       addPartition: (partition) => openAdded(host, partition, trace),

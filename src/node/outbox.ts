@@ -35,9 +35,15 @@ interface OutboxOptions {
 export class Outbox {
   readonly #options: OutboxOptions;
   readonly #peers = new Map<NodeId, Record<SharedLane, OutgoingFrame>>();
+  #hasItems = false;
 
   constructor(options: OutboxOptions) {
     this.#options = options;
+  }
+
+  /** Whether something was queued since the last `flush`. */
+  get hasItems(): boolean {
+    return this.#hasItems;
   }
 
   queue(peer: NodeId, lane: SharedLane, item: FrameItem): void {
@@ -51,6 +57,7 @@ export class Outbox {
     if (frame.items.length > 0 && frame.bytes + bytes > frameBytesMax) {
       this.#send(peer, lane, frame);
     }
+    this.#hasItems = true;
     frame.items.push(item);
     frame.bytes += bytes;
   }
@@ -62,6 +69,8 @@ export class Outbox {
 
   /** Sends all collected frames. */
   flush(): void {
+    if (!this.#hasItems) return;
+    this.#hasItems = false;
     for (const [peer, { control, bulk }] of this.#peers) {
       this.#send(peer, Lane.control, control);
       this.#send(peer, Lane.bulk, bulk);

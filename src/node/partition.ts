@@ -16,6 +16,7 @@ import type { Ledger } from './ledger/state.ts';
 import type { Leadership, Membership } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
 import type { NodeSettings } from './options.ts';
+import type { Pace } from './pacing/state.ts';
 import { newProposals, type Proposals } from './proposals/proposal.ts';
 import { newQuiet, type Quiet } from './quiet/state.ts';
 import { firstRangeState, newRanging, type Ranging } from './ranges/state.ts';
@@ -50,6 +51,9 @@ export interface Partition {
   readonly retention: Retention;
   readonly ranging: Ranging;
   readonly quiet: Quiet;
+  /** The worklists that it is in, as bits. */
+  listedIn: number;
+  pace: Pace | undefined;
   feeding: Feeding | undefined;
   ledger: Ledger | undefined;
   /** Why this replica stopped; undefined while it runs. */
@@ -123,6 +127,9 @@ export function openPartition(options: {
   return {
     id: stored.partitionId,
     raft,
+    stopped: undefined,
+    listedIn: 0,
+    pace: undefined,
     pages: options.log.pages,
     machine: options.machine,
     proposals: newProposals(),
@@ -146,7 +153,6 @@ export function openPartition(options: {
     quiet: newQuiet(),
     ledger: undefined,
     feeding: undefined,
-    stopped: undefined,
   };
 }
 

@@ -1,7 +1,7 @@
 // The functions of the loop that every component needs: scheduling a turn, calling a core, and sending its messages.
 
 import { Lane } from '../ports/transport.ts';
-import { step } from '../raft/raft.ts';
+import { hasReady, step } from '../raft/raft.ts';
 import type { Message, PeerMessage } from '../raft/types.ts';
 import type { Host } from './host.ts';
 import type { Partition } from './partition.ts';
@@ -11,6 +11,13 @@ export function markDirty(host: Host, partition: Partition): void {
   host.dirty.add(partition);
   watch(host, partition);
   scheduleTurn(host);
+}
+
+/** The same, if there is work. Asking now is cheaper than a visit later, when the partition has left the processor's cache. */
+export function markIfWorking(host: Host, partition: Partition): void {
+  const { raft, proposals, reads } = partition;
+  if (hasReady(raft) || proposals.queue.length > 0 || reads.queued.length > 0)
+    markDirty(host, partition);
 }
 
 /** Lets a replica apply entries again, after `applying.isBusy`. */
@@ -31,8 +38,10 @@ export function watch(host: Host, partition: Partition): void {
 export function scheduleTurn(host: Host): void {
   if (host.isTurnScheduled) return;
   host.isTurnScheduled = true;
+  const { turnCount } = host;
   host.settings.clock.defer(() => {
-    if (host.isTurnScheduled) host.loop.runTurn();
+    // The end of a write may have started a turn in the meantime.
+    if (host.turnCount === turnCount) host.loop.runTurn();
   });
 }
 

@@ -35,8 +35,12 @@ export type Timestamp = number;
 
 /** The hybrid logical clock of a node (Kulkarni et al. 2014). */
 export interface HybridClock {
-  /** A timestamp greater than all that this clock has returned or observed. */
-  now(): Timestamp;
+  /**
+   * A timestamp greater than all that this clock has returned or observed.
+   *
+   * @param count events that take it and the timestamps after it (default 1)
+   */
+  now(count?: number): Timestamp;
   /**
    * Merges a peer's timestamp.
    *

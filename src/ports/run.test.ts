@@ -219,8 +219,8 @@ test('a body that does not hold its entries is refused although its checksum is 
     const wanted = Buffer.from(body, 'hex');
     const run = onlyRun(numbered(laidOut([new Uint8Array(wanted.byteLength - 2)]), 1, 1)).slice();
     run.set(wanted, runHeaderBytes);
-    new DataView(run.buffer).setUint32(24, entryCount, true);
-    new DataView(run.buffer).setUint32(4, crcOf(run.subarray(8)), true);
+    new DataView(run.buffer, run.byteOffset).setUint32(24, entryCount, true);
+    new DataView(run.buffer, run.byteOffset).setUint32(4, crcOf(run.subarray(8)), true);
     return run;
   };
   assert.equal(decodeRun(sealed('0001610000', 2)).length, 2);
@@ -239,7 +239,7 @@ test('a body that does not hold its entries is refused although its checksum is 
 
 test('a header that claims more entries than its bytes can hold is refused before anything is made', () => {
   const run = onlyRun(goldenEntries());
-  new DataView(run.buffer).setUint32(24, 0xffff_ffff, true);
+  new DataView(run.buffer, run.byteOffset).setUint32(24, 0xffff_ffff, true);
   assert.throws(() => readRunHeader(run), MalformedBytesError);
 });
 

@@ -19,7 +19,7 @@ export interface HybridClockOptions {
   readonly floor?: Timestamp;
 }
 
-/** Creates the clock of one node. Every call of `now` counts as one event. */
+/** Creates the clock of one node. */
 export function hybridClock(options: HybridClockOptions): HybridClock {
   const { clock, driftMsMax, floor = 0 } = options;
   assert(driftMsMax >= 0, 'a drift bound is not negative');
@@ -28,11 +28,12 @@ export function hybridClock(options: HybridClockOptions): HybridClock {
   let highest = floor;
 
   return {
-    now() {
+    now(count = 1) {
       const wall = (clock.wallMs() - timestampEpochMs) * timestampsPerMs;
-      highest = wall > highest ? wall : highest + 1;
+      const first = wall > highest ? wall : highest + 1;
+      highest = first + (count - 1);
       assert(Number.isSafeInteger(highest), 'the wall clock is before 2089-09-06');
-      return highest;
+      return first;
     },
 
     /** A timestamp at or below the highest one is neither merged nor rejected. */

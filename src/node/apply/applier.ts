@@ -29,7 +29,7 @@ import { restoreState } from '../snapshots/restoring.ts';
 import { descriptorOf, storedName } from '../snapshots/snapshot-descriptor.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { releaseSnapshot } from '../snapshots/stored-snapshots.ts';
-import { markDirty, resumeApplying, stepPartition } from '../turns.ts';
+import { markIfWorking, resumeApplying, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
 import type { ApplyUnit } from './state.ts';
 import { applySystemEntry, proposeGenesis } from './system-entries.ts';
@@ -53,22 +53,20 @@ const unappliedBytesMax = 33_554_432;
 
 /** Queues the committed entries of a `Ready`. */
 export function enqueueApply(host: Host, partition: Partition, request: StorageApply): void {
-  let plain: Entry[] = [];
-  const flushPlain = (): void => {
-    if (plain.length > 0) partition.applying.units.push({ kind: 'entries', entries: plain });
-    plain = [];
-  };
-  for (const entry of request.entries) {
-    const special = specialUnit(entry);
-    if (special === undefined) {
-      plain.push(entry);
-    } else {
-      flushPlain();
-      partition.applying.units.push(special);
-    }
+  const { units } = partition.applying;
+  const { entries, response } = request;
+  let from = 0;
+  for (let at = 0; at < entries.length; at++) {
+    const special = specialUnit(entries[at] as Entry);
+    if (special === undefined) continue;
+    if (from < at) units.push({ kind: 'entries', entries: entries.slice(from, at) });
+    units.push(special);
+    from = at + 1;
   }
-  flushPlain();
-  partition.applying.units.push({ kind: 'done', response: request.response });
+  if (from < entries.length)
+    units.push({ kind: 'entries', entries: from === 0 ? entries : entries.slice(from) });
+  units.push({ kind: 'done', response });
+  host.backlog.entryCount += entries.length;
   host.toApply.add(partition);
 }
 
@@ -102,7 +100,7 @@ function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<voi
   if (partition.ranging.applied.isReleased && needsState(unit)) return undefined;
   switch (unit.kind) {
     case 'entries':
-      return applyEntries(host, partition, unit.entries);
+      return applyEntries(host, partition, withBacklog(partition, unit.entries));
     case 'empty':
       finish(host, partition, [unit.entry], undefined);
       proposeGenesis(host, partition);
@@ -121,9 +119,28 @@ function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<voi
     case 'done':
       stepPartition(host, partition, unit.response);
       trimCache(host, partition);
-      markDirty(host, partition);
+      markIfWorking(host, partition);
       return undefined;
   }
+}
+
+/** Takes the entries that are queued behind `first` too, so that an asynchronous machine catches up with one call. */
+function withBacklog(
+  { applying: { units } }: Partition,
+  first: readonly Entry[],
+): readonly Entry[] {
+  if (units[0]?.kind !== 'done' || units[1]?.kind !== 'entries') return first;
+  const entries = [...first];
+  let keptCount = 0;
+  let seenCount = 0;
+  for (const unit of units) {
+    if (unit.kind === 'done') units[keptCount++] = unit;
+    else if (unit.kind === 'entries') for (const entry of unit.entries) entries.push(entry);
+    else break;
+    seenCount += 1;
+  }
+  units.splice(keptCount, seenCount - keptCount);
+  return entries;
 }
 
 function needsState({ kind }: ApplyUnit): boolean {

@@ -12,7 +12,7 @@ import type { Host } from '../host.ts';
 import { applicationEntries, ledgerEntryIn } from '../ledger/entries.ts';
 import { applyToLedger } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
-import { decodePayload } from '../proposals/payload.ts';
+import { payloadDataStart, payloadTimestamp, payloadType } from '../proposals/payload.ts';
 
 /** Takes one result per entry, or nothing. It is not called once the node is closed. */
 type Done = (results: readonly unknown[] | undefined) => void;
@@ -25,7 +25,7 @@ export function deliverPlain(
   done: Done,
 ): Promise<void> | undefined {
   const isWanted = partition.machine !== undefined || hasListeners(host);
-  const committed = isWanted ? entries.map((entry) => committedEntry(partition, entry)) : [];
+  const committed = isWanted ? committedEntries(partition, entries) : [];
   return deliver(host, partition, committed, done);
 }
 
@@ -107,11 +107,33 @@ function hasListeners({ events }: Host): boolean {
   return events.has('entryReplicated') || events.has('entryRestored');
 }
 
-function committedEntry(partition: Partition, entry: Entry): CommittedEntry {
-  const { type, timestamp, data } = decodePayload(entry);
-  const { index, term } = entry;
-  const restored = index <= partition.applying.restoreThroughIndex;
-  return new PlainEntry(partition.id, index, term, timestamp, type, data, restored);
+function committedEntries(
+  { id, applying }: Partition,
+  entries: readonly Entry[],
+): CommittedEntry[] {
+  const committed = new Array<CommittedEntry>(entries.length);
+  for (let at = 0; at < entries.length; ) {
+    // `subarray` would look these up for every entry of a run.
+    const { bytes } = entries[at] as Entry;
+    const { buffer, byteOffset } = bytes;
+    for (; at < entries.length && entries[at]?.bytes === bytes; at++) {
+      const entry = entries[at] as Entry;
+      const { index, term, end } = entry;
+      const start = payloadDataStart(entry);
+      const data = new Uint8Array(buffer, byteOffset + start, end - start);
+      const restored = index <= applying.restoreThroughIndex;
+      committed[at] = new PlainEntry(
+        id,
+        index,
+        term,
+        payloadTimestamp(entry),
+        payloadType(entry),
+        data,
+        restored,
+      );
+    }
+  }
+  return committed;
 }
 
 const PlainEntry = plainConstructor(function (

@@ -30,7 +30,7 @@ import {
 import { handleSnapshotProgress } from '../snapshots/snapshot-sending.ts';
 import { handleSnapshotPieceRequest } from '../snapshots/snapshot-serving.ts';
 import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
-import { markDirty, stepPartition } from '../turns.ts';
+import { markIfWorking, stepPartition } from '../turns.ts';
 import { tryOutbid } from './campaigns.ts';
 
 /** Processes a frame. */
@@ -141,7 +141,7 @@ function receiveMessage(
   const taken =
     message.type === 'appendEntries' ? screenAppend(host, partition, from, message) : message;
   if (taken !== undefined) stepPartition(host, partition, taken);
-  markDirty(host, partition);
+  markIfWorking(host, partition);
 }
 
 /** Whether the store has room for what the message leads to. Raft repeats dropped messages. */

@@ -6,13 +6,14 @@ import { hasReady, takeReady } from '../../raft/raft.ts';
 import { enqueueApply, runApplier } from '../apply/applier.ts';
 import type { Host } from '../host.ts';
 import { noteSoftState } from '../membership/leadership.ts';
+import { releaseIfIdle, sendPaced } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
 import { drainProposals } from '../proposals/appending.ts';
 import { rerouteQueue } from '../proposals/proposals.ts';
 import { askForReads, noteReadState } from '../reads/reads.ts';
 import { startSnapshotSend } from '../snapshots/snapshot-sending.ts';
 import { isWriterBusy } from '../storage/storage-queue.ts';
-import { guard, scheduleTurn, sendMessage } from '../turns.ts';
+import { guard, scheduleTurn } from '../turns.ts';
 import { enqueueAppend, startWrite } from './storage-writer.ts';
 
 /**
@@ -21,24 +22,45 @@ import { enqueueAppend, startWrite } from './storage-writer.ts';
  */
 const turnRoundsMax = 8;
 
+/**
+ * Sockets send, and the store syncs, only after a turn. So many entries wait for a later turn, at most
+ * `postponedTurnsMax` times: other nodes then work while this one applies them.
+ */
+const postponedEntriesMin = 128;
+const postponedTurnsMax = 3;
+
 export function runTurn(host: Host): void {
+  host.turnCount += 1;
   host.isTurnScheduled = false;
   if (host.state === 'closed' || host.state === 'failed') return;
-  for (let round = 0; round < turnRoundsMax; round++) {
-    if (host.dirty.size === 0 && host.toApply.size === 0) break;
-    const dirty = [...host.dirty];
-    host.dirty.clear();
-    for (const partition of dirty) gather(host, partition);
-    host.outbox.flush();
-    startWrite(host);
-    const toApply = [...host.toApply];
-    host.toApply.clear();
-    for (const partition of toApply) guard(host, partition, () => runApplier(host, partition));
+  // Work that arises now is done in this turn.
+  host.isTurnScheduled = true;
+  try {
+    runRounds(host);
+  } finally {
+    host.isTurnScheduled = false;
   }
+  releaseIfIdle(host);
   host.outbox.flush();
   // Requests may still be queued, because the last write was for other partitions.
   startWrite(host);
-  if (host.dirty.size > 0 || host.toApply.size > 0) scheduleTurn(host);
+  if (host.dirty.size > 0 || host.toApply.size > 0 || host.outbox.hasItems) scheduleTurn(host);
+}
+
+function runRounds(host: Host): void {
+  const { dirty, toApply, backlog } = host;
+  for (let round = 0; round < turnRoundsMax && dirty.size + toApply.size > 0; round++) {
+    for (const partition of dirty.take()) gather(host, partition);
+    const hasSent = host.outbox.hasItems;
+    host.outbox.flush();
+    startWrite(host);
+    const isLarge = backlog.entryCount >= postponedEntriesMin;
+    if (isLarge && (hasSent || isWriterBusy(host)) && backlog.turnCount++ < postponedTurnsMax)
+      return;
+    backlog.entryCount = backlog.turnCount = 0;
+    for (const partition of toApply.take())
+      guard(host, partition, () => runApplier(host, partition));
+  }
 }
 
 function gather(host: Host, partition: Partition): void {
@@ -55,7 +77,7 @@ function handOut(host: Host, partition: Partition): void {
   const ready = takeReady(partition.raft);
   for (const message of ready.messages) {
     if (message.type === 'installSnapshot') startSnapshotSend(host, partition, message);
-    else sendMessage(host, partition, message);
+    else sendPaced(host, partition, message);
   }
   if (ready.storageAppend !== undefined) enqueueAppend(host, partition, ready.storageAppend);
   if (ready.storageApply !== undefined) enqueueApply(host, partition, ready.storageApply);

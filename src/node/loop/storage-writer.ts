@@ -27,7 +27,7 @@ import {
   partitionWrite,
 } from '../storage/storage-queue.ts';
 import { noteDuration } from '../telemetry/probes.ts';
-import { markDirty, sendMessage, stepPartition } from '../turns.ts';
+import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
 
 /** Ticks between two attempts to write to a full disk. */
 const fullRetryTicks = 10;
@@ -37,14 +37,16 @@ export function enqueueAppend(host: Host, partition: Partition, request: Storage
   const { hardState, snapshot, entries } = request;
   // Cached pages may contain entries of a superseded term from here on.
   if (entries[0] !== undefined) partition.pages.replaced(entries[0].index);
+  const wasLazy = partition.storage.lazyHardState !== undefined;
+  const promise = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
+  if (promise !== hardState && !wasLazy) host.writer.lazy.add(partition);
+  if (promise === undefined && !request.mustSync && request.responses.length === 0) return;
   const write = partitionWrite(partition.id, {
-    hardState:
-      hardState === undefined ? undefined : promiseOf(partition, hardState, request.mustKeepCommit),
+    hardState: promise,
     base: snapshot,
     resetLog: snapshot !== undefined,
     entries,
   });
-  if (hardState !== write.hardState) host.writer.lazy.add(partition);
   if (snapshot !== undefined) {
     noteBase(partition, snapshot);
     partition.pages.clear();
@@ -135,6 +137,8 @@ function store(host: Host, requests: readonly StorageRequest[]): void {
       writer.syncMs += syncMs;
       noteDuration(host, 'sync', syncMs);
       noteRoom(host);
+      // `resumeAfterWrite` runs it.
+      host.isTurnScheduled = true;
       if (host.state !== 'failed') complete(host, requests);
       resumeAfterWrite(host);
     },
@@ -211,7 +215,7 @@ export async function flushLazyHardStates(host: Host): Promise<void> {
 function resumeAfterWrite(host: Host): void {
   const { writer } = host;
   for (const partition of writer.proposers) host.dirty.add(partition);
-  writer.proposers.clear();
+  if (writer.proposers.size > 0) writer.proposers.clear();
   wakeIdleWaits(writer);
   host.loop.runTurn();
 }
@@ -228,20 +232,19 @@ export async function writerIdle(host: Host): Promise<void> {
 
 async function write(host: Host, writes: readonly PartitionWrite[], sync: boolean): Promise<void> {
   const { writer } = host;
-  const metadata = writer.meta;
-  writer.meta = new Map();
   const now = host.hybridClock.now();
-  const clockFloor = encodeNumber(now);
-  const meta = new Map([
-    ...writer.lazyMeta,
-    ...metadata,
-    [metaKeys.clockFloor, clockFloor] as const,
-  ]);
-  writer.lazyMeta.clear();
+  const meta = new Map<string, Uint8Array>();
+  const required = writer.meta.size > 0 ? [...writer.meta] : [];
+  if (required.length > 0 || writer.lazyMeta.size > 0) {
+    for (const [key, value] of [...writer.lazyMeta, ...required]) meta.set(key, value);
+    writer.lazyMeta.clear();
+    writer.meta.clear();
+  }
+  meta.set(metaKeys.clockFloor, encodeNumber(now));
   try {
     await host.wal.write({ writes, meta, sync });
   } catch (error) {
-    writer.meta = new Map([...metadata, ...writer.meta]);
+    writer.meta = new Map([...required, ...writer.meta]);
     throw error;
   }
   // Metadata alone does not count: peers would store each other's times for ever.
@@ -276,7 +279,7 @@ function completeOne(host: Host, request: StorageRequest): void {
   for (const response of responses) deliver(host, partition, response);
   if (write.base !== undefined) noteRangeStored(host, partition);
   trimCache(host, partition);
-  markDirty(host, partition);
+  markIfWorking(host, partition);
 }
 
 function deliver(host: Host, partition: Partition, response: Message): void {

@@ -12,6 +12,7 @@ import { type Host, nowMs } from '../host.ts';
 import { tickLedgers } from '../ledger/expiry.ts';
 import { tickMap } from '../map/upkeep.ts';
 import { observeMassEvent, sumUpMassEvents } from '../mass-events.ts';
+import { releaseOverdue } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
 import { expireCalls } from '../peer-calls/calling.ts';
 import { reviewLinks, sendPulses } from '../quiet/pulses.ts';
@@ -88,6 +89,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   retryWrite(host);
   if (host.state === 'running' || host.state === 'closing') {
     reviewLinks(host);
+    releaseOverdue(host);
     tickPartitions(host);
     sendPulses(host);
     if (host.tickCount % host.settings.electionTicks === 0) {

@@ -2,7 +2,7 @@
 // exactly one answer even if the core throws.
 
 import { KommanderError } from '../../base/errors.ts';
-import { layOutRun } from '../../ports/run.ts';
+import { entryOverheadBytes } from '../../raft/log.ts';
 import { hasRoomFor, propose } from '../../raft/raft.ts';
 import type { ProposeOutcome } from '../../raft/replication.ts';
 import { Role } from '../../raft/types.ts';
@@ -11,6 +11,7 @@ import type { Host } from '../host.ts';
 import { effectsOf, type LedgerEntry, ledgerPayload } from '../ledger/entries.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
 import { proposeMembershipChange } from '../membership/membership.ts';
+import { noteAppended } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
 import { stampedCheckpoint } from '../snapshots/retention.ts';
@@ -21,8 +22,9 @@ import type { Proposal } from './proposal.ts';
 import { diskFull, dropped } from './proposal-errors.ts';
 import { awaitApplied, isAbandoned, refuse, release, rerouteQueue } from './proposals.ts';
 import { checkAppendable } from './refusals.ts';
+import { layOutStaged } from './staging.ts';
 
-/** The first proposals of the queue, which become one run of the log. */
+/** The first proposals of the queue, which are appended together. */
 interface Batch {
   readonly payloads: OutgoingPayload[];
   bytes: number;
@@ -79,7 +81,9 @@ function tryAdd(host: Host, partition: Partition, proposal: Proposal, batch: Bat
   const payloads = payloadsOf(partition, proposal, judged);
   let { bytes } = batch;
   for (const { byteLength } of payloads) bytes += byteLength;
-  if (batch.bytes > 0 && bytes > host.settings.appendBytesMax) return false;
+  // Counted as the core does: a message that ended inside a run would need a copy of it.
+  const overheadBytes = (batch.payloads.length + payloads.length) * entryOverheadBytes;
+  if (batch.bytes > 0 && bytes + overheadBytes > host.settings.appendBytesMax) return false;
   if (!hasRoomFor(partition.raft, bytes)) return false;
   if (judged !== undefined) claim(ledgerOf(partition), judged);
   for (const payload of payloads) batch.payloads.push(payload);
@@ -125,8 +129,10 @@ function appendBatch(host: Host, partition: Partition, { payloads, fates }: Batc
     refusal = error;
   }
   proposals.queue = queue.slice(fates.length);
+  let isAwaited = false;
   for (let at = 0; at < fates.length; at++) {
     const proposal = queue[at] as Proposal;
+    isAwaited ||= proposal.origin.kind === 'peer' || proposal.systemType !== undefined;
     const fate = refusal ?? fates[at];
     if (fate === undefined) release(partition, proposal);
     else if (typeof fate !== 'number') refuse(host, partition, proposal, fate);
@@ -137,6 +143,7 @@ function appendBatch(host: Host, partition: Partition, { payloads, fates }: Batc
       answerAppended(host, partition, proposal.origin, { firstIndex: firstIndex + fate, term });
     }
   }
+  if (raft.log.lastIndex >= firstIndex) noteAppended(host, partition, payloads.length, isAwaited);
 }
 
 /** @throws MEMBERSHIP_REFUSED, INVALID_ARGUMENT, UNKNOWN_NODE, PARTITION_BUSY */
@@ -149,6 +156,7 @@ function append(
   if (systemType === systemTypes.range) return proposeStep(host, partition, payloads);
   if (systemType === systemTypes.membership)
     return proposeMembershipChange(host, partition, payloads);
-  for (const payload of payloads) payload.timestamp = host.hybridClock.now();
-  return propose(partition.raft, layOutRun(payloads));
+  let timestamp = host.hybridClock.now(payloads.length);
+  for (const payload of payloads) payload.timestamp = timestamp++;
+  return propose(partition.raft, layOutStaged(payloads));
 }

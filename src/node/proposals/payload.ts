@@ -7,7 +7,8 @@ import {
   readUint53,
   utf8Bytes,
   utf8Text,
-  writeUint32,
+  writeUint53,
+  zeroBytes,
 } from '../../base/bytes.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { RunPayload } from '../../ports/run.ts';
@@ -26,18 +27,20 @@ export class OutgoingPayload implements RunPayload {
   readonly kind: typeof EntryKind.normal = EntryKind.normal;
   readonly type: Uint8Array;
   /** The data is the range from `start` to `end`. */
-  readonly source: Uint8Array;
+  source: Uint8Array;
   readonly start: number;
   readonly end: number;
   timestamp: Timestamp = 0;
   readonly byteLength: number;
+  /** Whether `source` can become a run that begins with this payload (`staging.ts`). */
+  beginsBlock = false;
 
   constructor(type: Uint8Array, source: Uint8Array, start = 0, end: number = source.byteLength) {
     this.type = type;
     this.source = source;
     this.start = start;
     this.end = end;
-    this.byteLength = 1 + type.byteLength + timestampBytes + end - start;
+    this.byteLength = payloadHeadBytes(type) + end - start;
   }
 
   /** A view. */
@@ -47,13 +50,17 @@ export class OutgoingPayload implements RunPayload {
 
   write(target: Uint8Array, offset: number): void {
     const { type, timestamp, source, start, end } = this;
-    target[offset] = type.byteLength;
-    copyInto(target, offset + 1, type, 0, type.byteLength);
-    const at = offset + 1 + type.byteLength;
-    writeUint32(target, at, timestamp % 0x1_0000_0000);
-    writeUint32(target, at + 4, Math.floor(timestamp / 0x1_0000_0000));
-    copyInto(target, at + timestampBytes, source, start, end);
+    target[offset] = type.length;
+    copyInto(target, offset + 1, type, 0, type.length);
+    const at = offset + 1 + type.length;
+    writeUint53(target, at, timestamp);
+    if (target !== source) copyInto(target, at + timestampBytes, source, start, end);
   }
+}
+
+/** Bytes of a payload before its data. */
+export function payloadHeadBytes(type: Uint8Array): number {
+  return 1 + type.length + timestampBytes;
 }
 
 function copyInto(
@@ -70,31 +77,9 @@ function copyInto(
   for (let i = start; i < end; i++) target[at + i - start] = source[i] as number;
 }
 
-/**
- * Data up to this size is copied into a shared block: allocating an array for each would cost more than the copy.
- */
-const sharedBytesMax = 4_096;
-const blockBytes = 65_536;
-let block = new Uint8Array(0);
-let blockUsed = 0;
-
-/** Creates a payload with a copy of `data`, which the caller may change afterwards. */
-export function copiedPayload(type: Uint8Array, data: Uint8Array): OutgoingPayload {
-  const { byteLength } = data;
-  if (byteLength > sharedBytesMax) return new OutgoingPayload(type, new Uint8Array(data));
-  if (blockUsed + byteLength > block.byteLength) {
-    block = new Uint8Array(blockBytes);
-    blockUsed = 0;
-  }
-  const start = blockUsed;
-  copyInto(block, start, data, 0, byteLength);
-  blockUsed += byteLength;
-  return new OutgoingPayload(type, block, start, blockUsed);
-}
-
 /** Encodes a payload to forward it to the leader. */
 export function encodePayload(payload: OutgoingPayload): Uint8Array {
-  const bytes = new Uint8Array(payload.byteLength);
+  const bytes = zeroBytes(payload.byteLength);
   payload.write(bytes, 0);
   return bytes;
 }
@@ -107,7 +92,7 @@ export function encodePayload(payload: OutgoingPayload): Uint8Array {
 export function outgoingPayloadFrom(bytes: Uint8Array): OutgoingPayload {
   const reader = new ByteReader(bytes);
   const type = reader.view(reader.uint8());
-  if (type.byteLength === 0) throw new MalformedBytesError('a payload without a type');
+  if (type.length === 0) throw new MalformedBytesError('a payload without a type');
   utf8Text(type);
   reader.skip(timestampBytes);
   return new OutgoingPayload(type, reader.view(reader.remaining));
@@ -130,6 +115,11 @@ export function decodePayload(entry: Entry): DecodedPayload {
     timestamp: readUint53(bytes, timestampAt),
     data: bytes.subarray(timestampAt + timestampBytes, end),
   };
+}
+
+/** Where the data begins in `entry.bytes`. */
+export function payloadDataStart(entry: Entry): number {
+  return timestampPlace(entry) + timestampBytes;
 }
 
 /** Decodes only the type. */
@@ -156,9 +146,11 @@ function timestampPlace({ bytes, start, end }: Entry): number {
 const knownTypesMax = 32;
 const knownTypes: { readonly bytes: Uint8Array; readonly text: string }[] = [];
 let nextKnownType = 0;
+let lastType: (typeof knownTypes)[number] = { bytes: new Uint8Array(0), text: '' };
 
 /** The type as UTF-8, from the cache if possible. */
 export function typeBytes(type: string): Uint8Array {
+  if (lastType.text === type) return lastType.bytes;
   for (const known of knownTypes) if (known.text === type) return known.bytes;
   const bytes = utf8Bytes(type);
   remember(bytes, type);
@@ -167,7 +159,12 @@ export function typeBytes(type: string): Uint8Array {
 
 /** The type in `bytes[start, end)`, from the cache if possible. */
 export function typeText(bytes: Uint8Array, start: number, end: number): string {
-  for (const known of knownTypes) if (matchesAt(known.bytes, bytes, start, end)) return known.text;
+  if (matchesAt(lastType.bytes, bytes, start, end)) return lastType.text;
+  for (const known of knownTypes) {
+    if (!matchesAt(known.bytes, bytes, start, end)) continue;
+    lastType = known;
+    return known.text;
+  }
   const own = bytes.slice(start, end);
   const text = utf8Text(own);
   remember(own, text);
@@ -180,7 +177,7 @@ function remember(bytes: Uint8Array, text: string): void {
 }
 
 function matchesAt(known: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
-  if (known.byteLength !== end - start) return false;
-  for (let i = 0; i < known.byteLength; i++) if (known[i] !== bytes[start + i]) return false;
+  if (known.length !== end - start) return false;
+  for (let i = 0; i < known.length; i++) if (known[i] !== bytes[start + i]) return false;
   return true;
 }

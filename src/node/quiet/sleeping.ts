@@ -22,7 +22,8 @@ export function reviewSleep(host: Host, partition: Partition): void {
   quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
   quiet.idleIndex = raft.log.lastIndex;
   const { heartbeatTicks, electionTicks } = host.settings;
-  const idleTicksMin = isCrowded(host) ? 2 * heartbeatTicks : electionTicks / 2;
+  const idleTicksMin =
+    isCrowded(host) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
   if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return;
   const partners = sleepingFollowers(host, raft);
   if (partners === undefined) return;
@@ -32,6 +33,11 @@ export function reviewSleep(host: Host, partition: Partition): void {
   // What the next round of the timer would note, for `hasCaughtUp`.
   partition.membership.readmissionCommitIndex = sleep.index;
   for (const link of partners) notify(link, partition.id, sleep);
+}
+
+/** Its last writes followed each other closely. Falling asleep between them would cost more than the heartbeats. */
+function isSteady({ pace }: Partition): boolean {
+  return pace !== undefined && pace.streak > 1;
 }
 
 /** Gives a replica its ticks again. */

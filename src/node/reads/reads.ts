@@ -12,6 +12,7 @@ import type { ReadResult } from '../api.ts';
 import { peerHas } from '../features.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
 import { deliveredIndex } from '../ledger/state.ts';
+import { releaseNotices } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
@@ -118,11 +119,11 @@ export const leaseIndexTopic: Topic<PartitionId, LogIndex> = {
   isReadOnly: true,
   async answer(host, partitionId) {
     const partition = ledPartition(host, partitionId);
-    if (tryLease(host, partition)) return partition.raft.log.commitIndex;
-    const read = await waited<ReadResult>(requestLimits(host), (wait) =>
-      submitRead(host, partition, wait),
-    );
-    return read.index;
+    const { index } = tryLease(host, partition)
+      ? { index: partition.raft.log.commitIndex }
+      : await waited<ReadResult>(requestLimits(host), (wait) => submitRead(host, partition, wait));
+    releaseNotices(host, partition);
+    return index;
   },
 };
 

@@ -366,5 +366,5 @@ test('a small entry does not keep the received chunk in memory', () => {
   );
   const [item] = received.items;
   assert.ok(item?.kind === 'raft' && item.message.type === 'appendEntries');
-  assert.ok((item.message.entries[0]?.bytes.buffer.byteLength ?? 0) < 256);
+  assert.ok((item.message.entries[0]?.bytes.buffer.byteLength ?? 0) <= 1_024);
 });

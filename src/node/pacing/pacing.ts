@@ -1,0 +1,121 @@
+// Leaves out the messages of a busy leader that say nothing new. A *commit notice*, an append without entries, is held back
+// when the next append is likely to follow and to say the same. A node with many partitions awake sends fewer heartbeats. To
+// Raft these messages are late or lost, so safety does not depend on anything here.
+
+import type { AppendEntries, Heartbeat, PeerMessage } from '../../raft/types.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import { scheduleTurn, sendMessage } from '../turns.ts';
+import type { Pace } from './state.ts';
+
+/** After so many appends, each within `streakGapTicks` of the one before, another one is expected. */
+const streakMin = 4;
+const streakGapTicks = 4;
+/** The notice after a larger append costs little in comparison, and lets followers apply while the leader does. */
+const streakEntriesMax = 256;
+const heldTicksMax = 2;
+/** With more partitions awake, each sends only `sparseHeartbeats` per election timeout. */
+const denseAwakeMax = 64;
+const sparseHeartbeats = 5;
+
+/** Notes that the leader has appended proposals. @param isAwaited another node waits for one of them */
+export function noteAppended(
+  host: Host,
+  partition: Partition,
+  entryCount: number,
+  isAwaited: boolean,
+): void {
+  partition.pace ??= {
+    streak: 0,
+    appendedAtTick: 0,
+    awaitedIndex: 0,
+    held: [],
+    heldAtTick: 0,
+    isListed: false,
+  };
+  const { pace } = partition;
+  const isClose = host.tickCount - pace.appendedAtTick <= streakGapTicks;
+  pace.streak =
+    isClose && entryCount <= streakEntriesMax ? Math.min(pace.streak + 1, streakMin) : 1;
+  pace.appendedAtTick = host.tickCount;
+  if (isAwaited) pace.awaitedIndex = partition.raft.log.lastIndex;
+  else if (pace.streak === streakMin) host.pacing.appendedInTurn = host.turnCount;
+}
+
+/** Sends a message of a core now, later, or not at all. */
+export function sendPaced(host: Host, partition: Partition, message: PeerMessage): void {
+  if (message.type === 'appendEntries') {
+    if (tryHold(host, partition, message)) return;
+  } else if (message.type === 'heartbeat') {
+    if (isSpared(host, partition, message)) return;
+  } else releaseNotices(host, partition);
+  sendMessage(host, partition, message);
+}
+
+function tryHold(host: Host, partition: Partition, message: AppendEntries): boolean {
+  const { pace, raft } = partition;
+  if (pace === undefined) return false;
+  if (pace.held.length === 0) pace.heldAtTick = host.tickCount;
+  dropSuperseded(pace, message);
+  if (message.entries.length > 0 || pace.streak < streakMin || host.state !== 'running')
+    return false;
+  if (raft.log.appliedIndex < pace.awaitedIndex || !isFollowing(partition, message)) return false;
+  pace.held.push(message);
+  if (!pace.isListed) host.pacing.holders.push(partition);
+  pace.isListed = true;
+  host.pacing.heldInTurn = host.turnCount;
+  return true;
+}
+
+function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
+  for (let at = 0; at < held.length; at++) {
+    if (held[at]?.to !== to) continue;
+    held[at] = held[held.length - 1] as AppendEntries;
+    held.pop();
+  }
+}
+
+function isSpared(host: Host, partition: Partition, message: Heartbeat): boolean {
+  if (host.watched.size <= denseAwakeMax || message.readRound !== undefined) return false;
+  const { heartbeatTicks, electionTicks } = host.settings;
+  const period = Math.max(1, Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks));
+  // Partitions take turns, so that every tick has the same work.
+  const beat = Math.floor(host.tickCount / heartbeatTicks) + partition.id;
+  return beat % period !== 0 && partition.pace !== undefined && isFollowing(partition, message);
+}
+
+/** A follower that is probed needs every message. */
+function isFollowing({ raft }: Partition, { to }: PeerMessage): boolean {
+  return raft.progress.get(to)?.state === 'replicate';
+}
+
+/** Sends the notices of a partition, for example because a follower reads. */
+export function releaseNotices(host: Host, partition: Partition): void {
+  const held = partition.pace?.held;
+  if (held === undefined || held.length === 0) return;
+  for (const message of held.splice(0)) sendMessage(host, partition, message);
+}
+
+/** Called at the end of a turn. Callers get one turn to write again; if none does, all notices are sent. */
+export function releaseIfIdle(host: Host): void {
+  const { holders, heldInTurn, appendedInTurn } = host.pacing;
+  if (holders.length === 0 || appendedInTurn > heldInTurn) return;
+  if (heldInTurn === host.turnCount || host.toApply.size > 0) scheduleTurn(host);
+  else if (host.writer.busySinceMs === undefined) releaseOlder(host, 0);
+}
+
+/** Called at every tick. */
+export function releaseOverdue(host: Host): void {
+  if (host.pacing.holders.length === 0) return;
+  releaseOlder(host, heldTicksMax);
+  scheduleTurn(host);
+}
+
+function releaseOlder(host: Host, ticks: number): void {
+  host.pacing.holders = host.pacing.holders.filter((partition) => {
+    const pace = partition.pace as Pace;
+    if (host.tickCount - pace.heldAtTick >= ticks) releaseNotices(host, partition);
+    pace.isListed = pace.held.length > 0;
+    return pace.isListed;
+  });
+}
