@@ -204,10 +204,10 @@ export function expireProposals(host: Host, partition: Partition): void {
   const now = nowMs(host);
   const isOver = ({ origin }: Proposal): boolean =>
     origin.kind !== 'peer' && (origin.wait.isSettled || origin.wait.deadlineMs <= now);
-  for (const proposal of proposals.queue.filter(isOver)) {
-    fail(partition, proposal, neverTaken(host, partition));
-  }
+if (proposals.queue.some(isOver)) {
+  for (const proposal of proposals.queue.filter(isOver)) fail(partition, proposal, neverTaken(host, partition));
   proposals.queue = proposals.queue.filter((proposal) => !isOver(proposal));
+}
   for (const [requestId, proposal] of proposals.forwarded) {
     if (!isOver(proposal)) continue;
     proposals.forwarded.delete(requestId);
