@@ -1,3 +1,5 @@
+// The short way to a checksum, compared with zlib.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import type { Clock, HybridClock, Timestamp } from '../ports/clock.ts';
 import { hybridClock } from './hybrid-clock.ts';
+import { systemClock } from './system-clock.ts';
 import { timestampAfter, timestampAt, timestampCounter, timestampWallMs } from './timestamp.ts';
 
 const startMs = Date.UTC(2026, 0, 1);
@@ -198,3 +199,12 @@ function openTestNode(driftMsMax: number): TestNode {
     },
   };
 }
+
+test('the timestamps of a batch are not given out again', () => {
+  const clock = hybridClock({
+    clock: { ...systemClock, wallMs: () => 0 },
+    driftMsMax: 0,
+    floor: 7,
+  });
+  assert.deepEqual([clock.now(5_000), clock.now()], [8, 5_008]);
+});

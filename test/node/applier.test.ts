@@ -256,3 +256,25 @@ test('a logger that throws does not stop the clock of a node', async () => {
   await cluster.crash('a');
   await cluster.leader();
 });
+
+test('an asynchronous apply gets all that was committed during its last call at once', async () => {
+  const sizes: number[] = [];
+  const gate = Promise.withResolvers<void>();
+  const apply = async (entries: readonly CommittedEntry[]): Promise<number[]> => {
+    sizes.push(entries.length);
+    await gate.promise;
+    return entries.map(({ index }) => index);
+  };
+  await using cluster = nodeCluster({ nodes: 1, machine: () => ({ apply }) });
+  await cluster.openAll();
+  await cluster.leader();
+  const writes = [];
+  for (let i = 0; i < 6; i++) {
+    writes.push(cluster.node('a').replicate(1, 'put', text('x')));
+    await cluster.run(1);
+  }
+  gate.resolve();
+  for (const { index, result } of await cluster.drive(Promise.all(writes)))
+    assert.equal(result, index);
+  assert.deepEqual(sizes, [1, 5]);
+});

@@ -392,7 +392,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'The last plain entries of a page are not handed to the state machine.',
     profile: 'quick',
     seed: 1,
-    places: [{ function: 'enqueueApply', change: { without: 'flushPlain', at: 2 } }],
+    places: [{ function: 'enqueueApply', change: { without: 'push', at: 3 } }],
   },
 
   // Splits and merges
