@@ -3,7 +3,7 @@
 //
 //   npm run bench -- cluster [--goals] [--in-flight 1,64,512,4096] [--partitions 1,16] [--bytes 16,1024] [--forward] [--read]
 //     [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
-//     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--snapshots]
+//     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--worker] [--snapshots]
 //     [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
 
 import { readdirSync } from 'node:fs';
@@ -42,6 +42,7 @@ const { values } = parseArgs({
     wal: { type: 'string', default: 'default' },
     leaders: { type: 'string', default: 'spread' },
     snapshots: { type: 'boolean' },
+    worker: { type: 'boolean' },
     peer: { type: 'string' },
     compare: { type: 'string' },
     'warm-up': { type: 'string', default: '5' },
@@ -84,6 +85,8 @@ function wantedCandidates(root: string): readonly Candidate[] {
   const ours = { wal, placement, entry: compiledEntry(join(root, 'ours')) };
   const candidates = [libraryCandidate('Kommander', ours)];
   for (const other of otherWals) candidates.push(libraryCandidate(other, { ...ours, wal: other }));
+  if (values.worker && wal === 'memory') throw new UsageError('--worker needs a durable --wal');
+  if (values.worker) candidates.push(libraryCandidate('worker', { ...ours, hasWorker: true }));
   if (values.snapshots)
     candidates.push(libraryCandidate('snapshots', { ...ours, hasSnapshots: true }));
   if (values.compare !== undefined) {

@@ -46,7 +46,7 @@ const curves = {
   load: {
     title: 'load, % of the peak',
     scale: 'linear',
-    xs: [1, 10, 25, 50, 75, 90],
+    xs: [5, 25, 50, 75, 90],
     measure: overLoad,
   },
 } satisfies Record<string, Curve>;
@@ -103,7 +103,7 @@ async function renew({ title, xs, measure }: Curve, file: string, root: string):
     const figures = Object.entries(point.figures).map(
       ([name, value]) => `${name} ${shown(value).padEnd(9)}`,
     );
-    console.log([shown(point.x).padStart(11), ...figures, point.line, ...point.doubts].join('  '));
+    console.log([shown(point.x).padStart(11), ...figures, point.line, point.doubts].join('  '));
   }
   writeFileSync(file, `${JSON.stringify({ machine, points }, undefined, 2)}\n`);
 }
@@ -174,7 +174,7 @@ async function* onOneCluster(
 function resultOf(round: Round, more: Point['figures']): Pick<Point, 'figures' | 'doubts'> {
   return {
     figures: { 'writes/s': round.perSecond, 'p99, ms': round.p99Ms, ...more },
-    doubts: doubtsOf([round]),
+    doubts: doubtsOf([round]).join(', '),
   };
 }
 

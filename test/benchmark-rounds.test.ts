@@ -116,7 +116,7 @@ test('a plot spaces powers of ten evenly, and leaves out a point without a figur
     line: 'a',
     x: 10 ** at,
     figures: { y },
-    doubts: [],
+    doubts: '',
   }));
   assert.match(plot({ title: 'x', scale: 'log' }, points), /points="52,164 120,99 256,34"/);
 });

@@ -159,13 +159,15 @@ function walOf(engine: WalEngine, path: string): Wal {
 async function open(request: OpenRequest): Promise<undefined> {
   const { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network } = request;
   const machine = request.hasSnapshots ? snapshotMachine : () => countingMachine;
+  const transport = transportOf(network);
   node = await openNode({
     nodeId,
     members,
     partitions,
     listen: must(members[nodeId], 'a node is a member'),
     wal: walOf(wal, path),
-    transport: notebook.watch(transportOf(network)),
+    // A worker makes its own transport, which cannot be watched.
+    ...(request.hasWorker ? { worker: true, transport } : { transport: notebook.watch(transport) }),
     discovery: staticDiscovery(members),
     stateMachine: () => (tableBytes > 0 ? newTable(tableBytes) : machine()),
     snapshotsFrom,

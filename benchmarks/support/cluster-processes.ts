@@ -127,6 +127,8 @@ export interface ClusterOptions {
   readonly tableBytes?: number;
   /** Whether machines without a table have a small snapshot. */
   readonly hasSnapshots?: boolean;
+  /** The option `worker` of the nodes. */
+  readonly hasWorker?: boolean;
   readonly snapshotsFrom?: 'leader' | 'followers';
   /** The transport of the nodes (default gRPC), and how they authenticate (default: not at all). */
   readonly transport?: TransportKind;
@@ -165,7 +167,7 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
   const endpoints = await freeEndpoints(nodeIds.length);
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
   const { partitions, wal, directory, tableBytes = 0, hasSnapshots = false } = options;
-  const { snapshotsFrom = 'leader', transport = 'grpc' } = options;
+  const { snapshotsFrom = 'leader', transport = 'grpc', hasWorker = false } = options;
   const security = await securityOf(options.security ?? 'none', { directory, nodes: nodeIds });
   const nodes = nodeIds.map((nodeId) => new NodeProcess(nodeId, false, options.entry));
   const open = async (node: NodeProcess): Promise<void> => {
@@ -173,7 +175,7 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
     const path = join(directory, nodeId);
     const network = { transport, security: security(nodeId) };
     const request = { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network };
-    await node.ask('open', { ...request, hasSnapshots });
+    await node.ask('open', { ...request, hasSnapshots, hasWorker });
   };
   const restart = (ended: NodeProcess, isYielding: boolean): NodeProcess => {
     const node = new NodeProcess(ended.nodeId, isYielding, options.entry);

@@ -30,8 +30,8 @@ export interface FrameNotes {
 const notesMax = 1_000_000;
 
 export class FrameNotebook {
-  /** Counted always, also while nothing is noted. */
-  readonly sentCounts = { frameCount: 0, messageCount: 0 };
+  /** Of the watched transport, also while nothing is noted. */
+  sentCounts: { readonly frameCount: number; readonly messageCount: number } | undefined;
   #cpuSince = process.cpuUsage();
   #notes: { readonly sent: FrameNote[]; readonly received: FrameNote[] } | undefined;
 
@@ -50,6 +50,8 @@ export class FrameNotebook {
   /** A transport that does what `transport` does, and is watched. */
   watch(transport: Transport): Transport {
     const { frameBytesMax } = transport;
+    const counts = { frameCount: 0, messageCount: 0 };
+    this.sentCounts = counts;
     return {
       ...(frameBytesMax !== undefined && { frameBytesMax }),
       open: (context) =>
@@ -62,8 +64,8 @@ export class FrameNotebook {
         }),
       setPeer: (peer, endpoint) => transport.setPeer(peer, endpoint),
       send: (peer, lane, frame, sent) => {
-        this.sentCounts.frameCount += 1;
-        this.sentCounts.messageCount += frame.items.length;
+        counts.frameCount += 1;
+        counts.messageCount += frame.items.length;
         note(this.#notes?.sent, { peer, lane, frame });
         return transport.send(peer, lane, frame, sent);
       },

@@ -12,7 +12,10 @@ import {
   startCluster,
 } from './cluster-processes.ts';
 
-export type LibraryOptions = Pick<ClusterOptions, 'wal' | 'placement' | 'entry' | 'hasSnapshots'>;
+export type LibraryOptions = Pick<
+  ClusterOptions,
+  'wal' | 'placement' | 'entry' | 'hasSnapshots' | 'hasWorker'
+>;
 
 /** Leaders that are moved. Elections spread a larger number well enough. */
 const placedMax = 256;

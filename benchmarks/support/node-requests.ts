@@ -23,6 +23,7 @@ export interface OpenRequest {
   readonly tableBytes: number;
   /** Whether machines without a table have a small snapshot. */
   readonly hasSnapshots: boolean;
+  readonly hasWorker: boolean;
   readonly snapshotsFrom: 'leader' | 'followers';
   readonly network: NetworkChoice;
 }
@@ -50,7 +51,7 @@ export interface Mark {
   readonly residentBytes: number;
   readonly heapBytes: number;
   readonly wal: WalStats;
-  /** Frames that it sent, and the items in them. */
+  /** Frames that it sent, and the items in them; not known with a worker. */
   readonly frameCount?: number;
   readonly messageCount?: number;
   /** Entries that its state machines were given, unless they keep a table. */

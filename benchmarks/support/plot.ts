@@ -9,8 +9,8 @@ export interface Point {
   readonly x: number;
   /** By the title of their panel. One that is missing or not above 0 is not drawn. */
   readonly figures: Readonly<Record<string, number>>;
-  /** What speaks against it; such a point is drawn hollow. */
-  readonly doubts: readonly string[];
+  /** What speaks against it, if anything; such a point is drawn hollow. */
+  readonly doubts: string;
 }
 
 export interface Axis {
@@ -18,8 +18,9 @@ export interface Axis {
   readonly scale: 'linear' | 'log' | 'bytes';
 }
 
-const panel = { width: 280, left: 46, right: 256, top: 34, bottom: 164 };
-const height = 232;
+const panel = { width: 280, height: 208, left: 46, right: 256, top: 34, bottom: 164 };
+const panelsPerRow = 3;
+const legendHeight = 24;
 const colors = ['#2f81f7', '#d9730d'];
 /** A panel whose figures differ by more than this factor is logarithmic. Others begin at 0. */
 const linearRatioMax = 30;
@@ -30,18 +31,19 @@ const compact = new Intl.NumberFormat('en', { notation: 'compact', maximumSignif
 
 export function plot(axis: Axis, points: readonly Point[]): string {
   const titles = Object.keys(must(points[0], 'a curve has points').figures);
-  const width = titles.length * panel.width;
+  const width = Math.min(titles.length, panelsPerRow) * panel.width;
+  const height = Math.ceil(titles.length / panelsPerRow) * panel.height + legendHeight;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}">`,
     `<title>${titles.join(', ')} over ${axis.title}</title>`,
     `<style>${style}</style>`,
     '<rect class="ground" width="100%" height="100%" rx="6"/>',
     ...titles.flatMap((title, at) => [
-      `<g transform="translate(${at * panel.width})">`,
+      `<g transform="translate(${(at % panelsPerRow) * panel.width} ${Math.floor(at / panelsPerRow) * panel.height})">`,
       ...drawPanel(title, axis, points),
       '</g>',
     ]),
-    drawLegend(points),
+    drawLegend(points, height),
     '</svg>\n',
   ].join('\n');
 }
@@ -84,7 +86,7 @@ function drawPanel(title: string, axis: Axis, points: readonly Point[]): readonl
   ];
 }
 
-function drawLegend(points: readonly Point[]): string {
+function drawLegend(points: readonly Point[], height: number): string {
   const names = [...new Set(points.map(({ line }) => line))];
   const items = names.map((name, at) => `<tspan dx="20" fill="${colors[at]}">●</tspan> ${name}`);
   if (points.some(({ doubts }) => doubts.length > 0))

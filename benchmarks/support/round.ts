@@ -8,7 +8,7 @@ import { type Case, caseName, type Reading, type RunningCluster } from './candid
 import { type Latencies, mergeLatencies, quantileMs } from './latencies.ts';
 import { markMachine, othersCores } from './machine-load.ts';
 import { rounded, sum } from './statistics.ts';
-import { trafficOf } from './traffic.ts';
+import { watchTraffic } from './traffic.ts';
 
 export interface Timing {
   /** How long the load runs before it is measured. */
@@ -57,7 +57,7 @@ export async function measureRound(
 ): Promise<Round> {
   const { warmUpMs, measureMs, profileDirectory } = timing;
   // Bytes are counted from rest to rest: the kernel's counts cannot be taken at the moment of a reading.
-  const [first, trafficBefore] = [await cluster.readings(), trafficOf(cluster)];
+  const [first, takeTraffic] = [await cluster.readings(), watchTraffic(cluster)];
   await cluster.startLoad(asked);
   await pause(warmUpMs);
   const stopProfile = profileDirectory
@@ -71,11 +71,11 @@ export async function measureRound(
   await cluster.stopLoad();
   const count = sum(growth([first, await cluster.readings()], 'completedCount'));
   if (asked.operation === 'write') await awaitApplied(cluster, first, count);
-  const traffic = trafficOf(cluster);
+  const traffic = takeTraffic();
   return {
     ...figuresOf(span),
-    sentBytesPerEntry: rounded((traffic.sentBytes - trafficBefore.sentBytes) / count),
-    diskBytesPerEntry: rounded((traffic.diskBytes - trafficBefore.diskBytes) / count),
+    sentBytesPerEntry: rounded(traffic.sentBytes / count),
+    diskBytesPerEntry: rounded(traffic.diskBytes / count),
     othersCores: others,
   };
 }

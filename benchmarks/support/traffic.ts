@@ -7,21 +7,32 @@ import type { RunningCluster } from './candidate.ts';
 import { sum } from './statistics.ts';
 
 export interface Traffic {
-  /** TCP payload of the open connections between the nodes, in both directions. */
+  /** TCP payload between the nodes. NaN if a connection was closed meanwhile, for its count goes with it. */
   readonly sentBytes: number;
   /** Written past the page cache, or made dirty in it, where a large page counts whole. */
   readonly diskBytes: number;
 }
 
-export function trafficOf({ pids, endpoints }: RunningCluster): Traffic {
-  return { sentBytes: sentBytes(endpoints), diskBytes: sum(pids.map(diskBytes)) };
+/** The result gives the traffic since this call. */
+export function watchTraffic({ pids, endpoints }: RunningCluster): () => Traffic {
+  const [before, diskBefore] = [bytesBySocket(endpoints), sum(pids.map(diskBytes))];
+  return () => {
+    const after = bytesBySocket(endpoints);
+    const isWhole = after.size > 0 && [...before.keys()].every((socket) => after.has(socket));
+    return {
+      sentBytes: isWhole ? sum([...after.values()]) - sum([...before.values()]) : Number.NaN,
+      diskBytes: sum(pids.map(diskBytes)) - diskBefore,
+    };
+  };
 }
 
-function sentBytes(endpoints: readonly string[]): number {
+function bytesBySocket(endpoints: readonly string[]): ReadonlyMap<string, number> {
+  if (endpoints.length < 2) return new Map();
   const filter = endpoints.map((endpoint) => `src ${endpoint} or dst ${endpoint}`).join(' or ');
-  const { status, stdout } = spawnSync('ss', ['-tin', filter], { encoding: 'utf8' });
-  if (status !== 0) return Number.NaN;
-  return sum([...stdout.matchAll(/bytes_received:(\d+)/g)].map(([, bytes]) => Number(bytes)));
+  const { status, stdout } = spawnSync('ss', ['-tinO', filter], { encoding: 'utf8' });
+  const sockets =
+    status === 0 ? [...stdout.matchAll(/:(\d+) +\S+:(\d+).*bytes_received:(\d+)/g)] : [];
+  return new Map(sockets.map(([, from, to, bytes]) => [`${from} ${to}`, Number(bytes)]));
 }
 
 function diskBytes(pid: number): number {
