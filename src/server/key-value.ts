@@ -3,7 +3,7 @@
 // linearizable is decided by the caller (`node.read` first), not here.
 
 import { assert } from '../base/assert.ts';
-import { decode, encode } from '../base/codec.ts';
+import { decode, encode, encodeShared } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
 import type {
   CommittedEntry,
@@ -113,7 +113,7 @@ export class KeyValueMachine implements StateMachine {
     if (request[0] === watchFormat && this.#watching) return this.#watching.answer(request);
     if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
     const asked = decode(requestCodec, request);
-    if (asked.kind === 'value') return encode(valueCodec, this.get(asked.key));
+    if (asked.kind === 'value') return encodeShared(valueCodec, this.get(asked.key));
     if (asked.kind === 'size') return this.#size();
     const limit = Math.min(asked.limit, answeredKeysMax);
     return encode(keysCodec, this.list({ ...asked, limit }));

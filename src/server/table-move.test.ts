@@ -10,7 +10,7 @@ import { KeyValueMachine } from './key-value.ts';
 import { commandEntryType, encodeCommand } from './key-value-command.ts';
 import { stepsPerTurn, stepsPerWrite } from './table-move.ts';
 
-const keyCount = 3 * stepsPerTurn;
+const keyCount = 6 * stepsPerTurn;
 const upper = keyRange({ fromHash: hashEnd / 2, endHash: hashEnd }, 'key');
 const sizeRequest = Uint8Array.of(2, 2);
 

@@ -10,7 +10,7 @@ import { sortedKeys, unionOf } from './sorted-keys.ts';
 import type { StoredValue } from './stored-value.ts';
 
 /** Keys and kept writes that a move handles in one turn of the event loop. */
-export const stepsPerTurn = 512;
+export const stepsPerTurn = 256;
 /** Those that each write adds. So a move keeps at most one write for every seven keys, however busy the node is. */
 export const stepsPerWrite = 8;
 

@@ -54,6 +54,34 @@ for (const [how, over, goesOn] of [
   });
 }
 
+test('a snapshot in the background leaves the event loop to others every 2 ms', async () => {
+  let spentMs = 0;
+  const waitsMs: number[] = [];
+  await using cluster: NodeCluster = nodeCluster({
+    nodes: 1,
+    machine: () => ({
+      concurrentSnapshots: true,
+      apply: () => {},
+      restore: () => {},
+      *snapshot() {
+        yield text('first');
+        for (let at = 0; at < 10; at++) {
+          cluster.time.defer(() => waitsMs.push(spentMs - at));
+          spentMs += 1;
+          yield text('next');
+        }
+      },
+    }),
+  });
+  await cluster.openAll();
+  await write(cluster, 'a');
+  const monotonicMs = (): number => cluster.time.monotonicMs() + spentMs;
+  Object.assign(cluster.seat('a').clock ?? {}, { monotonicMs });
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.until(() => waitsMs.length === 10, 'all pieces are taken');
+  assert.equal(Math.max(...waitsMs), 2);
+});
+
 test('bytes that are given as a whole are of one moment: entries are applied while they are stored', async () => {
   const state = new Uint8Array(pieceBytes * 40);
   let count = 0;

@@ -35,6 +35,9 @@ export async function closeStateStream({ rest }: StateStream): Promise<void> {
   }
 }
 
+/** Takes the pieces of a state. */
+export type StateSink = Pick<SnapshotWriter, 'append'>;
+
 /**
  * Appends all pieces to `writer`.
  *
@@ -43,18 +46,19 @@ export async function closeStateStream({ rest }: StateStream): Promise<void> {
  * @throws StateStreamError `cause` is the state machine's error
  */
 export async function appendAll(
-  writer: SnapshotWriter,
+  writer: StateSink,
   stream: StateStream,
   isOver: () => boolean,
 ): Promise<number | undefined> {
-  const before = writer.byteLength;
+  let byteLength = 0;
   let piece = stream.first;
   while (piece !== undefined) {
     if (isOver()) return undefined;
+    byteLength += piece.byteLength;
     await writer.append(piece);
     piece = await nextPiece(stream.rest);
   }
-  return writer.byteLength - before;
+  return byteLength;
 }
 
 function piecesOf(source: unknown): Pieces {

@@ -1,6 +1,6 @@
 // Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
 
-import type { Host } from '../host.ts';
+import { type Host, nowMs } from '../host.ts';
 import { nextTurn } from '../turns.ts';
 import {
   ledgerPart,
@@ -8,11 +8,14 @@ import {
   type NamedSnapshot,
   type SnapshotPart,
 } from './snapshot-descriptor.ts';
-import { appendAll, type StateStream } from './snapshot-stream.ts';
+import { appendAll, type StateSink, type StateStream } from './snapshot-stream.ts';
 import { discarded } from './stored-snapshots.ts';
 
 /** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
 const writesMax = 4;
+
+/** Time for which a snapshot in the background keeps the event loop. A write needs about ten turns. */
+const turnMsMax = 2;
 
 /** What a snapshot is made of. */
 export interface SnapshotSource {
@@ -25,6 +28,13 @@ export interface WrittenSnapshot {
   readonly parts: readonly SnapshotPart[];
 }
 
+interface Writing {
+  readonly name: string;
+  readonly isOver: () => boolean;
+  /** Entries are applied meanwhile. Otherwise they wait, and the snapshot should end as soon as it can. */
+  readonly isInBackground?: boolean;
+}
+
 /**
  * @returns undefined if `isOver` ended it
  * @throws StateStreamError, DISK_FULL, WAL_FAILED
@@ -32,7 +42,7 @@ export interface WrittenSnapshot {
 export async function writeState(
   host: Host,
   { ledger, stream }: SnapshotSource,
-  { name, isOver }: { readonly name: string; readonly isOver: () => boolean },
+  { name, isOver, isInBackground }: Writing,
 ): Promise<WrittenSnapshot | undefined> {
   const writer = await host.wal.snapshots.create(name);
   try {
@@ -44,7 +54,8 @@ export async function writeState(
       }
       parts.push({ name: ledgerPart, byteLength: writer.byteLength });
     }
-    const byteLength = stream === undefined ? 0 : await appendAll(writer, stream, isOver);
+    const sink = isInBackground === true ? takingTurns(host, writer) : writer;
+    const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);
     if (byteLength !== undefined) {
       if (stream !== undefined) parts.push({ name: machinePart, byteLength });
       return { stored: { name, ...(await writer.finish()) }, parts };
@@ -55,6 +66,18 @@ export async function writeState(
   }
   await discarded(host, writer.discard());
   return undefined;
+}
+
+function takingTurns(host: Host, writer: StateSink): StateSink {
+  let sinceMs = nowMs(host);
+  return {
+    async append(piece) {
+      await writer.append(piece);
+      if (nowMs(host) - sinceMs < turnMsMax) return;
+      await nextTurn(host);
+      sinceMs = nowMs(host);
+    },
+  };
 }
 
 /** Waits for one of the `writesMax` slots. */

@@ -212,7 +212,8 @@ async function write(
   // A snapshot from the leader may replace the log before this one is complete.
   const isOver = (): boolean =>
     isHostStopped(host) || partition.stopped !== undefined || place.index < log.compactedIndex;
-  const written = await writeState(host, source, { name, isOver });
+  const isInBackground = partition.machine?.concurrentSnapshots === true;
+  const written = await writeState(host, source, { name, isOver, isInBackground });
   if (written === undefined) return undefined;
   partition.snapshots.names.add(name);
   return encodeDescriptor({ ...written, ...place.descriptor });
