@@ -21,6 +21,7 @@ import { memoryWal } from '../src/wal/memory.ts';
 import { rocksdbWal } from '../src/wal/rocksdb.ts';
 import { segmentWal } from '../src/wal/segment.ts';
 import { sqliteWal } from '../src/wal/sqlite.ts';
+import { rounded } from './support/statistics.ts';
 
 interface Engine {
   readonly name: string;
@@ -161,10 +162,6 @@ function walStep(wal: Wal, shape: KeptShape): Step {
 
 function best(rates: readonly Rate[]): Rate {
   return rates.reduce((a, b) => (b.entriesPerSecond > a.entriesPerSecond ? b : a));
-}
-
-function rounded(value: number): number {
-  return value >= 100 ? Math.round(value) : Number(value.toPrecision(3));
 }
 
 async function compare(engine: Engine, directory: string, shape: Shape): Promise<void> {

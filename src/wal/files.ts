@@ -55,6 +55,21 @@ export interface StoredFile {
   close(): Promise<void>;
 }
 
+type ReadBytes = (range: Parameters<StoredFile['read']>[0]) => Promise<Uint8Array>;
+
+/** Reads at least `pieceBytes` at a time, and gives views of the last piece for ranges within it. */
+export function readingAhead(read: ReadBytes, pieceBytes: number): ReadBytes {
+  let piece: Uint8Array = new Uint8Array(0);
+  let start = 0;
+  return async ({ position, byteLength }) => {
+    if (position < start || position + byteLength > start + piece.byteLength) {
+      piece = await read({ position, byteLength: Math.max(byteLength, pieceBytes) });
+      start = position;
+    }
+    return piece.subarray(position - start, position - start + byteLength);
+  };
+}
+
 /** Whether an error says that there is no such file. */
 export function isMissing(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'ENOENT';

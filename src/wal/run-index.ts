@@ -26,11 +26,13 @@ type Positions = Pick<RunIndex, 'columns' | 'head'>;
 
 /** Removed runs are cut from the lists when there are more than this, and more than runs that are left. */
 const removedCountMax = 1_024;
+/** Lists up to this length have no spare room, which adds up over thousands of partitions. */
+export const exactCountMax = 4;
 
 export function emptyRunIndex<Place extends string = never>(
   ...places: readonly Place[]
 ): RunIndex<Place> {
-  const names = ['firstIndex' as const, ...places];
+  const names = (['firstIndex'] as ('firstIndex' | Place)[]).concat(places);
   const columns = Object.fromEntries(names.map((name) => [name, []]));
   return { names, columns: columns as unknown as RunIndex<Place>['columns'], head: 0 };
 }
@@ -45,7 +47,11 @@ export function copyRunIndex<Place extends string>(runs: RunIndex<Place>): RunIn
 /** Adds a run at the end. */
 export function addRun<Place extends string>(runs: RunIndex<Place>, run: IndexedRun<Place>): void {
   assert(run.firstIndex > (lastRun(runs) ?? 0), 'runs ascend');
-  for (const name of runs.names) runs.columns[name].push(run[name]);
+  for (const name of runs.names) {
+    const column = runs.columns[name];
+    if (column.length < exactCountMax) runs.columns[name] = column.concat(run[name]);
+    else column.push(run[name]);
+  }
 }
 
 /** First index of the last run. */

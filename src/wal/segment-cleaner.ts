@@ -7,6 +7,7 @@ import { isKommanderError } from '../base/errors.ts';
 import { decodeRun } from '../ports/run.ts';
 import type { PartitionId, WalEvents } from '../ports/wal.ts';
 import { decoded } from './damage.ts';
+import { readingAhead } from './files.ts';
 import { decodeBase, encodeCompactionMark, encodeHardState } from './record.ts';
 import { runOf } from './run-index.ts';
 import { segmentName } from './segment-open.ts';
@@ -158,20 +159,12 @@ async function readPortion(
   const { number } = must(cleaner.victim, 'something is being emptied');
   let bytes = 0;
   // One read for many survivors: on a busy node each takes a turn of the event loop.
-  let piece: Uint8Array = new Uint8Array(0);
-  let position = 0;
+  const readNext = readingAhead((range) => readFrom(store, number, range), movedBytesMax);
   while (cleaner.waiting.length > 0 && bytes < movedBytesMax) {
     const survivor = must(cleaner.waiting.pop(), 'there is one');
     if (!isAlive(store, survivor, number)) continue;
     const { partitionId, offset, byteLength } = survivor;
-    if (offset + byteLength > position + piece.byteLength) {
-      position = offset;
-      piece = await readFrom(store, number, {
-        position,
-        byteLength: Math.max(byteLength, movedBytesMax),
-      });
-    }
-    const read = piece.subarray(offset - position, offset - position + byteLength);
+    const read = await readNext({ position: offset, byteLength });
     try {
       checkSurvivor(survivor, read, segmentName(number));
     } catch (error) {

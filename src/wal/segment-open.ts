@@ -9,9 +9,16 @@ import { ByteReader, MalformedBytesError } from '../base/bytes.ts';
 import type { LogBase, PartitionId, StoredPartition } from '../ports/wal.ts';
 import { emptyHardState, type HardState, type LogIndex, type TermRun } from '../raft/types.ts';
 import { corrupt, decoded, missing } from './damage.ts';
-import type { FileEntry, Files, StoredFile } from './files.ts';
+import { type FileEntry, type Files, readingAhead, type StoredFile } from './files.ts';
 import { type CompactionMark, decodeBase, decodeMeta } from './record.ts';
-import { emptyRunIndex, type IndexedRun, lastRun, type RunIndex } from './run-index.ts';
+import {
+  addRun,
+  emptyRunIndex,
+  exactCountMax,
+  type IndexedRun,
+  lastRun,
+  type RunIndex,
+} from './run-index.ts';
 import { type ChainEnd, leftoversIn, lostBatch, scanSegment } from './segment-scan.ts';
 import {
   decodeFooter,
@@ -43,9 +50,15 @@ export function segmentName(number: number): string {
 export interface FoundSegment extends SegmentEnd {
   readonly number: number;
   readonly byteLength: number;
-  readonly summary: SegmentSummary;
+  /** Only kept if there is no footer. */
+  readonly summary: SegmentSummary | undefined;
   /** Where the next record can be added. Undefined if the segment is closed with a footer. */
   readonly endOffset: number | undefined;
+}
+
+interface SummedSegment {
+  readonly number: number;
+  readonly summary: SegmentSummary;
 }
 
 /** The segment of a run, the offset of its first byte in the file, and its size. */
@@ -57,6 +70,10 @@ export type PlacedRuns = RunIndex<RunPlace>;
 export function addPlacedRun(runs: PlacedRuns, run: PlacedRun): void {
   assert(run.firstIndex > (lastRun(runs) ?? 0), 'runs ascend');
   const { columns } = runs;
+  if (columns.firstIndex.length < exactCountMax) {
+    addRun(runs, run);
+    return;
+  }
   columns.firstIndex.push(run.firstIndex);
   columns.segmentNumber.push(run.segmentNumber);
   columns.offset.push(run.offset);
@@ -100,12 +117,13 @@ export interface FoundStore {
 export async function findStore(files: Files): Promise<FoundStore> {
   const entries = await files.list();
   const listed = segmentsAmong(entries);
-  const { segments, empty } = await readSegments(files, listed);
   const partitions = new Map<PartitionId, MergedPartition>();
   const metadata = new Map<string, PlacedMetadata>();
-  for (const segment of segments) mergeSegment(partitions, metadata, segment);
-  const found: FoundPartition[] = [];
-  for (const partition of partitions.values()) found.push(await finish(files, partition));
+  const { segments, empty } = await readSegments(files, listed, (segment) =>
+    mergeSegment(partitions, metadata, segment),
+  );
+  const bases = await readBases(files, [...partitions.values()]);
+  const found = Array.from(partitions, ([id, partition]) => finish(partition, bases.get(id)));
   found.sort((a, b) => a.stored.partitionId - b.stored.partitionId);
   const spareBytes = entries.find(({ name }) => name === spareName)?.byteLength;
   return { segments, prepared: empty, spareBytes, partitions: found, metadata };
@@ -143,6 +161,7 @@ interface Break {
 async function readSegments(
   files: Files,
   listed: readonly ListedSegment[],
+  merge: (segment: SummedSegment) => void,
 ): Promise<{ readonly segments: FoundSegment[]; readonly empty: FoundStore['prepared'] }> {
   const segments: FoundSegment[] = [];
   let before: ChainEnd = { crc: undefined, batch: undefined };
@@ -159,7 +178,8 @@ async function readSegments(
     try {
       const sealed = broken === undefined ? await readSealed(file, segment, before) : undefined;
       if (sealed !== undefined) {
-        segments.push(sealed);
+        merge(sealed);
+        segments.push({ ...sealed, summary: undefined });
         before = { crc: sealed.lastCrc, batch: sealed.lastBatch };
         continue;
       }
@@ -168,6 +188,7 @@ async function readSegments(
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;
+        merge({ number, summary: scanned.summary });
         segments.push({ number, byteLength, ...scanned });
         before = { crc: scanned.lastCrc, batch: scanned.lastBatch };
       } else if (empty === undefined) {
@@ -254,7 +275,7 @@ async function readSealed(
   file: StoredFile,
   segment: ListedSegment,
   before: ChainEnd,
-): Promise<FoundSegment | undefined> {
+): Promise<(FoundSegment & SummedSegment) | undefined> {
   const { number, byteLength } = segment;
   if (byteLength < trailerBytes) return undefined;
   const position = byteLength - trailerBytes;
@@ -299,7 +320,7 @@ export interface MergedPartition {
 export function mergeSegment(
   partitions: Map<PartitionId, MergedPartition>,
   metadata: Map<string, PlacedMetadata>,
-  { number, summary }: Pick<FoundSegment, 'number' | 'summary'>,
+  { number, summary }: SummedSegment,
 ): void {
   for (const [name, record] of summary.metadata) {
     if (record === undefined) metadata.delete(name);
@@ -374,12 +395,10 @@ function withMoved(
   return merged;
 }
 
-async function finish(files: Files, partition: MergedPartition): Promise<FoundPartition> {
+function finish(partition: MergedPartition, storedBase: LogBase | undefined): FoundPartition {
   const { partitionId, hardState, hardStateAt, compaction, compactionAt } = partition;
   const { runs, lastIndex, termRuns } = joinedRuns(partition);
-  const empty = emptyPartition(partitionId);
-  const base =
-    partition.base === undefined ? empty.base : await readBase(files, partitionId, partition.base);
+  const base = storedBase ?? emptyPartition(partitionId).base;
   if (base.index < compaction.index) {
     throw corrupt('base below the compaction mark', { partitionId, index: base.index });
   }
@@ -450,24 +469,34 @@ function joinedRuns({ partitionId, compaction, runs }: MergedPartition): {
   return { runs: placed, lastIndex, termRuns };
 }
 
-/** Reads the record of a base. @throws WAL_CORRUPT */
-async function readBase(
+const pieceBytes = 65_536;
+
+/** Reads the records of the bases, neighbours together. @throws WAL_CORRUPT */
+async function readBases(
   files: Files,
-  partitionId: PartitionId,
-  base: PlacedBase,
-): Promise<LogBase> {
-  const { segmentNumber, offset, byteLength, index } = base;
-  const name = segmentName(segmentNumber);
-  const file = await files.open(name, { create: false });
-  try {
-    const bytes = await file.read({ position: offset, byteLength });
-    const where = { partitionId, index, record: 'base', file: name, offset };
-    const read = decoded(where, () => decodeBase(bytes));
-    if (read.index !== index) throw corrupt(`base of index ${read.index}`, where);
-    return read;
-  } finally {
-    await file.close();
+  partitions: readonly MergedPartition[],
+): Promise<Map<PartitionId, LogBase>> {
+  const places = partitions
+    .flatMap(({ partitionId, base }) => (base === undefined ? [] : [{ partitionId, ...base }]))
+    .sort((a, b) => a.offset - b.offset);
+  const bases = new Map<PartitionId, LogBase>();
+  for (const [name, group] of Map.groupBy(places, (each) => segmentName(each.segmentNumber))) {
+    const file = await files.open(name, { create: false });
+    try {
+      const read = readingAhead((range) => file.read(range), pieceBytes);
+      for (const { partitionId, offset, byteLength, index } of group) {
+        const bytes = await read({ position: offset, byteLength });
+        const where = { partitionId, index, record: 'base', file: name, offset };
+        // A copy, because the base keeps its bytes.
+        const base = decoded(where, () => decodeBase(bytes.slice()));
+        if (base.index !== index) throw corrupt(`base of index ${base.index}`, where);
+        bases.set(partitionId, base);
+      }
+    } finally {
+      await file.close();
+    }
   }
+  return bases;
 }
 
 /** The value of metadata. @throws WAL_CORRUPT */

@@ -92,8 +92,8 @@ export function newStore(
     ...options,
     partitions: new Map(),
     metadata: new Map(found.metadata),
-    segments: found.segments.map(({ number, byteLength, summary, endOffset }) =>
-      segmentOf(number, byteLength, endOffset === undefined ? undefined : summary),
+    segments: found.segments.map(({ number, byteLength, summary }) =>
+      segmentOf(number, byteLength, summary),
     ),
     isSealed: last?.endOffset === undefined,
     totalBytes: found.segments.reduce((sum, { byteLength }) => sum + byteLength, 0),
@@ -124,8 +124,11 @@ export function newStore(
       compactionAt,
     });
     const { segmentNumber, byteLength } = runs.columns;
-    for (const [at, number] of segmentNumber.entries())
-      noteLive(store, { segmentNumber: number, byteLength: byteLength[at] as number });
+    for (let at = 0; at < segmentNumber.length; at++)
+      noteLive(store, {
+        segmentNumber: segmentNumber[at] as number,
+        byteLength: byteLength[at] as number,
+      });
   }
   return store;
 }
