@@ -68,7 +68,7 @@ test('a flood of messages leaves the receiver turns for other work', async (t) =
   const { near, far } = linked(t);
   let count = 0;
   let countAtTurn = 0;
-  const take = far.lend((_: Uint8Array) => {
+  const take = far.lend<(data: Uint8Array) => void>(() => {
     if (++count > 1) return;
     systemClock.defer(() => {
       countAtTurn = count;

@@ -1,6 +1,7 @@
 // The public interface of a node that runs in another thread. A new method of `KommanderNode` does not compile until it is here,
 // and `passed` takes only those whose arguments and results are plain data.
 
+import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
 import type { CommitResult, KommanderNode, LogHold, ReadOptions } from '../../node/api.ts';
@@ -61,6 +62,7 @@ export function distantNode(parts: Parts): KommanderNode {
       try {
         return write(parts, 'replicate', [view.rangeVersion(id), id, first, second, third]);
       } catch (error) {
+        if (!isKommanderError(error)) throw error;
         return Promise.reject(error);
       }
     }) as KommanderNode['replicate'],
