@@ -296,6 +296,8 @@ export function readUint53(bytes: Uint8Array, offset: number): number {
 /** The same; undefined when the integer is above 2^53 - 1. */
 export function tryReadUint53(bytes: Uint8Array, offset: number): number | undefined {
   const high = readUint32(bytes, offset + 4);
+  // As in `ByteReader.uint53`.
+  if (high === 0) return readUint32(bytes, offset);
   return high > 0x1f_ffff ? undefined : high * 0x1_0000_0000 + readUint32(bytes, offset);
 }
 

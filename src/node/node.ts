@@ -55,7 +55,6 @@ import { holdLog } from './snapshots/retention.ts';
 import { statusOf } from './status.ts';
 import { metricsOf } from './telemetry/collecting.ts';
 import { writeProbe } from './telemetry/probes.ts';
-import type { Probe } from './telemetry/state.ts';
 import { guard, markDirty } from './turns.ts';
 import { type Owner, typedPartition, typedRoute } from './typed/handles.ts';
 import type { Machine } from './typed/machine.ts';
@@ -85,7 +84,8 @@ export function nodeOf(host: Host): KommanderNode {
       third?: WriteArguments[2],
     ) => {
       const probe = writeProbe(host);
-      return rejecting(() => {
+      // Not `rejecting`: its closure would cost every write.
+      try {
         const write = checkedWrite(host, first, second, third);
         write.trace = probe.trace;
         write.trace?.routed(partitionId);
@@ -95,7 +95,10 @@ export function nodeOf(host: Host): KommanderNode {
         const hash =
           write.key === undefined ? undefined : hashOfKey(write.key, host.map.keyRouting);
         return writeOnce(host, write, { partitionId, hash }, probe);
-      }, probe);
+      } catch (error) {
+        probe.fail(error);
+        return rejection(error);
+      }
     }) as KommanderNode['replicate'],
     checkpoint: (partitionId, options) =>
       waiting<CommitResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
@@ -251,13 +254,16 @@ function waiting<Result>(
 }
 
 /** Turns an exception into a rejection, without the second promise that an `async` function would cost every write. */
-function rejecting<Result>(call: () => Promise<Result>, probe?: Probe): Promise<Result> {
+function rejecting<Result>(call: () => Promise<Result>): Promise<Result> {
   try {
     return call();
   } catch (error) {
-    probe?.fail(error);
-    return Promise.reject(error instanceof Error ? error : new Error(String(error)));
+    return rejection(error);
   }
+}
+
+function rejection(error: unknown): Promise<never> {
+  return Promise.reject(error instanceof Error ? error : new Error(String(error)));
 }
 
 /** The partition that a caller has named, for `key` if there is one. @throws UNKNOWN_PARTITION, PARTITION_MOVED */

@@ -53,12 +53,18 @@ export function writeHere(
   probe?: Probe,
 ): Promise<CommitResult> {
   checkServing(host, partition);
-  const submit = (wait: Wait<CommitResult>): void => {
+  // As `waited`, with one closure less.
+  return new Promise((resolve, reject) => {
+    const wait = new Wait<CommitResult>(resolve, reject, write, probe);
+    if (wait.isSettled) return;
     const { payloads, isBatch, mayForward } = write;
     const handling = { isBatch, mayForward, origin: new LocalOrigin(wait), rangeVersion };
-    submitProposal(host, partition, new Proposal(payloads, handling));
-  };
-  return waited(write, submit, probe);
+    try {
+      submitProposal(host, partition, new Proposal(payloads, handling));
+    } catch (error) {
+      wait.fail(error as Error);
+    }
+  });
 }
 
 export async function readHere(

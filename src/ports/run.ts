@@ -12,6 +12,7 @@ import {
   ByteReader,
   MalformedBytesError,
   readUint32,
+  readUint53,
   tryReadUint53,
   varintBytes,
   writeUint32,
@@ -155,15 +156,15 @@ export function decodeRun(given: Uint8Array): Entry[] {
  * @throws MalformedBytesError
  */
 export function readRunHeader(bytes: Uint8Array): RunHeader {
-  const reader = new ByteReader(bytes);
-  const versionWord = reader.uint32();
+  if (bytes.length < runHeaderBytes)
+    throw new MalformedBytesError(`run of only ${bytes.length} bytes`);
+  const versionWord = readUint32(bytes, 0);
   if (versionWord !== runFormatVersion)
     throw new MalformedBytesError(`run format version ${versionWord}`);
-  reader.skip(4);
-  const firstIndex = reader.uint53();
-  const term = reader.uint53();
-  const entryCount = reader.uint32();
-  const bodyBytes = reader.uint32();
+  const firstIndex = readUint53(bytes, 8);
+  const term = readUint53(bytes, 16);
+  const entryCount = readUint32(bytes, 24);
+  const bodyBytes = readUint32(bytes, 28);
   // A forged count must not make the reader allocate more memory than the message has.
   if (entryCount === 0 || entryCount * recordBytesMin > bodyBytes)
     throw new MalformedBytesError(`run of ${entryCount} entries in ${bodyBytes} bytes`);

@@ -3,7 +3,7 @@
 // exception stops the replica (hazard 32), because skipping an entry would make it diverge silently.
 
 import { decodeConfChange } from '../../raft/conf-change.ts';
-import { applyConfChange, trimLog } from '../../raft/raft.ts';
+import { applyConfChange } from '../../raft/raft.ts';
 import type { StorageApply } from '../../raft/ready.ts';
 import {
   type Entry,
@@ -34,22 +34,7 @@ import { deliverPlain, deliverWithLedger } from './delivery.ts';
 import type { ApplyUnit } from './state.ts';
 import { applySystemEntry, proposeGenesis } from './system-entries.ts';
 import { isSystemType, systemTypes } from './system-types.ts';
-
-/**
- * Applied entries that a node keeps in memory, over all partitions, to serve followers without disk reads.
- */
-const nodeCachedEntriesMax = 262_144;
-/**
- * Payload bytes of these entries. A partition above its share drops them as soon as they are applied.
- */
-const nodeCachedBytesMax = 268_435_456;
-/** Limits of one partition's share. */
-const cachedEntries = { min: 128, max: 4_096 } as const;
-const cachedBytes = { min: 16_384, max: 4_194_304 } as const;
-/**
- * Payload bytes kept in memory for a slow state machine. Above this, entries are read from the store again.
- */
-const unappliedBytesMax = 33_554_432;
+import { trimCache } from './tail-cache.ts';
 
 /** Queues the committed entries of a `Ready`. */
 export function enqueueApply(host: Host, partition: Partition, request: StorageApply): void {
@@ -267,33 +252,4 @@ function noteApplied(host: Host, partition: Partition, index: LogIndex): void {
     partitionId: partition.id,
     lastApplied: partition.applying.lastApplied,
   });
-}
-
-/** Drops applied entries from memory. Slow followers are then served from the store. */
-export function trimCache(host: Host, partition: Partition): void {
-  const { log } = partition.raft;
-  if (log.tailBytes > unappliedBytesMax) {
-    // The state machine is far behind. Its entries are read from the store again when it gets to them.
-    trimLog(partition.raft, log.stableIndex);
-    return;
-  }
-  const partitionCount = host.partitions.size;
-  const entries = shareOf(nodeCachedEntriesMax, partitionCount, cachedEntries);
-  const bytes = shareOf(nodeCachedBytesMax, partitionCount, cachedBytes);
-  // Each drop moves the rest of the array, so drop many entries at a time.
-  const portion = entries / 4;
-  if (log.tail.length < portion && log.tailBytes < bytes) return;
-  const keep = log.tailBytes < bytes ? entries : 0;
-  const throughIndex = log.appliedIndex - keep;
-  if (throughIndex - log.tailFirstIndex >= portion || keep === 0) {
-    trimLog(partition.raft, throughIndex);
-  }
-}
-
-function shareOf(
-  all: number,
-  partitionCount: number,
-  { min, max }: { readonly min: number; readonly max: number },
-): number {
-  return Math.min(max, Math.max(min, Math.floor(all / partitionCount)));
 }

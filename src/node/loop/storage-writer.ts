@@ -8,7 +8,7 @@ import type { PartitionWrite } from '../../ports/wal.ts';
 import { restartElectionTimer } from '../../raft/raft.ts';
 import type { StorageAppend } from '../../raft/ready.ts';
 import type { HardState, Message } from '../../raft/types.ts';
-import { trimCache } from '../apply/applier.ts';
+import { trimCache } from '../apply/tail-cache.ts';
 import { type Host, nowMs } from '../host.ts';
 import { handOverAll } from '../membership/leadership.ts';
 import { encodeNumber, metaKeys } from '../meta.ts';

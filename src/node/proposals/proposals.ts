@@ -148,7 +148,8 @@ export function settleApplied(
     examined += 1;
     if (!trySettle(partition, proposal, entries, results)) unfinished.push(proposal);
   }
-  if (examined > 0) pending.splice(0, examined, ...unfinished);
+  if (examined === pending.length) partition.proposals.pending = unfinished;
+  else if (examined > 0) pending.splice(0, examined, ...unfinished);
 }
 
 /** @returns false when more entries of the proposal have to be applied first */
@@ -204,10 +205,11 @@ export function expireProposals(host: Host, partition: Partition): void {
   const now = nowMs(host);
   const isOver = ({ origin }: Proposal): boolean =>
     origin.kind !== 'peer' && (origin.wait.isSettled || origin.wait.deadlineMs <= now);
-if (proposals.queue.some(isOver)) {
-  for (const proposal of proposals.queue.filter(isOver)) fail(partition, proposal, neverTaken(host, partition));
-  proposals.queue = proposals.queue.filter((proposal) => !isOver(proposal));
-}
+  if (proposals.queue.some(isOver)) {
+    for (const proposal of proposals.queue.filter(isOver))
+      fail(partition, proposal, neverTaken(host, partition));
+    proposals.queue = proposals.queue.filter((proposal) => !isOver(proposal));
+  }
   for (const [requestId, proposal] of proposals.forwarded) {
     if (!isOver(proposal)) continue;
     proposals.forwarded.delete(requestId);
