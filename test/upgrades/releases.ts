@@ -17,6 +17,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['83e6368', 2],
   ['a035d2a', 3],
   ['4021d8a', 4],
+  ['17e641d', 5],
 ]);
 
 const root = join(import.meta.dirname, '../..');
