@@ -153,7 +153,7 @@ function printJson(machine: string, outcomes: readonly Outcome[]): void {
   }));
   const report = { benchmark: 'cluster', machine, options: values, cases };
   console.log(
-    JSON.stringify(report, (key, value) =>
+    JSON.stringify(report, (key, value: unknown) =>
       key === 'latencies' && !values.histogram ? undefined : value,
     ),
   );

@@ -46,7 +46,7 @@ async function foundIn(response: Reply): Promise<Found | undefined> {
 function foundOf(outcome: Fields): Found | undefined {
   const { partition, index, term } = outcome;
   const value = bytesIn(outcome);
-  return value && ({ partition, index, term, value, text: withText(value).text } as Found);
+  return value && ({ partition, index, term, ...withText(value) } as Found);
 }
 
 interface Page {

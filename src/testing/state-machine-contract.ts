@@ -22,7 +22,7 @@ import {
 } from './state-machine-bench.ts';
 import { defineRanges } from './state-machine-ranges.ts';
 
-export type { SampleCommand, StateMachineSubject } from './state-machine-bench.ts';
+export type { StateMachineSubject } from './state-machine-bench.ts';
 
 export interface StateMachineContractOptions {
   /** Seeds of the commands (default 1 … 3): every rule is tried with each of them. */

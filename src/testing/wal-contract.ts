@@ -496,6 +496,20 @@ function defineReads(define: Define): void {
     assert.deepEqual(await lengths(1, Number.POSITIVE_INFINITY), [5, 3, 0, 2, 10]);
   });
 
+  define('a read ends at its limit wherever the batches ended', async (store) => {
+    const entries = entriesFrom(1, 1, ['12345', '123', '', '12', '1234567890', '1']);
+    for (const entry of entries) await store.wal.write(batchOf(part(1, { entries: [entry] })));
+    const counts = async (bytesMax: number): Promise<number[]> => {
+      const reads = entries.map(({ index: fromIndex }) =>
+        store.wal.read({ partitionId: 1, fromIndex, endIndex: 7, bytesMax }),
+      );
+      return (await Promise.all(reads)).map(({ length }) => length);
+    };
+    assert.deepEqual(await counts(0), [1, 1, 1, 1, 1, 1]);
+    assert.deepEqual(await counts(4), [1, 2, 2, 1, 1, 1]);
+    assert.deepEqual(await counts(11), [4, 3, 2, 1, 2, 1]);
+  });
+
   define('every range within and across runs can be read', async (store) => {
     const model = await threeRuns(store);
     const facts = (model.partitions.get(1)?.entries ?? []).map(factsOf);

@@ -26,7 +26,8 @@ export async function readEntries(store: SegmentStore, range: ReadRange): Promis
   const entries: Entry[] = [];
   let bytes = 0;
   let nextIndex = range.fromIndex;
-  while (nextIndex < endIndex) {
+  // The first entry is taken even if it exceeds the limit.
+  while (nextIndex < endIndex && bytes <= bytesMax) {
     const wanted = runsFrom(runs, { fromIndex: nextIndex, endIndex, bytesMax: bytesMax - bytes });
     if (wanted.length === 0) throw missing(partitionId, nextIndex);
     const read = await Promise.all(piecesOf(wanted).map((piece) => readPiece(store, piece)));

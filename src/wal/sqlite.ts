@@ -404,7 +404,7 @@ async function readEntries(store: OpenStore, range: ReadRange): Promise<Entry[]>
   const entries: Entry[] = [];
   let bytes = 0;
   let nextIndex = fromIndex;
-  while (nextIndex < endIndex && partition.removalCount === removalCount) {
+  while (nextIndex < endIndex && bytes <= bytesMax && partition.removalCount === removalCount) {
     const rowIds = rowsOf(partition.runs, { fromIndex: nextIndex, endIndex });
     if (rowIds.length === 0) throw missing(partitionId, nextIndex);
     const request = { verb: 'read', rowIds, bytesMax: bytesMax - bytes } as const;

@@ -22,6 +22,7 @@ export const decoders: readonly Decoder[] = [
 /** Exported functions called `decode…`, `read…` or `parse…` that no entry covers, and why. */
 export const notFuzzed: Readonly<Record<string, string>> = {
   'base/bytes.ts#readUint53': 'its callers check that the bytes are there, and are fuzzed',
+  'base/bytes.ts#readUint32': 'its callers check that the bytes are there, and are fuzzed',
   'cluster/system-state.ts#readmitted': 'not from bytes: what a readmission does to the state',
   'node/formation/admissions.ts#readmitCommand': 'not from bytes: advice for operators',
   'node/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
@@ -43,6 +44,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
   'wal/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
+  'wal/files.ts#readingAhead': 'reads bytes and gives them on as they are',
   'wal/rocksdb-entries.ts#decodedRun': 'only gives an error its type; runs are fuzzed',
   'wal/rocksdb-entries.ts#readEntries':
     'joins runs, which are fuzzed; src/wal/rocksdb-entries.test.ts',
@@ -50,6 +52,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'wal/rocksdb-reader.ts#readRocksDbStore':
     'the files are those of RocksDB; its rows are fuzzed one by one, damaged files are in test/wal-tools/reader.test.ts',
   'wal/rocksdb-record.ts#decodeRecord': 'chooses between decoders that are fuzzed',
+  'wal/segment-entries.ts#readEntries': 'joins runs, which are fuzzed; src/testing/wal-contract.ts',
   'wal/segment-store.ts#readFrom': 'reads bytes and gives them on as they are',
   'wal/sqlite-reader.ts#readSqliteStore':
     'the file is that of SQLite; its records are fuzzed one by one, damaged files are in test/wal-tools/sqlite-reader.test.ts',

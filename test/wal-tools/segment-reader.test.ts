@@ -2,6 +2,7 @@
 // was written.
 
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -21,6 +22,7 @@ import {
 import { memoryWal } from '../../src/wal/memory.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
+import { segmentName } from '../../src/wal/segment-open.ts';
 import { readSegmentStore } from '../../src/wal/segment-reader.ts';
 import { readTrailer, trailerBytes } from '../../src/wal/segment-summary.ts';
 import { copyStore } from '../../src/wal/store-copy.ts';
@@ -55,6 +57,10 @@ async function fillRandom(path: string, seed: number): Promise<WalModel> {
 
 async function segmentsOf(path: string): Promise<string[]> {
   return (await readdir(path)).filter((name) => name.endsWith('.segment')).sort();
+}
+
+async function hasRecords(file: string): Promise<boolean> {
+  return existsSync(file) && (await readFile(file)).some((byte) => byte !== 0);
 }
 
 for (const seed of [1, 2, 3, 4]) {
@@ -161,7 +167,7 @@ test('a record that is not whole, and a file that is missing, may have held anyt
   const one = await survey(path);
   assert.equal(one.damages[0]?.lost, 'anything');
   assert.equal(one.damages[0]?.file, file);
-  assert.match(one.damages[0]?.what ?? '', /batch 11, which was acknowledged/);
+  assert.match(one.damages[0]?.what ?? '', /a batch that was acknowledged cannot be read/);
   assert.deepEqual(
     one.damages.slice(1).map(({ index, lastIndex }) => [index, lastIndex]),
     [[51, 55]],
@@ -182,15 +188,12 @@ test('an oldest file of which nothing is left is damage: it may have held a vote
   const vote = { term: 7, votedFor: 2, commitIndex: 0 };
   await wal.write(batchOf({ partitionId: 2, hardState: vote }, true));
   const confState = membersOf([1, 2, 3]);
-  for (let index = 1; (await segmentsOf(path)).length < 2; index += 5) {
+  // It ends with the first batch in the second file, before the vote is copied there.
+  for (let index = 1; !(await hasRecords(join(path, segmentName(2)))); index += 5) {
     const base = { index: index - 1, term: 1, confState, data: undefined };
     const entries = entriesFrom(index, 1, 5);
     await wal.write(batchOf({ base, resetLog: true, entries }, true));
   }
-  for (let count = 0; count < 50; count++)
-    await wal.write(batchOf({ partitionId: 3, hardState: { ...vote, term: count + 1 } }, true));
-  const base = { index: 5_000, term: 1, confState, data: undefined };
-  await wal.write(batchOf({ base, resetLog: true, entries: entriesFrom(5_001, 1, 300) }, true));
   await wal.close();
   const [name = '', ...others] = await segmentsOf(path);
   assert.ok(others.length > 0);

@@ -78,7 +78,7 @@ export function distantNode(parts: Parts): KommanderNode {
       const route = routeOf(parts, checkedKey(key));
       return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
     }) as KommanderNode['route'],
-    entries: (id, options) => feedOf(thread, id, options),
+    entries: (id, options) => feedFrom(thread, id, options),
     backup: (options) =>
       streamOf<Uint8Array>(thread, options?.signal, (sink, signal) =>
         thread.call('backup', [sink, { signal }]),
@@ -185,7 +185,7 @@ function routeOf(parts: Parts, given: string | Uint8Array): Route {
   };
 }
 
-async function* feedOf(
+async function* feedFrom(
   thread: Thread,
   id: PartitionId,
   given: FeedOptions | undefined,
