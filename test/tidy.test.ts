@@ -18,7 +18,7 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/server/serve.ts': 'bounds the end of a real process',
   'src/transport/handshake/challenge.ts': 'draws what makes a proof valid for one handshake only',
   'src/transport/transport-options.ts': 'draws the seed of the reconnect jitter when none is given',
-  'src/wal/node-file.ts': 'times the calls that block the thread, and gives way between them',
+  'src/wal/disk-pace.ts': 'times the calls that block the thread, and gives way between them',
   'src/wal/node-files.ts': 'draws the first batch number of a new store',
   'src/wal/rocksdb-library.ts': 'lets sockets write before a call that blocks the thread',
 };

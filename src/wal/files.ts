@@ -14,9 +14,12 @@ export interface Files {
   names?(): Promise<readonly string[]>;
   /**
    * Opens a file for reading and writing. With `create` the file must not exist yet, without it the file must exist:
-   * see `isMissing`.
+   * see `isMissing`. With `isAppended` a write may also put zeros after its end, and the file is rarely read.
    */
-  open(name: string, options: { readonly create: boolean }): Promise<StoredFile>;
+  open(
+    name: string,
+    options: { readonly create: boolean; readonly isAppended?: boolean },
+  ): Promise<StoredFile>;
   /** Replaces `to` if it exists. Survives a power loss once `syncNames` has resolved. */
   rename(from: string, to: string): Promise<void>;
   /** Does nothing if there is no such file. */
@@ -40,6 +43,8 @@ export interface FileEntry {
 export interface StoredFile {
   /** Size of the file when it was opened. */
   readonly byteLength: number;
+  /** Whether it was opened for writes that bypass the page cache. */
+  readonly isDirect?: boolean;
   /** Writes the parts one after another, starting at `position`. The file grows if necessary. */
   write(parts: readonly Uint8Array[], position: number): Promise<void>;
   /** After this, earlier writes survive a power loss (`fdatasync`). */

@@ -1,9 +1,10 @@
-// One file on a real disk, and the thread on which its calls run. The thread pool costs 0.06 to 0.1 ms per call, half
-// the time of a sync on a good disk, and on a busy node a whole turn of the event loop. So short calls run on the
-// calling thread. When syncs become slow, they move to the pool, so that the node can report it and transfer leadership.
+// One file on a real disk. `disk-pace.ts` decides on which thread its short calls run. The files of a log are written
+// directly where that is possible (`direct-writes.ts`); reads always use the page cache.
 
 import * as fs from 'node:fs';
 import { promisify } from 'node:util';
+import { alignedBuffer, blockEnd, blockStart, wholeBlocks } from './direct-writes.ts';
+import { blocking, type DiskPace, hasTime, noteShortSync, shortCall } from './disk-pace.ts';
 import type { StoredFile } from './files.ts';
 
 /** Buffers in one system call. */
@@ -12,14 +13,8 @@ const partsMax = 512;
 const inlineBytesMax = 1_048_576;
 /** A sync of more bytes runs in the thread pool, and says nothing about the time of a short one. */
 const inlineSyncBytesMax = 262_144;
-/** If recent syncs take longer than this on average, they run in the thread pool. */
-const inlineSyncMsMax = 1;
-/** Weight of the last sync in that average. */
-const lastSyncWeight = 1 / 8;
 /** Longer reads run in the thread pool. */
 const inlineReadBytesMax = 16_384;
-/** After so much time in calls, the event loop gets a turn. */
-const turnMsMax = 2;
 
 const fdatasync = promisify(fs.fdatasync);
 const writev = promisify(fs.writev);
@@ -27,98 +22,168 @@ const readAt = promisify(fs.read);
 const closeFile = promisify(fs.close);
 const openFile = promisify(fs.open);
 
-/** How long the calls on the files of one store take. */
-export interface DiskPace {
-  /** The average of recent short syncs. */
-  syncMs: number;
-  /** Time in calls on the calling thread: in all, and in this turn of the event loop. */
-  blockedMs: number;
-  turnMs: number | undefined;
+/** What the files of one store share. */
+export interface Disk {
+  /** Undefined: all syncs and reads run in the thread pool. */
+  readonly pace: DiskPace | undefined;
+  /** For direct writes, and not in use. There are as many as files were written at the same time. */
+  readonly buffers: Uint8Array[];
 }
 
-export function newPace(): DiskPace {
-  return { syncMs: 0, blockedMs: 0, turnMs: undefined };
+interface OpenFile extends Disk {
+  readonly path: string;
+  readonly fd: number;
+  /** Its size when it was opened. */
+  readonly byteLength: number;
+  /** Once it is false, it stays so. */
+  isDirect: boolean;
+  /** Opened by the first direct write. */
+  directFd: number | undefined;
+  /** Where the last direct write ended, and what its last block holds before that. */
+  tail: { readonly end: number; readonly bytes: Uint8Array } | undefined;
+  inlineBytes: number;
+  unsyncedBytes: number;
+  /** The time of the short direct writes since the last sync, if there were any. */
+  directMs: number | undefined;
+  isWritten: boolean;
 }
 
-/** @param pace undefined: all syncs and reads run in the thread pool */
+/** @param isDirect writes may bypass the page cache, and then fill the rest of their last block with zeros */
 export async function openStoredFile(
+  disk: Disk,
   path: string,
-  flags: number,
-  pace: DiskPace | undefined,
+  { flags, isDirect }: { readonly flags: number; readonly isDirect: boolean },
 ): Promise<StoredFile> {
   const fd = await openFile(path, flags, 0o600);
-  const { size } = fs.fstatSync(fd);
-  let inlineBytes = 0;
-  let unsyncedBytes = 0;
-  let isWritten = false;
+  const { size: byteLength } = fs.fstatSync(fd);
+  const unwritten = { inlineBytes: 0, unsyncedBytes: 0, isWritten: false };
+  const direct = { isDirect, directFd: undefined, tail: undefined, directMs: undefined };
+  const file: OpenFile = { ...disk, path, fd, byteLength, ...unwritten, ...direct };
   return {
-    byteLength: size,
-    async write(parts, position) {
-      isWritten = true;
-      const end = parts.reduce((sum, part) => sum + part.byteLength, position);
-      unsyncedBytes += end - position;
-      inlineBytes += end - position;
-      const isInline = inlineBytes <= inlineBytesMax;
-      if (!isInline) inlineBytes = 0;
-      for (let at = position; at < end; ) {
-        const some = partsAfter(parts, at - position);
-        at += isInline
-          ? blocking(pace, () => fs.writevSync(fd, some, at))
-          : (await writev(fd, some, at)).bytesWritten;
-      }
-    },
-    sync() {
-      const isShort = unsyncedBytes <= inlineSyncBytesMax;
-      inlineBytes = 0;
-      unsyncedBytes = 0;
-      return isShort && pace !== undefined ? shortSync(fd, pace) : fdatasync(fd);
-    },
-    async read({ position, byteLength }, buffer) {
-      const isUsable = buffer !== undefined && buffer.byteLength >= byteLength;
-      const bytes = isUsable ? buffer.subarray(0, byteLength) : new Uint8Array(byteLength);
-      for (let at = 0; at < byteLength; ) {
-        const count =
-          byteLength <= inlineReadBytesMax && pace !== undefined && hasTime(pace)
-            ? blocking(pace, () => fs.readSync(fd, bytes, at, byteLength - at, position + at))
-            : (await readAt(fd, bytes, at, byteLength - at, position + at)).bytesRead;
-        if (count === 0) return bytes.subarray(0, at);
-        at += count;
-      }
-      return bytes;
-    },
-    // Closing takes long only if it has to flush data, or to free the blocks of a large file that was removed.
-    close: async () => (isWritten || size > inlineBytesMax ? closeFile(fd) : fs.closeSync(fd)),
+    byteLength,
+    isDirect,
+    write: (parts, position) => write(file, parts, position),
+    sync: () => sync(file),
+    read: (range, buffer) => read(file, range, buffer),
+    close: () => close(file),
   };
 }
 
-async function shortSync(fd: number, pace: DiskPace): Promise<void> {
-  const isInline = pace.syncMs <= inlineSyncMsMax;
-  // Lets the sockets send first: messages to the followers travel while this disk works.
-  if (isInline) await new Promise(setImmediate);
-  const startMs = performance.now();
-  if (isInline) blocking(pace, () => fs.fdatasyncSync(fd));
-  else await fdatasync(fd);
-  pace.syncMs += (performance.now() - startMs - pace.syncMs) * lastSyncWeight;
+async function write(
+  file: OpenFile,
+  parts: readonly Uint8Array[],
+  position: number,
+): Promise<void> {
+  const end = parts.reduce((sum, part) => sum + part.byteLength, position);
+  file.isWritten = true;
+  file.unsyncedBytes += end - position;
+  // The zeros must not make the file longer.
+  if (blockEnd(end) > Math.max(end, file.byteLength)) file.isDirect = false;
+  if (file.isDirect) {
+    try {
+      return await writeDirectly(file, parts, { position, end });
+    } catch (error) {
+      // The disk has larger sectors, or the mount allows no direct writes.
+      if ((error as NodeJS.ErrnoException).code !== 'EINVAL') throw error;
+      file.isDirect = false;
+    }
+  }
+  file.inlineBytes += end - position;
+  if (file.inlineBytes <= inlineBytesMax)
+    return blocking(file.pace, () => writeInline(file.fd, parts, position));
+  file.inlineBytes = 0;
+  await writePooled(file.fd, parts, position);
 }
 
-function hasTime({ turnMs = 0 }: DiskPace): boolean {
-  return turnMs < turnMsMax;
+async function writeDirectly(
+  file: OpenFile,
+  parts: readonly Uint8Array[],
+  { position, end }: { readonly position: number; readonly end: number },
+): Promise<void> {
+  const { pace, buffers, tail } = file;
+  file.directFd ??= fs.openSync(file.path, fs.constants.O_WRONLY | fs.constants.O_DIRECT);
+  const fd = file.directFd;
+  let at = blockStart(position);
+  const head = tail?.end === position ? tail.bytes : await headOf(file, position);
+  const buffer = buffers.pop() ?? alignedBuffer();
+  file.tail = undefined;
+  try {
+    for (const blocks of wholeBlocks(buffer, head, parts)) {
+      const call = {
+        inline: () => writeInline(fd, [blocks], at),
+        pooled: () => writePooled(fd, [blocks], at),
+      };
+      if (pace === undefined || file.unsyncedBytes > inlineSyncBytesMax) await call.pooled();
+      else file.directMs = (file.directMs ?? 0) + (await shortCall(pace, call, true));
+      if (at + blocks.length >= end) {
+        const bytes = Buffer.from(blocks.subarray(blockStart(end) - at, end - at));
+        file.tail = { end, bytes };
+      }
+      at += blocks.length;
+    }
+  } finally {
+    buffers.push(buffer);
+  }
 }
 
-/** Makes a call on this thread, and counts its time. */
-function blocking<Result>(pace: DiskPace | undefined, call: () => Result): Result {
-  if (pace === undefined) return call();
-  const startMs = performance.now();
-  const result = call();
-  const tookMs = performance.now() - startMs;
-  if (pace.turnMs === undefined) setImmediate(endTurn, pace);
-  pace.turnMs = (pace.turnMs ?? 0) + tookMs;
-  pace.blockedMs += tookMs;
-  return result;
+/** What the block holds before `position`. Beyond the end of the file, that is zeros. */
+async function headOf(file: OpenFile, position: number): Promise<Uint8Array> {
+  const head = new Uint8Array(position - blockStart(position));
+  await read(file, { position: blockStart(position), byteLength: head.length }, head);
+  return head;
 }
 
-function endTurn(pace: DiskPace): void {
-  pace.turnMs = undefined;
+function writeInline(fd: number, parts: readonly Uint8Array[], position: number): void {
+  for (let done = 0, some = partsAfter(parts, 0); some.length > 0; some = partsAfter(parts, done))
+    done += fs.writevSync(fd, some, position + done);
+}
+
+async function writePooled(
+  fd: number,
+  parts: readonly Uint8Array[],
+  position: number,
+): Promise<void> {
+  for (let done = 0, some = partsAfter(parts, 0); some.length > 0; some = partsAfter(parts, done))
+    done += (await writev(fd, some, position + done)).bytesWritten;
+}
+
+/** Also after direct writes: they may be in the cache of the disk. */
+async function sync(file: OpenFile): Promise<void> {
+  const { fd, pace, directMs, unsyncedBytes } = file;
+  file.inlineBytes = 0;
+  file.unsyncedBytes = 0;
+  file.directMs = undefined;
+  if (pace === undefined || unsyncedBytes > inlineSyncBytesMax) return fdatasync(fd);
+  const call = { inline: () => fs.fdatasyncSync(fd), pooled: () => fdatasync(fd) };
+  noteShortSync(pace, (directMs ?? 0) + (await shortCall(pace, call, directMs === undefined)));
+}
+
+async function read(
+  { fd, pace }: OpenFile,
+  { position, byteLength }: { readonly position: number; readonly byteLength: number },
+  buffer: Uint8Array | undefined,
+): Promise<Uint8Array> {
+  const isUsable = buffer !== undefined && buffer.byteLength >= byteLength;
+  const bytes = isUsable ? buffer.subarray(0, byteLength) : new Uint8Array(byteLength);
+  for (let at = 0; at < byteLength; ) {
+    const count =
+      byteLength <= inlineReadBytesMax && pace !== undefined && hasTime(pace)
+        ? blocking(pace, () => fs.readSync(fd, bytes, at, byteLength - at, position + at))
+        : (await readAt(fd, bytes, at, byteLength - at, position + at)).bytesRead;
+    if (count === 0) return bytes.subarray(0, at);
+    at += count;
+  }
+  return bytes;
+}
+
+async function close({ fd, directFd, isWritten, byteLength }: OpenFile): Promise<void> {
+  try {
+    if (directFd !== undefined) fs.closeSync(directFd);
+  } finally {
+    // Closing takes long only if it has to flush data, or to free the blocks of a large file that was removed.
+    if (isWritten || byteLength > inlineBytesMax) await closeFile(fd);
+    else fs.closeSync(fd);
+  }
 }
 
 /** The buffers for the next system call, when `writtenBytes` are done. */

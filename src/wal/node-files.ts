@@ -4,9 +4,11 @@ import { randomInt } from 'node:crypto';
 import * as fs from 'node:fs';
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { hasDirectWrites } from './direct-writes.ts';
+import { type DiskPace, newPace } from './disk-pace.ts';
 import { type FileEntry, type Files, isMissing } from './files.ts';
 import { freeBytesGauge } from './free-bytes.ts';
-import { type DiskPace, newPace, openStoredFile } from './node-file.ts';
+import { type Disk, openStoredFile } from './node-file.ts';
 import { importSqlite } from './node-sqlite.ts';
 import { claimStoreDirectory, type StoreFormat, syncDirectory } from './store-directory.ts';
 import { lockStore, type StoreLock } from './store-lock.ts';
@@ -65,6 +67,8 @@ function filesIn(
   pace: DiskPace | undefined,
   access: number = fs.constants.O_RDWR,
 ): Omit<Files, 'claim' | 'release'> {
+  const disk: Disk = { pace, buffers: [] };
+  let canBeDirect: boolean | undefined;
   async function names(): Promise<string[]> {
     const entries = await readdir(path, { withFileTypes: true });
     return entries.filter((entry) => entry.isFile()).map(({ name }) => name);
@@ -79,9 +83,11 @@ function filesIn(
       }
       return found;
     },
-    async open(name, { create }) {
+    async open(name, { create, isAppended = false }) {
       const flags = access | (create ? fs.constants.O_CREAT | fs.constants.O_EXCL : 0);
-      return openStoredFile(join(path, name), flags, pace);
+      if (isAppended) canBeDirect ??= hasDirectWrites(path);
+      const isDirect = isAppended && canBeDirect === true;
+      return openStoredFile(disk, join(path, name), { flags, isDirect });
     },
     rename: (from, to) => rename(join(path, from), join(path, to)),
     async remove(name) {

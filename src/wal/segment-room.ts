@@ -23,8 +23,8 @@ const draftName = 'spare.draft';
 /** Zeros are synced in pieces of this size, because the sync of a batch waits behind them. */
 const zerosBytesMax = 2_097_152;
 /**
- * For short batches they are written in pieces of this size. Linux caches a file in the pieces of its first writes, and
- * every later write and sync walks through a whole piece.
+ * For short batches through the page cache they are written in pieces of this size. Linux caches a file in the pieces of its
+ * first writes, and every later write and sync walks through a whole piece.
  */
 const zerosBytesMin = 65_536;
 /** A new store starts sooner with a short file. */
@@ -170,9 +170,10 @@ async function nameNext(store: SegmentStore, byteLength: number): Promise<void> 
 async function fillDraft(store: SegmentStore, byteLength: number): Promise<void> {
   await store.files.remove(draftName);
   try {
-    const file = await store.files.open(draftName, { create: true });
+    const file = await store.files.open(draftName, { create: true, isAppended: true });
     try {
-      const pieceBytes = store.batchBytes < zerosBytesMin ? zerosBytesMin : zerosBytesMax;
+      const isShort = file.isDirect !== true && store.batchBytes < zerosBytesMin;
+      const pieceBytes = isShort ? zerosBytesMin : zerosBytesMax;
       zeros ??= new Uint8Array(zerosBytesMax);
       for (let at = 0; at < byteLength; at += pieceBytes) {
         const end = Math.min(at + pieceBytes, byteLength);

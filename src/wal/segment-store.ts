@@ -187,7 +187,10 @@ export function fileOf(store: SegmentStore, segment: Segment): Promise<StoredFil
   // The last one is never closed, so its place in the order does not matter.
   if (segment !== store.segments.at(-1)) store.openFiles.delete(segment);
   store.openFiles.add(segment);
-  segment.file ??= store.files.open(segmentName(segment.number), { create: false });
+  segment.file ??= store.files.open(segmentName(segment.number), {
+    create: false,
+    isAppended: true,
+  });
   return segment.file;
 }
 

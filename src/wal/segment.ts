@@ -36,7 +36,7 @@ export const segmentFormat: StoreFormat = { engine: 'segment', version: 1 };
 /**
  * Creates a log store on segment files; `open` opens it.
  *
- * Writes and short syncs run on the calling thread, longer syncs in the thread pool (`node-file.ts`). If there is no
+ * Short batches are written on the calling thread, longer ones in the thread pool (`disk-pace.ts`). If there is no
  * space for a batch, it fails with DISK_FULL and nothing is changed. After any other failure the store stays
  * WAL_FAILED.
  *
