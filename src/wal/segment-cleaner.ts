@@ -12,14 +12,14 @@ import { decodeBase, encodeCompactionMark, encodeHardState } from './record.ts';
 import { runOf } from './run-index.ts';
 import { segmentName } from './segment-open.ts';
 import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './segment-record.ts';
-import { releaseOldest } from './segment-room.ts';
+import { freeBytesMin, releaseOldest } from './segment-room.ts';
 import { readFrom, type Segment, type SegmentStore } from './segment-store.ts';
 
 /** Number of segments of dead data that are always allowed. */
 const deadSegmentsMax = 2;
 /**
  * The same, while the oldest segment is wholly dead: it waits to be used again. That is half the traffic of a new file,
- * and a checkpoint of the default size frees this many at once.
+ * and a checkpoint of the default size frees this many at once. None waits on a disk that is nearly full.
  */
 const idleSegmentsMax = 5;
 /** Bytes moved with one batch: as many as the batch has, but within these limits. */
@@ -123,7 +123,9 @@ function isWorthCleaning(store: SegmentStore, { isReleasing }: Cleaner): boolean
   const deadBytes = totalBytes - liveBytes;
   if (oldest.liveBytes > 0) return deadBytes > liveBytes + (deadSegmentsMax + 1) * segmentBytes;
   if (!hasSpare && !isReleasing) return true;
-  return deadBytes > liveBytes + (idleSegmentsMax + 1) * segmentBytes;
+  const idleBytesMax = (idleSegmentsMax + 1) * segmentBytes;
+  const isDiskTight = (store.files.freeBytes?.() ?? Infinity) < freeBytesMin + idleBytesMax;
+  return isDiskTight || deadBytes > liveBytes + idleBytesMax;
 }
 
 function survivorsOf(
@@ -174,7 +176,8 @@ async function readPortion(
       events.damaged(partitionId, error);
       return;
     }
-    cleaner.moves.push({ survivor, bytes: read });
+    // A copy, because a view would keep the dead bytes around it in memory.
+    cleaner.moves.push({ survivor, bytes: read.slice() });
     bytes += byteLength;
   }
 }

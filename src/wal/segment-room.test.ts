@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { isKommanderError } from '../base/errors.ts';
 import { seededRandom } from '../base/random.ts';
 import type { PartitionWrite, WalBatch } from '../ports/wal.ts';
 import { EntryKind } from '../raft/types.ts';
@@ -14,6 +15,7 @@ import { laidOut, membersOf, numbered } from '../testing/wal-model.ts';
 import { segmentWal } from './segment.ts';
 import { readSegmentStore } from './segment-reader.ts';
 import { encodeBatchRecords, StreamKind } from './segment-record.ts';
+import { freeBytesMin } from './segment-room.ts';
 
 const segmentBytes = 65_536;
 
@@ -125,5 +127,39 @@ test('old entries in a reused file are not taken for records, even if they hold 
   for await (const item of (await readSegmentStore(path)).items())
     assert.notEqual(item.kind, 'damage');
   assert.equal((await wal.open()).partitions[0]?.lastIndex, 27);
+  await wal.close();
+});
+
+test('a store on a full disk gives back the files that it no longer needs', async () => {
+  const { disk, files, wal: first } = await openOnCountingDisk();
+  await first.close();
+  let diskBytes = Number.POSITIVE_INFINITY;
+  const usedBytes = (): number => files.contents().size * segmentBytes;
+  const limited = { ...files.attach(disk), freeBytes: () => diskBytes - usedBytes() };
+  const wal = segmentWal({ path: 'simulated', segmentBytes, files: limited });
+  await wal.open();
+  await wal.write(appending(1, new Uint8Array(16), 2));
+  for (let index = 1; index <= 36; index++)
+    await wal.write(appending(index, new Uint8Array(7_800)));
+  await wal.write(compacting(36));
+  // Room for the store, but only without its dead files.
+  diskBytes = freeBytesMin + 3.5 * segmentBytes;
+  let refusalCount = 0;
+  const isWritten = (): Promise<boolean> =>
+    wal.write(appending(37, new Uint8Array(10))).then(
+      () => true,
+      (error: unknown) => {
+        assert.ok(isKommanderError(error, 'DISK_FULL'));
+        return false;
+      },
+    );
+  for (; !(await isWritten()); await setImmediate()) assert.ok(++refusalCount < 20);
+  assert.ok(refusalCount > 0);
+  await wal.close();
+  const { partitions } = await wal.open();
+  assert.deepEqual(
+    partitions.map(({ lastIndex }) => lastIndex),
+    [37, 1],
+  );
   await wal.close();
 });

@@ -51,8 +51,32 @@ export interface OpenStore {
   readonly events: StoreEvents;
 }
 
-/** See `StoreEngine.write`. @throws DISK_FULL before anything was changed */
+/** See `StoreEngine.write`. @throws DISK_FULL nothing of the batch was written */
 export async function writeBatch(
+  open: OpenStore,
+  batch: WalBatch,
+  after: readonly StoredPartition[],
+): Promise<number | undefined> {
+  try {
+    return await writeWithMoves(open, batch, after);
+  } catch (error) {
+    if (isKommanderError(error, 'DISK_FULL')) await cleanAlone(open);
+    throw error;
+  }
+}
+
+/** The cleaner advances with batches. Refused ones count too, or the store's own dead files could keep the disk full. */
+async function cleanAlone({ segments: store, cleaner, events }: OpenStore): Promise<void> {
+  const moves = planMoves(store, cleaner, Number.POSITIVE_INFINITY);
+  const isMoving = moves.records.length > 0;
+  if (isMoving && !hasRoom(store, needOf(moves.records, moves.isLast))) return;
+  if (isMoving) await appendRecords(store, moves.records);
+  noteMoved(store, cleaner, moves);
+  if (store.syncedBatch < store.lastBatch) await syncLast(store);
+  clean(store, cleaner, events);
+}
+
+async function writeWithMoves(
   { segments: store, cleaner, events }: OpenStore,
   batch: WalBatch,
   after: readonly StoredPartition[],

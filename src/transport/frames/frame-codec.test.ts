@@ -368,3 +368,14 @@ test('a small entry does not keep the received chunk in memory', () => {
   assert.ok(item?.kind === 'raft' && item.message.type === 'appendEntries');
   assert.ok((item.message.entries[0]?.bytes.buffer.byteLength ?? 0) <= 1_024);
 });
+
+test('the answer to a call shares its buffer with nothing, so that its caller may transfer it', () => {
+  const outcome = { refused: undefined, mayHaveCommitted: false };
+  const answer = { kind: 'callResponse', requestId: 1, bytes: Uint8Array.of(1, 2, 3) } as const;
+  const encoded = encodeWhole({ timestamp: 1, items: [{ ...answer, ...outcome }] });
+  const chunk = new Uint8Array(65_536);
+  chunk.set(encoded);
+  const [item] = new FrameDecoder().decode(chunk.subarray(0, encoded.byteLength)).frame.items;
+  assert.ok(item?.kind === 'callResponse');
+  assert.deepEqual(new Uint8Array(item.bytes.buffer), answer.bytes);
+});

@@ -19,7 +19,7 @@ import {
   checkPartition,
   checkReplica,
   FieldReader,
-  ownedBytes,
+  ownedRun,
   viewOf,
   WireReader,
 } from './wire-reader.ts';
@@ -271,7 +271,7 @@ function readEntries(fields: FieldReader, prevLogIndex: LogIndex): readonly Entr
   checkListed(entryCount, byteLength);
   let entries: Entry[] = [];
   for (const run of runs) {
-    const decoded = decodeRun(ownedBytes(run, byteLength));
+    const decoded = decodeRun(ownedRun(run, byteLength));
     checkNext(decoded[0] as Entry, entries.at(-1), prevLogIndex);
     if (entries.length === 0) entries = decoded;
     // A loop, since spreading a large array into `push` can exceed the stack.

@@ -98,15 +98,26 @@ export function viewOf(bytes: Uint8Array, start: number, end: number): Uint8Arra
 
 /**
  * For bytes that may be kept for long: a view if it fills a good part of its buffer, otherwise a copy, so that a small
- * entry does not keep a whole received chunk in memory.
+ * value does not keep a whole received chunk in memory.
+ */
+export function ownedBytes(view: Uint8Array): Uint8Array {
+  return isWorthKeeping(view, view.byteLength) ? view : view.slice();
+}
+
+/**
+ * The same for a run. Its copy may share a buffer with other runs, which bytes for a caller must not: it may transfer them.
  *
  * @param keptBytes of the same buffer that are kept as long, these included
  */
-export function ownedBytes(view: Uint8Array, keptBytes: number = view.byteLength): Uint8Array {
-  if (keptBytes * 4 >= view.buffer.byteLength) return view;
+export function ownedRun(view: Uint8Array, keptBytes: number): Uint8Array {
+  if (isWorthKeeping(view, keptBytes)) return view;
   const copy = zeroBytes(view.byteLength);
   copy.set(view);
   return copy;
+}
+
+function isWorthKeeping({ buffer }: Uint8Array, keptBytes: number): boolean {
+  return keptBytes * 4 >= buffer.byteLength;
 }
 
 const int32Max = 2_147_483_647;
