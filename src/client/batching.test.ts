@@ -118,7 +118,8 @@ test('calls gather behind a batch without an answer, for a bounded time', async 
 
 test('an earlier release or a proxy that refuses a batch gets single requests for a while', async (t) => {
   virtualTime(t);
-  for (const refusal of [failing('METHOD_NOT_ALLOWED'), () => new Response('', { status: 403 })]) {
+  const byProxies = [403, 301].map((status) => () => new Response('', { status }));
+  for (const refusal of [failing('METHOD_NOT_ALLOWED'), ...byProxies]) {
     const { client, sent } = scripted([refusal, written], { batch });
     for (const passedMs of [0, unbatchedMs - 1, 1]) {
       t.mock.timers.tick(passedMs);

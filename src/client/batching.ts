@@ -27,8 +27,10 @@ export const gateMs = 10;
 export const unbatchedMs = 60_000;
 /** Characters of a line of an answer, above all that a node sends. */
 export const lineCharsMax = 8_388_608;
-/** With these, an earlier release or a proxy refuses the batch as such. */
-const refusals: ReadonlySet<number> = new Set([400, 401, 403, 404, 405, 413, 415, 501]);
+/** With these, an earlier release or a proxy refuses the batch as such. A proxy may redirect its path to `/v1/kv/`. */
+const refusals: ReadonlySet<number> = new Set([
+  301, 302, 307, 308, 400, 401, 403, 404, 405, 413, 415, 501,
+]);
 
 export interface Batcher extends Pick<ClientOptions, 'fetch'> {
   readonly servers: Servers;

@@ -29,6 +29,23 @@ test('plain data arrives as it was', async (t) => {
   await check([0, 9_000, 65_535, 65_536].map((length) => new Uint8Array(length).fill(7)));
 });
 
+test('a large call counts as unread, but a large answer does not', async (t) => {
+  const { near, far } = linked(t);
+  let unreadAfterAnswer: number | undefined;
+  far.serve({
+    echo(value) {
+      queueMicrotask(() => {
+        unreadAfterAnswer = far.unreadBytes;
+      });
+      return value;
+    },
+  });
+  const answer = near.call('echo', new Uint8Array(1_048_576));
+  assert.ok(near.unreadBytes >= 1_048_576);
+  await answer;
+  assert.deepEqual([unreadAfterAnswer, near.unreadBytes], [0, 0]);
+});
+
 test('an error keeps its fields and a bounded chain of causes', async (t) => {
   const { near } = linked(t);
   const cause = new KommanderError('inner', {

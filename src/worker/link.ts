@@ -19,6 +19,11 @@ export interface LinkEnd {
 /** `lastAnswer` changes with each answer to a blocking call, and is negative when the sender has ended. */
 const counters = { lastAnswer: 0, unreadKib: 1 } as const;
 
+interface CountedParcel extends Parcel {
+  /** Its part of `unreadKib`. */
+  readonly callKib: number;
+}
+
 type Handler = (...given: never) => unknown;
 /** The number by which the other thread calls a function of this one. */
 export type Lent<Callback> = number & { readonly callback?: Callback };
@@ -57,6 +62,8 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
   readonly #callers = new Map<number, Omit<PromiseWithResolvers<never>, 'promise'>>();
   #lastId = 0;
   #isScheduled = false;
+  /** Of the calls and notices in `#packer`. */
+  #callBytes = 0;
   #turnBytes = 0;
   #closedBy: Error | undefined;
 
@@ -67,7 +74,7 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
     end.port.on('message', this.#receive);
   }
 
-  /** Bytes that the other thread has not taken yet. */
+  /** Bytes of calls and notices that the other thread has not taken yet. It has asked for the answers, so they do not count. */
   get unreadBytes(): number {
     return 1_024 * Atomics.load(this.#end.other, counters.unreadKib);
   }
@@ -150,8 +157,10 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
   }
 
   #send(id: number, head: unknown, body: unknown): void {
+    const { byteLength } = this.#packer;
     try {
       this.#packer.add(id, head, body);
+      if (typeof head !== 'boolean') this.#callBytes += this.#packer.byteLength - byteLength;
     } catch (error) {
       throw badArgument('value', `it cannot be copied to another thread (${String(error)})`);
     }
@@ -165,14 +174,18 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
   readonly #flush = (): void => {
     this.#isScheduled = false;
     if (this.#packer.byteLength === 0) return;
-    const parcel = this.#packer.take();
-    Atomics.add(this.#end.other, counters.unreadKib, kibOf(parcel));
+    const parcel: CountedParcel = {
+      ...this.#packer.take(),
+      callKib: Math.ceil(this.#callBytes / 1_024),
+    };
+    this.#callBytes = 0;
+    Atomics.add(this.#end.other, counters.unreadKib, parcel.callKib);
     post(this.#end.port, parcel);
   };
 
-  readonly #receive = (parcel: Parcel): void => {
+  readonly #receive = (parcel: CountedParcel): void => {
     const { port, own } = this.#end;
-    Atomics.sub(own, counters.unreadKib, kibOf(parcel));
+    Atomics.sub(own, counters.unreadKib, parcel.callKib);
     for (const messages = new Unpacker(parcel); !messages.isDone; )
       this.#handle(messages.next() as number, messages.next(), messages.next() as never);
     this.#turnBytes += parcel.byteLength;
@@ -226,8 +239,4 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
 
 function post(port: MessagePort, parcel: Parcel): void {
   port.postMessage(parcel, [parcel.buffer, ...parcel.blocks]);
-}
-
-function kibOf({ byteLength }: Parcel): number {
-  return Math.ceil(byteLength / 1_024);
 }

@@ -138,7 +138,9 @@ test('splits and merges keep all words, and calls that were routed by the map be
   await Promise.all(words.map((each) => node.route(each).replicate('size', Buffer.from(each))));
   const before = allWords();
   const splitting = node.splitPartition(1);
-  blockUntil(() => node.status().partitionCount === 4);
+  blockUntil(() =>
+    node.partitionMap().partitions.some(({ partitionId, range }) => partitionId === 3 && range),
+  );
   assert.ok(words.every((each) => node.partitionOf(each) === 1));
   const stale = [node.replicate(1, 'add', Buffer.from('stale')), node.read(1)];
   await Promise.all(stale.map((call) => assert.rejects(call, { code: 'PARTITION_MOVED' })));
@@ -218,6 +220,20 @@ test('an exception of apply stops the replica, and is its cause', async () => {
 test('an error of opening reaches the caller, and leaves no thread', async () => {
   await assert.rejects(open(), { code: 'WAL_LOCKED' });
   assert.equal(thread.threadId, -1);
+});
+
+test('a listener of the options sees the map that its event announces', async () => {
+  const seen = Promise.withResolvers<readonly number[]>();
+  let ids: (() => readonly number[]) | undefined;
+  await using other = await open({
+    wal: gatedWal({ gate: new Int32Array(new SharedArrayBuffer(4)) }),
+    listeners: { partitionsChanged: () => ids && seen.resolve(ids()) },
+  });
+  await other.read(1);
+  ids = () => other.partitionIds();
+  assert.deepEqual(ids(), [0, 1]);
+  await other.createPartition();
+  assert.deepEqual(await seen.promise, [0, 1, 2]);
 });
 
 test('calls that the thread does not take are refused, and getters do not wait for a dead thread', async () => {

@@ -35,3 +35,12 @@ test('a write that hangs keeps a bounded number of results, and then gets a copy
   assert.notEqual(answer(), result);
   assert.deepEqual(answer(), result);
 });
+
+test('bytes from a peer stay bytes on a node without machines', () => {
+  const results = new Results(() => undefined);
+  const bytes = Uint8Array.of(7, 8);
+  for (const given of [bytes, [bytes, result]]) {
+    const sent = sentCommit({ index: 1, term: 1, timestamp: 1, result: given });
+    assert.deepEqual(results.commitOf(sent).result, given);
+  }
+});

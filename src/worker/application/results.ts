@@ -68,6 +68,8 @@ export class Results {
 
   #resultOf(sent: unknown, index: number): unknown {
     if (isPrimitive(sent)) return sent;
+    // A view would keep its parcel in memory.
+    if (sent instanceof Uint8Array) return sent.slice();
     const [partitionId, packed, batchId, at = 0] = sent as ResultReference;
     const batch = batchId === undefined ? undefined : this.#batches.get(batchId);
     if (batch !== undefined) return batch.results[at];

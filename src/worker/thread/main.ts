@@ -71,6 +71,11 @@ async function open(): Promise<Picture> {
     listen: (name, isWanted) => notices.listen(host, name, isWanted),
     wantDurations: (isWanted) => notices.wantDurations(host, isWanted),
   });
+  // Behind the listeners of the news, so that those of the application find its copies up to date.
+  for (const name of options.eventNames) {
+    notices.listen(host, name, false);
+    notices.listen(host, name, true);
+  }
   void watchApplication(link, host);
   return pictureOf(host, node);
 }
