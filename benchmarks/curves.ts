@@ -2,17 +2,19 @@
 // Each curve is stored as `curve-NAME.json` and drawn as `curve-NAME.svg`. See docs/internals/benchmarks.md.
 //
 //   npm run bench -- curves [partitions] [nodes] [payload] [load] [log]
-//     [--at X,X,…] [--warm-up 4] [--seconds 2] [--out docs/images] [--draw]
+//     [--at X,X,…] [--warm-up 9] [--seconds 1] [--out docs/images] [--draw]
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { must } from '../src/base/assert.ts';
 import { alternate, ourRounds } from './support/alternation.ts';
 import { choiceOf, durationMsOf, numberOf, reportUsage, UsageError } from './support/arguments.ts';
 import type { Case } from './support/candidate.ts';
 import { compiledEntry } from './support/cluster-processes.ts';
 import { doubtsOf, shown } from './support/cluster-report.ts';
 import { libraryCandidate } from './support/library-candidate.ts';
+import { measureLongLog, usualLog } from './support/long-log.ts';
 import { describeMachine } from './support/machine-load.ts';
 import { type Axis, type Point, plot } from './support/plot.ts';
 import type { Round } from './support/round.ts';
@@ -49,14 +51,20 @@ const curves = {
     xs: [5, 25, 50, 75, 90],
     measure: overLoad,
   },
+  log: {
+    title: 'entries in the log',
+    scale: 'log',
+    xs: [1e4, 1e5, 1e6, 1e7, 1e8],
+    measure: overLog,
+  },
 } satisfies Record<string, Curve>;
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     at: { type: 'string' },
-    'warm-up': { type: 'string', default: '4' },
-    seconds: { type: 'string', default: '2' },
+    'warm-up': { type: 'string', default: '9' },
+    seconds: { type: 'string', default: '1' },
     out: { type: 'string', default: join(import.meta.dirname, '../docs/images') },
     draw: { type: 'boolean' },
   },
@@ -72,6 +80,7 @@ const usual: Case = {
 };
 /** Of the payloads in flight; a node would refuse 512 writes of a MiB. */
 const inFlightMebibytesMax = 8;
+const roundCount = 3;
 let entry: string | undefined;
 
 async function main(root: string): Promise<void> {
@@ -160,15 +169,32 @@ async function* overLoad(xs: readonly number[], root: string): AsyncGenerator<Po
   }
 }
 
+async function* overLog(xs: readonly number[], root: string): AsyncGenerator<Point> {
+  const line = `one node; entries of 16 B in runs of ${usualLog.entriesPerRun}`;
+  for await (const row of measureLongLog(root, xs, { ...usualLog, loadMs: measureMs })) {
+    const figures = {
+      'start, ms': rounded(row.startMs),
+      'resident memory, MB': rounded(row.residentBytes / 1e6),
+      'disk, MB': rounded(row.diskBytes / 1e6),
+      'writes/s': rounded(row.writesPerSecond),
+      'p99, ms': rounded(row.p99Ms),
+    };
+    yield { x: row.entryCount, line, figures, doubts: '' };
+  }
+}
+
+/** Yields the median round of each case. */
 async function* onOneCluster(
   cases: Iterable<Case>,
   root: string,
 ): AsyncGenerator<readonly [Case, Round]> {
   entry ??= compiledEntry(join(root, 'program'));
   const candidate = libraryCandidate('Kommander', { wal: 'default', placement: 'spread', entry });
-  const schedule = { warmUpMs, measureMs, roundCount: 1, directory: join(root, 'stores') };
-  for await (const outcome of alternate([candidate], cases, schedule))
-    for (const round of ourRounds(outcome)) yield [outcome.asked, round];
+  const schedule = { warmUpMs, measureMs, roundCount, directory: join(root, 'stores') };
+  for await (const outcome of alternate([candidate], cases, schedule)) {
+    const rounds = ourRounds(outcome).toSorted((a, b) => a.perSecond - b.perSecond);
+    yield [outcome.asked, must(rounds[roundCount >> 1], 'every round was measured')];
+  }
 }
 
 function resultOf(round: Round, more: Point['figures']): Pick<Point, 'figures' | 'doubts'> {
