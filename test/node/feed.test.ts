@@ -105,6 +105,21 @@ test('entries that a snapshot has skipped come from a peer, or are reported', as
   assert.deepEqual([served, late], [['1', '2', '3'], ['ENTRIES_COMPACTED']]);
 });
 
+test('a replica that has missed its removal lets no feed wait for compacted entries', async () => {
+  await using cluster = await counterCluster({ nodes: 4, settings: { trailingEntries: 0 } });
+  await cluster.makeLeader('a');
+  await write(cluster, ['1']);
+  await cluster.crash('d');
+  await removeReplica(cluster, 'd');
+  const from = await write(cluster, ['2']);
+  await compact(cluster);
+  await cluster.open('d');
+  await cluster.run(electionMs);
+  const feeds = ['a', 'd'].map((nodeId) => follow(cluster.node(nodeId), 1, { from }));
+  await cluster.run((feedLimits.waitElections + 2) * electionMs);
+  assert.deepEqual(feeds, [['ENTRIES_COMPACTED'], ['ENTRIES_COMPACTED']]);
+});
+
 test('a feed outlives its replica and its next source, and does not delay closing', async (t) => {
   await using cluster = await counterCluster({ nodes: 4 });
   await cluster.makeLeader('a');

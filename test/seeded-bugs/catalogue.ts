@@ -31,7 +31,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'vote-stored-later',
     says: 'The host writes a vote in a known term in a quiet moment, after it was given.',
     profile: 'quick',
-    seed: 18,
+    seed: 13,
     places: [{ function: 'promiseOf', change: { only: 'left', of: '&&' } }],
   },
   {
@@ -276,14 +276,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'changes-overlap',
     says: 'A change of the members is taken while another one is not applied yet.',
     profile: 'membership',
-    seed: 4,
+    seed: 3,
     places: [{ function: 'confChangeRefusal', change: { condition: 'never' } }],
   },
   {
     id: 'change-before-first-commit',
     says: 'A new leader takes a change of the members before what it inherited is applied.',
     profile: 'membership',
-    seed: 9,
+    seed: 15,
     places: [{ function: 'becomeLeader', change: { without: 'pendingConfChangeIndex' } }],
   },
   {
@@ -311,7 +311,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'removed-leader-goes-on',
     says: 'A leader that was removed goes on leading.',
     profile: 'membership',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'applyConfChange', change: { condition: 'never', at: 4 } }],
   },
 
@@ -370,7 +370,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-without-round',
     says: 'A leader answers a read without asking whether it still leads.',
     profile: 'moments',
-    seed: 30,
+    seed: 4,
     places: [{ function: 'handleReadIndex', change: { condition: 'always', at: 3 } }],
   },
   {
@@ -384,7 +384,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'lost-write-answered-as-committed',
     says: 'A write that another leader replaced is answered as committed.',
     profile: 'quick',
-    seed: 12,
+    seed: 2,
     places: [{ function: 'trySettle', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -407,7 +407,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 24,
+    seed: 5,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -421,7 +421,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 6,
+    seed: 8,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {

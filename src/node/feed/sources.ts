@@ -31,6 +31,12 @@ export interface Cursor {
   peer: NodeId | undefined;
 }
 
+/** What the nodes that lack an entry have: where their logs begin. */
+interface Lack {
+  readonly kind: 'lack';
+  readonly firstIndexes: readonly LogIndex[];
+}
+
 const searchMsMax = 2_147_483_647;
 
 /** Consecutive entries from the cursor on; none if the partition is idle. @throws as `entries` */
@@ -39,6 +45,7 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
   const { signal, deadlineMs } = limitsOf(host, cursor.options, searchMsMax);
   const electionMs = host.settings.tickMs * host.settings.electionTicks;
   const request = { partitionId, fromIndex, waitMs: feedLimits.waitElections * electionMs };
+  const patientUntilMs = nowMs(host) + request.waitMs;
   for (let attempt = 0; ; attempt++) {
     checkPartition(host, partitionId);
     const own = await servePage(host, request, { signal, isPatient: true });
@@ -49,7 +56,8 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
     const answer = await askPeers(host, cursor, request, own);
     if (answer.kind === 'page') return answer.entries;
     checkPartition(host, partitionId);
-    checkComing(host, request, answer.firstIndex);
+    const isPatient = nowMs(host) < patientUntilMs || isHeldHere(host, request);
+    checkComing(host, request, firstIndexOf(answer, fromIndex, isPatient));
     const waitMs = Math.min(electionMs, deadlineMs - nowMs(host));
     if (waitMs <= 0) throw noSource(partitionId);
     const partition = withLog(host, partitionId);
@@ -66,15 +74,15 @@ function checkPartition(host: Host, partitionId: PartitionId): void {
   if (stopped !== undefined) throw withoutEffect(stopped);
 }
 
-/** The first page that a peer has; otherwise the answer with the longest log. */
+/** The first page that a peer has; otherwise what all answers say. */
 async function askPeers(
   host: Host,
   cursor: Cursor,
   waiting: PageRequest,
   own: Extract<PageAnswer, { kind: 'missing' }>,
-): Promise<PageAnswer> {
+): Promise<Extract<PageAnswer, { kind: 'page' }> | Lack> {
   const peers = [...host.reachable].filter((peer) => peerHas(host, peer, 'feeds'));
-  let best = own;
+  const firstIndexes = [own.firstIndex];
   while (peers.length > 0) {
     const known = cursor.peer === undefined ? -1 : peers.indexOf(cursor.peer);
     const [peer = ''] = peers.splice(known >= 0 ? known : host.random.below(peers.length), 1);
@@ -89,12 +97,33 @@ async function askPeers(
         cursor.peer = peer;
         return answer;
       }
-      if ((answer.firstIndex ?? Infinity) < (best.firstIndex ?? Infinity)) best = answer;
+      firstIndexes.push(answer.firstIndex);
     } catch (error) {
       if (!isKommanderError(error, 'PEER_UNAVAILABLE')) throw error;
     }
   }
-  return best;
+  return { kind: 'lack', firstIndexes: firstIndexes.filter((index) => index !== undefined) };
+}
+
+/**
+ * Where the longest log begins. One that is behind `fromIndex` may catch up when it has a leader again, but one that has
+ * missed its removal never does. So in the end, those that have compacted the entry decide.
+ */
+function firstIndexOf(
+  { firstIndexes }: Lack,
+  fromIndex: LogIndex,
+  isPatient: boolean,
+): LogIndex | undefined {
+  const later = firstIndexes.filter((index) => index > fromIndex);
+  const counted = isPatient || later.length === 0 ? firstIndexes : later;
+  return counted.length === 0 ? undefined : Math.min(...counted);
+}
+
+/** Whether this node's log has the entry, and a hold keeps it for a consumer. */
+function isHeldHere(host: Host, { partitionId, fromIndex }: PageRequest): boolean {
+  const partition = withLog(host, partitionId);
+  if (partition === undefined || fromIndex > partition.raft.log.lastIndex) return false;
+  return [...partition.retention.holds].some((hold) => hold.fromIndex <= fromIndex);
 }
 
 /** Throws if waiting will not help. @param firstIndex of the longest log that was found */
