@@ -4,11 +4,7 @@
 //
 //   npm run bench -- wal [--seconds 0.5] [--path DIR] [--only rocksdb,sqlite] [--question write,open] [--json]
 //
-// Expected (2 quiet cores, fdatasync of 4 KiB 0.2 ms): segment 1.5 to 1.8 times rocksdb in the mean of all cases and not
-// below it (what syncs a MiB is bound by the disk, and about equal), sqlite 0.5 to 0.8 times rocksdb. rocksdb with one
-// partition 0.65 to 0.95 times the raw rate at 1 to 100 entries of 16 B a sync. Opening 1,000,000 entries of 128 B in runs of
-// 30: rocksdb 0.6 s, segment 0.1 s, sqlite 0.4 s, read at 2 million a second or more. The table is in
-// docs/internals/performance.md.
+// The figures are in docs/internals/performance.md.
 
 import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { tmpdir } from 'node:os';

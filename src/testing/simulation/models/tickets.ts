@@ -226,10 +226,14 @@ async function checkedList(
 /** Deadlines end what is due, and calls the rest. Then nothing is open. */
 async function finish(book: Book, processes: readonly ModelProcess[]): Promise<void> {
   const { run } = book;
-  const { node } = oneOf(run.random, processes);
   const wait = { timeoutMs: 30_000 };
   const dueMs = Math.min(...processes.map(({ clock }) => clock.wallMs()));
   await run.sleep(3 * run.settings.electionMs);
+  // A replica that has missed its removal knows no leader, and refuses reads.
+  const informed = processes.filter(({ node }) =>
+    node.status().partitions.every(({ hasReplica, leader }) => !hasReplica || leader !== undefined),
+  );
+  const { node } = oneOf(run.random, informed.length > 0 ? informed : processes);
   const byName = new Map([...book.tickets.values()].map((ticket) => [ticket.name, ticket]));
   for (const { partitionId } of node.partitionMap().partitions) {
     for (const { ticket: name, deadline } of await checkedList(book, node, partitionId)) {
