@@ -377,7 +377,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'old-answer-confirms-read',
     says: 'The answer of one peer confirms a read for all.',
     profile: 'moments',
-    seed: 12,
+    seed: 17,
     places: [{ function: 'confirmRounds', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -457,14 +457,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'loan-ignored',
     says: 'The source of a split compacts its log while the target has only a borrowed base.',
     profile: 'ranges',
-    seed: 8,
+    seed: 226,
     places: [{ function: 'isLending', change: { returns: 'false' } }],
   },
   {
     id: 'loan-not-replayed',
     says: 'A restart does not give a borrowed base its state.',
     profile: 'ranges',
-    seed: 10,
+    seed: 8,
     places: [{ function: 'seedAgain', beside: 'seedTarget', change: { returns: 'undefined' } }],
   },
   {
@@ -478,14 +478,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 1,
+    seed: 47,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {
     id: 'heir-ignores-election',
     says: 'The leader of a split leads the new partition although it has voted for another one there.',
     profile: 'ranges',
-    seed: 1,
+    seed: 31,
     places: [{ function: 'leadAfterSplit', change: { only: 'left', of: '&&' } }],
   },
   {

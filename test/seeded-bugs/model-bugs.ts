@@ -140,7 +140,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A ticket can be committed until its expiry is in the log.',
     profile: 'quick',
     model: 'tickets',
-    seed: 2,
+    seed: 4,
     places: [{ function: 'judgeDecision', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -148,7 +148,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A ticket that nobody decides stays open.',
     profile: 'quick',
     model: 'tickets',
-    seed: 2,
+    seed: 3,
     places: [{ function: 'expire', beside: 'absorb', change: { without: 'decide' } }],
   },
   {
@@ -156,7 +156,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'An expiry also rolls back the tickets whose deadline is ahead.',
     profile: 'quick',
     model: 'tickets',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'expire', beside: 'absorb', change: { condition: 'always', at: 4 } }],
   },
   {
@@ -277,7 +277,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A holder whose renewals get no answer believes that it still has the lock.',
     profile: 'pauses',
     model: 'lock',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'hold', beside: 'obtain', change: { condition: 'never' } }],
   },
   {

@@ -68,7 +68,8 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     await replaceAll(cluster, load, present, isHeld ? ['--hold-generation', `${generation}`] : []);
     await changeMap(cluster, '2/split', {});
     await changeMap(cluster, '1/merge', { source: 3 });
-    await assertWayBack(cluster, generation);
+    // No later feature writes anything that lasts.
+    await assertWayBack(cluster, Math.min(generation, features.sessions.generation));
     await replaceAll(cluster, load, earlier);
     await replaceAll(cluster, load, present);
     await load.end();
