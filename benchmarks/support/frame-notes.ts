@@ -4,7 +4,8 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { NodeId } from '../../src/index.ts';
 import type { Timestamp } from '../../src/ports/clock.ts';
-import type { Frame, Lane, Transport } from '../../src/ports/transport.ts';
+import type { Lane, Transport } from '../../src/ports/transport.ts';
+import { type WatchedFrame, watchedTransport } from './watched-transport.ts';
 
 export interface FrameNote {
   /** The other node. */
@@ -49,35 +50,19 @@ export class FrameNotebook {
 
   /** A transport that does what `transport` does, and is watched. */
   watch(transport: Transport): Transport {
-    const { frameBytesMax } = transport;
     const counts = { frameCount: 0, messageCount: 0 };
     this.sentCounts = counts;
-    return {
-      ...(frameBytesMax !== undefined && { frameBytesMax }),
-      open: (context) =>
-        transport.open({
-          ...context,
-          receive: (from, lane, frame) => {
-            note(this.#notes?.received, { peer: from, lane, frame });
-            context.receive(from, lane, frame);
-          },
-        }),
-      setPeer: (peer, endpoint) => transport.setPeer(peer, endpoint),
-      send: (peer, lane, frame, sent) => {
+    return watchedTransport(transport, (way, watched) => {
+      if (way === 'sent') {
         counts.frameCount += 1;
-        counts.messageCount += frame.items.length;
-        note(this.#notes?.sent, { peer, lane, frame });
-        return transport.send(peer, lane, frame, sent);
-      },
-      close: () => transport.close(),
-    };
+        counts.messageCount += watched.frame.items.length;
+      }
+      note(this.#notes?.[way], watched);
+    });
   }
 }
 
-function note(
-  notes: FrameNote[] | undefined,
-  { peer, lane, frame }: { readonly peer: NodeId; readonly lane: Lane; readonly frame: Frame },
-): void {
+function note(notes: FrameNote[] | undefined, { peer, lane, frame }: WatchedFrame): void {
   if (notes === undefined || notes.length === notesMax) return;
   const { timestamp, items } = frame;
   const isHeartbeat = items.some(

@@ -1,5 +1,5 @@
 // Measures nodes with long logs. A node creates the store; its last entry is then repeated through the log store
-// alone, which is much faster than through a node; and a new process starts on the result, from the page cache.
+// alone, which is much faster than through a node; and a new process starts on the result.
 
 import { execFile } from 'node:child_process';
 import { readdirSync, rmSync, statSync } from 'node:fs';

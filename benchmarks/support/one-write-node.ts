@@ -5,10 +5,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../src/base/assert.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import { openNode } from '../../src/index.ts';
-import type { Frame, Transport } from '../../src/ports/transport.ts';
 import type { Wal } from '../../src/ports/wal.ts';
 import { grpcTransport } from '../../src/transport/grpc.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
+import { type WatchedFrame, type Way, watchedTransport } from './watched-transport.ts';
 
 export interface OneWriteTask {
   readonly nodeId: string;
@@ -19,7 +19,7 @@ export interface OneWriteTask {
 
 export type HandOff =
   | 'called'
-  | `${'append' | 'answer'} ${'sent' | 'received'}`
+  | `${'append' | 'answer'} ${Way}`
   | `store ${'begun' | 'ended'}`
   | 'applied'
   | 'returned';
@@ -37,32 +37,13 @@ function note(name: HandOff, index: number | undefined, atMicros = nowMicros()):
   if (index !== undefined && moments.length < momentsMax) moments.push([name, index, atMicros]);
 }
 
-function noteFrame({ items }: Frame, way: 'sent' | 'received'): void {
+function noteFrame(way: Way, { frame: { items } }: WatchedFrame): void {
   for (const item of items) {
     if (item.kind !== 'raft' || item.partitionId !== 1) continue;
     const { message } = item;
     if (message.type === 'appendEntries') note(`append ${way}`, message.entries[0]?.index);
     if (message.type === 'appendEntriesResponse') note(`answer ${way}`, message.index);
   }
-}
-
-function watchedTransport(transport: Transport): Transport {
-  return {
-    open: (context) =>
-      transport.open({
-        ...context,
-        receive(from, lane, frame) {
-          noteFrame(frame, 'received');
-          context.receive(from, lane, frame);
-        },
-      }),
-    setPeer: (peer, endpoint) => transport.setPeer(peer, endpoint),
-    send(peer, lane, frame, sent) {
-      noteFrame(frame, 'sent');
-      return transport.send(peer, lane, frame, sent);
-    },
-    close: () => transport.close(),
-  };
 }
 
 function watchedWal(wal: Wal): Wal {
@@ -89,7 +70,7 @@ const node = await openNode({
   listen: must(members[nodeId], 'a node is a member'),
   partitions: 1,
   wal: watchedWal(segmentWal({ path })),
-  transport: watchedTransport(grpcTransport()),
+  transport: watchedTransport(grpcTransport(), noteFrame),
   discovery: staticDiscovery(members),
   stateMachine: () => ({ apply: (entries) => note('applied', entries[0]?.index) }),
 });

@@ -13,6 +13,7 @@ import { type Host, nowMs, partitionOf } from '../host.ts';
 import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer } from '../peer-calls/calling.ts';
+import { lowestHold } from '../snapshots/retention.ts';
 import {
   feedLimits,
   type PageAnswer,
@@ -123,7 +124,7 @@ function firstIndexOf(
 function isHeldHere(host: Host, { partitionId, fromIndex }: PageRequest): boolean {
   const partition = withLog(host, partitionId);
   if (partition === undefined || fromIndex > partition.raft.log.lastIndex) return false;
-  return [...partition.retention.holds].some((hold) => hold.fromIndex <= fromIndex);
+  return (lowestHold(partition)?.fromIndex ?? Infinity) <= fromIndex;
 }
 
 /** Throws if waiting will not help. @param firstIndex of the longest log that was found */

@@ -141,7 +141,8 @@ function transferIndex({ raft }: Partition): LogIndex {
   return index;
 }
 
-function lowestHold({ retention }: Partition): Hold | undefined {
+/** The hold that keeps the most entries. */
+export function lowestHold({ retention }: Partition): Hold | undefined {
   let lowest: Hold | undefined;
   for (const hold of retention.holds) {
     if (lowest === undefined || hold.fromIndex < lowest.fromIndex) lowest = hold;
