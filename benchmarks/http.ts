@@ -1,35 +1,45 @@
 // The key-value server with `kommander/client`, against etcd with `etcd3`: puts and linearizable gets of 1,024 keys, from this
-// process. `plain` is our client without batches, one HTTP request for each call. The cases take turns, and each reports its
-// median. It fails if a goal is missed.
+// process. `plain` is our client without batches, one HTTP request for each call. `floor` is our client with a server that only
+// replicates the bytes of puts. The cases take turns, and each reports its median. It fails if a goal is missed.
 //
-//   npm run bench -- http [--clients etcd,kommander,plain] [--calls put,get] [--in-flight 1,64,512] [--bytes 16]
-//     [--partitions N] [--milliseconds 1000] [--warm-up 3000] [--repeat 3] [--profile DIRECTORY]
+//   npm run bench -- http [--clients etcd,kommander,plain,floor] [--calls put,get] [--in-flight 1,64,512] [--bytes 16]
+//     [--partitions N] [--compare COMMIT|PACKAGE.tgz] [--milliseconds 1000] [--warm-up 3000] [--repeat 3] [--profile DIRECTORY]
 
 import { spawnSync } from 'node:child_process';
+import { basename, join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { Etcd3 } from 'etcd3';
 import { assert } from '../src/base/assert.ts';
-import { createClient } from '../src/client/index.ts';
+import type { ClientOptions, createClient } from '../src/client/index.ts';
 import { choicesOf, numberOf } from './support/arguments.ts';
-import { etcdLeader, type HttpCluster, startEtcd, startServers } from './support/http-clusters.ts';
+import {
+  etcdLeader,
+  type HttpCluster,
+  startEtcd,
+  startFloor,
+  startServers,
+} from './support/http-clusters.ts';
 import { noLatencies, noteLatency, quantileMs } from './support/latencies.ts';
+import { libraryOfRelease } from './support/other-release.ts';
 import { median } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
 
 const { values } = parseArgs({
   options: {
-    clients: { type: 'string', default: 'etcd,kommander,plain' },
+    clients: { type: 'string', default: 'etcd,kommander,plain,floor' },
     calls: { type: 'string', default: 'put,get' },
     'in-flight': { type: 'string', default: '1,64,512' },
     bytes: { type: 'string', default: '16' },
     partitions: { type: 'string' },
+    compare: { type: 'string' },
     milliseconds: { type: 'string', default: '1000' },
     'warm-up': { type: 'string', default: '3000' },
     repeat: { type: 'string', default: '3' },
     profile: { type: 'string' },
   },
 });
-const names = choicesOf('clients', values.clients, ['etcd', 'kommander', 'plain']);
+const names = choicesOf('clients', values.clients, ['etcd', 'kommander', 'plain', 'floor']);
 const calls = choicesOf('calls', values.calls, ['put', 'get']);
 const inFlights = values['in-flight']
   .split(',')
@@ -44,7 +54,7 @@ if (names.includes('etcd') && spawnSync('etcd', ['--version']).error)
 const keys = Array.from({ length: 1_024 }, (_, at) => `bench/${at}`);
 
 interface Contender {
-  readonly name: (typeof names)[number];
+  readonly name: string;
   readonly cluster: HttpCluster;
   readonly put: (key: string) => PromiseLike<unknown>;
   readonly get: (key: string) => PromiseLike<unknown>;
@@ -68,7 +78,9 @@ await withStoreRoot('http', async (directory) => {
       await Promise.all(keys.slice(at, at + 64).map(put));
   const cases = calls.flatMap((call) =>
     inFlights.flatMap((inFlight) =>
-      contenders.map((contender): Case => ({ contender, call, inFlight, rounds: [] })),
+      contenders
+        .filter(({ name }) => name !== 'floor' || call === 'put')
+        .map((contender): Case => ({ contender, call, inFlight, rounds: [] })),
     ),
   );
   for (const each of cases) await measure(each, warmUpMs);
@@ -91,34 +103,47 @@ async function openContenders(
   stack: AsyncDisposableStack,
   directory: string,
 ): Promise<Contender[]> {
-  const { partitions, profile } = values;
+  const { partitions, profile, compare } = values;
   const flags = ['--wal=segment', ...(partitions ? [`--partitions=${partitions}`] : [])];
   const nodeFlags = profile ? ['--cpu-prof', `--cpu-prof-dir=${profile}`] : [];
-  const servers = stack.use(await startServers(directory, { flags, nodeFlags }));
-  const open = async (name: Contender['name']): Promise<Contender> => {
-    if (name !== 'etcd') {
-      const client = createClient({
-        urls: servers.urls,
-        ...(name === 'plain' && { batch: false }),
-      });
-      return {
-        name,
-        cluster: servers,
-        put: (key) => client.put(key, value),
-        get: (key) => client.get(key),
-      };
-    }
-    const cluster = stack.use(await startEtcd(directory));
-    const client = new Etcd3({ hosts: await etcdLeader(cluster) });
-    stack.defer(() => client.close());
-    return {
-      name,
-      cluster,
-      put: (key) => client.put(key).value(value).exec(),
-      get: (key) => client.get(key).buffer(),
-    };
+  const library = join(import.meta.dirname, '../dist');
+  const servers = stack.use(await startServers(directory, { library, flags, nodeFlags }));
+  const open = async (name: (typeof names)[number]): Promise<Contender> => {
+    if (name === 'etcd') return await openEtcd(stack, directory);
+    if (name !== 'floor')
+      return await withClient({ name, cluster: servers, library }, { batch: name !== 'plain' });
+    const cluster = stack.use(await startFloor(directory));
+    return await withClient({ name, cluster, library }, { urls: cluster.urls.slice(0, 1) });
   };
-  return await Promise.all(names.map(open));
+  const contenders = await Promise.all(names.map(open));
+  if (compare === undefined) return contenders;
+  const home = join(directory, 'other');
+  const other = { library: libraryOfRelease(compare, home), flags, nodeFlags: [] };
+  const cluster = stack.use(await startServers(home, other));
+  const name = basename(compare);
+  return [...contenders, await withClient({ name, cluster, library: other.library }, {})];
+}
+
+async function withClient(
+  { name, cluster, library }: Pick<Contender, 'name' | 'cluster'> & { readonly library: string },
+  options: Partial<ClientOptions>,
+): Promise<Contender> {
+  const url = pathToFileURL(join(library, 'client/index.js'));
+  const module = (await import(url.href)) as { readonly createClient: typeof createClient };
+  const client = module.createClient({ urls: cluster.urls, ...options });
+  return { name, cluster, put: (key) => client.put(key, value), get: (key) => client.get(key) };
+}
+
+async function openEtcd(stack: AsyncDisposableStack, directory: string): Promise<Contender> {
+  const cluster = stack.use(await startEtcd(directory));
+  const client = new Etcd3({ hosts: await etcdLeader(cluster) });
+  stack.defer(() => client.close());
+  return {
+    name: 'etcd',
+    cluster,
+    put: (key) => client.put(key).value(value).exec(),
+    get: (key) => client.get(key).buffer(),
+  };
 }
 
 /** A closed loop. Rejects if a call fails. */
@@ -157,10 +182,13 @@ function report(measured: Case, cases: readonly Case[]): void {
   const alike = cases.filter((each) => each.inFlight === inFlight && each !== measured);
   const etcd = alike.find((each) => each.call === call && each.contender.name === 'etcd');
   const puts = alike.find((each) => each.call === 'put' && each.contender === contender);
+  const release = basename(values.compare ?? '');
+  const compared = alike.find((each) => each.call === call && each.contender.name === release);
   const ratioTo = (other: Case | undefined, what: string, goal: number): string[] => {
     if (other === undefined) return [];
-    const ratio = rate / medianOf(other, 'rate');
-    const text = `${ratio.toFixed(1).padStart(6)} × ${what}`;
+    // Round by round, because the machine's speed drifts.
+    const ratio = median(rates.map((each, at) => each / (other.rounds[at] as Round).rate));
+    const text = `${ratio.toFixed(2).padStart(6)} × ${what}`;
     if (name !== 'kommander' || goal === 0) return [text];
     if (ratio < goal) process.exitCode = 1;
     return [`${text} (goal ${goal}: ${ratio < goal ? 'MISSED' : 'met'})`];
@@ -174,6 +202,7 @@ function report(measured: Case, cases: readonly Case[]): void {
     medianOf(measured, 'serverMicros').toFixed(0),
     ...ratioTo(etcd, 'etcd', call === 'put' ? putGoal : 0),
     ...ratioTo(puts, 'puts', 3),
+    ...ratioTo(name === 'kommander' ? compared : undefined, release, 0),
   ]);
 }
 

@@ -1,9 +1,9 @@
-// The two clusters of the HTTP benchmark: three processes each, on loopback, with their stores on the same disk and their default
-// settings. Both answer a write when a quorum has synced it.
+// The clusters of the HTTP benchmark: three processes each, on loopback, with their stores on the same disk and their default
+// settings. All answer a write when a quorum has synced it.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { freePorts } from '../../test/support/ports.ts';
@@ -15,6 +15,8 @@ export interface HttpCluster extends AsyncDisposable {
 }
 
 export interface ServerSettings {
+  /** The compiled sources. */
+  readonly library: string;
   /** For `kommander serve`. */
   readonly flags: readonly string[];
   readonly nodeFlags: readonly string[];
@@ -30,11 +32,11 @@ const startMsMax = 30_000;
 
 export async function startServers(
   directory: string,
-  { flags, nodeFlags }: ServerSettings,
+  { library, flags, nodeFlags }: ServerSettings,
 ): Promise<HttpCluster> {
   const members = await newMembers();
   const all = members.map(({ name, peer }) => `${name}=${peer}`).join();
-  const main = join(import.meta.dirname, '../../dist/server/main.js');
+  const main = join(library, 'server/main.js');
   return await start(members, '/readyz', ({ name, http }) => [
     ...[process.execPath, ...nodeFlags, main, 'serve', ...flags],
     ...[`--node-id=${name}`, `--members=${all}`, `--http=${http}`],
@@ -51,6 +53,26 @@ export async function startEtcd(directory: string): Promise<HttpCluster> {
     ...[`--listen-client-urls=http://${http}`, `--advertise-client-urls=http://${http}`],
     ...[`--data-dir=${join(directory, `etcd-${name}`)}`, '--logger=zap', '--log-level=fatal'],
   ]);
+}
+
+/** Its first URL is that of the leader. */
+export async function startFloor(directory: string): Promise<HttpCluster> {
+  const members = await newMembers();
+  const program = join(import.meta.dirname, '../peers/floor-http.ts');
+  return await start(members, '/', ({ name, http }, at) => {
+    const own = join(directory, `floor-${name}`);
+    mkdirSync(own);
+    const endpoints = members.map(({ peer }) => peer);
+    return [
+      'env',
+      `FLOOR_HTTP_PORT=${http.split(':')[1]}`,
+      process.execPath,
+      program,
+      `${at}`,
+      own,
+      ...endpoints,
+    ];
+  });
 }
 
 /** A client of etcd does best when it asks only the leader. */
@@ -74,7 +96,7 @@ async function newMembers(): Promise<readonly Member[]> {
 async function start(
   members: readonly Member[],
   readyPath: string,
-  commandOf: (member: Member) => readonly string[],
+  commandOf: (member: Member, at: number) => readonly string[],
 ): Promise<HttpCluster> {
   const children = members
     .map(commandOf)
@@ -92,7 +114,8 @@ async function start(
     cpuMs: () => children.reduce((sum, child) => sum + cpuMsOf(child), 0),
     async [Symbol.asyncDispose]() {
       // A profile is written at an orderly end. That of etcd would wait for a new leader.
-      for (const child of children) child.kill(child.spawnfile === 'etcd' ? 'SIGKILL' : 'SIGTERM');
+      for (const child of children)
+        child.kill(child.spawnfile === process.execPath ? 'SIGTERM' : 'SIGKILL');
       await Promise.all(ends);
     },
   };

@@ -14,9 +14,15 @@ const root = join(import.meta.dirname, '../..');
  */
 export function entryOfRelease(release: string, directory: string): string {
   const entry = compiledEntry(directory);
+  rmSync(resolve(directory, 'src'), { recursive: true });
+  libraryOfRelease(release, directory);
+  return entry;
+}
+
+/** @returns the folder with what its package has in `dist` */
+export function libraryOfRelease(release: string, directory: string): string {
   const [library, unpacked] = [resolve(directory, 'src'), resolve(directory, 'unpacked')];
-  rmSync(library, { recursive: true });
-  mkdirSync(unpacked);
+  mkdirSync(unpacked, { recursive: true });
   if (existsSync(release)) {
     execFileSync('tar', ['xf', release, '-C', unpacked, '--strip-components=1']);
     renameSync(join(unpacked, 'dist'), library);
@@ -36,5 +42,5 @@ export function entryOfRelease(release: string, directory: string): string {
         `${release} wants ${name} ${version}, but runs with ${installed[name] ?? 'none'}`,
       );
   }
-  return entry;
+  return library;
 }
