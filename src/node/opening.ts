@@ -37,6 +37,7 @@ import { type CoreTrace, openAdded, openStored, stopReplica } from './opening-pa
 import type { NodeOptions } from './option-types.ts';
 import { checkFixedNodes, checkOptions, type NodeSettings } from './options.ts';
 import { Outbox } from './outbox.ts';
+import { newPacing } from './pacing/state.ts';
 import { failUnsentCalls } from './peer-calls/calling.ts';
 import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { failUnsent } from './proposals/forwarded.ts';
@@ -262,7 +263,7 @@ async function buildHost(
     links: new Map(),
     isTurnScheduled: false,
     turnCount: 0,
-    pacing: { holders: [], appendedInTurn: 0, heldInTurn: 0 },
+    pacing: newPacing(),
     loop: {
       runTurn: () => runTurn(host),
       addPartition: (partition) => openAdded(host, partition, trace),

@@ -71,6 +71,26 @@ test('writes that follow each other carry the commit index, and the last one is 
   assert.equal(cluster.journal('b').entries.length, 20);
 });
 
+test('a node whose writes wait for the disks of its followers is not idle', async () => {
+  await using cluster = await ledCluster(2);
+  cluster.seat('b').disk.latencyMs = cluster.seat('c').disk.latencyMs = 6;
+  const messages = listen(cluster);
+  void Promise.allSettled([writeInTurn(cluster, 1_000, 2)]);
+  for (let i = 0; i < 20; i++) {
+    await cluster.drive(writeInTurn(cluster, 1));
+    await cluster.run(15);
+  }
+  assert.equal(noticeCount(messages), 3);
+});
+
+test('a caller whose entry is applied in a later turn, with a large batch, gets its turn to write again', async () => {
+  await using cluster = await ledCluster(2);
+  const messages = listen(cluster);
+  const callers = Array.from({ length: 300 }, () => writeInTurn(cluster, 20, 2));
+  await cluster.drive(Promise.all([writeInTurn(cluster, 20), ...callers]));
+  assert.equal(noticeCount(messages), 3 + 1);
+});
+
 test('a busy node holds a notice for two ticks at most', async () => {
   await using cluster = await ledCluster(2);
   await holdNotice(cluster);
@@ -95,12 +115,33 @@ test('forwarded writes do not wait for a held notice', async () => {
   assert.equal(cluster.journal('b').entries.length, 20);
 });
 
-test('among more than 64 partitions with writes, each sends five heartbeats per election timeout', async () => {
-  await using cluster = await ledCluster(65, 1);
+/** The heartbeats of partition 1 in one election timeout, while 65 partitions get a write every `gapTicks`. */
+async function heartbeatsAmongMany(gapTicks: number, { followerSyncMs = 1, heartbeatTicks = 1 } = {}): Promise<number> {
+  await using cluster = await ledCluster(65, heartbeatTicks);
+  const writeFor = async (ticks: number): Promise<void> => {
+    for (let tick = 0; tick < ticks; tick += gapTicks) {
+      const writes = Array.from({ length: 65 }, (_, at) => writeInTurn(cluster, 1, at + 1));
+      await Promise.all([...writes, cluster.run(gapTicks * tickMs)]);
+    }
+  };
+  await writeFor(8);
+  cluster.seat('b').disk.latencyMs = followerSyncMs;
+  await writeFor(8);
   const messages = listen(cluster);
-  for (let round = 0; round < 4; round++) {
-    const writes = Array.from({ length: 65 }, (_, at) => writeInTurn(cluster, 1, at + 1));
-    await Promise.all([...writes, cluster.run(5 * tickMs)]);
-  }
-  assert.equal(messages.filter(({ type }) => type === 'heartbeat').length, 5);
+  await writeFor(40);
+  cluster.seat('b').disk.latencyMs = 1;
+  return messages.filter(({ type }) => type === 'heartbeat').length / 2;
+}
+
+test('among more than 64 partitions with writes, an acknowledged append stands for a heartbeat', async () => {
+  assert.equal(await heartbeatsAmongMany(2), 0);
+  assert.equal(await heartbeatsAmongMany(8), 2.5);
+});
+
+test('among them, a follower that acknowledges nothing gets five heartbeats per election timeout', async () => {
+  assert.equal(await heartbeatsAmongMany(2, { followerSyncMs: 60 * tickMs }), 5);
+});
+
+test('with fewer than five heartbeats per election timeout, none is left out', async () => {
+  assert.equal(await heartbeatsAmongMany(2, { heartbeatTicks: 5 }), 4);
 });

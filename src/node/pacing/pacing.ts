@@ -6,7 +6,7 @@ import type { AppendEntries, Heartbeat, PeerMessage } from '../../raft/types.ts'
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
-import type { Pace } from './state.ts';
+import { newPace, type Pace } from './state.ts';
 
 /** After so many appends, each within `streakGapTicks` of the one before, another one is expected. */
 const streakMin = 4;
@@ -14,7 +14,7 @@ const streakGapTicks = 4;
 /** The notice after a larger append costs little in comparison, and lets followers apply while the leader does. */
 const streakEntriesMax = 256;
 const heldTicksMax = 2;
-/** With more partitions awake, each sends only `sparseHeartbeats` per election timeout. */
+/** With more partitions awake, each sends at most `sparseHeartbeats` per election timeout. */
 const denseAwakeMax = 64;
 const sparseHeartbeats = 5;
 
@@ -25,21 +25,17 @@ export function noteAppended(
   entryCount: number,
   isAwaited: boolean,
 ): void {
-  partition.pace ??= {
-    streak: 0,
-    appendedAtTick: 0,
-    awaitedIndex: 0,
-    held: [],
-    heldAtTick: 0,
-    isListed: false,
-  };
+  partition.pace ??= newPace();
   const { pace } = partition;
   const isClose = host.tickCount - pace.appendedAtTick <= streakGapTicks;
   pace.streak =
     isClose && entryCount <= streakEntriesMax ? Math.min(pace.streak + 1, streakMin) : 1;
   pace.appendedAtTick = host.tickCount;
   if (isAwaited) pace.awaitedIndex = partition.raft.log.lastIndex;
-  else if (pace.streak === streakMin) host.pacing.appendedInTurn = host.turnCount;
+  else if (pace.streak === streakMin) {
+    host.pacing.appendedInTurn = host.turnCount;
+    host.pacing.lastWriter = partition;
+  }
 }
 
 /** Sends a message of a core now, later, or not at all. */
@@ -78,10 +74,18 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
 function isSpared(host: Host, partition: Partition, message: Heartbeat): boolean {
   if (host.watched.size <= denseAwakeMax || message.readRound !== undefined) return false;
   const { heartbeatTicks, electionTicks } = host.settings;
-  const period = Math.max(1, Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks));
+  const period = Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks);
+  const { pace, raft } = partition;
+  if (period === 0 || pace === undefined || !isFollowing(partition, message)) return false;
   // Partitions take turns, so that every tick has the same work.
-  const beat = Math.floor(host.tickCount / heartbeatTicks) + partition.id;
-  return beat % period !== 0 && partition.pace !== undefined && isFollowing(partition, message);
+  if ((Math.floor(host.tickCount / heartbeatTicks) + partition.id) % period !== 0) return true;
+  if (pace.beatAtTick !== host.tickCount) {
+    pace.beatAtTick = host.tickCount;
+    pace.formerBeatIndex = pace.beatIndex;
+    pace.beatIndex = raft.log.lastIndex;
+  }
+  // An append since the former beat, once acknowledged, has done this one's work. So a follower's longest silence is two periods.
+  return (raft.progress.get(message.to)?.matchIndex ?? 0) > pace.formerBeatIndex;
 }
 
 /** A follower that is probed needs every message. */
@@ -96,12 +100,18 @@ export function releaseNotices(host: Host, partition: Partition): void {
   for (const message of held.splice(0)) sendMessage(host, partition, message);
 }
 
-/** Called at the end of a turn. Callers get one turn to write again; if none does, all notices are sent. */
+/** Called at the end of a turn. Callers get one turn to write again; if none does, the node is idle. */
 export function releaseIfIdle(host: Host): void {
-  const { holders, heldInTurn, appendedInTurn } = host.pacing;
-  if (holders.length === 0 || appendedInTurn > heldInTurn) return;
-  if (heldInTurn === host.turnCount || host.toApply.size > 0) scheduleTurn(host);
-  else if (host.writer.busySinceMs === undefined) releaseOlder(host, 0);
+  const { pacing } = host;
+  if (pacing.holders.length === 0 || pacing.appendedInTurn > pacing.heldInTurn) return;
+  // The callers of these entries are answered only in the next turn.
+  if (host.toApply.size > 0) pacing.heldInTurn = host.turnCount + 1;
+  if (pacing.heldInTurn >= host.turnCount) scheduleTurn(host);
+  else if (!isWriting(host)) releaseOlder(host, 0);
+}
+
+function isWriting({ writer, pacing: { lastWriter } }: Host): boolean {
+  return writer.busySinceMs !== undefined || (lastWriter?.proposals.entries ?? 0) > 0;
 }
 
 /** Called at every tick. */

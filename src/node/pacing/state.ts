@@ -14,13 +14,37 @@ export interface Pace {
   heldAtTick: number;
   /** Whether it is in `holders`. */
   isListed: boolean;
+  /** The tick of its last sparse heartbeat, and the end of the log then and at the one before. */
+  beatAtTick: number;
+  beatIndex: LogIndex;
+  formerBeatIndex: LogIndex;
+}
+
+export function newPace(): Pace {
+  return {
+    streak: 0,
+    appendedAtTick: 0,
+    awaitedIndex: 0,
+    held: [],
+    heldAtTick: 0,
+    isListed: false,
+    beatAtTick: 0,
+    beatIndex: 0,
+    formerBeatIndex: 0,
+  };
 }
 
 /** Of the node. */
 export interface Pacing<Holder> {
   /** Includes every partition that holds a notice. */
   holders: Holder[];
+  /** The partition whose streak grew last. */
+  lastWriter: Holder | undefined;
   /** The last turns in which a streak grew, and in which a notice was held. */
   appendedInTurn: number;
   heldInTurn: number;
+}
+
+export function newPacing<Holder>(): Pacing<Holder> {
+  return { holders: [], lastWriter: undefined, appendedInTurn: 0, heldInTurn: 0 };
 }
