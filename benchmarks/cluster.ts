@@ -4,7 +4,7 @@
 //   npm run bench -- cluster [--goals] [--in-flight 1,64,512,4096] [--partitions 1,16] [--bytes 16,1024] [--forward] [--read]
 //     [--cases PART] [--wal default|rocksdb|segment|sqlite|memory] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
 //     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--worker] [--snapshots]
-//     [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
+//     [--busy THREADS] [--warm-up 5] [--seconds 1] [--repeat 3] [--histogram] [--profile DIR] [--json]
 
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -24,7 +24,7 @@ import { comparisonsOf, headLine, outcomeLines } from './support/cluster-report.
 import { summarizeProfile } from './support/cpu-profile.ts';
 import { goalCases, goalTable } from './support/goals.ts';
 import { libraryCandidate } from './support/library-candidate.ts';
-import { describeMachine } from './support/machine-load.ts';
+import { describeMachine, occupyCores } from './support/machine-load.ts';
 import { walEngines } from './support/node-requests.ts';
 import { entryOfRelease } from './support/other-release.ts';
 import { peerCandidate, peerNames } from './support/peers.ts';
@@ -45,6 +45,7 @@ const { values } = parseArgs({
     worker: { type: 'boolean' },
     peer: { type: 'string' },
     compare: { type: 'string' },
+    busy: { type: 'string', default: '0' },
     'warm-up': { type: 'string', default: '5' },
     seconds: { type: 'string', default: '1' },
     repeat: { type: 'string' },
@@ -65,7 +66,9 @@ async function main(root: string): Promise<void> {
     profileDirectory: values.profile,
     directory: join(root, 'stores'),
   };
-  const machine = describeMachine(root);
+  const busyCount = numberOf('busy', values.busy, { min: 0, max: 256 });
+  const machine = describeMachine(root) + (busyCount > 0 ? `, ${busyCount} busy threads` : '');
+  occupyCores(busyCount);
   if (!values.json) console.log(`${machine}\n${headLine()}`);
   const outcomes: Outcome[] = [];
   for (const group of Map.groupBy(cases, ({ partitions }) => partitions).values()) {
