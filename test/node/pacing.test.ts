@@ -116,7 +116,10 @@ test('forwarded writes do not wait for a held notice', async () => {
 });
 
 /** The heartbeats of partition 1 in one election timeout, while 65 partitions get a write every `gapTicks`. */
-async function heartbeatsAmongMany(gapTicks: number, { followerSyncMs = 1, heartbeatTicks = 1 } = {}): Promise<number> {
+async function heartbeatsAmongMany(
+  gapTicks: number,
+  { followerSyncMs = 1, heartbeatTicks = 1 } = {},
+): Promise<number> {
   await using cluster = await ledCluster(65, heartbeatTicks);
   const writeFor = async (ticks: number): Promise<void> => {
     for (let tick = 0; tick < ticks; tick += gapTicks) {

@@ -3,6 +3,7 @@
 // turn starts after input has arrived, and as soon as a write to disk has ended.
 
 import { hasReady, takeReady } from '../../raft/raft.ts';
+import { Role } from '../../raft/types.ts';
 import { enqueueApply, runApplier } from '../apply/applier.ts';
 import type { Host } from '../host.ts';
 import { noteSoftState } from '../membership/leadership.ts';
@@ -66,7 +67,7 @@ function runRounds(host: Host): void {
 function gather(host: Host, partition: Partition): void {
   guard(host, partition, () => {
     // While the disk is busy, proposals are collected for the next batch.
-    if (!isWriterBusy(host)) drainProposals(host, partition);
+    if (!isWriterBusy(host) || partition.raft.role !== Role.leader) drainProposals(host, partition);
     else if (partition.proposals.queue.length > 0) host.writer.proposers.add(partition);
     askForReads(host, partition);
     if (hasReady(partition.raft)) handOut(host, partition);

@@ -140,40 +140,53 @@ function isKnown({ id }: Partition, type: string, data: Uint8Array): boolean {
   }
 }
 
-/** Handles the leader's response to a forwarded proposal. */
+/** Handles the leader's response to forwarded proposals. */
 export function handleProposeResponse(
   host: Host,
   partition: Partition,
   item: ProposeResponseItem,
 ): void {
-  const proposal = partition.proposals.forwarded.get(item.requestId);
-  if (proposal === undefined) return;
-  partition.proposals.forwarded.delete(item.requestId);
-  if (proposal.origin.kind === 'response') {
-    release(partition, proposal);
-    proposal.origin.wait.succeed(item);
-    return;
+  const { appended } = item;
+  let entryCount = 0;
+  for (const proposal of takeForwarded(partition, item.requestId)) {
+    const firstIndex = (appended?.firstIndex ?? 0) + entryCount;
+    entryCount += proposal.entryCount;
+    if (proposal.origin.kind === 'response') {
+      release(partition, proposal);
+      proposal.origin.wait.succeed(item);
+    } else if (appended === undefined) {
+      refuse(host, partition, proposal, refusalOf(host, partition, proposal, item));
+    } else if (firstIndex <= partition.applying.lastApplied) {
+      // The entries arrived from another leader before this response. They are applied, but their results are gone.
+      const error = outcomeUnknown(partition, 'its result is no longer available');
+      refuse(host, partition, proposal, error);
+    } else awaitApplied(partition, proposal, firstIndex, appended.term);
   }
-  const { appended, refused } = item;
-  if (appended === undefined) {
-    const { code, message, details } = must(refused, 'a response has a position or an error');
-    // Leaders of earlier versions accept membership changes only from their own callers.
-    const isUnknownThere = code === 'RESERVED_TYPE' && proposal.systemType !== undefined;
-    const error = new FreeKommanderError(message, { code, details });
-    refuse(host, partition, proposal, isUnknownThere ? notLeader(host, partition) : error);
-    return;
-  }
-  if (appended.firstIndex <= partition.applying.lastApplied) {
-    // The entries arrived from another leader before this response. They are applied, but their results are gone.
-    refuse(
-      host,
-      partition,
-      proposal,
-      outcomeUnknown(partition, 'its result is no longer available'),
+}
+
+function takeForwarded({ proposals }: Partition, requestId: number): readonly Proposal[] {
+  const taken = proposals.forwarded.get(requestId)?.proposals ?? [];
+  proposals.forwarded.delete(requestId);
+  return taken;
+}
+
+function refusalOf(
+  host: Host,
+  partition: Partition,
+  { systemType, request, payloads }: Proposal,
+  { refused }: ProposeResponseItem,
+): KommanderError {
+  const { code, message, details } = must(refused, 'a response has a position or an error');
+  // Leaders of earlier versions accept membership changes only from their own callers.
+  if (code === 'RESERVED_TYPE' && systemType !== undefined) return notLeader(host, partition);
+  const fits = ({ data }: OutgoingPayload): boolean => data.byteLength <= Number(details.bytesMax);
+  if (code === 'ENTRY_TOO_LARGE' && request === undefined && payloads.every(fits)) {
+    return new KommanderError(
+      'this write was forwarded together with one that is too large for the leader; nothing was written, try again, and give all nodes the same entryBytesMax',
+      { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
     );
-    return;
   }
-  awaitApplied(partition, proposal, appended.firstIndex, appended.term);
+  return new FreeKommanderError(message, { code, details });
 }
 
 /** Fails forwarded writes that were not sent. */
@@ -181,11 +194,10 @@ export function failUnsent(host: Host, peer: NodeId, items: Frame['items']): voi
   for (const item of items) {
     if (item.kind !== 'propose') continue;
     const partition = host.partitions.get(item.partitionId);
-    const proposal = partition?.proposals.forwarded.get(item.requestId);
-    if (partition === undefined || proposal === undefined) continue;
-    partition.proposals.forwarded.delete(item.requestId);
+    if (partition === undefined) continue;
     // If the frame had several items, a part of it may have been sent anyway.
-    refuse(host, partition, proposal, notForwarded(peer, item.partitionId, items.length === 1));
+    for (const proposal of takeForwarded(partition, item.requestId))
+      refuse(host, partition, proposal, notForwarded(peer, item.partitionId, items.length === 1));
   }
 }
 
@@ -204,10 +216,10 @@ function notForwarded(peer: NodeId, partitionId: PartitionId, isWhole: boolean):
  * Fails the writes that `peer` has not answered after its connection was lost. They may have been appended.
  */
 export function failForwardsTo(host: Host, partition: Partition, peer: NodeId): void {
-  for (const [requestId, proposal] of partition.proposals.forwarded) {
-    if (proposal.forwardedTo !== peer) continue;
-    partition.proposals.forwarded.delete(requestId);
-    const why = `the connection to the leader "${peer}" was lost`;
-    refuse(host, partition, proposal, outcomeUnknown(partition, why));
+  const why = `the connection to the leader "${peer}" was lost`;
+  for (const [requestId, { leader }] of partition.proposals.forwarded) {
+    if (leader !== peer) continue;
+    for (const proposal of takeForwarded(partition, requestId))
+      refuse(host, partition, proposal, outcomeUnknown(partition, why));
   }
 }

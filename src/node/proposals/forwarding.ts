@@ -7,30 +7,64 @@ import { Lane, type NodeId } from '../../ports/transport.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { encodePayload } from './payload.ts';
-import type { PeerOrigin, Position, Proposal } from './proposal.ts';
+import type { Forwarded, PeerOrigin, Position, Proposal } from './proposal.ts';
 import { dropped } from './proposal-errors.ts';
 
-/** Forwards a proposal. Its caller waits for the leader's answer, then until the entries are applied. */
-export function forward(
+/** Entries that the writes of several callers may have in one message. The leader's queue must have room for all. */
+export const sharedEntriesMax = 64;
+
+/** Forwards proposals in their order. Plain writes share messages, which the leader takes as it would take one list. */
+export function forwardAll(
   host: Host,
   partition: Partition,
-  proposal: Proposal,
+  proposals: readonly Proposal[],
   leader: NodeId,
 ): void {
+  const entriesMax = Math.min(sharedEntriesMax, host.settings.queuedEntriesMax / 4);
+  let [from, entryCount, bytes] = [0, 0, 0];
+  for (let at = 0; at < proposals.length; at++) {
+    const proposal = proposals[at] as Proposal;
+    const next = proposals[at + 1];
+    entryCount += proposal.entryCount;
+    bytes += proposal.bytes;
+    const isJoined =
+      next !== undefined &&
+      mayShare(proposal, next) &&
+      entryCount + next.entryCount <= entriesMax &&
+      bytes + next.bytes <= host.settings.appendBytesMax;
+    if (isJoined) continue;
+    forward(host, partition, { leader, proposals: proposals.slice(from, at + 1) });
+    [from, entryCount, bytes] = [at + 1, 0, 0];
+  }
+}
+
+function mayShare(first: Proposal, second: Proposal): boolean {
+  return isPlain(first) && isPlain(second) && first.rangeVersion === second.rangeVersion;
+}
+
+function isPlain({ systemType, request }: Proposal): boolean {
+  return systemType === undefined && request === undefined;
+}
+
+/** Sends one message. Its callers wait for the leader's answer, then until their entries are applied. */
+export function forward(host: Host, partition: Partition, forwarded: Forwarded): void {
+  const { leader, proposals } = forwarded;
   const requestId = host.nextRequestId;
   host.nextRequestId += 1;
-  proposal.forwardedTo = leader;
-  if (proposal.origin.kind !== 'peer') {
-    proposal.origin.wait.mayTakeEffect = true;
-    proposal.origin.wait.trace?.forwarded(leader);
+  const payloads: Uint8Array[] = [];
+  for (const { origin, payloads: own } of proposals) {
+    for (const payload of own) payloads.push(encodePayload(payload));
+    if (origin.kind === 'peer') continue;
+    origin.wait.mayTakeEffect = true;
+    origin.wait.trace?.forwarded(leader);
   }
-  partition.proposals.forwarded.set(requestId, proposal);
+  partition.proposals.forwarded.set(requestId, forwarded);
   host.outbox.queue(leader, Lane.bulk, {
     kind: 'propose',
     partitionId: partition.id,
     requestId,
-    payloads: proposal.payloads.map(encodePayload),
-    rangeVersion: proposal.rangeVersion || undefined,
+    payloads,
+    rangeVersion: proposals[0]?.rangeVersion || undefined,
   });
 }
 

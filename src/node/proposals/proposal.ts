@@ -62,8 +62,6 @@ export class Proposal implements Handling {
   readonly origin: ProposalOrigin;
   readonly rangeVersion: number;
   readonly request: LedgerRequest | Expiry | undefined;
-  /** The leader that it was forwarded to last. */
-  forwardedTo: NodeId | undefined = undefined;
   /** Index of its first entry; 0 until it is appended. */
   firstIndex: LogIndex = 0;
   term: Term = 0;
@@ -100,6 +98,12 @@ export interface Position {
   readonly term: Term;
 }
 
+/** Proposals that were sent in one message. The leader appends all of them in a row, or none. */
+export interface Forwarded {
+  readonly leader: NodeId;
+  readonly proposals: readonly Proposal[];
+}
+
 /** Of one partition. */
 export interface Proposals {
   /** Not appended yet, oldest first. */
@@ -107,7 +111,7 @@ export interface Proposals {
   /** Appended but not applied yet, ascending by first index. */
   pending: Proposal[];
   /** Forwarded to the leader and not answered yet, by request id. */
-  readonly forwarded: LazyMap<number, Proposal>;
+  readonly forwarded: LazyMap<number, Forwarded>;
   /** Number of entries in the three places. */
   entries: number;
   bytes: number;

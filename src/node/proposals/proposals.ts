@@ -14,7 +14,7 @@ import type { Partition } from '../partition.ts';
 import { partitionMoved } from '../ranges/fence.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
 import { markDirty } from '../turns.ts';
-import { answerRefusal, forward } from './forwarding.ts';
+import { answerRefusal, forward, forwardAll } from './forwarding.ts';
 import { type OutgoingPayload, payloadTimestamp } from './payload.ts';
 import type { Proposal } from './proposal.ts';
 import {
@@ -33,14 +33,13 @@ const systemProposalsMax = 16;
 const noPayloads: readonly OutgoingPayload[] = [];
 
 /**
- * Queues a write when this node leads or no leader is known, and forwards it to the leader otherwise.
+ * Queues a write. A turn appends it, or forwards it once a leader is known.
  *
  * @throws NOT_LEADER, DISK_FULL, QUEUE_FULL; the proposal was not taken
  */
 export function submitProposal(host: Host, partition: Partition, proposal: Proposal): void {
   const { proposals } = partition;
   const isLeader = partition.raft.role === Role.leader;
-  const leader = leaderNode(host, partition);
   if (!isLeader && !proposal.mayForward) throw notLeader(host, partition);
   // The disk of another leader may have room.
   if (isLeader && isDiskFull(host)) throw diskFull(host, partition);
@@ -55,10 +54,7 @@ export function submitProposal(host: Host, partition: Partition, proposal: Propo
   // An empty queue takes a proposal of any size, since otherwise a valid batch could never be written.
   if (isFull && !isExempt && proposals.entries > 0) throw queueFull(host, partition);
   count(partition, proposal);
-  // Earlier writes that wait for a leader go first.
-  const mustQueue = isLeader || leader === undefined || proposals.queue.length > 0;
-  if (mustQueue) proposals.queue.push(proposal);
-  else forward(host, partition, proposal, leader);
+  proposals.queue.push(proposal);
   markDirty(host, partition);
 }
 
@@ -77,7 +73,7 @@ export function sendProposal(
   if (!host.partitions.has(partition.id)) throw partitionMoved(partition.id);
   if (partition.proposals.systemCount >= systemProposalsMax) throw queueFull(host, partition);
   count(partition, proposal);
-  forward(host, partition, proposal, peer);
+  forward(host, partition, { leader: peer, proposals: [proposal] });
   markDirty(host, partition);
 }
 
@@ -93,21 +89,23 @@ export function isAbandoned({ origin }: Proposal): boolean {
   return origin.kind !== 'peer' && origin.wait.isSettled;
 }
 
-/** Forwards queued writes to the new leader, once it is known. */
+/** Forwards queued writes to the leader, once it is known. */
 export function rerouteQueue(host: Host, partition: Partition): void {
   const leader = leaderNode(host, partition);
   if (leader === undefined || partition.raft.role === Role.leader) return;
   const { queue } = partition.proposals;
   partition.proposals.queue = [];
+  const leaving: Proposal[] = [];
   for (const proposal of queue) {
     if (isAbandoned(proposal)) {
       release(partition, proposal);
     } else if (proposal.origin.kind !== 'peer' && proposal.mayForward) {
-      forward(host, partition, proposal, leader);
+      leaving.push(proposal);
     } else {
       refuse(host, partition, proposal, notLeader(host, partition));
     }
   }
+  forwardAll(host, partition, leaving, leader);
 }
 
 /** Keeps the proposal until its index is applied. A new leader may assign lower indexes than the one before. */
@@ -210,10 +208,14 @@ export function expireProposals(host: Host, partition: Partition): void {
       fail(partition, proposal, neverTaken(host, partition));
     proposals.queue = proposals.queue.filter((proposal) => !isOver(proposal));
   }
-  for (const [requestId, proposal] of proposals.forwarded) {
-    if (!isOver(proposal)) continue;
+  for (const [requestId, { proposals: sent }] of proposals.forwarded) {
+    const over = sent.filter(isOver);
+    for (const { origin } of over)
+      if (origin.kind !== 'peer' && !origin.wait.isSettled) origin.wait.fail(timedOut(partition));
+    // The positions of the others follow from theirs.
+    if (over.length < sent.length) continue;
     proposals.forwarded.delete(requestId);
-    fail(partition, proposal, timedOut(partition));
+    for (const proposal of sent) release(partition, proposal);
   }
   if (!proposals.pending.some(isOver)) return;
   for (const proposal of proposals.pending.filter(isOver)) {
@@ -230,7 +232,8 @@ export function failProposals(
   refusal: KommanderError = withoutEffect(error),
 ): void {
   const { forwarded } = partition.proposals;
-  for (const proposal of forwarded.values()) refuse(host, partition, proposal, error);
+  for (const { proposals } of forwarded.values())
+    for (const proposal of proposals) refuse(host, partition, proposal, error);
   forwarded.clear();
   failUnforwarded(host, partition, error, refusal);
 }
