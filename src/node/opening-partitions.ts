@@ -13,6 +13,7 @@ import { systemMachine } from './apply/system-entries.ts';
 import { type Host, isCrowded, ownReplicaId } from './host.ts';
 import { openPartition, type Partition } from './partition.ts';
 import { machineFailed } from './ranges/range-machine.ts';
+import { seeksLongerLog } from './snapshots/longer-logs.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
 import { baseDescriptor } from './snapshots/stored-snapshots.ts';
 import { guard, markDirty, watch } from './turns.ts';
@@ -103,7 +104,7 @@ class StoredLog implements LogStorage, PageSource {
 
   snapshot(): Snapshot | undefined {
     const partition = this.#host.partitions.get(this.#partitionId);
-    if (partition === undefined) return undefined;
+    if (partition === undefined || seeksLongerLog(this.#host, partition)) return undefined;
     if (partition.snapshots.latest === undefined) wantSnapshot(this.#host, partition, 'peer');
     return partition.snapshots.latest;
   }

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LogStatus } from '../../src/node/api.ts';
+import type { CommittedEntry } from '../../src/ports/state-machine.ts';
 import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
 async function write(cluster: NodeCluster, count: number): Promise<void> {
@@ -267,6 +268,56 @@ for (const how of ['a member that is further behind', 'a member that was added l
     await cluster.restart('c');
     await write(cluster, 1);
     await cluster.converge();
+  });
+}
+
+/**
+ * "c" has missed twenty entries. "d" was added after the checkpoint behind them, and leads.
+ *
+ * @returns how many of the twenty "c" sees when it returns after `trouble`
+ */
+async function seenBehindLateLeader(
+  trouble: (cluster: NodeCluster) => unknown,
+): Promise<{ readonly count: number; readonly leader: string }> {
+  const settings = { trailingEntries: 0 };
+  await using cluster = nodeCluster({ nodes: 4, machine: undefined, settings });
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  const change = (kind: 'remove' | 'addVoter' | 'addLearner', nodeId: string): Promise<unknown> =>
+    cluster.drive(cluster.node('a').changeMembership(1, [{ kind, nodeId }]));
+  await change('remove', 'd');
+  await write(cluster, 10);
+  await cluster.run(50);
+  await cluster.crash('c');
+  await write(cluster, 20);
+  const { index } = await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.run(50);
+  await change('addVoter', 'd');
+  await change('addLearner', 'b');
+  await cluster.converge();
+  await cluster.makeLeader('d');
+  await trouble(cluster);
+  let count = 0;
+  const entryReplicated = ({ entry }: { readonly entry: CommittedEntry }): void => {
+    if (entry.partitionId === 1 && entry.index >= index - 20) count += 1;
+  };
+  await cluster.open('c', { listeners: { entryReplicated } });
+  await cluster.converge();
+  return { count, leader: await cluster.leader() };
+}
+
+test('a leader that lacks what a slow member needs hands over to a voter that has it', async () => {
+  assert.deepEqual(await seenBehindLateLeader(() => {}), { count: 20, leader: 'a' });
+});
+
+for (const lost of ['call', 'timeoutNow']) {
+  test(`if every ${lost} is lost, the slow member continues after the checkpoint instead`, async () => {
+    const seen = await seenBehindLateLeader(({ network }) =>
+      network.dropWhen(({ frame }) =>
+        frame.items.some((item) => (item.kind === 'raft' ? item.message.type : item.kind) === lost),
+      ),
+    );
+    assert.deepEqual(seen, { count: 0, leader: 'd' });
   });
 }
 

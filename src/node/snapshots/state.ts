@@ -3,7 +3,7 @@
 import { LazySet } from '../../base/lazy-collections.ts';
 import type { SnapshotWriter } from '../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../ports/transport.ts';
-import type { InstallSnapshot, LogIndex, Snapshot } from '../../raft/types.ts';
+import type { InstallSnapshot, LogIndex, Snapshot, Term } from '../../raft/types.ts';
 import type { Wait } from '../wait.ts';
 import type { SnapshotDescriptor } from './snapshot-descriptor.ts';
 
@@ -38,6 +38,14 @@ export interface Snapshots {
   draft: string | undefined;
   /** Resolves when no received snapshot is being written. Never rejects. */
   receiving: Promise<void>;
+  search: LogSearch | undefined;
+}
+
+/** A leader's last search for a voter that has an entry which it lacks itself (`longer-logs.ts`). */
+export interface LogSearch {
+  readonly term: Term;
+  readonly fromIndex: LogIndex;
+  isOver: boolean;
 }
 
 const resolved = Promise.resolve();
@@ -55,6 +63,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     receiveNotBeforeMs: 0,
     draft: undefined,
     receiving: resolved,
+    search: undefined,
   };
 }
 

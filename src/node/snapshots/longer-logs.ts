@@ -1,0 +1,76 @@
+// Without a state machine, a snapshot makes its receiver skip entries. A leader that has joined late lacks entries that the
+// others keep for a slow member. So it first looks for a voter that has them, and lets that one lead.
+
+import { isKommanderError } from '../../base/errors.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { limitsOf } from '../arguments.ts';
+import { pageTopic } from '../feed/serving.ts';
+import { type Host, isLeading } from '../host.ts';
+import { submitTransfer } from '../membership/leadership.ts';
+import type { Partition } from '../partition.ts';
+import { callPeer } from '../peer-calls/calling.ts';
+import { type WaitLimits, waited } from '../wait.ts';
+import type { LogSearch } from './state.ts';
+
+/** For the answers of the voters, and again for the transfer. */
+const waitElections = 2;
+
+/** Whether the leader must send no snapshot yet. It searches once for each term and missing entry. */
+export function seeksLongerLog(host: Host, partition: Partition): boolean {
+  const { raft, machine, snapshots } = partition;
+  if (machine !== undefined || host.settings.logOnlyCompaction !== 'slowest') return false;
+  const fromIndex = highestMissingIndex(partition);
+  // A member with an empty log is new, and has no claim to earlier entries.
+  if (fromIndex <= 1) return false;
+  if (snapshots.search?.term !== raft.currentTerm || snapshots.search.fromIndex !== fromIndex) {
+    const search = { term: raft.currentTerm, fromIndex, isOver: false };
+    snapshots.search = search;
+    handOver(host, partition, search)
+      .catch((error: unknown) => {
+        if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
+      })
+      .finally(() => {
+        search.isOver = true;
+      });
+  }
+  return !snapshots.search.isOver;
+}
+
+/** Of the next entries that members need and this log lacks. A voter that lacks this one lacks the others too. */
+function highestMissingIndex({ raft: { progress, log } }: Partition): LogIndex {
+  let index = 0;
+  for (const { nextIndex } of progress.values())
+    if (nextIndex <= log.compactedIndex) index = Math.max(index, nextIndex);
+  return index;
+}
+
+/** @throws as `submitTransfer` */
+async function handOver(host: Host, partition: Partition, search: LogSearch): Promise<void> {
+  const { confState, id: ownId } = partition.raft;
+  const peers = confState.voters.flatMap((id) =>
+    id === ownId ? [] : (host.nodeIds.get(id) ?? []),
+  );
+  const request = { partitionId: partition.id, fromIndex: search.fromIndex, waitMs: 0 };
+  const answers = await Promise.allSettled(
+    peers.map((peer) => callPeer(host, peer, { topic: pageTopic, request, limits: limits(host) })),
+  );
+  const peer = peers.find((_, at) => {
+    const answer = answers[at];
+    return (
+      answer?.status === 'fulfilled' &&
+      answer.value.kind === 'page' &&
+      answer.value.entries.length > 0
+    );
+  });
+  const isCurrent = isLeading(host, partition) && partition.raft.currentTerm === search.term;
+  if (peer === undefined || !isCurrent || host.state !== 'running') return;
+  const fields = { partitionId: partition.id, to: peer, missingIndex: search.fromIndex };
+  host.observe({ level: 'info', name: 'longer-log-found', fields });
+  await waited<NodeId>(limits(host), (wait) => submitTransfer(host, partition, peer, wait));
+}
+
+function limits(host: Host): WaitLimits {
+  const { tickMs, electionTicks } = host.settings;
+  return limitsOf(host, { timeoutMs: waitElections * tickMs * electionTicks });
+}
