@@ -74,22 +74,25 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
       const refused = refusalFrom(item.value.refused);
       return { kind: item.case, partitionId, requestId, appended, refused };
     }
-    case 'genesis':
-      for (const { replicaId } of item.value.acceptances) checkReplica(replicaId);
+    case 'genesis': {
+      const genesis = plain(item.value);
+      const { endpoint, addresses, starts, roster, mapVersion, level, clusterLevel } = genesis;
+      for (const { replicaId } of genesis.acceptances) checkReplica(replicaId);
       return {
         kind: item.case,
-        ...plain(item.value),
-        endpoint: item.value.endpoint || undefined,
-        addresses: item.value.addresses.length === 0 ? undefined : plain(item.value).addresses,
-        starts: item.value.starts.length === 0 ? undefined : plain(item.value).starts,
-        roster: item.value.roster.byteLength === 0 ? undefined : ownedBytes(item.value.roster),
-        wantsAnswer: item.value.wantsAnswer || undefined,
-        mapVersion: plain(item.value.mapVersion),
-        level: plain(item.value.level),
-        clusterLevel: plain(item.value.clusterLevel),
-        holdGeneration: plain(item.value.holdGeneration),
-        hasLedger: item.value.hasLedger,
+        ...genesis,
+        endpoint: endpoint || undefined,
+        addresses: addresses.length === 0 ? undefined : addresses,
+        starts: starts.length === 0 ? undefined : starts,
+        roster: roster.byteLength === 0 ? undefined : ownedBytes(roster),
+        wantsAnswer: genesis.wantsAnswer || undefined,
+        mapVersion,
+        level,
+        clusterLevel,
+        holdGeneration: genesis.holdGeneration,
+        hasLedger: genesis.hasLedger,
       };
+    }
     case 'call':
       return { kind: item.case, ...plain(item.value), bytes: ownedBytes(item.value.bytes) };
     case 'pulse':
@@ -136,8 +139,11 @@ function plainValue(value: unknown): unknown {
   }
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value;
   if (Array.isArray(value)) return value.map(plainValue);
-  const fields = Object.entries(value).filter(([name]) => name !== '$typeName');
-  return Object.fromEntries(fields.map(([name, field]) => [name, plainValue(field)]));
+  // `Object.entries` and `fromEntries` would cost more than the parsing.
+  const fields: Record<string, unknown> = {};
+  for (const name in value)
+    if (name !== '$typeName') fields[name] = plainValue(value[name as keyof typeof value]);
+  return fields;
 }
 
 function required<Value>(value: Value | undefined, name: string): Value {
