@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import type { RaftItem } from '../../src/ports/transport.ts';
-import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+import { codeOf, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
 const tickMs = 100;
 
@@ -138,7 +138,7 @@ async function heartbeatsAmongMany(
 
 test('among more than 64 partitions with writes, an acknowledged append stands for a heartbeat', async () => {
   assert.equal(await heartbeatsAmongMany(2), 0);
-  assert.equal(await heartbeatsAmongMany(8), 2.5);
+  assert.equal(await heartbeatsAmongMany(8), 3);
 });
 
 test('among them, a follower that acknowledges nothing gets five heartbeats per election timeout', async () => {
@@ -147,4 +147,24 @@ test('among them, a follower that acknowledges nothing gets five heartbeats per 
 
 test('with fewer than five heartbeats per election timeout, none is left out', async () => {
   assert.equal(await heartbeatsAmongMany(2, { heartbeatTicks: 5 }), 4);
+});
+
+test('a leader that leaves out heartbeats does not take a healthy voter for unreachable', async () => {
+  await using cluster = await ledCluster(100, 1);
+  const outcomes: Promise<string>[] = [];
+  // Each partition is written every seventh tick. After two rounds, one is transferred in each tick.
+  for (let tick = 0; tick < 54; tick++) {
+    const next = tick - 13;
+    if (tick % 7 === 0)
+      for (let id = Math.max(1, next + 1); id <= 100; id++) void writeInTurn(cluster, 1, id);
+    if (next > 0)
+      outcomes.push(
+        cluster
+          .node('a')
+          .transferLeadership(next, 'b')
+          .then(() => 'moved', codeOf),
+      );
+    await cluster.run(tickMs);
+  }
+  assert.deepEqual(await cluster.drive(Promise.all(outcomes)), Array(40).fill('moved'));
 });

@@ -283,7 +283,7 @@ async function seenBehindLateLeader(
   await using cluster = nodeCluster({ nodes: 4, machine: undefined, settings });
   await cluster.openAll();
   await cluster.makeLeader('a');
-  const change = (kind: 'remove' | 'addVoter' | 'addLearner', nodeId: string): Promise<unknown> =>
+  const change = (kind: 'remove' | 'addVoter', nodeId: string): Promise<unknown> =>
     cluster.drive(cluster.node('a').changeMembership(1, [{ kind, nodeId }]));
   await change('remove', 'd');
   await write(cluster, 10);
@@ -293,7 +293,6 @@ async function seenBehindLateLeader(
   const { index } = await cluster.drive(cluster.node('a').checkpoint(1));
   await cluster.run(50);
   await change('addVoter', 'd');
-  await change('addLearner', 'b');
   await cluster.converge();
   await cluster.makeLeader('d');
   await trouble(cluster);
@@ -308,6 +307,17 @@ async function seenBehindLateLeader(
 
 test('a leader that lacks what a slow member needs hands over to a voter that has it', async () => {
   assert.deepEqual(await seenBehindLateLeader(() => {}), { count: 20, leader: 'a' });
+});
+
+test('if that voter does not take over, the next one is asked', async () => {
+  const seen = await seenBehindLateLeader(({ network }) =>
+    network.dropWhen(
+      ({ to, frame }) =>
+        to === 'a' &&
+        frame.items.some((item) => item.kind === 'raft' && item.message.type === 'timeoutNow'),
+    ),
+  );
+  assert.deepEqual(seen, { count: 20, leader: 'b' });
 });
 
 for (const lost of ['call', 'timeoutNow']) {

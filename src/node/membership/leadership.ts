@@ -8,6 +8,7 @@ import type { SoftState } from '../../raft/ready.ts';
 import { type ReplicaId, Role } from '../../raft/types.ts';
 import { type Host, isLeading, leaderNode, nowMs } from '../host.ts';
 import { observeMassEvent } from '../mass-events.ts';
+import { heartbeatGapTicks } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
 import { noLeader } from '../proposals/proposal-errors.ts';
 import { markDirty, sendMessage, watch } from '../turns.ts';
@@ -147,7 +148,8 @@ export function submitTransfer(
  */
 function isHeardOf(host: Host, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
   const isJustChecked =
-    quiet.sleep === undefined && raft.electionElapsed <= 2 * host.settings.heartbeatTicks;
+    quiet.sleep === undefined &&
+    raft.electionElapsed <= heartbeatGapTicks(host) + host.settings.heartbeatTicks;
   return isJustChecked || raft.progress.get(replicaId)?.isRecentlyActive === true;
 }
 

@@ -71,21 +71,33 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
   }
 }
 
+/** The most ticks until a leader next asks a follower that it has not heard since its quorum check. */
+export function heartbeatGapTicks(host: Host): number {
+  return Math.max(1, sparsePeriod(host)) * host.settings.heartbeatTicks;
+}
+
+/** Of so many heartbeats, a partition with writes sends one at most. 0: it sends all. */
+function sparsePeriod({ watched, settings }: Host): number {
+  if (watched.size <= denseAwakeMax) return 0;
+  return Math.floor(settings.electionTicks / sparseHeartbeats / settings.heartbeatTicks);
+}
+
 function isSpared(host: Host, partition: Partition, message: Heartbeat): boolean {
-  if (host.watched.size <= denseAwakeMax || message.readRound !== undefined) return false;
-  const { heartbeatTicks, electionTicks } = host.settings;
-  const period = Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks);
+  const period = sparsePeriod(host);
+  if (period === 0 || message.readRound !== undefined) return false;
   const { pace, raft } = partition;
-  if (period === 0 || pace === undefined || !isFollowing(partition, message)) return false;
+  if (pace === undefined || !isFollowing(partition, message)) return false;
   // Partitions take turns, so that every tick has the same work.
-  if ((Math.floor(host.tickCount / heartbeatTicks) + partition.id) % period !== 0) return true;
+  const beat = Math.floor(host.tickCount / host.settings.heartbeatTicks) + partition.id;
+  if (beat % period !== 0) return true;
   if (pace.beatAtTick !== host.tickCount) {
     pace.beatAtTick = host.tickCount;
     pace.formerBeatIndex = pace.beatIndex;
     pace.beatIndex = raft.log.lastIndex;
   }
   // An append since the former beat, once acknowledged, has done this one's work. So a follower's longest silence is two periods.
-  return (raft.progress.get(message.to)?.matchIndex ?? 0) > pace.formerBeatIndex;
+  const progress = raft.progress.get(message.to);
+  return progress?.isRecentlyActive === true && progress.matchIndex > pace.formerBeatIndex;
 }
 
 /** A follower that is probed needs every message. */

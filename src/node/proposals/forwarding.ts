@@ -20,7 +20,9 @@ export function forwardAll(
   proposals: readonly Proposal[],
   leader: NodeId,
 ): void {
-  const entriesMax = Math.min(sharedEntriesMax, host.settings.queuedEntriesMax / 4);
+  const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = host.settings;
+  const entriesMax = Math.min(sharedEntriesMax, queuedEntriesMax / 4);
+  const bytesMax = Math.min(appendBytesMax, queuedBytesMax / 4);
   let [from, entryCount, bytes] = [0, 0, 0];
   for (let at = 0; at < proposals.length; at++) {
     const proposal = proposals[at] as Proposal;
@@ -31,7 +33,7 @@ export function forwardAll(
       next !== undefined &&
       mayShare(proposal, next) &&
       entryCount + next.entryCount <= entriesMax &&
-      bytes + next.bytes <= host.settings.appendBytesMax;
+      bytes + next.bytes <= bytesMax;
     if (isJoined) continue;
     forward(host, partition, { leader, proposals: proposals.slice(from, at + 1) });
     [from, entryCount, bytes] = [at + 1, 0, 0];

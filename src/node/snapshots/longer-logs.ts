@@ -13,7 +13,7 @@ import { callPeer } from '../peer-calls/calling.ts';
 import { type WaitLimits, waited } from '../wait.ts';
 import type { LogSearch } from './state.ts';
 
-/** For the answers of the voters, and again for the transfer. */
+/** For the answers of the voters, and again for each transfer. */
 const waitElections = 2;
 
 /** Whether the leader must send no snapshot yet. It searches once for each term and missing entry. */
@@ -27,9 +27,7 @@ export function seeksLongerLog(host: Host, partition: Partition): boolean {
     const search = { term: raft.currentTerm, fromIndex, isOver: false };
     snapshots.search = search;
     handOver(host, partition, search)
-      .catch((error: unknown) => {
-        if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
-      })
+      .catch((error: unknown) => host.loop.stopPartition(partition, error))
       .finally(() => {
         search.isOver = true;
       });
@@ -45,29 +43,40 @@ function highestMissingIndex({ raft: { progress, log } }: Partition): LogIndex {
   return index;
 }
 
-/** @throws as `submitTransfer` */
+/** Tries each voter that has the entry once. */
 async function handOver(host: Host, partition: Partition, search: LogSearch): Promise<void> {
+  const { fromIndex: missingIndex, term } = search;
+  for (const to of await votersWith(host, partition, missingIndex)) {
+    const isCurrent = isLeading(host, partition) && partition.raft.currentTerm === term;
+    if (!isCurrent || host.state !== 'running') return;
+    const fields = { partitionId: partition.id, to, missingIndex };
+    try {
+      await waited<NodeId>(limits(host), (wait) => submitTransfer(host, partition, to, wait));
+      host.observe({ level: 'info', name: 'longer-log-leads', fields });
+      return;
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      host.observe({ level: 'warn', name: 'longer-log-not-leading', fields: { ...fields, error } });
+    }
+  }
+}
+
+async function votersWith(
+  host: Host,
+  partition: Partition,
+  fromIndex: LogIndex,
+): Promise<NodeId[]> {
   const { confState, id: ownId } = partition.raft;
-  const peers = confState.voters.flatMap((id) =>
-    id === ownId ? [] : (host.nodeIds.get(id) ?? []),
-  );
-  const request = { partitionId: partition.id, fromIndex: search.fromIndex, waitMs: 0 };
+  const request = { partitionId: partition.id, fromIndex, waitMs: 0 };
   const answers = await Promise.allSettled(
-    peers.map((peer) => callPeer(host, peer, { topic: pageTopic, request, limits: limits(host) })),
+    confState.voters.map(async (id) => {
+      const peer = host.nodeIds.get(id);
+      if (peer === undefined || id === ownId) return [];
+      const page = await callPeer(host, peer, { topic: pageTopic, request, limits: limits(host) });
+      return page.kind === 'page' && page.entries.length > 0 ? [peer] : [];
+    }),
   );
-  const peer = peers.find((_, at) => {
-    const answer = answers[at];
-    return (
-      answer?.status === 'fulfilled' &&
-      answer.value.kind === 'page' &&
-      answer.value.entries.length > 0
-    );
-  });
-  const isCurrent = isLeading(host, partition) && partition.raft.currentTerm === search.term;
-  if (peer === undefined || !isCurrent || host.state !== 'running') return;
-  const fields = { partitionId: partition.id, to: peer, missingIndex: search.fromIndex };
-  host.observe({ level: 'info', name: 'longer-log-found', fields });
-  await waited<NodeId>(limits(host), (wait) => submitTransfer(host, partition, peer, wait));
+  return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
 }
 
 function limits(host: Host): WaitLimits {
