@@ -24,7 +24,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'vote-in-known-term-not-stored',
     says: 'A vote in a term that was stored before is not stored: after a restart it is given again.',
     profile: 'quick',
-    seed: 18,
+    seed: 12,
     places: [{ function: 'isPromiseChanged', change: { only: 'left', of: '||' } }],
   },
   {
@@ -219,7 +219,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'snapshot-damage-not-noticed',
     says: 'Damage of a stored snapshot is given to a state machine, or to a peer.',
     profile: 'snapshots',
-    seed: 4,
+    seed: 1,
     places: [{ function: 'decodeBlock', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -276,7 +276,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'changes-overlap',
     says: 'A change of the members is taken while another one is not applied yet.',
     profile: 'membership',
-    seed: 3,
+    seed: 12,
     places: [{ function: 'confChangeRefusal', change: { condition: 'never' } }],
   },
   {
@@ -407,7 +407,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 5,
+    seed: 29,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -421,7 +421,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 8,
+    seed: 21,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {
@@ -464,7 +464,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'loan-not-replayed',
     says: 'A restart does not give a borrowed base its state.',
     profile: 'ranges',
-    seed: 8,
+    seed: 15,
     places: [{ function: 'seedAgain', beside: 'seedTarget', change: { returns: 'undefined' } }],
   },
   {
@@ -478,7 +478,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 47,
+    seed: 21,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {

@@ -41,7 +41,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The error of the last attempt says that the write had no effect, although an earlier one may have.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'uncertain', beside: 'insist', change: { condition: 'always' } }],
   },
   {
@@ -269,7 +269,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Replicas measure a lease by their wall clocks.',
     profile: 'pauses',
     model: 'lock',
-    seed: 3,
+    seed: 13,
     places: [{ function: 'expireLeases', change: { replace: 'monotonicMs', by: 'wallMs' } }],
   },
   {
