@@ -105,9 +105,7 @@ async function openContenders(
 ): Promise<Contender[]> {
   const { partitions, profile, compare } = values;
   const flags = ['--wal=segment', ...(partitions ? [`--partitions=${partitions}`] : [])];
-  const nodeFlags = profile
-    ? ['--cpu-prof', `--cpu-prof-dir=${profile}`]
-    : (process.env.NF?.split(' ') ?? []);
+  const nodeFlags = profile ? ['--cpu-prof', `--cpu-prof-dir=${profile}`] : [];
   const library = join(import.meta.dirname, '../dist');
   const servers = stack.use(await startServers(directory, { library, flags, nodeFlags }));
   const open = async (name: (typeof names)[number]): Promise<Contender> => {
