@@ -151,6 +151,7 @@ export type {
   Codec,
   CommittedEntry,
   KeyRange,
+  MemoryUse,
   SnapshotBytes,
   SnapshotData,
   StateMachine,

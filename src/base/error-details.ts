@@ -45,7 +45,7 @@ export const errorFields = {
   members: ['strings', 'the nodes that have a replica'],
   method: ['string', 'the method that the state machine lacks'],
   names: ['strings', 'the nodes that the certificate names'],
-  neededBytes: ['number', 'free space that is needed'],
+  neededBytes: ['number', 'free space or memory that is needed'],
   nodeId: ['string', 'the node'],
   noncesMax: ['number', 'the maximum number of remembered signed requests'],
   offset: ['number', 'position in the file, in bytes'],
@@ -152,6 +152,7 @@ export const errorDetailNames = {
   NODE_CLOSED: ['nodeId?'],
   REPLICA_STOPPED: ['partitionId', 'evidence?'],
   APPLY_FAILED: ['partitionId', 'index?', 'from=fromIndex?', 'to=toIndex?'],
+  MEMORY_FULL: ['nodeId', 'reason', 'partitionId?', 'bytesMax?', 'neededBytes?'],
   DISK_FULL: [
     'path?',
     'file?',

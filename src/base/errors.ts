@@ -216,6 +216,11 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
     false,
     'The disk of the log store is full. Nothing was written; reads continue. Make room, then try again.',
   ),
+  MEMORY_FULL: entry(
+    true,
+    false,
+    'A node with a replica of the partition is short of memory, or has reached its quota. Nothing was written; reads and writes that free memory continue. Delete data, raise the limit, or add nodes. At a start: the stored state does not fit, and `details.neededBytes` is about what it needs.',
+  ),
   THREAD_FAILED: entry(
     false,
     true,

@@ -46,6 +46,7 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
   REPLICA_STOPPED: 503,
   APPLY_FAILED: 503,
   DISK_FULL: 507,
+  MEMORY_FULL: 507,
   THREAD_FAILED: 503,
   WAL_FAILED: 503,
   WAL_CORRUPT: 503,

@@ -49,6 +49,14 @@ export interface Codec<Value> {
   decode(bytes: Uint8Array): Value;
 }
 
+/** What a state machine knows of its own size. */
+export interface MemoryUse {
+  /** About the bytes of a snapshot; undefined while that is not known. */
+  readonly stateBytes: number | undefined;
+  /** Heap that it may need at once beyond what it holds, for a snapshot or for a table that grows. Default: 0. */
+  readonly spareHeapBytes?: number;
+}
+
 export interface StateMachine {
   /**
    * Applies entries in order.
@@ -131,4 +139,22 @@ export interface StateMachine {
    * @returns bytes that do not change afterwards
    */
   query?(request: Uint8Array): Uint8Array | Promise<Uint8Array>;
+  /**
+   * Lets replicas be compared: bytes that are equal for equal states, however a replica came by its state, and that differ
+   * otherwise. The node hashes them, so they may be a hash that the machine keeps, or the whole state: return `this.snapshot()`
+   * if that is deterministic. No entries are applied until the last piece is read. An empty piece only lets other work run.
+   */
+  stateDigest?(): SnapshotBytes | Promise<SnapshotBytes>;
+  /**
+   * Describes a part of the state, so that the node can find the path at which two replicas differ. It is read like
+   * `stateDigest`. The formats belong to `defineMachine`: other machines leave this method out.
+   */
+  stateOutline?(focus: Uint8Array): SnapshotBytes | Promise<SnapshotBytes>;
+  /** Called about once a second, so it must not look at the whole state. Default: the size of the last snapshot. */
+  memoryUse?(): MemoryUse;
+  /**
+   * Whether this write adds no data to the state, as a delete does. Only such writes are taken while a replica's node is short
+   * of memory; it is not called at other times. An error counts as `false`.
+   */
+  freesMemory?(type: string, data: Uint8Array): boolean;
 }

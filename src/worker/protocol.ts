@@ -153,6 +153,8 @@ export interface MachineHandlers {
   /** @throws NOT_OFFERED, REQUEST_REFUSED */
   accepts(id: PartitionId, type: string, data: Uint8Array): void;
   query(id: PartitionId, request: Uint8Array): Promise<Uint8Array>;
+  stateDigest(id: PartitionId): Promise<SentSnapshot>;
+  stateOutline(id: PartitionId, focus: Uint8Array): Promise<SentSnapshot>;
 }
 
 /** What the node must know of a state machine without waiting. */

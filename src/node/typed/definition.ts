@@ -25,6 +25,8 @@ export interface MachineDefinition<State, Command, Result, Queries = unknown> {
   readonly check?: (command: NoInfer<Command>) => unknown;
   /** Whether a client of the gRPC API may write this command, which has passed `check`. Default: none. */
   readonly accepts?: (command: NoInfer<Command>) => boolean;
+  /** Whether a command adds no data, as a delete does. Only such commands are written while memory is full. Default: none. */
+  readonly frees?: (command: NoInfer<Command>) => boolean;
   /**
    * What happens when `apply` throws, or an entry is not a command. `reject` (default): the caller gets COMMAND_FAILED,
    * changes made until then stay, and the replicas go on. `stop`: the replica stops with APPLY_FAILED.
@@ -60,6 +62,7 @@ const rules: Readonly<Record<keyof MachineDefinition<never, never, never>, Rule>
   ],
   check: aFunction,
   accepts: aFunction,
+  frees: aFunction,
   onError: ['"reject" or "stop"', (value: unknown) => value === 'reject' || value === 'stop'],
   split: aFunction,
   merge: aFunction,

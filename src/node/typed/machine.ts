@@ -1,21 +1,16 @@
 // Makes a state machine of bytes from one of commands and results. The node knows nothing of types: it gets an
 // ordinary `StateMachine`, and `handles.ts` stands between it and the caller.
 
-import { invalidOption, isKommanderError, KommanderError } from '../../base/errors.ts';
-import { watch } from '../../base/thenables.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type {
-  Codec,
-  CommittedEntry,
-  SnapshotBytes,
-  StateMachine,
-} from '../../ports/state-machine.ts';
+import { invalidOption, KommanderError } from '../../base/errors.ts';
+import type { Codec, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ProposalInput } from '../call-types.ts';
-import { copyOf, dataCodec, NotDataError, piecesOf } from './data-codec.ts';
+import { outcomeOf, passes } from './commands.ts';
+import { dataCodec, NotDataError, piecesOf } from './data-codec.ts';
 import { checkDefinition, type MachineDefinition, type MachineQueries } from './definition.ts';
+import type { Instance } from './instance.ts';
 import { jsonCodec } from './json-codec.ts';
-import { failureOf, outcomeCodec, reasonOf } from './outcome.ts';
+import { outcomeCodec, reasonOf } from './outcome.ts';
 
 /** A typed state machine. It is the option `stateMachine` of a node, and the key to its typed handles. */
 export interface Machine<State, Command, Result, Queries = unknown> {
@@ -26,14 +21,6 @@ export interface Machine<State, Command, Result, Queries = unknown> {
   encode(command: Command): ProposalInput;
   /** The command in an entry. Throws if it has none. */
   decode(entry: ProposalInput): Command;
-}
-
-/** The state of one replica, and the machine that has made it. */
-export interface Instance<State> {
-  readonly machine: object;
-  state: State;
-  /** The log of its node. */
-  observe?: Observer;
 }
 
 /** A property rather than a table beside the machines, so that it survives `{ ...machine }`. */
@@ -96,24 +83,12 @@ export function refusedArgument(argument: string, cause: unknown): KommanderErro
   });
 }
 
-/** The `parse` of a schema returns the command, which may be 0, empty or null. */
-function passes<Command>(
-  check: ((command: Command) => unknown) | undefined,
-  command: Command,
-): boolean {
-  const verdict = check?.(command);
-  if (verdict instanceof Promise) {
-    watch(verdict, () => {});
-    throw new Error('check() returned a promise, but must be synchronous');
-  }
-  return verdict === undefined || Boolean(verdict) || (verdict === command && verdict !== false);
-}
-
 function stateMachineOf<State, Command, Result>(
   machine: Machine<State, Command, Result>,
   instance: Instance<State>,
 ): StateMachine & { readonly state: State; readonly [instanceKey]: unknown } {
-  const { queries, check, accepts, split, merge, stateCodec, resultCodec } = machine.definition;
+  const { queries, check, accepts, frees, split, merge, stateCodec, resultCodec } =
+    machine.definition;
   const states = stateCodec ?? (dataCodec as Codec<State>);
   const bytesOf = (state: State): SnapshotBytes => stateCodec?.encode(state) ?? statePieces(state);
   const encodeOnTrial = (): Uint8Array =>
@@ -146,6 +121,7 @@ function stateMachineOf<State, Command, Result>(
         return passes(check, command) && accepts(command);
       },
     }),
+    ...(frees && { freesMemory: (type, data) => frees(machine.decode({ type, data })) }),
     ...(split &&
       merge && {
         snapshotRange: (range) => bytesOf(split(instance.state, (key) => range.has(key))),
@@ -166,43 +142,6 @@ function* statePieces(state: unknown): Generator<Uint8Array, void> {
     if (!(error instanceof NotDataError)) throw error;
     throw invalidOption('stateCodec', `is needed for this state, because ${error.message}`);
   }
-}
-
-function outcomeOf<State, Command, Result>(
-  machine: Machine<State, Command, Result>,
-  { state, observe }: Instance<State>,
-  entry: CommittedEntry,
-): unknown {
-  const { apply, resultCodec, onError } = machine.definition;
-  const { partitionId, index, term, timestamp } = entry;
-  let problem: string | undefined;
-  try {
-    const command = machine.decode(entry);
-    problem = 'the command failed';
-    // Without `restored`, which differs between replicas and must not get into a state.
-    const result = apply(state, command, { partitionId, index, term, timestamp });
-    problem = 'the command took effect, but its result needs a resultCodec that can keep it';
-    // A promise is refused below; its rejection must not end the process too.
-    if (result instanceof Promise) watch(result, () => {});
-    // A result may be a part of the state, which later commands change, and which the caller must not change.
-    return resultCodec === undefined
-      ? copyOf(result)
-      : resultCodec.decode(resultCodec.encode(result));
-  } catch (error) {
-    if (onError === 'stop' || isKommanderError(error, 'APPLY_FAILED') || isExhaustion(error))
-      throw error;
-    if (problem !== undefined) return failureOf(problem, error);
-    observe?.({ level: 'warn', name: 'entry-skipped', fields: { partitionId, index, error } });
-    return failureOf('the entry is not a command', error);
-  }
-}
-
-/** Another replica may have more stack or memory, and would then have another state. */
-function isExhaustion(error: unknown): boolean {
-  return (
-    error instanceof RangeError &&
-    /^(?:Maximum call stack|Array buffer allocation)/.test(error.message)
-  );
 }
 
 function answerOf<State>(

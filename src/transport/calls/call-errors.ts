@@ -49,6 +49,7 @@ const grpcStatusOf: Readonly<Record<ErrorCode, Code>> = {
   REPLICA_STOPPED: Code.Unavailable,
   APPLY_FAILED: Code.Unavailable,
   DISK_FULL: Code.ResourceExhausted,
+  MEMORY_FULL: Code.ResourceExhausted,
   THREAD_FAILED: Code.Unavailable,
   WAL_FAILED: Code.Unavailable,
   WAL_CORRUPT: Code.DataLoss,

@@ -87,6 +87,8 @@ export class Machines {
       appliedIndex: async (id) => of(id).appliedIndex(),
       accepts: (id, type, data) => checkAccepted({ id, machine: of(id) }, { type, data }),
       query: async (id, request) => of(id).query(request),
+      stateDigest: async (id) => sentSnapshot(link, await of(id).stateDigest()),
+      stateOutline: async (id, focus) => sentSnapshot(link, await of(id).stateOutline(focus)),
     };
   }
 
@@ -110,6 +112,10 @@ export class Machines {
         appliedIndex: machine.appliedIndex !== undefined,
         accepts: machine.accepts !== undefined,
         query: machine.query !== undefined,
+        stateDigest: machine.stateDigest !== undefined,
+        stateOutline: machine.stateOutline !== undefined,
+        memoryUse: machine.memoryUse !== undefined,
+        freesMemory: machine.freesMemory !== undefined,
       },
       definitionId: definition && this.#definitionIds.get(definition),
     };

@@ -129,6 +129,10 @@ export class StandIns {
       appliedIndex: () => link.call('appliedIndex', id),
       accepts: () => true,
       query: (request) => this.#ask(request, () => link.call('query', id, request)),
+      stateDigest: async () => bytesOf(link, await link.call('stateDigest', id)),
+      stateOutline: async (focus) => bytesOf(link, await link.call('stateOutline', id, focus)),
+      memoryUse: () => ({ stateBytes: undefined }),
+      freesMemory: () => false,
     };
   }
 
