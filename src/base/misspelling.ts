@@ -1,0 +1,57 @@
+// Tells a misspelt name from one that means something else. Callers refuse the first and tolerate the second, so a
+// false alarm breaks a working program: the shorter a name is, the fewer slips count as a misspelling of it.
+
+/** The unit at the end of a known name. */
+const knownUnit = /(?<=[a-z])(?:Ms|Bytes|Ticks)$/;
+/** What people write in its place, in lower case. */
+const givenUnit = /^(?:in)?(?:m?s|m?secs?|(?:milli)?seconds|millis|minutes|bytes|[kmg]i?b|ticks)$/;
+
+/**
+ * The known name that `name` was meant to be: equal apart from case, `_` and `-`, without its unit or with another one,
+ * or with a slip of the finger (one from 5 letters, two from 10).
+ *
+ * @returns undefined if `name` is known itself, or resembles no known name
+ */
+export function misspeltName(name: string, known: readonly string[]): string | undefined {
+  if (known.includes(name)) return undefined;
+  const given = folded(name);
+  let nearest: { readonly name: string; readonly slips: number } | undefined;
+  for (const candidate of known) {
+    const slips = slipsTo(candidate, given);
+    if (slips < (nearest?.slips ?? Number.POSITIVE_INFINITY)) nearest = { name: candidate, slips };
+  }
+  return nearest?.name;
+}
+
+function folded(name: string): string {
+  return name.toLowerCase().replace(/[-_ ]/g, '');
+}
+
+/** Infinity if `given` is another word. A wrong unit counts half, so that a name which is equal wins. */
+function slipsTo(candidate: string, given: string): number {
+  const whole = folded(candidate);
+  const stem = folded(candidate.replace(knownUnit, ''));
+  if (stem === whole || given === whole) return toleratedSlips(whole, given);
+  if (given.startsWith(stem) && givenUnit.test(given.slice(stem.length))) return 0.5;
+  return Math.min(toleratedSlips(whole, given), 0.5 + toleratedSlips(stem, given));
+}
+
+function toleratedSlips(word: string, given: string): number {
+  const slipsMax = Math.min(2, Math.floor(word.length / 5));
+  for (let slips = 0; slips <= slipsMax; slips++) if (isWithin(word, given, slips)) return slips;
+  return Number.POSITIVE_INFINITY;
+}
+
+/** A slip adds, drops or replaces a letter, or swaps two neighbours. The recursion is `slips` deep. */
+function isWithin(word: string, given: string, slips: number): boolean {
+  if (word === given) return true;
+  if (slips === 0 || Math.abs(word.length - given.length) > slips) return false;
+  let at = 0;
+  while (word[at] === given[at]) at++;
+  const restIsWithin = (inWord: number, inGiven: number): boolean =>
+    isWithin(word.slice(at + inWord), given.slice(at + inGiven), slips - 1);
+  const isSwap = word[at] === given[at + 1] && word[at + 1] === given[at];
+  return (
+    restIsWithin(1, 1) || restIsWithin(1, 0) || restIsWithin(0, 1) || (isSwap && restIsWithin(2, 2))
+  );
+}
