@@ -104,7 +104,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   RESULT_UNAVAILABLE: entry(
     false,
     true,
-    'The write took effect once, at `details.index`, but this node does not have its result. Read the state instead.',
+    'The write was applied once, at `details.index`, but this node does not have its result, which may have been a refusal. Read the state instead.',
   ),
   TICKET_DECIDED: entry(
     false,
@@ -369,7 +369,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   COMMAND_FAILED: entry(
     false,
     true,
-    '`apply` of a typed machine threw for the command, or its result cannot be encoded; `details.reason` says why. The command is in the log, and what it changed until then stays.',
+    '`apply` of a typed machine threw for the command, or its result cannot be encoded; `details.reason` says why, and `cause` has the code and data of what was thrown. With `details.bug` it is a mistake in the program, and no refusal. The command is in the log, and what it changed until then stays.',
   ),
   LEASE_LOST: entry(
     false,

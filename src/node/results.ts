@@ -48,7 +48,7 @@ export function unpackResults(
     cause = error;
   }
   throw new KommanderError(
-    `the write took effect as entry ${index} of partition ${partitionId}, but its result is not available on this node; read the state instead`,
+    `the write was applied as entry ${index} of partition ${partitionId}, but its result, which may have been a refusal, is not available on this node; read the state instead`,
     { code: 'RESULT_UNAVAILABLE', details: { partitionId, index }, cause },
   );
 }

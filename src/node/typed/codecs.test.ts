@@ -36,7 +36,7 @@ test('outcomes have their golden bytes', () => {
     [5, '\x00[1,5]'],
     [
       failureOf('a', 'b'),
-      '\x01{"code":"COMMAND_FAILED","message":"a: b","details":{"reason":"b"}}',
+      '\x01{"code":"COMMAND_FAILED","message":"a: b","details":{"reason":"b"},"cause":"b"}',
     ],
   ] as const) {
     assert.equal(utf8Text(codec.encode(outcome)), golden);

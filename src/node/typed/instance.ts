@@ -4,7 +4,7 @@ import type { Observer } from '../../ports/observer.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 
-/** An error from `apply` that no program throws to refuse a command, such as a TypeError. */
+/** An error from `apply` that no program throws to refuse a command, such as a TypeError, or a result that is not data. */
 export interface ApplyBug {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;

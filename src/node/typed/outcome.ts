@@ -12,17 +12,26 @@ import {
 } from '../../base/errors.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 import { jsonIn } from './json-codec.ts';
+import { causeIn, type Kept, keptCause } from './kept-cause.ts';
+import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
+
+export { reasonOf };
 
 interface ErrorFacts {
   readonly code: ErrorCode;
   readonly message: string;
   readonly details: ErrorDetails;
+  /** The plain data of what was thrown. Earlier releases neither write nor read it. */
+  readonly cause?: Kept | undefined;
 }
+
+/** Where a program is wrong: in `apply`, in the result that it returns, or in an entry that is no command. */
+export type Bug = 'apply' | 'result' | 'entry';
 
 /** The outcome of a command that has failed. Clients of the network get it as `{ "error": … }`. */
 export class Failure {
   readonly error: ErrorFacts;
-  /** What was thrown, with its stack. It is neither stored nor sent. */
+  /** What was thrown, with its class and stack, or else what `error.cause` has kept of it. */
   readonly #cause: unknown;
 
   constructor(error: ErrorFacts, cause?: unknown) {
@@ -41,21 +50,38 @@ export class Failure {
   }
 }
 
-/** A `KommanderError` keeps its code; anything else becomes COMMAND_FAILED. */
-export function failureOf(what: string, cause: unknown): Failure {
-  if (isKommanderError(cause) && isErrorDetails(cause.details))
-    return new Failure({ code: cause.code, message: cause.message, details: cause.details }, cause);
-  const reason = reasonOf(cause);
-  return new Failure(
-    { code: 'COMMAND_FAILED', message: `${what}: ${reason}`, details: { reason } },
-    cause,
-  );
+/**
+ * A `KommanderError` keeps its code; anything else becomes COMMAND_FAILED. It never throws.
+ *
+ * @param bug undefined for a refusal
+ */
+export function failureOf(what: string, thrown: unknown, bug?: Bug): Failure {
+  const reason = reasonOf(thrown);
+  const facts = ownFactsOf(thrown) ?? {
+    code: 'COMMAND_FAILED',
+    message: `${what}: ${reason}${bug === 'apply' ? bugNote(thrown) : ''}`,
+    details: bug === undefined ? { reason } : { reason, bug },
+  };
+  return new Failure({ ...facts, cause: keptCause(thrown) }, thrown);
 }
 
-/** The message of whatever was thrown. */
-export function reasonOf(thrown: unknown): string {
-  const message = (thrown as Partial<Error> | undefined)?.message ?? thrown;
-  return typeof message === 'string' ? message : 'an error without a message';
+/** The code of a `KommanderError`; undefined for any other value. It never throws. */
+export function codeOf(thrown: unknown): ErrorCode | undefined {
+  const isOwn = errorClassOf(thrown) !== undefined && isKommanderError(thrown);
+  const code = isOwn ? propertyOf(thrown, 'code') : undefined;
+  return isErrorCode(code) ? code : undefined;
+}
+
+function ownFactsOf(thrown: unknown): ErrorFacts | undefined {
+  const code = codeOf(thrown);
+  if (code === undefined) return undefined;
+  // The copy is bounded, and later changes of the state do not reach it.
+  const details = causeIn(keptCause(propertyOf(thrown, 'details')));
+  return isErrorDetails(details) ? { code, message: reasonOf(thrown), details } : undefined;
+}
+
+function bugNote(thrown: unknown): string {
+  return ` (a ${errorClassOf(thrown)} is a bug in apply, not a refusal; what the command changed until then stays)`;
 }
 
 /** The result of a command, or those of a batch. @throws the first failure */
@@ -79,14 +105,14 @@ export function outcomeCodec(results: Codec<unknown>): Codec<unknown> {
     decode(bytes) {
       const rest = new Uint8Array(bytes.subarray(1));
       if (bytes[0] === tags.result) return results.decode(rest);
-      const { code, message, details } = (jsonIn(rest) ?? {}) as Record<string, unknown>;
+      const { code, message, details, cause } = (jsonIn(rest) ?? {}) as Record<string, unknown>;
       if (
         bytes[0] === tags.failure &&
         isErrorCode(code) &&
         typeof message === 'string' &&
         isErrorDetails(details)
       )
-        return new Failure({ code, message, details });
+        return new Failure({ code, message, details, cause: cause as Kept }, causeIn(cause));
       throw new MalformedBytesError('neither the result nor the failure of a command');
     },
   };

@@ -1,0 +1,93 @@
+// Reads what `check` has returned. The `safeParse` of a schema returns a report, and its `parse` returns a copy of the
+// command, which may have fields such as `success` or `error` of its own. So a report refuses only if the command does
+// not explain it.
+
+import { isError } from './thrown.ts';
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** A report says with one of these that it is negative. */
+const flagNames = ['success', 'ok', 'valid'];
+/** A report says in one of these what is wrong. */
+const complaintNames = ['issues', 'error', 'errors', 'message', 'reason'];
+const reportNames = new Set([
+  ...flagNames,
+  ...complaintNames,
+  ...['data', 'value', 'output', 'typed', 'warning', 'artifacts'],
+]);
+const shownIssuesMax = 5;
+/** Levels to which a parsed value is compared with the given one. It ends cycles. */
+const depthMax = 4;
+
+/** The error for a verdict that is a negative report, with the message of the schema; otherwise undefined. */
+export function objectionIn(verdict: unknown, command: unknown): Error | undefined {
+  if (!isObject(verdict) || verdict === command) return undefined;
+  if (isError(verdict)) return isError(command) ? undefined : verdict;
+  // ArkType returns its errors as an array with a summary.
+  if (Array.isArray(verdict) && typeof verdict.summary === 'string')
+    return Object.assign(new Error(verdict.summary), { issues: verdict });
+  if (!isNegative(verdict) || (isObject(command) && isParsed(verdict, command))) return undefined;
+  if (isError(verdict.error)) return verdict.error;
+  const complaint = complaintNames.map((name) => verdict[name]).find(Boolean);
+  const issues: readonly unknown[] = Array.isArray(complaint) ? complaint : [complaint];
+  const message = issues.slice(0, shownIssuesMax).map(textOf).filter(Boolean).join('; ');
+  return Object.assign(new Error(message || 'check() refused it'), verdict.issues && { issues });
+}
+
+function isNegative(verdict: Fields): boolean {
+  if (verdict.success === false) return true;
+  // The weaker signs are also usual names of fields, so they count only in an object that has no others.
+  if (Object.keys(verdict).some((name) => !reportNames.has(name))) return false;
+  const flag = flagNames.map((name) => verdict[name]).find((each) => typeof each === 'boolean');
+  if (flag !== undefined) return !flag;
+  const { error, issues } = verdict;
+  return Boolean(error) || (Array.isArray(issues) && isIssue(issues[0]));
+}
+
+/** Whether `verdict` is the command after a `parse`, which may have dropped, added and converted fields. */
+function isParsed(verdict: Fields, command: Fields): boolean {
+  const names = Object.keys(verdict);
+  const givenNames = Object.keys(command);
+  const keptNames = givenNames.filter((name) => resembles(verdict[name], command[name], 0));
+  const hasOwnFields = names.some((name) => !reportNames.has(name));
+  if (hasOwnFields && command.success === false) return true;
+  // A default of the schema may have added `success`.
+  if (hasOwnFields) return keptNames.length > givenNames.length / 2;
+  const complaints = complaintNames.filter((name) => !isEmpty(verdict[name]));
+  if (complaints.length > 0) return complaints.every((name) => keptNames.includes(name));
+  return givenNames.length > 0 && keptNames.length === givenNames.length;
+}
+
+function resembles(parsed: unknown, given: unknown, depth: number): boolean {
+  if (typeof parsed === 'string' && typeof given === 'string')
+    return parsed.trim().toLowerCase() === given.trim().toLowerCase();
+  if (!isObject(parsed) || !isObject(given)) return parsed === given;
+  if (isError(parsed) || isError(given))
+    return isError(parsed) && isError(given) && parsed.message === given.message;
+  if (depth === depthMax) return true;
+  const names = Object.keys(parsed);
+  const shared = names.filter((name) => Object.hasOwn(given, name));
+  if (shared.length === 0) return names.length === 0;
+  return shared.every((name) => resembles(parsed[name], given[name], depth + 1));
+}
+
+/** The message of an issue, after its path if it has one. */
+function textOf(issue: unknown): string | undefined {
+  if (typeof issue === 'string') return issue;
+  if (!isIssue(issue)) return undefined;
+  const steps: readonly unknown[] = Array.isArray(issue.path) ? issue.path : [];
+  const path = steps.map((step) => String(isObject(step) ? step.key : step)).join('.');
+  return path === '' ? issue.message : `${path}: ${issue.message}`;
+}
+
+function isIssue(value: unknown): value is Fields & { readonly message: string } {
+  return isObject(value) && typeof value.message === 'string';
+}
+
+function isEmpty(value: unknown): boolean {
+  return !value || (Array.isArray(value) && value.length === 0);
+}
+
+function isObject(value: unknown): value is Fields {
+  return typeof value === 'object' && value !== null;
+}
