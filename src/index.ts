@@ -55,6 +55,13 @@ export type {
   PlacementOptions,
 } from './node/balance/api.ts';
 export type { TicketOptions, TicketResult, WriteOptions } from './node/call-types.ts';
+export type {
+  Comparison,
+  ComparisonOutcome,
+  RebuildOptions,
+  Verdict,
+  Verification,
+} from './node/comparison/api.ts';
 export {
   type CrashReport as EvidenceBundle,
   type CrashReportFailure as EvidenceFailure,
@@ -67,6 +74,7 @@ export {
   replayCrashReport as replayEvidence,
 } from './node/crash-reports/crash-report-replay.ts';
 export type {
+  BugReport,
   ClusterOverview,
   ConnectionReport,
   ExplainOptions,
@@ -78,6 +86,7 @@ export type {
   PartitionOverview,
   RangeChangeReport,
   ReplicaReport,
+  StateReport,
 } from './node/diagnosis/api.ts';
 export type { FindingCause } from './node/diagnosis/causes.ts';
 export type { FeedEntry, FeedOptions, KeyMove } from './node/feed/api.ts';
@@ -100,6 +109,7 @@ export type {
   RangeChange,
   SplitOptions,
 } from './node/map/api.ts';
+export type { MemoryLimit, MemoryStatus, StateSize } from './node/memory/api.ts';
 export type { NodeOptions } from './node/option-types.ts';
 export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
 export { hashOfKey } from './node/routing/route.ts';
@@ -137,6 +147,7 @@ export type {
 } from './ports/calls.ts';
 export type { Clock, HybridClock, Timer, Timestamp } from './ports/clock.ts';
 export type { DiscoveredNode, Discovery, DiscoveryContext } from './ports/discovery.ts';
+export type { MemoryGauge, MemoryNeeds, MemoryReading } from './ports/memory-gauge.ts';
 export type { ObservedEvent, Observer } from './ports/observer.ts';
 export { type Blueprint, portable } from './ports/portable.ts';
 export { decodeRun, encodeRuns } from './ports/run.ts';

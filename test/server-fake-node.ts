@@ -11,6 +11,7 @@ import type {
   ProposalInput,
   ReadResult,
 } from '../src/node/api.ts';
+import { newMemoryWatch } from '../src/node/memory/state.ts';
 import type { Route } from '../src/node/routing/api.ts';
 import type { PartitionId } from '../src/ports/wal.ts';
 import { EntryKind, proposedEntry } from '../src/raft/types.ts';
@@ -188,6 +189,8 @@ export function fakeService(partitionCount = 2): FakeService {
     },
     leave: async () => {},
     forgetLeader: () => {},
+    verify: async () => ({ outcome: 'notOffered', partitions: [] }),
+    rebuild: () => Promise.reject(new Error('this node has no replicas')),
     async *backup({ signal } = {}) {
       await enter({ name: 'backup', partitionId: 0, forward: undefined, signal });
       yield* service.backupPieces;
@@ -261,6 +264,7 @@ export function fakeService(partitionCount = 2): FakeService {
       mapVersion: 0,
       wal: { writeCount: 0, syncCount: 0, entryCount: 0, bytesWritten: 0 },
       failure: service.failure,
+      memory: newMemoryWatch().status,
       diskFull: service.diskFull,
       timerLatenessMsMax: 0,
     }),

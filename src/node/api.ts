@@ -20,10 +20,12 @@ import type {
   WaitOptions,
   WriteOptions,
 } from './call-types.ts';
+import type { ComparisonMethods } from './comparison/api.ts';
 import type { DiagnosisMethods } from './diagnosis/api.ts';
 import type { FeedMethods, KeyMove } from './feed/api.ts';
 import type { TicketMethods } from './ledger/api.ts';
 import type { PartitionMethods } from './map/api.ts';
+import type { MemoryStatus } from './memory/api.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing/api.ts';
 import type { MetricMethods } from './telemetry/api.ts';
 import type { TypedPartition, TypedRoute } from './typed/api.ts';
@@ -135,6 +137,8 @@ export interface PartitionStatus {
   readonly compactedIndex: LogIndex;
   readonly confState: ConfState;
   readonly log: LogStatus;
+  /** About the bytes of a snapshot of this replica's state; undefined while that is not known. */
+  readonly stateBytes?: number | undefined;
   readonly queuedProposals: number;
   /** The error that stopped the replica; undefined while it runs. */
   readonly stopped: string | undefined;
@@ -191,6 +195,7 @@ export interface NodeStatus {
    * The disk of the log store is full; until there is room, this node rejects everything that it would have to store.
    */
   readonly diskFull: boolean;
+  readonly memory: MemoryStatus;
   /** Longest delay of the node's internal timer since it was opened, in milliseconds. */
   readonly timerLatenessMsMax: number;
 }
@@ -237,6 +242,7 @@ export interface KommanderNode
     BalanceMethods,
     UpgradeMethods,
     DiagnosisMethods,
+    ComparisonMethods,
     MetricMethods,
     TicketMethods {
   readonly nodeId: NodeId;
@@ -258,7 +264,8 @@ export interface KommanderNode
    * the write waits for one until the time-out.
    *
    * @param partitionId 0 … partition count; 0 is the system partition
-   * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, PROPOSAL_DROPPED, PROPOSAL_LOST, PARTITION_MOVED nothing was written; retry
+   * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, MEMORY_FULL, PROPOSAL_DROPPED, PROPOSAL_LOST, PARTITION_MOVED nothing
+   * was written; retry
    * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: use `retry` or `idempotencyKey`
    * @throws SESSION_EXPIRED, IDEMPOTENCY_KEY_REUSED, TOO_MANY_SESSIONS, RESULT_UNAVAILABLE, UPGRADE_NEEDED only with these
    * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, RESERVED_TYPE, UNKNOWN_PARTITION nothing was written; correct the call

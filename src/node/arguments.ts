@@ -13,6 +13,7 @@ import { type OutgoingPayload, typeBytes, typeBytesMax } from './proposals/paylo
 import { notEncoded } from './proposals/proposal-errors.ts';
 import { copiedPayload } from './proposals/staging.ts';
 import { checkFreshness, type Freshness } from './reads/consistency.ts';
+import { checkOptionNames } from './unknown-options.ts';
 import type { WaitLimits } from './wait.ts';
 
 /** A checked write. Its data is copied, so it can be submitted again. */
@@ -22,6 +23,7 @@ export interface Write extends WaitLimits {
   readonly mayForward: boolean;
   readonly key: string | Uint8Array | undefined;
   readonly once: Once | undefined;
+  readonly isFreeing: boolean;
   trace: WaitLimits['trace'];
 }
 
@@ -42,6 +44,9 @@ export function checkedWrite(
   const isBatch = typeof first !== 'string';
   const options = checkedOptions(isBatch ? (second as WriteOptions | undefined) : third);
   checkOpen(host);
+  if (options !== noOptions) checkOptionNames(host, options);
+  const { frees: isFreeing = false } = options;
+  if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
   const once = options === noOptions ? undefined : checkedOnce(options);
   const { deadlineMs, signal } = limitsOf(host, options, once && retryingMs(host));
   const payloads = isBatch
@@ -56,6 +61,7 @@ export function checkedWrite(
     mayForward: options.forward ?? true,
     key: options.key,
     once,
+    isFreeing,
     trace: undefined,
     deadlineMs,
     signal,

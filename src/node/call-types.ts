@@ -69,6 +69,8 @@ export interface WriteOptions extends ReplicateOptions {
   readonly autoCommit?: boolean;
   /** Milliseconds until an open ticket is rolled back, 1 … 604_800_000 (default 60_000). */
   readonly ticketMs?: number;
+  /** The write adds no data, as a delete does, so it is taken although memory is full. Default: the state machine decides. */
+  readonly frees?: boolean;
 }
 
 export interface TicketOptions extends WriteOptions {

@@ -16,8 +16,9 @@ import { watch } from './turns.ts';
 export function stopPartition(host: Host, partition: Partition, cause: unknown): void {
   // After closing, no caller waits and there is nothing left to protect.
   if (partition.stopped !== undefined || host.state === 'closed') return;
-  // The state machine failed, not the core, so its recorded inputs would not help.
-  const isOfMachine = isKommanderError(cause, 'APPLY_FAILED');
+  // The state machine failed or found no room, not the core, so its recorded inputs would not help.
+  const isOfMachine =
+    isKommanderError(cause, 'APPLY_FAILED') || isKommanderError(cause, 'MEMORY_FULL');
   const evidence = isOfMachine ? undefined : keepCrashReport(host, partition, cause);
   const kept = evidence === undefined ? {} : { evidence };
   const error = isOfMachine ? cause : replicaStopped(partition, cause, kept);

@@ -22,11 +22,13 @@ import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import { type ReplicaId, Role } from '../raft/types.ts';
 import type { Backups } from './backup/state.ts';
 import type { BalanceWork } from './balance/state.ts';
+import type { Comparisons } from './comparison/state.ts';
 import type { History } from './diagnosis/state.ts';
 import type { EventHub } from './events.ts';
 import type { Genesis } from './formation/genesis-record.ts';
 import type { LedgerWork } from './ledger/state.ts';
 import type { MapWork } from './map/state.ts';
+import type { MemoryWatch } from './memory/state.ts';
 import type { NodeSettings } from './options.ts';
 import type { Outbox } from './outbox.ts';
 import type { Pacing } from './pacing/state.ts';
@@ -70,6 +72,8 @@ export interface Host {
   readonly observe: Observer;
   /** How often each was logged in this election timeout (`mass-events.ts`). */
   readonly massEvents: Map<string, number>;
+  /** The unknown options of writes that were logged (`unknown-options.ts`). */
+  readonly warnedOptions: Set<string>;
   readonly events: EventHub;
   readonly meters: Meters;
   readonly telemetry: Telemetry;
@@ -138,6 +142,8 @@ export interface Host {
   readonly snapshots: NodeSnapshots;
   readonly backups: Backups;
   readonly checkpoints: CheckpointSchedule;
+  readonly comparisons: Comparisons;
+  readonly memory: MemoryWatch;
 
   /** A timestamp above all of earlier starts. */
   readonly startedAt: Timestamp;

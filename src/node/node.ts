@@ -29,6 +29,8 @@ import { backUp } from './backup/backup.ts';
 import { badArgument } from './bad-argument.ts';
 import { balanceMethods } from './balance/balancer.ts';
 import { closeHost } from './closing.ts';
+import { rebuild } from './comparison/rebuilding.ts';
+import { verify } from './comparison/verifying.ts';
 import { diagnosisMethods } from './diagnosis/methods.ts';
 import { feedOf } from './feed/feed.ts';
 import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
@@ -40,6 +42,7 @@ import { submitLeaderWait, submitTransfer } from './membership/leadership.ts';
 import { membershipProposal } from './membership/membership.ts';
 import { readmissionOf, readmissionPayload, readmissionResult } from './membership/readmission.ts';
 import { setMembers } from './membership/set-members.ts';
+import { checkRoom } from './memory/admission.ts';
 import { openHost } from './opening.ts';
 import type { NodeOptions } from './option-types.ts';
 import { hasReplica, type Partition } from './partition.ts';
@@ -90,6 +93,7 @@ export function nodeOf(host: Host): KommanderNode {
         write.trace = probe.trace;
         write.trace?.routed(partitionId);
         const partition = namedPartition(host, partitionId, write.key);
+        checkRoom(host, partition, write);
         if (write.once === undefined)
           return writeHere(host, partition, write, routedVersion(host, partitionId), probe);
         const hash =
@@ -178,6 +182,8 @@ export function nodeOf(host: Host): KommanderNode {
       guard(host, partition, () => forgetLeader(partition.raft));
       markDirty(host, partition);
     },
+    verify: (partitionId, options) => verify(host, partitionId, options),
+    rebuild: (partitionId, options) => rebuild(host, partitionId, options),
     backup: ({ signal } = {}) => backUp(host, signal),
     partitionOf: (key) => partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting),
     partitionIds: () => partitionIdsOf(host.map),

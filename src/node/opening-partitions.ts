@@ -10,6 +10,7 @@ import type { TraceEvent } from '../raft/trace.ts';
 import type { Entry, LogIndex, Snapshot } from '../raft/types.ts';
 import { LogPages, type PageSource } from './apply/log-pages.ts';
 import { systemMachine } from './apply/system-entries.ts';
+import { noteBug } from './diagnosis/bugs.ts';
 import { type Host, isCrowded, ownReplicaId } from './host.ts';
 import { openPartition, type Partition } from './partition.ts';
 import { machineFailed } from './ranges/range-machine.ts';
@@ -17,6 +18,7 @@ import { seeksLongerLog } from './snapshots/longer-logs.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
 import { baseDescriptor } from './snapshots/stored-snapshots.ts';
 import { guard, markDirty, watch } from './turns.ts';
+import type { ApplyBug } from './typed/instance.ts';
 import { instanceOf } from './typed/machine.ts';
 
 /** Receives the trace events of the cores. */
@@ -135,13 +137,15 @@ function withPartition(
 }
 
 function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefined {
-  return partitionId === 0 ? systemMachine(host) : applicationMachine(host.settings, partitionId);
+  if (partitionId === 0) return systemMachine(host);
+  return applicationMachine(host.settings, partitionId, (bug) => noteBug(host, bug));
 }
 
 /** @throws INVALID_OPTION, and what the option `stateMachine` throws */
 export function applicationMachine(
   settings: Host['settings'],
   partitionId: PartitionId,
+  onBug: (bug: ApplyBug) => void,
 ): StateMachine | undefined {
   const machine = settings.stateMachine?.(partitionId);
   if (machine !== undefined && typeof machine?.apply !== 'function') {
@@ -164,6 +168,6 @@ export function applicationMachine(
     );
   }
   const typed = instanceOf(machine);
-  if (typed !== undefined) typed.observe = settings.logger;
+  if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug });
   return machine;
 }

@@ -15,6 +15,7 @@ import type { KommanderNode, NodeListeners } from './api.ts';
 import { newBackups } from './backup/state.ts';
 import { newBalanceWork } from './balance/state.ts';
 import { nodeCalls } from './calls.ts';
+import { newComparisons } from './comparison/state.ts';
 import { newHistory } from './diagnosis/state.ts';
 import { type EventHub, eventHub } from './events.ts';
 import { failNode, refuseNode, stopPartition } from './failure.ts';
@@ -32,6 +33,8 @@ import { runTurn } from './loop/ready-loop.ts';
 import { startTimer } from './loop/ticker.ts';
 import { noteRetired } from './map/adoption.ts';
 import { newMapWork } from './map/state.ts';
+import { measureMemory } from './memory/measuring.ts';
+import { newMemoryWatch } from './memory/state.ts';
 import { decodeNumber, encodeNumber, metaKeys } from './meta.ts';
 import { type CoreTrace, openAdded, openStored, stopReplica } from './opening-partitions.ts';
 import type { NodeOptions } from './option-types.ts';
@@ -104,6 +107,7 @@ export async function openHost(
     for (const damage of damages) stopReplica(host, ...damage);
     await restoreAll(host);
     checkOwnStores(host);
+    measureMemory(host, true);
     opened.add(options.transport);
     const calls = nodeCalls(host, faceOf(host));
     await attachHost(presence, host, { calls, endpoints: first.endpoints });
@@ -224,6 +228,7 @@ async function buildHost(
     discovery,
     observe: settings.logger,
     massEvents: new Map(),
+    warnedOptions: new Set(),
     events,
     ...newTelemetry(),
     genesis,
@@ -283,6 +288,8 @@ async function buildHost(
     snapshots: newNodeSnapshots(settings.clock.monotonicMs()),
     backups: newBackups(),
     checkpoints: newCheckpointSchedule(),
+    comparisons: newComparisons(),
+    memory: newMemoryWatch(),
     startedAt: firstRequestId,
     nextRequestId: firstRequestId,
     tickCount: 0,

@@ -4,6 +4,7 @@ import type { KeyRouting } from '../cluster/hash-ranges.ts';
 import type { MemberRole } from '../cluster/member-plan.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
+import type { MemoryGauge } from '../ports/memory-gauge.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { Endpoint, NodeId, Transport } from '../ports/transport.ts';
@@ -168,4 +169,20 @@ export interface NodeOptions {
    * between.
    */
   readonly logOnlyCompaction?: 'slowest' | 'checkpoint';
+  /**
+   * Whether writes that may add data are refused when this node's heap or memory is nearly full, and a state that does not fit is
+   * not restored (default true). See docs/guides/memory.md.
+   */
+  readonly memoryGuard?: boolean;
+  /** The resident memory that this process may use, if that is less than its container or machine has (default 0: no such limit). */
+  readonly memoryBytesMax?: number;
+  /** Writes that may add data are refused while the states of this node's replicas have this many bytes (default 0: no quota). */
+  readonly quotaBytes?: number;
+  /** For tests: measures the memory. Default: that of the process, or none if the option `clock` is set. */
+  readonly memoryGauge?: MemoryGauge;
+  /**
+   * Whether this node compares replicas by itself: at checkpoints, and after writes to a small state (default true). `verify`
+   * works in any case.
+   */
+  readonly compareReplicas?: boolean;
 }

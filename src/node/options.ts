@@ -10,6 +10,7 @@ import { mapLimits } from '../cluster/partition-map.ts';
 import { memberCountMax } from '../cluster/roster.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
+import type { MemoryGauge } from '../ports/memory-gauge.ts';
 import { guardedObserver, type Observer, silentObserver } from '../ports/observer.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
@@ -20,6 +21,7 @@ import { systemClock } from '../time/system-clock.ts';
 import { guardedClock } from './adapters.ts';
 import type { NodeListeners } from './api.ts';
 import { eventNames } from './events.ts';
+import { processGauge } from './memory/process-gauge.ts';
 import type { NodeOptions } from './option-types.ts';
 
 interface Bounds {
@@ -56,7 +58,9 @@ type NumericOption =
   | 'snapshotSendsMax'
   | 'snapshotBytesPerSecond'
   | 'checkpointBytes'
-  | 'checkpointEntries';
+  | 'checkpointEntries'
+  | 'memoryBytesMax'
+  | 'quotaBytes';
 
 /** Whole numbers with inclusive limits and a default. */
 const numericOptions: Readonly<Record<NumericOption, Bounds>> = {
@@ -85,6 +89,8 @@ const numericOptions: Readonly<Record<NumericOption, Bounds>> = {
   snapshotBytesPerSecond: { min: 64 * kib, max: 1_048_576 * mib, byDefault: 64 * mib },
   checkpointBytes: { min: 0, max: 1_048_576 * mib, byDefault: 64 * mib },
   checkpointEntries: { min: 0, max: 1_000_000_000, byDefault: 250_000 },
+  memoryBytesMax: { min: 0, max: 1_048_576 * mib, byDefault: 0 },
+  quotaBytes: { min: 0, max: 1_048_576 * mib, byDefault: 0 },
 };
 
 const knownOptions: ReadonlySet<string> = new Set<keyof NodeOptions>([
@@ -110,6 +116,9 @@ const knownOptions: ReadonlySet<string> = new Set<keyof NodeOptions>([
   'evidenceDirectory',
   'logOnlyCompaction',
   'snapshotsFrom',
+  'memoryGuard',
+  'memoryGauge',
+  'compareReplicas',
   ...(Object.keys(numericOptions) as NumericOption[]),
 ]);
 
@@ -142,6 +151,9 @@ export interface NodeSettings extends Readonly<Record<NumericOption, number>> {
   readonly evidenceDirectory: string | undefined;
   readonly logOnlyCompaction: 'slowest' | 'checkpoint';
   readonly snapshotsFrom: 'leader' | 'followers';
+  readonly memoryGuard: boolean;
+  readonly memoryGauge: MemoryGauge | undefined;
+  readonly compareReplicas: boolean;
 }
 
 /** @throws INVALID_OPTION naming the option */
@@ -220,7 +232,29 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     evidenceDirectory: checkDirectory('evidenceDirectory', options.evidenceDirectory),
     logOnlyCompaction: checkChoice(options, 'logOnlyCompaction', ['slowest', 'checkpoint']),
     snapshotsFrom: checkChoice(options, 'snapshotsFrom', ['leader', 'followers']),
+    memoryGuard: checkFlag(options, 'memoryGuard') ?? true,
+    memoryGauge: checkGauge(options),
+    compareReplicas: checkFlag(options, 'compareReplicas') ?? true,
   };
+}
+
+/** A clock of its own means a test or simulation, which the real memory would keep from being repeatable. */
+function checkGauge({ memoryGauge, clock = systemClock }: NodeOptions): MemoryGauge | undefined {
+  if (memoryGauge === undefined) return clock === systemClock ? processGauge() : undefined;
+  if (typeof memoryGauge?.read === 'function') return memoryGauge;
+  throw invalidOption(
+    'memoryGauge',
+    'is not an object with read(); omit it to measure the process',
+  );
+}
+
+function checkFlag(
+  options: NodeOptions,
+  name: 'balance' | 'memoryGuard' | 'compareReplicas',
+): boolean | undefined {
+  const given = options[name];
+  if (given === undefined || typeof given === 'boolean') return given;
+  throw invalidOption(name, 'is neither true nor false');
 }
 
 /**
@@ -263,13 +297,9 @@ function checkJoin(options: NodeOptions, bootstrapExpect: number): readonly Endp
   return endpoints;
 }
 
-function checkPlacing({
-  balance,
-  zone,
-  labels = [],
-}: NodeOptions): Pick<NodeSettings, 'balance' | 'zone' | 'labels'> {
-  if (balance !== undefined && typeof balance !== 'boolean')
-    throw invalidOption('balance', 'is neither true nor false');
+function checkPlacing(options: NodeOptions): Pick<NodeSettings, 'balance' | 'zone' | 'labels'> {
+  const { zone, labels = [] } = options;
+  const balance = checkFlag(options, 'balance');
   if (zone !== undefined && !isName(zone))
     throw invalidOption('zone', `is "${String(zone)}"; expected ${nodeIdRule}`);
   if (!areLabels(labels)) throw invalidOption('labels', `is not ${labelsRule}`);

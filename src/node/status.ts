@@ -9,6 +9,7 @@ import { clusterIdOf } from './formation/genesis-record.ts';
 import type { Host } from './host.ts';
 import { leaderNode, partitionOf } from './host.ts';
 import { partsOf } from './membership/readmission.ts';
+import { stateBytesOf } from './memory/state-sizes.ts';
 import { hasReplica, type Partition } from './partition.ts';
 import { holdsOf, logKeeper } from './snapshots/retention.ts';
 import { isDiskFull } from './storage/storage-queue.ts';
@@ -53,6 +54,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
     mapVersion: host.map.version,
     wal: host.wal.stats(),
     diskFull: isDiskFull(host),
+    memory: host.memory.status,
     timerLatenessMsMax: host.timerLatenessMsMax,
   };
 }
@@ -88,6 +90,7 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
       holds: holdsOf(partition),
       keptBy: logKeeper(host, partition),
     },
+    stateBytes: stateBytesOf(partition),
     queuedProposals: partition.proposals.entries,
     stopped: partition.stopped?.message,
   };

@@ -50,6 +50,17 @@ export function nextTurn(host: Host): Promise<void> {
   return new Promise((resolve) => host.settings.clock.defer(resolve));
 }
 
+/** For long work: the result is awaited between its steps, and gives the event loop a turn when `sliceMs` are used up. */
+export function takingTurns(host: Host, sliceMs = 10): () => Promise<void> {
+  const { clock } = host.settings;
+  let sinceMs = clock.monotonicMs();
+  return async () => {
+    if (clock.monotonicMs() - sinceMs < sliceMs) return;
+    await nextTurn(host);
+    sinceMs = clock.monotonicMs();
+  };
+}
+
 /** Passes a message to a partition's core. */
 export function stepPartition(host: Host, partition: Partition, message: Message): void {
   guard(host, partition, () => {

@@ -7,6 +7,7 @@ import type {
   CommitResult,
   KommanderNode,
   NodeEvents,
+  ProposalInput,
   ReadOptions,
   ReadResult,
   WaitOptions,
@@ -17,10 +18,12 @@ import type { NodeOptions } from '../node/option-types.ts';
 import type { PackedResult } from '../node/results.ts';
 import type { RoutedAnswer } from '../node/routing/api.ts';
 import type { DurationName, WriteTrace } from '../node/telemetry/state.ts';
+import type { ApplyBug } from '../node/typed/instance.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
+import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';
 import type { Blueprint } from '../ports/portable.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
+import type { MemoryUse, StateMachine } from '../ports/state-machine.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
@@ -115,6 +118,7 @@ export interface ThreadHandlers {
   releaseHold(holdId: number): void;
   listen(name: keyof NodeEvents, isWanted: boolean): void;
   wantDurations(isWanted: boolean): void;
+  applyBug(bug: ApplyBug): void;
   discovered(nodes: readonly DiscoveredNode[]): void;
 }
 
@@ -155,6 +159,15 @@ export interface MachineHandlers {
   query(id: PartitionId, request: Uint8Array): Promise<Uint8Array>;
   stateDigest(id: PartitionId): Promise<SentSnapshot>;
   stateOutline(id: PartitionId, focus: Uint8Array): Promise<SentSnapshot>;
+  areFreeing(id: PartitionId, entries: readonly ProposalInput[]): boolean;
+  /** The states are in the application's heap, so that is the one to measure. */
+  memory(needs: MemoryNeeds | undefined): SentMemory;
+}
+
+export interface SentMemory {
+  readonly reading: MemoryReading | undefined;
+  /** Of the machines that have applied or restored something since the last call. */
+  readonly uses: readonly (readonly [PartitionId, MemoryUse])[];
 }
 
 /** What the node must know of a state machine without waiting. */
@@ -207,7 +220,14 @@ export interface SentOptions extends Readonly<Record<AdapterName, SentBlueprint>
   readonly plain: Plain<
     Omit<
       NodeOptions,
-      AdapterName | 'discovery' | 'stateMachine' | 'clock' | 'logger' | 'listeners' | 'worker'
+      | AdapterName
+      | 'discovery'
+      | 'stateMachine'
+      | 'clock'
+      | 'logger'
+      | 'listeners'
+      | 'worker'
+      | 'memoryGauge'
     >
   >;
   readonly discovery: Pick<Discovery, 'fixedNodes'> | undefined;

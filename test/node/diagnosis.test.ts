@@ -6,9 +6,9 @@ import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import type { Finding } from '../../src/node/diagnosis/api.ts';
 import { partitionIdsMax } from '../../src/node/diagnosis/partition-rules.ts';
-import { messageLengthMax } from '../../src/node/diagnosis/replica-report.ts';
 import { thresholds } from '../../src/node/diagnosis/thresholds.ts';
 import { pagePartitionsMax } from '../../src/node/diagnosis/topics.ts';
+import { messageLengthMax } from '../../src/node/diagnosis/wording.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import {
   electionMs,

@@ -12,10 +12,12 @@ import {
   payloadOf,
   type Snapshot,
 } from '../../raft/types.ts';
+import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { wakeFeeds } from '../feed/state.ts';
 import type { Host } from '../host.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
+import { checkFits } from '../memory/fitting.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { payloadType } from '../proposals/payload.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
@@ -31,6 +33,7 @@ import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { releaseSnapshot } from '../snapshots/stored-snapshots.ts';
 import { markIfWorking, resumeApplying, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
+import { runDuePause, untilPause } from './pauses.ts';
 import type { ApplyUnit } from './state.ts';
 import { applySystemEntry, proposeGenesis } from './system-entries.ts';
 import { isSystemType, systemTypes } from './system-types.ts';
@@ -66,9 +69,12 @@ function specialUnit(entry: Entry): ApplyUnit | undefined {
 /** Executes the queued units until the queue is empty or a unit is asynchronous. */
 export function runApplier(host: Host, partition: Partition): void {
   while (!partition.applying.isBusy && partition.stopped === undefined && !host.isDrained) {
-    const unit = partition.applying.units.shift();
-    if (unit === undefined) return;
-    const waiting = execute(host, partition, unit);
+    let waiting = runDuePause(partition);
+    if (waiting === undefined) {
+      const unit = partition.applying.units.shift();
+      if (unit === undefined) return;
+      waiting = execute(host, partition, unit);
+    }
     if (waiting === undefined) continue;
     partition.applying.isBusy = true;
     waiting.then(
@@ -84,8 +90,10 @@ export function runApplier(host: Host, partition: Partition): void {
 function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<void> | undefined {
   if (partition.ranging.applied.isReleased && needsState(unit)) return undefined;
   switch (unit.kind) {
-    case 'entries':
-      return applyEntries(host, partition, withBacklog(partition, unit.entries));
+    case 'entries': {
+      const entries = untilPause(partition.applying, withBacklog(partition, unit.entries));
+      return applyEntries(host, partition, entries);
+    }
     case 'empty':
       finish(host, partition, [unit.entry], undefined);
       proposeGenesis(host, partition);
@@ -96,7 +104,7 @@ function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<voi
     case 'system':
       return applySystem(host, partition, unit);
     case 'restore':
-      return restore(host, partition, unit.snapshot);
+      return restoreApplied(host, partition, unit.snapshot);
     case 'snapshot':
       return takeDueSnapshot(host, partition, unit.why);
     case 'release':
@@ -188,6 +196,7 @@ function applySystem(
   const finished = (): void => {
     finish(host, partition, [entry], undefined);
     noteCheckpoint(host, partition, entry.index);
+    compareAtCheckpoint(host, partition, entry.index);
   };
   const waiting = takeCheckpoint(host, partition, entry);
   if (waiting === undefined) {
@@ -199,7 +208,12 @@ function applySystem(
   });
 }
 
-async function restore(host: Host, partition: Partition, snapshot: Snapshot): Promise<void> {
+/** Replaces the state by a held snapshot, and releases that. Only for a unit or a pause of the applier. */
+export async function restoreApplied(
+  host: Host,
+  partition: Partition,
+  snapshot: Snapshot,
+): Promise<void> {
   settleSkipped(partition, snapshot.index);
   // An older snapshot, or a merge, may still be reading the state that this one replaces.
   await partition.snapshots.taking;
@@ -232,11 +246,13 @@ function finish(
   countApplied(host, partition, entries);
   host.meters.appliedEntries += entries.length;
   settleApplied(partition, entries, results);
+  if (host.isReplaying) checkFits(host);
   noteApplied(host, partition, last.index);
 }
 
 function noteApplied(host: Host, partition: Partition, index: LogIndex): void {
   partition.applying.lastApplied = Math.max(partition.applying.lastApplied, index);
+  noteChanged(host, partition);
   releaseReads(partition);
   wakeFeeds(partition);
   settleMembershipWaits(host, partition);

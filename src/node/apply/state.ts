@@ -13,9 +13,20 @@ export type ApplyUnit =
   | { readonly kind: 'release' }
   | { readonly kind: 'done'; readonly response: StorageApplied };
 
+/** Work on the state at one index (`pauses.ts`). */
+export interface Pause {
+  readonly index: LogIndex;
+  /** No entry is applied until it resolves. A rejection stops the replica. */
+  run(): Promise<void>;
+  /** Called instead if the replica has passed the index. */
+  miss(): void;
+}
+
 export interface Applying {
   /** The steps to execute, in order. */
   readonly units: ApplyUnit[];
+  /** By ascending index; undefined instead of empty. */
+  pauses: readonly Pause[] | undefined;
   /** An asynchronous step is running. */
   isBusy: boolean;
   /** The state machine is restoring a snapshot. */
@@ -37,6 +48,7 @@ export interface Applying {
 export function newApplying(baseIndex: LogIndex, commitIndex: LogIndex): Applying {
   return {
     units: [],
+    pauses: undefined,
     isBusy: false,
     isRestoring: false,
     lastApplied: baseIndex,

@@ -3,6 +3,8 @@
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { DiskSpace, PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Role, Term } from '../../raft/types.ts';
+import type { Verdict } from '../comparison/api.ts';
+import type { MemoryStatus, StateSize } from '../memory/api.ts';
 import type { MetersJson } from '../telemetry/state.ts';
 import type { FindingCause } from './causes.ts';
 
@@ -101,12 +103,39 @@ export interface PartitionOverview
   readonly laggingNode: NodeId | undefined;
   readonly logEntries: number;
   readonly bytesSinceCheckpoint: number;
+  /** About the bytes of a snapshot, on the replica where it is largest; undefined if none knows. */
+  readonly stateBytes?: number | undefined;
   /** A `reason` of `LogKeeper`. */
   readonly keptBy: string | undefined;
 }
 
-/** The facts of one node. */
-export interface NodeReport {
+/** The facts about the states that a node holds. Each list has at most 100 partitions. */
+export interface StateReport {
+  readonly memory: MemoryStatus;
+  /** Largest first. */
+  readonly largestStates: readonly StateSize[];
+  /** The partitions whose last comparison found different states. */
+  readonly differences: readonly Verdict[];
+  /** The replicas whose state machine failed to give its last digest. */
+  readonly digestFailures: readonly {
+    readonly partitionId: PartitionId;
+    readonly message: string;
+  }[];
+  readonly bugs: readonly BugReport[];
+}
+
+/** The last bug of a typed machine's `apply` in one replica, if that was recently. */
+export interface BugReport {
+  readonly partitionId: PartitionId;
+  /** Since the node's start. */
+  readonly count: number;
+  readonly index: LogIndex;
+  readonly message: string;
+  readonly agoMs: number;
+}
+
+/** The facts of one node. Those of `StateReport` are missing if it runs an earlier release. */
+export interface NodeReport extends Partial<StateReport> {
   readonly nodeId: NodeId;
   readonly release: string;
   readonly state: 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';

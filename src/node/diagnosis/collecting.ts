@@ -8,9 +8,10 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { peerHas, peerLacks } from '../features.ts';
 import { type Host, nowMs } from '../host.ts';
 import { callPeer, type PeerCall, takesCalls } from '../peer-calls/calling.ts';
-import type { NodeReport, ReplicaReport } from './api.ts';
+import type { NodeReport, ReplicaReport, StateReport } from './api.ts';
 import type { Absence, Facts } from './facts.ts';
 import { nodeReport } from './node-report.ts';
+import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
 import {
   clockTopic,
   nodeTopic,
@@ -26,9 +27,19 @@ const callTimeoutMs = 3_000;
 export async function collectFacts(host: Host, partitionId?: PartitionId): Promise<Facts> {
   const peers = [...host.replicaIds.keys()].filter((peer) => peer !== host.settings.nodeId);
   const reports = new Map<NodeId, NodeReport>();
+  const stateSizes = new Map<PartitionId, number>();
+  /** @returns the report with only the largest states */
+  const noteSizes = (report: StateReport): StateReport => {
+    for (const { partitionId: id, stateBytes } of report.largestStates)
+      stateSizes.set(id, Math.max(stateSizes.get(id) ?? 0, stateBytes));
+    return { ...report, largestStates: report.largestStates.slice(0, reportedPartitionsMax) };
+  };
   const askReport = async (peer: NodeId): Promise<void> => {
-    const report = await tryAsk(host, peer, { topic: nodeTopic, request: undefined });
-    if (report !== undefined) reports.set(peer, report);
+    const [report, states] = await Promise.all([
+      tryAsk(host, peer, { topic: nodeTopic, request: undefined }),
+      tryAsk(host, peer, { topic: stateTopic, request: undefined }),
+    ]);
+    if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
   await Promise.all([compareClocks(host), ...peers.map(askReport)]);
   const ids = partitionId === undefined ? partitionIdsOf(host.map) : [partitionId];
@@ -49,19 +60,20 @@ export async function collectFacts(host: Host, partitionId?: PartitionId): Promi
     const turn = new Promise<void>((resolve) => host.settings.clock.defer(resolve));
     await Promise.all([turn, ...[...reports.keys()].map(askPage)]);
   }
-  const own = nodeReport(host);
+  const own = { ...nodeReport(host), ...noteSizes(stateReport(host, Number.POSITIVE_INFINITY)) };
   const absent = peers.filter((peer) => !reports.has(peer));
   return {
     own,
     reports: [own, ...peers.flatMap((peer) => reports.get(peer) ?? [])],
     absences: new Map(absent.map((peer) => [peer, obstacle(host, peer) ?? 'no-answer'])),
     partitions,
+    stateSizes,
   };
 }
 
 /** The facts of this node alone, with only those replicas that are remarkable. */
 export function ownFacts(host: Host): Facts {
-  const own = nodeReport(host);
+  const own = { ...nodeReport(host), ...stateReport(host) };
   const leaders = [...host.replicaIds.keys()];
   const replicas = replicaReports(host, { partitionIds: partitionIdsOf(host.map), leaders });
   const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));

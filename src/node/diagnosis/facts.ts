@@ -16,6 +16,8 @@ export interface Facts {
   readonly absences: ReadonlyMap<NodeId, Absence>;
   /** The partitions in question, each with the reports of its replicas. Followers that are well may be missing. */
   readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
+  /** The bytes of each partition's state, if the peers were asked. */
+  readonly stateSizes?: ReadonlyMap<PartitionId, number>;
 }
 
 /** The report of the newest leader, or else of the replica that knows most. */

@@ -50,7 +50,10 @@ export function diagnosisMethods(host: Host): DiagnosisMethods {
         clusterId: clusterIdOf(host.genesis),
         findings: findingsOf(facts),
         nodes: nodeRows(host, facts),
-        partitions: [...facts.partitions].map(([id, replicas]) => partitionRow(id, replicas)),
+        partitions: [...facts.partitions].map(([id, replicas]) => ({
+          ...partitionRow(id, replicas),
+          stateBytes: facts.stateSizes?.get(id),
+        })),
       };
     },
     report: () => ownReport(host),

@@ -2,6 +2,7 @@
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { Finding, NodeReport } from './api.ts';
+import { memoryFinding } from './state-rules.ts';
 import { isNearlyFull, thresholds } from './thresholds.ts';
 import {
   durationText,
@@ -55,7 +56,14 @@ export function removalFinding(nodeId: NodeId, evidence: string): Finding {
 }
 
 export function nodeFindings(report: NodeReport): Finding[] {
-  const rules = [spaceFinding, syncFinding, loopFinding, certificateFinding, formingFinding];
+  const rules = [
+    spaceFinding,
+    memoryFinding,
+    syncFinding,
+    loopFinding,
+    certificateFinding,
+    formingFinding,
+  ];
   return rules.flatMap((rule) => rule(report) ?? []);
 }
 

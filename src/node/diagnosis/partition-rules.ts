@@ -181,10 +181,15 @@ function stopped(_: Case, { partitionId, nodeId, stopped: error }: ReplicaReport
     partitionId,
     summary: `${isOfMachine ? 'the state machine' : 'an error'} has stopped node ${nodeId} in`,
     evidence: () => `${error.code}: ${error.message}`,
-    nextStep: isOfMachine
-      ? `Correct the state machine and restart the node, which applies the entry again. \`kommander explain ${partitionId}\` shows the other replicas.`
-      : 'Stop the node and run `kommander wal verify DIR`. If the store is sound, start the node again and report the bug with its crash report.',
+    nextStep: stoppedStep(error.code, partitionId),
   };
+}
+
+function stoppedStep(code: string, partitionId: PartitionId): string {
+  if (code === 'APPLY_FAILED')
+    return `Correct the state machine and restart the node, which applies the entry again. \`kommander explain ${partitionId}\` shows the other replicas.`;
+  if (code === 'MEMORY_FULL') return 'Restart the node with the memory that the error names.';
+  return 'Stop the node and run `kommander wal verify DIR`. If the store is sound, start the node again and report the bug with its crash report.';
 }
 
 function slowApply(known: Case, replica: ReplicaReport): Symptom | [] {

@@ -8,13 +8,12 @@ import type { Partition } from '../partition.ts';
 import { logKeeper } from '../snapshots/retention.ts';
 import type { ReplicaReport } from './api.ts';
 import type { Awaited } from './state.ts';
+import { messageText } from './wording.ts';
 
 /** A log is long when it holds as much as should have led to this many checkpoints. */
 const longCheckpoints = 4;
 /** Stand in for the options where automatic checkpoints are off. */
 const usualCheckpoint = { entries: 250_000, bytes: 67_108_864 } as const;
-/** A state machine may throw a text of any length. */
-export const messageLengthMax = 500;
 
 export function replicaReport(host: Host, partition: Partition): ReplicaReport {
   const { raft, applying, stopped } = partition;
@@ -56,7 +55,7 @@ export function errorReport({ code, message, cause }: KommanderError): {
 } {
   const isUntold = cause instanceof Error && !message.includes(cause.message);
   const text = isUntold ? `${message} (cause: ${cause.message})` : message;
-  return { code, message: text.slice(0, messageLengthMax).toWellFormed() };
+  return { code, message: messageText(text) };
 }
 
 function namesOf(host: Host, replicas: readonly ReplicaId[]): NodeId[] {

@@ -8,6 +8,7 @@ import { contactFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
 import { clockFindings, failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
+import { stateFindings } from './state-rules.ts';
 import { thresholds } from './thresholds.ts';
 import { durationText } from './wording.ts';
 
@@ -24,6 +25,7 @@ export function findingsOf(facts: Facts): Finding[] {
   return ordered([
     ...roots,
     ...partitionFindings(facts, roots),
+    ...stateFindings(facts),
     ...reports.flatMap(stuckFindings),
     ...own.removals.map(({ nodeId, agoMs }) =>
       removalFinding(nodeId, `${own.nodeId} learned of it ${durationText(agoMs)} ago`),

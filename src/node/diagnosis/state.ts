@@ -32,6 +32,15 @@ export interface ChangeHistory {
   problem: string | undefined;
 }
 
+/** The bugs of a typed machine in one partition: how many, and the last one. */
+export interface BugHistory {
+  readonly count: number;
+  readonly index: LogIndex;
+  readonly message: string;
+  readonly atMs: number;
+  readonly logged: { readonly sinceMs: number; readonly messages: Set<string> };
+}
+
 export interface History {
   readonly startedAtMs: number;
   readonly peers: Map<NodeId, PeerHistory>;
@@ -48,6 +57,7 @@ export interface History {
   delays: Map<PartitionId, ReadonlyMap<Awaited, Delay>>;
   /** The splits and merges under way, by their versions. */
   readonly changes: Map<number, ChangeHistory>;
+  readonly bugs: Map<PartitionId, BugHistory>;
 }
 
 export function newHistory(startedAtMs: number): History {
@@ -62,5 +72,6 @@ export function newHistory(startedAtMs: number): History {
     blocked: undefined,
     delays: new Map(),
     changes: new Map(),
+    bugs: new Map(),
   };
 }

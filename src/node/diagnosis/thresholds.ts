@@ -18,6 +18,8 @@ export const thresholds = {
   recentMs: 30_000,
   /** For how long the removal of a member is told. */
   removalMs: 600_000,
+  /** For how long a bug in `apply` is told. */
+  bugMs: 3_600_000,
 } as const;
 
 const mib = 1_048_576;

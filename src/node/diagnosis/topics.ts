@@ -18,9 +18,16 @@ import { type Host, leaderNode } from '../host.ts';
 import { hasReplica } from '../partition.ts';
 import type { Topic } from '../peer-calls/calling.ts';
 import type { MetersJson } from '../telemetry/state.ts';
-import type { ConnectionReport, NodeReport, RangeChangeReport, ReplicaReport } from './api.ts';
+import type {
+  ConnectionReport,
+  NodeReport,
+  RangeChangeReport,
+  ReplicaReport,
+  StateReport,
+} from './api.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
+import { stateTopic } from './state-report.ts';
 
 /** Partitions in one call: a few milliseconds of work. */
 export const pagePartitionsMax = 256;
@@ -115,7 +122,7 @@ export const clockTopic: Topic<void, number> = {
 export const nodeTopic: Topic<void, NodeReport> = {
   name: 'diagnosis.node',
   request: nothing,
-  response: record<NodeReport>({
+  response: record<Omit<NodeReport, keyof StateReport>>({
     nodeId: text,
     release: text,
     state: choice(['forming', 'refused', 'running', 'closing', 'closed', 'failed']),
@@ -154,6 +161,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown>[] = [
   clockTopic,
   nodeTopic,
   replicasTopic,
+  stateTopic,
 ];
 
 export function replicaReports(

@@ -1,10 +1,18 @@
 // The words that findings share: amounts, lists, and the findings that several rules make.
 
 import type { NodeId } from '../../ports/transport.ts';
+import { reasonOf } from '../typed/thrown.ts';
 import type { Finding } from './api.ts';
 
 /** Names in a list, and lines of evidence of one kind. */
 const listedMax = 5;
+/** A state machine may throw a text of any length. */
+export const messageLengthMax = 500;
+
+/** The beginning of a text, or of the message of what was thrown. */
+export function messageText(thrown: unknown): string {
+  return reasonOf(thrown).slice(0, messageLengthMax).toWellFormed();
+}
 
 /** `a, b and c`, or the first few and the number of the others. */
 export function listed(names: readonly (string | number)[]): string {

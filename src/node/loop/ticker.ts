@@ -6,12 +6,14 @@ import type { Timer } from '../../ports/clock.ts';
 import { stepDown, successors, transferLeadership } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
 import { tickBalance } from '../balance/balancer.ts';
+import { tickComparisons } from '../comparison/schedule.ts';
 import { tickHistory } from '../diagnosis/history.ts';
 import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
 import { tickLedgers } from '../ledger/expiry.ts';
 import { tickMap } from '../map/upkeep.ts';
 import { observeMassEvent, sumUpMassEvents } from '../mass-events.ts';
+import { tickMemory } from '../memory/measuring.ts';
 import { releaseOverdue } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
 import { expireCalls } from '../peer-calls/calling.ts';
@@ -85,6 +87,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   tickMap(host);
   tickBalance(host, latenessMs);
   tickLedgers(host);
+  tickMemory(host);
   expireCalls(host);
   retryWrite(host);
   if (host.state === 'running' || host.state === 'closing') {
@@ -100,6 +103,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
     tickSnapshotServes(host);
     tickSnapshotReceives(host);
     proposeDueCheckpoints(host);
+    tickComparisons(host);
     yieldIfStalled(host, stall, latenessMs);
     transferWhileFull(host, stall.offers);
     if (host.tickCount % lazyFlushTicks === 0) void flushLazyHardStates(host);

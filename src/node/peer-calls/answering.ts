@@ -5,12 +5,17 @@ import { type ErrorCode, isKommanderError, KommanderError } from '../../base/err
 import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
 import { backupTopics } from '../backup/remote-copies.ts';
 import { balanceTopics } from '../balance/balancer.ts';
+import { rebuildTopic } from '../comparison/rebuilding.ts';
+import { sampleTopic } from '../comparison/sampling.ts';
+import { verdictTopic } from '../comparison/verdicts.ts';
+import { compareTopic } from '../comparison/verifying.ts';
 import { diagnosisTopics } from '../diagnosis/topics.ts';
 import { pageTopic } from '../feed/serving.ts';
 import type { Host } from '../host.ts';
 import { ledgerTopic } from '../ledger/asking.ts';
 import { ticketsTopic } from '../ledger/tickets.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from '../map/committing.ts';
+import { shortageTopic } from '../memory/measuring.ts';
 import { replicaTopic, stepTopic } from '../ranges/range-calls.ts';
 import { snapshotTopic } from '../ranges/screening.ts';
 import { promiseTopic } from '../reads/promises.ts';
@@ -19,7 +24,7 @@ import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from '../routi
 import { replicaQueryTopic } from '../routing/replica-query.ts';
 import { scheduleTurn } from '../turns.ts';
 import { upgradeTopic } from '../upgrade/report.ts';
-import { type Topic, unavailable } from './calling.ts';
+import { type Topic, unavailable, unknownCallReason } from './calling.ts';
 
 const topics: readonly Topic<unknown, unknown>[] = [
   ...[writeTopic, queryTopic, transferTopic, ledgerTopic, ticketsTopic],
@@ -27,6 +32,8 @@ const topics: readonly Topic<unknown, unknown>[] = [
   ...[stepTopic, replicaTopic, snapshotTopic],
   ...[pageTopic, replicaQueryTopic],
   ...[promiseTopic, leaseIndexTopic, timedQueryTopic],
+  ...[sampleTopic, verdictTopic, compareTopic, rebuildTopic],
+  shortageTopic,
   upgradeTopic,
   ...balanceTopics,
   ...diagnosisTopics,
@@ -54,7 +61,7 @@ export async function handleCall(host: Host, from: NodeId, item: CallItem): Prom
   let failure: KommanderError | undefined;
   try {
     const topic = topics.find(({ name }) => name === item.topic);
-    if (topic === undefined) throw unavailable(nodeId, 'its version lacks this call', false);
+    if (topic === undefined) throw unavailable(nodeId, unknownCallReason, false);
     const response = await topic.answer(host, decode(topic.request, item.bytes), from);
     bytes = sendable(host, encode(topic.response, response));
   } catch (error) {

@@ -185,3 +185,10 @@ export function unavailable(
     mayHaveCommitted,
   });
 }
+
+/** The words by which a node of any release refuses a topic that it does not have. */
+export const unknownCallReason = 'its version lacks this call';
+
+export function isUnknownCall(error: unknown): boolean {
+  return isKommanderError(error, 'PEER_UNAVAILABLE') && error.details.reason === unknownCallReason;
+}

@@ -11,6 +11,7 @@ import type { Partition } from '../partition.ts';
 import { machinePart, partOf } from '../snapshots/snapshot-descriptor.ts';
 import { storedData } from '../snapshots/snapshot-stream.ts';
 import { damagedBase, holdSnapshot, releaseSnapshot } from '../snapshots/stored-snapshots.ts';
+import { takingTurns } from '../turns.ts';
 import { storedVersion } from './fence.ts';
 import { canCopy, durableSeal } from './loans.ts';
 import { copyRange, replaceRange, type Sides } from './range-machine.ts';
@@ -65,7 +66,7 @@ async function readSource(
     if (ledger !== undefined) mergeLedger(host, target, { ledger, index });
     if (target.applying.machineIndex >= index) return;
     const reader = await host.wal.snapshots.open(name, metadata);
-    const data = storedData(reader, part);
+    const data = storedData(reader, part, takingTurns(host));
     const [outcome] = await Promise.allSettled([replaceRange(host, target, { ...step, data })]);
     await reader.close();
     // The machine may have wrapped or swallowed an error of the disk.

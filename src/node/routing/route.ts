@@ -15,6 +15,7 @@ import type { ReadOptions } from '../call-types.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { writeOnce } from '../ledger/sessions.ts';
 import { persistently } from '../map/committing.ts';
+import { checkRoom } from '../memory/admission.ts';
 import { routedVersion } from '../ranges/fence.ts';
 import { queryHere, readAndUse, routedRead, writeHere } from '../requests.ts';
 import { probed, writeProbe } from '../telemetry/probes.ts';
@@ -69,15 +70,16 @@ async function readWith<Result>(
 
 async function replicate(host: Host, hash: number, given: WriteArguments): Promise<RoutedCommit> {
   const probe = writeProbe(host);
+  const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
   let write: Write;
   try {
     write = checkedWrite(host, ...given);
+    checkRoom(host, partitionOf(host, owner()), write);
   } catch (error) {
     probe.fail(error);
     throw error;
   }
   write.trace = probe.trace;
-  const owner = (): PartitionId => partitionOfHash(host.map.ranges, hash);
   if (write.once !== undefined)
     return await writeOnce(host, write, { partitionId: owner(), hash }, probe);
   const attempt = async (): Promise<RoutedCommit> => {

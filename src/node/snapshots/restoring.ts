@@ -4,6 +4,7 @@ import { KommanderError } from '../../base/errors.ts';
 import type { Snapshot } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
 import { restoreLedger } from '../ledger/replica.ts';
+import { restorePacing } from '../memory/fitting.ts';
 import type { Partition } from '../partition.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { durableIndexOf } from './bases.ts';
@@ -68,7 +69,7 @@ async function restoreMachine(host: Host, partition: Partition, snapshot: Snapsh
       failure = error;
       throw error;
     });
-    const data = storedData(reader, part);
+    const data = storedData(reader, part, restorePacing(host, partition, part));
     try {
       await machine.restore(data);
       // The machine may have swallowed the read error and restored only a part of the state.

@@ -38,6 +38,23 @@ export async function closeStateStream({ rest }: StateStream): Promise<void> {
 /** Takes the pieces of a state. */
 export type StateSink = Pick<SnapshotWriter, 'append'>;
 
+/** A checksum or digest of this many bytes takes a few milliseconds. */
+export const sliceBytesMax = 4_194_304;
+
+/** Passes large pieces on in slices, and awaits `giveWay` after each piece and slice. */
+export function slicingSink(sink: StateSink, giveWay: () => Promise<void>): StateSink {
+  return {
+    async append(piece) {
+      let at = 0;
+      do {
+        await sink.append(piece.subarray(at, at + sliceBytesMax));
+        await giveWay();
+        at += sliceBytesMax;
+      } while (at < piece.byteLength);
+    },
+  };
+}
+
 /**
  * Appends all pieces to `writer`.
  *
@@ -95,10 +112,15 @@ export interface StoredData extends SnapshotData {
   readonly failure: Error | undefined;
 }
 
-/** The bytes of `reader` from `offset` on. */
+/**
+ * The bytes of `reader` from `offset` on.
+ *
+ * @param beforePiece is awaited with the number of bytes that were read so far; its error counts as one of reading
+ */
 export function storedData(
   reader: SnapshotReader,
   range: { readonly offset: number; readonly byteLength: number },
+  beforePiece?: (readBytes: number) => Promise<void>,
 ): StoredData {
   const { byteLength } = range;
   let failure: Error | undefined;
@@ -113,6 +135,7 @@ export function storedData(
 
   async function read(at: number): Promise<Uint8Array> {
     try {
+      if (beforePiece !== undefined) await beforePiece(at);
       return await reader.read(range.offset + at, Math.min(pieceBytesMax, byteLength - at));
     } catch (error) {
       failure = error instanceof Error ? error : new Error(String(error));

@@ -1,14 +1,14 @@
 // Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
 
-import { type Host, nowMs } from '../host.ts';
-import { nextTurn } from '../turns.ts';
+import type { Host } from '../host.ts';
+import { nextTurn, takingTurns } from '../turns.ts';
 import {
   ledgerPart,
   machinePart,
   type NamedSnapshot,
   type SnapshotPart,
 } from './snapshot-descriptor.ts';
-import { appendAll, type StateSink, type StateStream } from './snapshot-stream.ts';
+import { appendAll, type StateStream, slicingSink } from './snapshot-stream.ts';
 import { discarded } from './stored-snapshots.ts';
 
 /** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
@@ -54,7 +54,7 @@ export async function writeState(
       }
       parts.push({ name: ledgerPart, byteLength: writer.byteLength });
     }
-    const sink = isInBackground === true ? takingTurns(host, writer) : writer;
+    const sink = slicingSink(writer, takingTurns(host, isInBackground ? turnMsMax : undefined));
     const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);
     if (byteLength !== undefined) {
       if (stream !== undefined) parts.push({ name: machinePart, byteLength });
@@ -66,18 +66,6 @@ export async function writeState(
   }
   await discarded(host, writer.discard());
   return undefined;
-}
-
-function takingTurns(host: Host, writer: StateSink): StateSink {
-  let sinceMs = nowMs(host);
-  return {
-    async append(piece) {
-      await writer.append(piece);
-      if (nowMs(host) - sinceMs < turnMsMax) return;
-      await nextTurn(host);
-      sinceMs = nowMs(host);
-    },
-  };
 }
 
 /** Waits for one of the `writesMax` slots. */

@@ -225,7 +225,7 @@ export function isHostStopped(host: Host): boolean {
 }
 
 /** Makes a stored snapshot the log's base, and the one that peers get. */
-function useSnapshot(host: Host, partition: Partition, snapshot: Snapshot): void {
+export function useSnapshot(host: Host, partition: Partition, snapshot: Snapshot): void {
   if (partition.stopped !== undefined) return;
   // A snapshot from the leader may have replaced the log beyond this index in the meantime.
   if (snapshot.index < partition.raft.log.compactedIndex) {

@@ -23,6 +23,8 @@ export interface Meters {
   electionsWon: number;
   /** How often a replica of this node has learned of a new leader. */
   leaderChanges: number;
+  /** Commands at which a typed machine's `apply` has met a bug. */
+  applyBugs: number;
 }
 
 export type DurationName = 'write' | 'read' | 'sync' | 'timerDelay';
@@ -45,6 +47,7 @@ export function newMeters(): Meters {
     appliedEntries: 0,
     electionsWon: 0,
     leaderChanges: 0,
+    applyBugs: 0,
   };
 }
 

@@ -1,9 +1,12 @@
 // The one table of metrics. OpenTelemetry, `GET /metrics` and docs/reference/metrics.md are made from it. The values of a label
-// come from a closed list or are members of the cluster: never a partition, a key or a text of the application.
+// come from a closed list or are members of the cluster: never a key or a text of the application, and a partition only in the
+// one series of the largest states.
 
 import type { ErrorCode } from '../../base/errors.ts';
+import { troubledReplicas } from '../comparison/verdicts.ts';
 import type { Finding, NodeReport } from '../diagnosis/api.ts';
 import type { Host } from '../host.ts';
+import { usesOf } from '../memory/limits.ts';
 import type { Metric } from './api.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 import type { CallCounts, DurationName } from './state.ts';
@@ -77,7 +80,13 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     description: 'Writes that have failed, by error code.',
     labels: ['error.type'],
     measure: ({ host }) =>
-      failuresOf(host.meters.writes, ['NO_LEADER', 'PROPOSAL_TIMEOUT', 'QUEUE_FULL', 'DISK_FULL']),
+      failuresOf(host.meters.writes, [
+        'NO_LEADER',
+        'PROPOSAL_TIMEOUT',
+        'QUEUE_FULL',
+        'DISK_FULL',
+        'MEMORY_FULL',
+      ]),
   },
   {
     name: 'kommander.write.duration',
@@ -249,6 +258,73 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     measure: ({ report }) => report.disk.space?.totalBytes,
   },
   {
+    name: 'kommander.memory.used',
+    kind: 'gauge',
+    unit: 'By',
+    description:
+      "Use of each limit: V8's heap after collection, the resident memory of the process, and the states that count towards the quota.",
+    labels: ['limit'],
+    measure: ({ host }) => memorySeries(host, 0),
+  },
+  {
+    name: 'kommander.memory.limit',
+    kind: 'gauge',
+    unit: 'By',
+    description: 'Size of each limit: heap, resident, and quota if there is one.',
+    labels: ['limit'],
+    measure: ({ host }) => memorySeries(host, 1),
+  },
+  {
+    name: 'kommander.memory.fullness',
+    kind: 'gauge',
+    unit: '{share}',
+    description:
+      'Use of the nearest limit, as a share of the use at which writes are refused: 1 is full.',
+    measure: ({ host }) => host.memory.status.fullness,
+  },
+  {
+    name: 'kommander.state.size',
+    kind: 'gauge',
+    unit: 'By',
+    description: 'Size of the states of all replicas on this node: about that of their snapshots.',
+    measure: ({ host }) => host.memory.status.stateBytes,
+  },
+  {
+    name: 'kommander.partition.state.size',
+    kind: 'gauge',
+    unit: 'By',
+    description: "Size of one replica's state, for the 100 largest on this node.",
+    labels: ['partition'],
+    measure: ({ report: { largestStates = [] } }) =>
+      largestStates.map(({ partitionId, stateBytes }) => [stateBytes, String(partitionId)]),
+  },
+  {
+    name: 'kommander.comparisons',
+    kind: 'counter',
+    unit: '{comparison}',
+    description:
+      'Comparisons that replicas of this node have taken part in, by outcome: equal or different.',
+    labels: ['outcome'],
+    measure: ({ host }) => labelled(Object.entries(host.comparisons.counts)),
+  },
+  {
+    name: 'kommander.differing_replicas',
+    kind: 'gauge',
+    unit: '{replica}',
+    description:
+      'Replicas on this node whose last comparison found different states in their partition.',
+    measure: ({ host }) =>
+      troubledReplicas(host).filter(([, { difference }]) => difference !== undefined).length,
+  },
+  {
+    name: 'kommander.apply.bugs',
+    kind: 'counter',
+    unit: '{command}',
+    description:
+      'Commands at which apply of a typed machine threw a TypeError, RangeError or ReferenceError, including those replayed at the start.',
+    measure: ({ host }) => host.meters.applyBugs,
+  },
+  {
     name: 'kommander.timer.delay',
     kind: 'histogram',
     unit: 's',
@@ -272,4 +348,9 @@ function failuresOf({ failures }: CallCounts, usual: readonly ErrorCode[]): Seri
 
 function labelled(values: readonly (readonly [string, number])[]): Series[] {
   return values.map(([label, value]) => [value, label]);
+}
+
+/** @param side 0 for the use of each limit, 1 for its size */
+function memorySeries({ memory: { status } }: Host, side: 0 | 1): Series[] {
+  return Object.entries(usesOf(status)).map(([limit, figures]) => [figures[side], limit]);
 }

@@ -4,10 +4,14 @@ import { isThenable } from '../../base/thenables.ts';
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
 import type { EventHub } from '../../node/events.ts';
+import { areFreeing } from '../../node/memory/admission.ts';
+import { usedBy } from '../../node/memory/state-sizes.ts';
 import { applicationMachine } from '../../node/opening-partitions.ts';
 import type { NodeSettings } from '../../node/options.ts';
 import { joined } from '../../node/snapshots/snapshot-stream.ts';
+import type { ApplyBug } from '../../node/typed/instance.ts';
 import { instanceOf } from '../../node/typed/machine.ts';
+import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
 import type {
   KeyRange,
   SnapshotBytes,
@@ -20,6 +24,7 @@ import { entriesOf, type FlatEntries } from '../entries.ts';
 import type {
   LinkToThread,
   MachineHandlers,
+  SentMemory,
   SentRange,
   SentResults,
   SentSnapshot,
@@ -42,7 +47,12 @@ export class Machines {
   readonly #replicas = new Map<PartitionId, Replica>();
   readonly #definitionIds = new WeakMap<object, number>();
 
-  constructor(settings: NodeSettings, events: EventHub) {
+  /** Those that the thread has called since it last asked for their sizes. */
+  readonly #used = new Set<PartitionId>();
+  readonly #onBug: (bug: ApplyBug) => void;
+
+  constructor(settings: NodeSettings, events: EventHub, onBug: (bug: ApplyBug) => void) {
+    this.#onBug = onBug;
     this.#settings = settings;
     this.#events = events;
   }
@@ -52,7 +62,7 @@ export class Machines {
     let replica = this.#replicas.get(id);
     if (replica === undefined) {
       replica = {
-        machine: id === 0 ? undefined : applicationMachine(this.#settings, id),
+        machine: id === 0 ? undefined : applicationMachine(this.#settings, id, this.#onBug),
         index: 0,
       };
       this.#replicas.set(id, replica);
@@ -67,7 +77,10 @@ export class Machines {
 
   handlers(link: LinkToThread): MachineHandlers {
     // A stand-in has only the methods of its machine.
-    const of = (id: PartitionId) => this.replica(id).machine as Required<StateMachine>;
+    const of = (id: PartitionId) => {
+      this.#used.add(id);
+      return this.replica(id).machine as Required<StateMachine>;
+    };
     return {
       shapeOf: (id) => this.#shapeOf(id),
       forgetMachine: (id) => void this.#replicas.delete(id),
@@ -89,7 +102,17 @@ export class Machines {
       query: async (id, request) => of(id).query(request),
       stateDigest: async (id) => sentSnapshot(link, await of(id).stateDigest()),
       stateOutline: async (id, focus) => sentSnapshot(link, await of(id).stateOutline(focus)),
+      areFreeing: (id, entries) => areFreeing(this.#replicas.get(id)?.machine, entries),
+      memory: (needs) => this.#memory(needs),
     };
+  }
+
+  #memory(needs: MemoryNeeds | undefined): SentMemory {
+    const uses = [...this.#used].map(
+      (id) => [id, usedBy(this.#replicas.get(id)?.machine)] as const,
+    );
+    this.#used.clear();
+    return { reading: this.#settings.memoryGauge?.read(needs), uses };
   }
 
   #shapeOf(id: PartitionId): Shape | undefined {

@@ -47,6 +47,7 @@ export function distantNode(parts: Parts): KommanderNode {
     overview: passed('overview'),
     query: passed('query'),
     readmit: passed('readmit'),
+    rebuild: passed('rebuild'),
     removePartition: passed('removePartition'),
     rollback: passed('rollback'),
     setBalance: passed('setBalance'),
@@ -56,6 +57,7 @@ export function distantNode(parts: Parts): KommanderNode {
     tickets: passed('tickets'),
     transferLeadership: passed('transferLeadership'),
     upgradeStatus: passed('upgradeStatus'),
+    verify: passed('verify'),
     waitForLeader: passed('waitForLeader'),
 
     replicate: ((id: PartitionId, ...[first, second, third]: WriteArguments) => {

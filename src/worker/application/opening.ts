@@ -23,9 +23,9 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   const events = eventHub(logger);
   for (const [name, listener] of Object.entries(settings.listeners))
     events.on(name as keyof NodeEvents, listener as never);
-  const machines = new Machines(settings, events);
   const thread = new Thread(options);
   const { link } = thread;
+  const machines = new Machines(settings, events, (bug) => link.tell('applyBug', bug));
   link.serve<Exclude<keyof ApplicationHandlers, Later>>({
     ...machines.handlers(link),
     ping() {},

@@ -23,6 +23,7 @@ export function sentOptions(link: LinkToThread, options: NodeOptions): SentOptio
     logger,
     listeners,
     worker: _,
+    memoryGauge: __,
     ...plain
   } = options;
   if (clock !== undefined && clock !== systemClock)

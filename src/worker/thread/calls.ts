@@ -12,6 +12,7 @@ import type { Lent } from '../link.ts';
 import type { LinkToApplication, Methods, ThreadHandlers, TraceStep } from '../protocol.ts';
 import { sendAll } from '../streams.ts';
 import type { StandIns } from './machines.ts';
+import { withFreeing } from './memory.ts';
 import { sentCommit } from './results.ts';
 
 interface Parts {
@@ -48,7 +49,8 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
   };
 }
 
-function methodsOf({ link, host, node, standIns }: Parts): Methods {
+function methodsOf(parts: Parts): Methods {
+  const { link, host, node, standIns } = parts;
   /** The node would count the call as routed by its own map, which may be newer than the application's. */
   const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
     if (routedVersion(host, partitionId) !== rangeVersion) throw partitionMoved(partitionId);
@@ -56,15 +58,16 @@ function methodsOf({ link, host, node, standIns }: Parts): Methods {
   };
   return {
     ...node,
-    replicate: (rangeVersion, id, first, second, third) =>
-      node
-        .replicate(fenced(id, rangeVersion), first as string, second as Uint8Array, third)
-        .then(sentCommit),
-    replicateByKey: (key, first, second, third) =>
-      node
-        .route(key)
-        .replicate(first as string, second as Uint8Array, third)
-        .then(sentCommit),
+    replicate: (rangeVersion, id, ...given) =>
+      withFreeing(parts, id, given, (first, second, third) =>
+        node.replicate(fenced(id, rangeVersion), first as string, second as Uint8Array, third),
+      ).then(sentCommit),
+    replicateByKey(key, ...given) {
+      const route = node.route(key);
+      return withFreeing(parts, route.partitionId, given, (first, second, third) =>
+        route.replicate(first as string, second as Uint8Array, third),
+      ).then(sentCommit);
+    },
     commit: (ticket, options) => node.commit(ticket, options).then(sentCommit),
     read: (rangeVersion, id, options) => node.read(fenced(id, rangeVersion), options),
     readByKey: (key, reader, options) =>

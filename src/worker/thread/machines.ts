@@ -18,6 +18,7 @@ import { systemClock } from '../../time/system-clock.ts';
 import { flatEntries } from '../entries.ts';
 import type { LinkToApplication, SentRange, SentSnapshot, SentState, Shape } from '../protocol.ts';
 import { itemBytes, receiveAll, type Sink, sendAll } from '../streams.ts';
+import { DistantGauge, withFreeing } from './memory.ts';
 import { resultsOf, standInCodec } from './results.ts';
 
 type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
@@ -26,6 +27,7 @@ type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
 const askedBytesMax = 67_108_864;
 
 export class StandIns {
+  readonly gauge: DistantGauge;
   readonly #link: LinkToApplication;
   readonly #shapes = new Map<PartitionId, Shape | undefined>();
   #provisionalCount = 0;
@@ -36,6 +38,7 @@ export class StandIns {
 
   constructor(link: LinkToApplication) {
     this.#link = link;
+    this.gauge = new DistantGauge(link);
   }
 
   get #host(): Host {
@@ -47,6 +50,7 @@ export class StandIns {
     host.events.on('replicaReleased', ({ partitionId, isFinal }) => {
       if (!isFinal) return;
       this.#shapes.delete(partitionId);
+      this.gauge.uses.delete(partitionId);
       this.#link.tell('forgetMachine', partitionId);
     });
   }
@@ -81,7 +85,10 @@ export class StandIns {
       options?: WriteOptions,
     ) => {
       await this.#ask(data, () => this.#link.call('accepts', id, type, data));
-      return node.replicate(id, type, data, options);
+      const parts = { link: this.#link, host: this.#host };
+      return withFreeing(parts, id, [type, data, options], (_type, _data, marked) =>
+        node.replicate(id, type, data, marked),
+      );
     };
     return { ...node, replicate: replicate as KommanderNode['replicate'] };
   }
@@ -131,7 +138,7 @@ export class StandIns {
       query: (request) => this.#ask(request, () => link.call('query', id, request)),
       stateDigest: async () => bytesOf(link, await link.call('stateDigest', id)),
       stateOutline: async (focus) => bytesOf(link, await link.call('stateOutline', id, focus)),
-      memoryUse: () => ({ stateBytes: undefined }),
+      memoryUse: () => this.gauge.uses.get(id) ?? { stateBytes: undefined },
       freesMemory: () => false,
     };
   }

@@ -5,6 +5,7 @@ import { workerData } from 'node:worker_threads';
 import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
 import type { KommanderNode, LogHold } from '../../node/api.ts';
+import { noteBug } from '../../node/diagnosis/bugs.ts';
 import type { Host } from '../../node/host.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openHost } from '../../node/opening.ts';
@@ -45,10 +46,12 @@ async function open(): Promise<Picture> {
     wal: await adapterOf<Wal>('wal'),
     transport: await adapterOf<Transport>('transport'),
   };
+  await standIns.gauge.refresh();
   const host = await openHost(
     {
       ...options.plain,
       ...adapters,
+      memoryGauge: standIns.gauge,
       ...(options.discovery && { discovery: discoveryOf(options.discovery) }),
       ...(options.hasMachines && { stateMachine: (id) => standIns.create(id) }),
       ...(options.hasLogger && { logger: (event) => notices.log(event) }),
@@ -58,10 +61,11 @@ async function open(): Promise<Picture> {
     (built) => {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
+      link.serve<'applyBug'>({ applyBug: (bug) => noteBug(built, bug) });
     },
   );
   const node = nodeOf(host);
-  link.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered'>>({
+  link.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug'>>({
     ...callHandlers({ link, host, node, standIns }),
     ...newsHandlers(link, host, leaderNews),
     ...holdHandlers(node),

@@ -1,0 +1,184 @@
+// A replica's side of a comparison: it pauses at the index that it is told, and takes a digest or an outline of its state there.
+
+import { createHash } from 'node:crypto';
+import { block, flag, optional, record, text, variant, whole } from '../../base/codec.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { addPause, cancelPause } from '../apply/pauses.ts';
+import type { Pause } from '../apply/state.ts';
+import { messageText } from '../diagnosis/wording.ts';
+import { type Host, nowMs } from '../host.ts';
+import { observeMassEvent } from '../mass-events.ts';
+import { hasReplica, type Partition } from '../partition.ts';
+import type { Topic } from '../peer-calls/calling.ts';
+import {
+  appendAll,
+  closeStateStream,
+  openStateStream,
+  StateStreamError,
+  slicingSink,
+} from '../snapshots/snapshot-stream.ts';
+import { isHostStopped } from '../snapshots/snapshots.ts';
+import { takingTurns } from '../turns.ts';
+import { comparisonsOf, type Sample, type Sampling } from './state.ts';
+
+/** A state is small if the pieces of its digest have at most this many bytes. */
+export const smallBytesMax = 4_194_304;
+/** The samples that a replica keeps. A further one replaces the oldest. */
+export const samplingsMax = 8;
+/** Bytes of digests that nobody has asked for, per millisecond: about 2 % of a processor for typed state. */
+const automaticBytesPerMs = 1_024;
+/** The unused share of this time may be spent at once. */
+const savedMsMax = 60_000;
+const outlineBytesMax = 65_536;
+
+/** The id of the comparison that belongs to a checkpoint. Every replica begins its sample unasked. */
+export const checkpointComparisonId = 0;
+
+export interface SampleRequest {
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+  /** A repeated request has the same id. Another id looks at the state again, which a read may have changed. */
+  readonly comparisonId: number;
+  readonly isOnlyIfSmall: boolean;
+  /** Asks for an outline instead of a digest. */
+  readonly focus: Uint8Array | undefined;
+}
+
+/** A release whose machines compute their digests in another way must give this topic another name. */
+export const sampleTopic: Topic<SampleRequest, Sample> = {
+  name: 'comparison.sample',
+  request: record<SampleRequest>({
+    partitionId: whole,
+    index: whole,
+    comparisonId: whole,
+    isOnlyIfSmall: flag,
+    focus: optional(block),
+  }),
+  response: variant<Sample>({
+    taken: { bytes: block, agreedIndex: optional(whole) },
+    pending: {},
+    missed: {},
+    large: {},
+    refused: { reason: text },
+  }),
+  isReadOnly: true,
+  answer(host, request) {
+    const partition = host.partitions.get(request.partitionId);
+    if (partition === undefined || !hasReplica(partition)) return refused('it has no replica yet');
+    if (partition.stopped !== undefined) return refused('its replica has stopped');
+    if (partition.machine?.stateDigest === undefined)
+      return refused('its state machine has no stateDigest()');
+    return withinElection(host, sampleOf(host, partition, request));
+  },
+};
+
+/** Begins the sample, unless that was done before. */
+export function sampleOf(
+  host: Host,
+  partition: Partition,
+  request: SampleRequest,
+): Promise<Sample> {
+  const { samplings } = comparisonsOf(host.comparisons, partition.id);
+  const { index, comparisonId } = request;
+  const isSame = (each: Sampling): boolean =>
+    each.comparisonId === comparisonId && each.pause.index === index;
+  const known = samplings.find(isSame);
+  if (known !== undefined) return known.sample;
+  if (samplings.length === samplingsMax) samplings.shift()?.cancel();
+  const { promise: sample, resolve } = Promise.withResolvers<Sample>();
+  const miss = (): void => resolve({ kind: 'missed' });
+  const pause: Pause = { index, miss, run: () => take(host, partition, request).then(resolve) };
+  const cancel = (): void => {
+    cancelPause(partition.applying, pause);
+    miss();
+  };
+  samplings.push({ comparisonId, pause, sample, cancel });
+  addPause(host, partition, pause);
+  return sample;
+}
+
+/** The caller asks again. So a call that gets no answer in time always means a node that does not respond. */
+async function withinElection({ settings }: Host, sample: Promise<Sample>): Promise<Sample> {
+  const { promise: pending, resolve } = Promise.withResolvers<Sample>();
+  const waitMs = settings.tickMs * settings.electionTicks;
+  const timer = settings.clock.setTimer(waitMs, () => resolve({ kind: 'pending' }));
+  return await Promise.race([sample, pending]).finally(() => timer.cancel());
+}
+
+/** Never rejects: a state machine that cannot give a digest may still apply entries. */
+async function take(host: Host, partition: Partition, request: SampleRequest): Promise<Sample> {
+  const known = comparisonsOf(host.comparisons, partition.id);
+  try {
+    const { focus } = request;
+    const bytes = await (focus === undefined
+      ? digestOf(host, partition, request)
+      : outlineOf(host, partition, focus));
+    if (isHostStopped(host)) return refused('it is closing');
+    if (bytes === undefined) return { kind: 'large' };
+    if (focus === undefined) known.failure = undefined;
+    return { kind: 'taken', bytes, agreedIndex: known.agreedIndex };
+  } catch (thrown) {
+    const error = thrown instanceof StateStreamError ? thrown.cause : thrown;
+    const reason = messageText(error);
+    if (request.focus !== undefined) return refused(reason);
+    const fields = { partitionId: partition.id, index: request.index, error };
+    if (known.failure !== reason)
+      observeMassEvent(host, { level: 'error', name: 'digest-failed', fields });
+    known.failure = reason;
+    return refused(`its state machine gave no digest: ${reason}`);
+  }
+}
+
+async function digestOf(
+  host: Host,
+  { id, machine }: Partition,
+  { isOnlyIfSmall }: SampleRequest,
+): Promise<Uint8Array | undefined> {
+  const { comparisons } = host;
+  const hash = createHash('sha256');
+  const bytesMax = isOnlyIfSmall ? smallBytesMax : Number.POSITIVE_INFINITY;
+  const source = await machine?.stateDigest?.();
+  const byteLength = await readPieces(host, source, bytesMax, (piece) => hash.update(piece));
+  comparisonsOf(comparisons, id).isLarge = byteLength > smallBytesMax;
+  if (isOnlyIfSmall)
+    comparisons.spentUntilMs =
+      Math.max(comparisons.spentUntilMs, nowMs(host) - savedMsMax) +
+      Math.min(byteLength, smallBytesMax) / automaticBytesPerMs;
+  return byteLength > bytesMax ? undefined : new Uint8Array(hash.digest());
+}
+
+async function outlineOf(
+  host: Host,
+  { machine }: Partition,
+  focus: Uint8Array,
+): Promise<Uint8Array | undefined> {
+  const pieces: Uint8Array[] = [];
+  const source = await machine?.stateOutline?.(focus);
+  const keep = (piece: Uint8Array): number => pieces.push(new Uint8Array(piece));
+  const byteLength = await readPieces(host, source, outlineBytesMax, keep);
+  return byteLength > outlineBytesMax ? undefined : Buffer.concat(pieces);
+}
+
+/** @returns the bytes that were read; more than `bytesMax` if that has ended it @throws StateStreamError */
+async function readPieces(
+  host: Host,
+  source: unknown,
+  bytesMax: number,
+  use: (piece: Uint8Array) => unknown,
+): Promise<number> {
+  const stream = await openStateStream(source);
+  let byteLength = 0;
+  const isOver = (): boolean => byteLength > bytesMax || isHostStopped(host);
+  const append = async (piece: Uint8Array): Promise<void> => {
+    byteLength += piece.byteLength;
+    if (!isOver()) use(piece);
+  };
+  const sink = slicingSink({ append }, takingTurns(host));
+  await appendAll(sink, stream, isOver).finally(() => closeStateStream(stream));
+  return byteLength;
+}
+
+export function refused(reason: string): Sample {
+  return { kind: 'refused', reason };
+}

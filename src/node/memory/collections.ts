@@ -1,0 +1,37 @@
+// Makes V8 collect garbage. Only a collection shows how much of the heap is in use, and a node that refuses writes allocates too
+// little to cause one.
+
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+
+type Collector = NonNullable<typeof globalThis.gc>;
+
+/** More than the 64 MiB of new external memory after which V8 starts to mark the heap. */
+const promptBytes = 100_663_296;
+
+let collector: Collector | undefined;
+
+/** Blocks until it is done: a few milliseconds for the young generation, and about a second per GiB for the whole heap. */
+export function collectNow(part: 'young' | 'all'): void {
+  collector ??= exposedCollector();
+  if (part === 'young') collector({ type: 'minor' });
+  else collector();
+}
+
+/** Starts a collection that runs beside the program. V8 has no call for that. The buffer is never touched, so it takes no memory. */
+export function collectSoon(): void {
+  try {
+    void new ArrayBuffer(promptBytes);
+  } catch (error) {
+    // The address space is limited. The caller falls back on `collectNow`.
+    if (!(error instanceof RangeError)) throw error;
+  }
+}
+
+function exposedCollector(): Collector {
+  if (globalThis.gc !== undefined) return globalThis.gc;
+  setFlagsFromString('--expose-gc');
+  const exposed = runInNewContext('gc') as Collector;
+  setFlagsFromString('--no-expose-gc');
+  return exposed;
+}

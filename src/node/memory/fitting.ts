@@ -1,0 +1,83 @@
+// Ends a restore, or the replay of the log at a start, just before it would abort the process, and estimates what it needs.
+
+import { KommanderError } from '../../base/errors.ts';
+import { sizeText } from '../diagnosis/wording.ts';
+import type { Host } from '../host.ts';
+import type { Partition } from '../partition.ts';
+import { machinePart, partOf } from '../snapshots/snapshot-descriptor.ts';
+import { takingTurns } from '../turns.ts';
+import { exhaustedLimit, memoryShares } from './limits.ts';
+import { holdsState } from './state-sizes.ts';
+
+const mib = 1_048_576;
+/** The estimate leaves this much room, so that the node takes writes again after its start. */
+const roomFactor = 1.2;
+/** Stands for the size of an entry while none has been applied. */
+const usualEntryBytes = 128;
+
+/** How much of a snapshot a state machine has read. */
+interface RestoreProgress {
+  readonly partition: Partition;
+  readonly readBytes: number;
+  readonly byteLength: number;
+}
+
+/** What is awaited before each piece that a state machine restores. The promise rejects with MEMORY_FULL. */
+export function restorePacing(
+  host: Host,
+  partition: Partition,
+  { byteLength }: { readonly byteLength: number },
+): (readBytes: number) => Promise<void> {
+  const giveWay = takingTurns(host);
+  return async (readBytes) => {
+    if (partition.id !== 0) checkFits(host, { partition, readBytes, byteLength });
+    await giveWay();
+  };
+}
+
+/** @throws MEMORY_FULL the process has no room for more */
+export function checkFits(host: Host, restoring?: RestoreProgress): void {
+  const { nodeId, memoryGuard, memoryGauge, memoryBytesMax } = host.settings;
+  const needs = { spareHeapBytes: 0, residentLimitBytes: memoryBytesMax || undefined };
+  const reading = memoryGuard ? memoryGauge?.read({ ...needs, isShort: false }) : undefined;
+  const reason = reading && exhaustedLimit(reading);
+  if (reading === undefined || reason === undefined) return;
+  const [usedBytes, bytesMax, share] =
+    reason === 'heap'
+      ? [reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
+      : [reading.residentBytes, reading.residentLimitBytes, memoryShares.residentFull];
+  const neededMib = Math.ceil((roomFactor * usedBytes) / doneShare(host, restoring) / share / mib);
+  const neededBytes = neededMib * mib;
+  const remedy =
+    reason === 'heap'
+      ? `start it with --max-old-space-size=${neededMib}, for example in NODE_OPTIONS`
+      : 'give it that much memory';
+  throw new KommanderError(
+    `the state of node ${nodeId} does not fit into its ${reason === 'heap' ? 'heap' : 'memory'} of ${sizeText(bytesMax)}: it needs about ${sizeText(neededBytes)}. Nothing is lost; ${remedy}`,
+    { code: 'MEMORY_FULL', details: { nodeId, reason, bytesMax, neededBytes } },
+  );
+}
+
+/** The share of the node's snapshots and committed entries that is in memory, by their bytes. */
+function doneShare({ partitions, isReplaying }: Host, restoring?: RestoreProgress): number {
+  const all = [...partitions.values()].filter(holdsState);
+  const sum = (figure: (partition: Partition) => number): number =>
+    all.reduce((total, partition) => total + figure(partition), 0);
+  const appliedCount = sum(({ checkpoints }) => checkpoints.entries);
+  const appliedBytes = sum(({ checkpoints }) => checkpoints.bytes);
+  const entryBytes = appliedCount === 0 ? usualEntryBytes : appliedBytes / appliedCount;
+  const snapshotBytes = (partition: Partition): number =>
+    partition === restoring?.partition
+      ? restoring.byteLength
+      : (partOf(partition.storage.durableBase, machinePart)?.byteLength ?? 0);
+  const restoredBytes = sum((partition) => {
+    if (partition === restoring?.partition) return restoring.readBytes;
+    return !isReplaying || partition.applying.machineIndex > 0 ? snapshotBytes(partition) : 0;
+  });
+  const restCount = sum(({ applying }) =>
+    Math.max(0, applying.restoreThroughIndex - applying.lastApplied),
+  );
+  const doneBytes = restoredBytes + appliedBytes;
+  const allBytes = sum(snapshotBytes) + appliedBytes + restCount * entryBytes;
+  return doneBytes === 0 ? 1 : Math.min(1, doneBytes / allBytes);
+}

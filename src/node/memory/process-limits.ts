@@ -1,0 +1,65 @@
+// The limits of this process: that of V8's old generation, and that of its container or machine.
+
+import { freemem, totalmem } from 'node:os';
+import process from 'node:process';
+import { getHeapStatistics } from 'node:v8';
+import { resourceLimits } from 'node:worker_threads';
+
+const mib = 1_048_576;
+/** The most that V8 gives its young generation by default: 3 semi-spaces, each a 64th of the old generation. */
+const defaultYoung = { share: 3 / 67, bytesMax: 192 * mib } as const;
+
+export interface HeapFacts {
+  /** V8's `heap_size_limit`. */
+  readonly totalLimitBytes: number;
+  /** The flags of Node.js in the order in which it reads them. */
+  readonly flags: string;
+  /** Of the container or machine. */
+  readonly memoryBytes: number;
+  /** Known in a worker thread. */
+  readonly youngMib: number | undefined;
+}
+
+/** The limit at which V8 aborts this thread. */
+export function ownHeapLimit(): number {
+  return oldGenerationLimit({
+    totalLimitBytes: getHeapStatistics().heap_size_limit,
+    flags: [process.env.NODE_OPTIONS, ...process.execArgv].join(' '),
+    memoryBytes: containerBytes(),
+    youngMib: resourceLimits.maxYoungGenerationSizeMb,
+  });
+}
+
+/** V8 tells only the sum with its young generation, which holds no lasting data: 256 MiB for an old generation of 64. */
+export function oldGenerationLimit(facts: HeapFacts): number {
+  const { totalLimitBytes, memoryBytes } = facts;
+  const flags = facts.flags.replaceAll('_', '-');
+  const flag = (name: string): number =>
+    Number([...flags.matchAll(new RegExp(`--${name}[= ]"?([\\d.]+)`, 'g'))].at(-1)?.[1]);
+  const candidates = [
+    (flag('max-old-space-size-percentage') / 100) * memoryBytes,
+    flag('max-old-space-size') * mib,
+    totalLimitBytes - 3 * flag('max-semi-space-size') * mib,
+    totalLimitBytes - (facts.youngMib ?? Number.NaN) * mib,
+  ];
+  // A program may have changed NODE_OPTIONS for its children, so a flag counts only if it fits.
+  const isPlausible = (bytes: number): boolean =>
+    bytes > 0 &&
+    bytes < totalLimitBytes &&
+    totalLimitBytes - bytes <= (3 * flag('max-semi-space-size') * mib || 2 * defaultYoung.bytesMax);
+  return Math.floor(
+    candidates.find(isPlausible) ??
+      totalLimitBytes - Math.min(defaultYoung.bytesMax, defaultYoung.share * totalLimitBytes),
+  );
+}
+
+/** What this process may have in all. Other processes on the machine lower it. */
+export function residentLimit(residentBytes: number): number {
+  // Other systems count their caches as used.
+  const leftBytes = process.platform === 'linux' ? residentBytes + freemem() : Infinity;
+  return Math.min(containerBytes(), leftBytes);
+}
+
+function containerBytes(): number {
+  return Math.min(process.constrainedMemory() || Infinity, totalmem());
+}

@@ -1,0 +1,42 @@
+// What a node knows of its own memory, and of the peers that are short of it. Only this folder writes it.
+
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { MemoryLimit, MemoryStatus } from './api.ts';
+
+/** A node for whose sake writes are refused. */
+export interface Shortage {
+  readonly limit: MemoryLimit;
+  readonly limitBytes: number;
+  /** Those whose state it has in memory. */
+  readonly partitionIds: ReadonlySet<PartitionId>;
+  readonly heardAtTick: number;
+}
+
+export interface MemoryWatch {
+  /** As of the last measurement. */
+  status: MemoryStatus;
+  /** By node, this one included. */
+  readonly shortages: Map<NodeId, Shortage>;
+  /** What the writes since the last measurement count as. */
+  admittedBytes: number;
+  /** The node's count of applied entries at the last measurement. */
+  appliedEntries: number;
+}
+
+export function newMemoryWatch(): MemoryWatch {
+  return {
+    status: {
+      process: undefined,
+      spareHeapBytes: 0,
+      stateBytes: 0,
+      quotaBytes: undefined,
+      nearestLimit: undefined,
+      fullness: 0,
+      isRefusing: false,
+    },
+    shortages: new Map(),
+    admittedBytes: 0,
+    appliedEntries: 0,
+  };
+}

@@ -1,0 +1,32 @@
+// How a node learns of its memory. `node/memory/process-gauge.ts` measures the real process; tests supply their own figures.
+
+/** All in bytes. */
+export interface MemoryReading {
+  /** What V8's heap held after its last full collection. */
+  readonly heapBytes: number;
+  /** V8 aborts the process when more than this survives a collection. */
+  readonly heapLimitBytes: number;
+  /** The resident memory of the process, without the free space and the garbage in its heap. */
+  readonly residentBytes: number;
+  /** What the process may have: the limit of its container, or what the machine has left for it. */
+  readonly residentLimitBytes: number;
+}
+
+/** What the node knows and the gauge does not. */
+export interface MemoryNeeds {
+  /** Heap that the state machines may need at once beyond what they hold. */
+  readonly spareHeapBytes: number;
+  /** A limit of the resident memory that the application has set. */
+  readonly residentLimitBytes: number | undefined;
+  /** The node waits for memory to be freed, which shows only after a collection. */
+  readonly isShort: boolean;
+}
+
+export interface MemoryGauge {
+  /**
+   * Called at least once per election timeout, and much more often under load.
+   *
+   * @param needs undefined: the figures are only shown, so the gauge must not start a collection to get better ones
+   */
+  read(needs: MemoryNeeds | undefined): MemoryReading;
+}

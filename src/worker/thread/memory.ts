@@ -1,0 +1,65 @@
+// The application's memory as the node's thread knows it. The node wants its figures at once, so it gets those of the last
+// answer, and each reading asks for the next.
+
+import type { WriteArguments } from '../../node/arguments.ts';
+import type { ProposalInput, WriteOptions } from '../../node/call-types.ts';
+import type { Host } from '../../node/host.ts';
+import { refusalOf } from '../../node/memory/admission.ts';
+import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
+import type { MemoryUse } from '../../ports/state-machine.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LinkToApplication } from '../protocol.ts';
+
+export class DistantGauge implements MemoryGauge {
+  readonly uses: Map<PartitionId, MemoryUse> = new Map();
+  readonly #link: LinkToApplication;
+  #reading: MemoryReading = {
+    heapBytes: 0,
+    heapLimitBytes: 1,
+    residentBytes: 0,
+    residentLimitBytes: 1,
+  };
+  #isAsking = false;
+
+  constructor(link: LinkToApplication) {
+    this.#link = link;
+  }
+
+  read(needs: MemoryNeeds | undefined): MemoryReading {
+    if (!this.#isAsking) void Promise.allSettled([this.refresh(needs)]);
+    return this.#reading;
+  }
+
+  /** Rejects when the link is closed. */
+  async refresh(needs?: MemoryNeeds): Promise<void> {
+    this.#isAsking = true;
+    const { reading, uses } = await this.#link.call('memory', needs).finally(() => {
+      this.#isAsking = false;
+    });
+    this.#reading = reading ?? this.#reading;
+    for (const [id, use] of uses) this.uses.set(id, use);
+  }
+}
+
+/**
+ * Makes a write. If it would be refused for lack of memory, the real machine is asked first whether it frees some: a stand-in
+ * cannot answer at once.
+ */
+export function withFreeing<Result>(
+  { link, host }: { readonly link: LinkToApplication; readonly host: Host },
+  id: PartitionId,
+  given: WriteArguments,
+  write: (...given: WriteArguments) => Promise<Result>,
+): Promise<Result> {
+  const partition = host.partitions.get(id);
+  if (partition?.machine?.freesMemory === undefined || refusalOf(host, partition) === undefined)
+    return write(...given);
+  const [first, second, third] = given;
+  const isBatch = typeof first !== 'string';
+  const entries = isBatch ? first : [{ type: first, data: second } as ProposalInput];
+  return link.call('areFreeing', id, entries).then((frees) => {
+    if (!frees) return write(...given);
+    const options = { ...((isBatch ? second : third) as WriteOptions), frees };
+    return isBatch ? write(first, options) : write(first, second, options);
+  });
+}

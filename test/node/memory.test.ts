@@ -1,0 +1,241 @@
+// A node refuses writes that may add data before any replica's node runs out of memory, and says so in good time.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { isKommanderError } from '../../src/base/errors.ts';
+import { noticeElectionsMax } from '../../src/node/memory/measuring.ts';
+import type { NodeOptions } from '../../src/node/option-types.ts';
+import type { MemoryReading } from '../../src/ports/memory-gauge.ts';
+import type { StateMachine } from '../../src/ports/state-machine.ts';
+import { codeOf, electionMs, nodeCluster, text } from '../support/node-cluster.ts';
+
+const mib = 1_048_576;
+
+/** Counts the bytes that it was given. An entry of the type `clear` frees them. */
+interface Heap extends StateMachine {
+  bytes: number;
+  spareHeapBytes: number;
+}
+
+function heapMachine(): Heap {
+  const machine: Heap = {
+    bytes: 0,
+    spareHeapBytes: 0,
+    apply(entries) {
+      for (const { type, data } of entries)
+        machine.bytes = type === 'clear' ? 0 : machine.bytes + data.byteLength;
+    },
+    snapshot: () => new Uint8Array(machine.bytes),
+    async restore(data) {
+      machine.bytes = 0;
+      for await (const piece of data) machine.bytes += piece.byteLength;
+    },
+    snapshotRange: () => new Uint8Array(0),
+    restoreRange() {},
+    memoryUse: () => ({ stateBytes: machine.bytes, spareHeapBytes: machine.spareHeapBytes }),
+    freesMemory: (type) => type === 'clear',
+  };
+  return machine;
+}
+
+/** Each node has a heap of 100 MiB and a container of 1,000. A byte of state takes ten of heap. */
+async function opened(settings: Partial<NodeOptions> = {}, partitions = 1) {
+  const machines = new Map<string, Heap>();
+  const others = new Map<string, Partial<MemoryReading>>();
+  const cluster = nodeCluster({
+    partitions,
+    settings,
+    machine(nodeId, partitionId) {
+      machines.set(`${nodeId}${partitionId}`, heapMachine());
+      return machineOf(nodeId, partitionId);
+    },
+  });
+  const machineOf = (nodeId: string, partitionId = 1): Heap =>
+    machines.get(`${nodeId}${partitionId}`) as Heap;
+  const gaugeOf = (nodeId: string): Partial<NodeOptions> => ({
+    memoryGauge: {
+      read: () => ({
+        heapBytes: 10 * (machineOf(nodeId)?.bytes ?? 0),
+        heapLimitBytes: 100 * mib,
+        residentBytes: 0,
+        residentLimitBytes: 1_000 * mib,
+        ...others.get(nodeId),
+      }),
+    },
+  });
+  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => cluster.begin(id, gaugeOf(id)))));
+  await cluster.makeLeader('a');
+  return Object.assign(cluster, {
+    machineOf,
+    gaugeOf,
+    async set(nodeId: string, reading: Partial<MemoryReading>) {
+      others.set(nodeId, reading);
+      await cluster.run(2 * electionMs);
+    },
+    outcome: (writing: Promise<unknown>) => cluster.drive(writing.then(() => 'written', codeOf)),
+    add: (nodeId: string, partitionId = 1, options = {}) =>
+      cluster.node(nodeId).replicate(partitionId, 'add', text('x'), options),
+    async findings() {
+      return (await cluster.drive(cluster.node('a').explain())).findings;
+    },
+  });
+}
+
+test('while one replica is full, every node refuses writes that add data, and all else goes on', async () => {
+  await using cluster = await opened();
+  await cluster.set('c', { heapBytes: 80 * mib });
+  const lastIndex = (): unknown => cluster.node('a').status().partitions[1]?.lastIndex;
+  const before = lastIndex();
+  const error = await cluster.driveFailure(cluster.add('b'));
+  assert.ok(isKommanderError(error, 'MEMORY_FULL') && !error.mayHaveCommitted);
+  assert.deepEqual(error.details, {
+    nodeId: 'c',
+    partitionId: 1,
+    reason: 'heap',
+    bytesMax: 100 * mib,
+  });
+  const b = cluster.node('b');
+  const mixed = ['clear', 'add'].map((type) => ({ type, data: text('x') }));
+  for (const refused of [
+    () => cluster.add('a'),
+    () => cluster.add('c', 1, { retry: true }),
+    () => cluster.add('a', 1, { autoCommit: false }),
+    () => b.route('key').replicate('add', text('x')),
+    () => b.replicate(1, mixed),
+  ])
+    assert.equal(await cluster.outcome(refused()), 'MEMORY_FULL');
+  assert.equal(lastIndex(), before);
+  await cluster.drive(b.read(1));
+  await cluster.drive(b.replicate(1, 'clear', text(''), { retry: true }));
+  await cluster.drive(cluster.add('b', 1, { frees: true }));
+  await cluster.drive(b.checkpoint(1));
+  await cluster.drive(b.splitPartition(1));
+});
+
+test('a finding warns before the refusal, which ends by itself a little below where it began', async () => {
+  await using cluster = await opened();
+  const seen = async (heapMib: number): Promise<string> => {
+    await cluster.set('c', { heapBytes: heapMib * mib });
+    const causes = (await cluster.findings()).map(({ cause, nodeId }) => `${cause} ${nodeId}`);
+    return [await cluster.outcome(cluster.add('b')), ...causes].join();
+  };
+  assert.equal(await seen(63), 'written');
+  assert.equal(await seen(65), 'written,memory-nearly-full c');
+  assert.equal(await seen(79), 'written,memory-nearly-full c');
+  assert.equal(await seen(81), 'MEMORY_FULL,memory-full c');
+  assert.equal(await seen(77), 'MEMORY_FULL,memory-full c');
+  assert.equal(await seen(75), 'written,memory-nearly-full c');
+  const events = cluster.seat('c').observed.filter(({ name }) => name.startsWith('memory-'));
+  assert.deepEqual(
+    events.map(({ level, name }) => `${level} ${name}`),
+    ['error memory-full', 'info memory-freed'],
+  );
+});
+
+test('the container counts, and so does the heap that a snapshot needs', async () => {
+  await using cluster = await opened();
+  await cluster.set('b', { residentBytes: 850 * mib });
+  assert.match((await cluster.driveFailure(cluster.add('a'))).message, /b.*memory of 1000 MiB/);
+  await cluster.set('b', { heapBytes: 60 * mib });
+  assert.equal(await cluster.outcome(cluster.add('a')), 'written');
+  cluster.machineOf('b').spareHeapBytes = 35 * mib;
+  await cluster.run(2 * electionMs);
+  assert.equal(await cluster.outcome(cluster.add('a')), 'MEMORY_FULL');
+});
+
+test('a full node stops no partition of which it has no replica, and a move ends the refusal', async () => {
+  await using cluster = await opened({}, 2);
+  await cluster.set('c', { heapBytes: 90 * mib });
+  await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [2] }));
+  await cluster.run(10 * electionMs);
+  assert.equal(await cluster.outcome(cluster.add('a', 2)), 'written');
+  assert.equal(await cluster.outcome(cluster.add('c', 2, { retry: true })), 'written');
+  assert.equal(await cluster.outcome(cluster.add('a', 1)), 'MEMORY_FULL');
+});
+
+test('the refusal for a node that has gone or is silent ends', async () => {
+  await using cluster = await opened();
+  await cluster.set('c', { heapBytes: 90 * mib });
+  cluster.isolate(['c']);
+  await cluster.run((noticeElectionsMax + 2) * electionMs);
+  assert.equal(await cluster.outcome(cluster.add('a')), 'written');
+  await cluster.set('b', { heapBytes: 90 * mib });
+  await cluster.crash('b');
+  await cluster.run(electionMs);
+  assert.notEqual(await cluster.outcome(cluster.add('a')), 'MEMORY_FULL');
+});
+
+test('a burst of writes is refused before it has filled the heap', async () => {
+  await using cluster = await opened();
+  await cluster.set('a', { heapBytes: 72 * mib });
+  const data = new Uint8Array(mib);
+  const writes = Array.from({ length: 30 }, () => cluster.node('a').replicate(1, 'add', data));
+  const outcomes = await cluster.drive(Promise.allSettled(writes));
+  assert.equal(outcomes.filter(({ status }) => status === 'fulfilled').length, 10);
+});
+
+test('memoryGuard: false refuses nothing, but still warns, and keeps a quota', async () => {
+  await using cluster = await opened({ memoryGuard: false, quotaBytes: 1_000 });
+  await cluster.set('c', { heapBytes: 99 * mib });
+  assert.equal(await cluster.outcome(cluster.add('c')), 'written');
+  assert.equal((await cluster.findings())[0]?.cause, 'memory-nearly-full');
+  await cluster.drive(cluster.node('a').replicate(1, 'add', new Uint8Array(999)));
+  await cluster.run(electionMs);
+  assert.match((await cluster.driveFailure(cluster.add('b'))).message, /has reached its quota/);
+  await cluster.drive(cluster.node('a').replicate(1, 'clear', text('')));
+  await cluster.run(electionMs);
+  assert.equal(await cluster.outcome(cluster.add('b')), 'written');
+});
+
+test('status, overview and metrics show the memory and the size of each state', async () => {
+  await using cluster = await opened({}, 2);
+  await cluster.drive(cluster.node('a').replicate(1, 'add', new Uint8Array(mib)));
+  await cluster.drive(cluster.node('a').replicate(2, 'add', new Uint8Array(7)));
+  await cluster.run(electionMs);
+  const node = cluster.node('b');
+  const { memory, partitions } = node.status();
+  assert.deepEqual([memory.process?.heapBytes, memory.fullness], [10 * mib, 0.125]);
+  assert.deepEqual([partitions[1]?.stateBytes, partitions[2]?.stateBytes], [mib, 7]);
+  const overview = await cluster.drive(node.overview());
+  assert.equal(overview.partitions[1]?.stateBytes, mib);
+  assert.deepEqual(overview.nodes[2]?.report?.memory, memory);
+  const values = (name: string): unknown =>
+    node.metrics().flatMap((each) => (each.name === name ? each.points.map((p) => p.value) : []));
+  assert.deepEqual(values('kommander.memory.used'), [10 * mib, 0]);
+  assert.deepEqual(values('kommander.memory.limit'), [100 * mib, 1_000 * mib]);
+  assert.deepEqual(values('kommander.partition.state.size'), [mib, 7]);
+});
+
+for (const stored of ['snapshot', 'log']) {
+  test(`a node whose ${stored} does not fit says at its start what it needs, and starts with that`, async () => {
+    await using cluster = await opened();
+    for (let count = 0; count < 28; count++)
+      await cluster.drive(cluster.node('a').replicate(1, 'add', new Uint8Array(mib / 4)));
+    if (stored === 'snapshot') await cluster.drive(cluster.node('a').checkpoint(1));
+    await cluster.run(5 * electionMs);
+    await cluster.close('c');
+    await cluster.set('c', { heapLimitBytes: 40 * mib });
+    const error = await cluster.driveFailure(cluster.begin('c', cluster.gaugeOf('c')));
+    assert.ok(isKommanderError(error, 'MEMORY_FULL'), String(error));
+    assert.match(error.message, /heap of 40 MiB: it needs about \d+ MiB.*--max-old-space-size=\d+/);
+    const { neededBytes = 0 } = error.details;
+    assert.ok(neededBytes > 88 * mib && neededBytes < 130 * mib, `${neededBytes / mib} MiB`);
+    await cluster.set('c', { heapLimitBytes: neededBytes });
+    await cluster.restart('c', cluster.gaugeOf('c'));
+    assert.equal(await cluster.outcome(cluster.add('c')), 'written');
+  });
+}
+
+test('a replica that is sent a snapshot which does not fit stops, and refuses nothing', async () => {
+  await using cluster = await opened({ trailingEntries: 0 });
+  await cluster.close('c');
+  for (let count = 0; count < 7; count++)
+    await cluster.drive(cluster.node('a').replicate(1, 'add', new Uint8Array(mib)));
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.set('c', { heapLimitBytes: 40 * mib });
+  const node = await cluster.open('c', cluster.gaugeOf('c'));
+  await cluster.until(() => node.status().partitions[1]?.stopped !== undefined, 'it stops');
+  assert.match(node.status().partitions[1]?.stopped ?? '', /does not fit into its heap/);
+  await cluster.run(2 * electionMs);
+  assert.equal(await cluster.outcome(cluster.add('a')), 'written');
+});
