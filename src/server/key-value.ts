@@ -8,12 +8,12 @@ import { KommanderError } from '../base/errors.ts';
 import type {
   CommittedEntry,
   KeyRange,
+  MemoryUse,
   SnapshotBytes,
   SnapshotData,
   StateMachine,
 } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
-import { KeyTable, recordBytes } from './key-table.ts';
 import { commandEntryType, decodeCommand, type KeyValueCommand } from './key-value-command.ts';
 import { decodeQuery, encodeAnswer } from './key-value-query.ts';
 import {
@@ -26,10 +26,16 @@ import {
   sizeCodec,
   valueCodec,
 } from './key-value-requests.ts';
-import { readState } from './key-value-snapshot.ts';
+import { moveSnapshot, readState, tableSnapshot } from './key-value-snapshot.ts';
+import { fieldsOf, KeyTable, storedOf, versionOf } from './store/key-table.ts';
+import { type FormerTables, TableMove } from './store/table-move.ts';
+import { highestVersion, sampleKeys } from './store/table-surveys.ts';
+import { digestOf } from './store/totals.ts';
 import type { StoredValue } from './stored-value.ts';
-import { type FormerTables, TableMove } from './table-move.ts';
 import { type Change, watchFormat } from './watch/queries.ts';
+
+/** A state of more bytes is given up before a restore begins, so that the old one and the new one need not fit together. */
+export const keptBytesMax = 1_048_576;
 
 /** What `apply` returns for a command. */
 export type KeyValueResult =
@@ -42,7 +48,7 @@ export type KeyValueResult =
 
 /** What watches need of a machine. */
 interface Watching {
-  /** Called for every command; one without effect has no change. */
+  /** Called for every command; one without effect has no change. The value is a view of the entry. */
   note(version: number, change: Change | undefined): void;
   answer(request: Uint8Array): Uint8Array;
 }
@@ -54,6 +60,8 @@ export class KeyValueMachine implements StateMachine {
   #move: TableMove | undefined;
   /** Another machine reads the table, so it must not change. */
   #isLent = false;
+  /** Set while a restore has given up the old state. It rejects, and stays, if that restore has failed. */
+  #restoring: Promise<void> | undefined;
   /**
    * A merge brings keys from a log that may be longer. Until this log has caught up, versions count on from here instead of
    * being log indexes, so that those of a key never repeat. Otherwise 0. Part of the replicated state.
@@ -78,12 +86,12 @@ export class KeyValueMachine implements StateMachine {
 
   /** Too low for a moment after a split or merge, as is `stateBytes`. A query waits for the exact size. */
   get keyCount(): number {
-    return this.#table.values.size;
+    return this.#table.totals.keyCount;
   }
 
   /** Bytes of all keys and values with their overhead: about the size of a snapshot. */
   get stateBytes(): number {
-    return this.#table.bytes;
+    return this.#table.totals.bytes;
   }
 
   /** @throws MALFORMED_COMMAND an entry is not a command; the replica stops */
@@ -104,12 +112,31 @@ export class KeyValueMachine implements StateMachine {
     return true;
   }
 
+  /** @throws MALFORMED_COMMAND */
+  freesMemory(type: string, data: Uint8Array): boolean {
+    return type === commandEntryType && decodeCommand(data).operation === 'delete';
+  }
+
+  memoryUse(): MemoryUse {
+    return { stateBytes: this.#move?.expectedBytes ?? this.stateBytes };
+  }
+
+  /**
+   * Of the keys, values, versions and terms at the time of the call, whatever is applied later. It is there at once, except
+   * that it waits for the end of a move. The version floor is left out: if it differs, so does the next version.
+   */
+  stateDigest(): Uint8Array | Promise<Uint8Array> {
+    const look = ({ totals }: KeyTable): Uint8Array => digestOf(totals);
+    return this.#move?.whenReached(look) ?? look(this.#table);
+  }
+
   /**
    * Answers as `key-value-query.ts`, `key-value-requests.ts` and `watch/queries.ts` say.
    *
    * @throws MalformedBytesError
    */
   query(request: Uint8Array): Uint8Array | Promise<Uint8Array> {
+    if (this.#restoring !== undefined) return this.#restoring.then(() => this.query(request));
     if (request[0] === watchFormat && this.#watching) return this.#watching.answer(request);
     if (request[0] !== requestFormat) return encodeAnswer(this.get(decodeQuery(request)));
     const asked = decode(requestCodec, request);
@@ -120,34 +147,28 @@ export class KeyValueMachine implements StateMachine {
   }
 
   get(key: string): StoredValue | undefined {
-    return this.#state.get(key);
+    assert(this.#restoring === undefined, 'reads wait for a restore');
+    const place = this.#state.find(key);
+    return place && storedOf(place);
   }
 
   /** The selected keys, ascending. */
   list({ prefix, after, before, limit }: KeySelection): readonly ListedKey[] {
     const listed: ListedKey[] = [];
     const from = after !== undefined && after > prefix ? after : prefix;
-    for (const key of this.#state.keysFrom(from)) {
-      if (listed.length >= limit || !key.startsWith(prefix)) break;
-      if (before !== undefined && key >= before) break;
-      if (key === after) continue;
-      const stored = this.get(key);
-      if (stored === undefined) continue;
-      const { index, term, value } = stored;
-      listed.push({ key, index, term, valueBytes: value.byteLength });
-    }
+    this.#state.scan(from, (key, place) => {
+      if (listed.length >= limit || !key.startsWith(prefix)) return false;
+      if (before !== undefined && key >= before) return false;
+      const { index, term, valueStart, end } = fieldsOf(place);
+      if (key !== after) listed.push({ key, index, term, valueBytes: end - valueStart });
+      return true;
+    });
     return listed;
   }
 
   /** About `count` keys, each of which stands for the same number of bytes: a large one appears several times. */
   sampleBytes(count: number): readonly string[] {
-    const keys: string[] = [];
-    let bytes = 0;
-    for (const [key, stored] of this.#table.values) {
-      bytes += recordBytes(key, stored);
-      while ((keys.length + 0.5) * this.stateBytes < bytes * count) keys.push(key);
-    }
-    return keys;
+    return sampleKeys(this.#table, count);
   }
 
   /** Notes the keys of the next `count` commands. @returns those that were noted since the previous call */
@@ -159,25 +180,37 @@ export class KeyValueMachine implements StateMachine {
 
   /** The whole state as bytes, in pieces; deterministic for equal states. Writes may continue while the pieces are taken. */
   snapshot(): SnapshotBytes {
-    return this.#state.view(this.#versionFloor);
+    const state = this.#state;
+    if (state instanceof TableMove) return moveSnapshot(state, this.#versionFloor);
+    return tableSnapshot(state, this.#versionFloor);
   }
 
   async snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
     await this.#move?.done;
     const move = new TableMove({ range, inside: this.#table, outside: new KeyTable() });
     await move.done;
-    return move.table.view(this.#versionFloor);
+    const snapshot = tableSnapshot(move.table, this.#versionFloor);
+    move.table.abandon();
+    return snapshot;
   }
 
   /**
-   * Replaces the whole state; on an error nothing is changed. The bytes are copied.
+   * Replaces the whole state. The bytes are copied. On an error a state of up to `keptBytesMax` is unchanged; a larger one is
+   * gone, and queries fail until a restore succeeds.
    *
    * @throws SNAPSHOT_CORRUPT the checksum or the version does not match
    */
   async restore(data: SnapshotData): Promise<void> {
-    const restored = await readState(data);
-    this.#adopt(new KeyTable(restored));
-    this.#versionFloor = restored.versionFloor;
+    await this.#move?.done;
+    const isKept = this.stateBytes <= keptBytesMax && this.#restoring === undefined;
+    if (!isKept) this.#adopt(new KeyTable());
+    const restoring = readState(data).then(({ table, versionFloor }) => {
+      this.#adopt(table);
+      this.#versionFloor = versionFloor;
+      this.#restoring = undefined;
+    });
+    if (!isKept) this.#restoring = restoring;
+    await restoring;
   }
 
   /** On an error nothing is changed. @throws SNAPSHOT_CORRUPT */
@@ -188,21 +221,22 @@ export class KeyValueMachine implements StateMachine {
   ): Promise<void> {
     const taken = data && (await readState(data));
     await this.#move?.done;
-    const inside = new KeyTable(taken);
+    const inside = taken?.table ?? new KeyTable();
     if (taken !== undefined)
-      this.#raiseFloor(range, inside, Math.max(taken.versionFloor, sourceIndex));
+      await this.#raiseFloor(range, inside, Math.max(taken.versionFloor, sourceIndex));
     this.#replace(range, inside);
+    inside.abandon();
   }
 
-  /** Takes no longer for many keys than for few. Values never change, so both machines share them. */
+  /** Takes no longer for many keys than for few. The source lends its table, from which a move copies them. */
   async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
     assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
     await this.#move?.done;
     await source.#move?.done;
-    source.#isLent = true;
     // The log of a split continues that of its source.
     if (sourceIndex === undefined) this.#versionFloor = source.versionFloor;
-    else this.#raiseFloor(range, source.#table, Math.max(source.versionFloor, sourceIndex));
+    else await this.#raiseFloor(range, source.#table, Math.max(source.versionFloor, sourceIndex));
+    source.#isLent = true;
     this.#replace(range, source.#table);
   }
 
@@ -211,24 +245,23 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /** @param sourceFloor no version of the source was higher, not even that of a deleted key; 0 if that is not known */
-  #raiseFloor(range: KeyRange, taken: KeyTable, sourceFloor: number): void {
-    this.#versionFloor = Math.max(this.#versionFloor, sourceFloor);
-    if (taken.lastVersion <= this.#versionFloor) return;
-    for (const [key, { index }] of taken.values)
-      if (index > this.#versionFloor && range.has(key)) this.#versionFloor = index;
+  async #raiseFloor(range: KeyRange, taken: KeyTable, sourceFloor: number): Promise<void> {
+    const floor = Math.max(this.#versionFloor, sourceFloor);
+    const highest = taken.lastVersion <= floor ? floor : await highestVersion(taken, range);
+    this.#versionFloor = Math.max(floor, highest);
   }
 
   /** The range counts in a merge too: a program that names partitions itself may have written a key to the wrong one. */
   #replace(range: FormerTables['range'], inside: KeyTable): void {
     const move = new TableMove({ range, inside, outside: this.#table });
     this.#adopt(move.table, move);
-    // This frees the former tables.
     void move.done.then(() => {
       if (this.#move === move) this.#move = undefined;
     });
   }
 
   #adopt(table: KeyTable, move?: TableMove): void {
+    this.#table.abandon();
     this.#table = table;
     this.#move = move;
     this.#isLent = false;
@@ -247,25 +280,22 @@ export class KeyValueMachine implements StateMachine {
 
   #applyCommand(command: KeyValueCommand, entry: CommittedEntry): KeyValueResult {
     const { key, ifIndex } = command;
-    const presentIndex = this.get(key)?.index ?? 0;
+    const isPlainPut = ifIndex === undefined && command.operation === 'put';
+    const present = isPlainPut ? undefined : this.#state.find(key);
+    const presentIndex = present === undefined ? 0 : versionOf(present);
     if (ifIndex !== undefined && ifIndex !== presentIndex) {
       return { outcome: 'conditionFailed', presentIndex };
     }
     if (command.operation === 'delete' && presentIndex === 0) return { outcome: 'notFound' };
     const index = Math.max(entry.index, this.#versionFloor + 1);
     this.#versionFloor = index > entry.index ? index : 0;
-    const value = command.operation === 'put' ? copyOf(command.value) : undefined;
+    const value = command.operation === 'put' ? command.value : undefined;
     this.#watching?.note(index, { key, version: index, value });
     if (this.#isLent) this.#replace({ has: () => false }, new KeyTable());
     if (value === undefined) this.#state.remove(key);
     else this.#state.put(key, { value, index, term: entry.term });
     return { outcome: 'applied', index };
   }
-}
-
-/** A copy that shares nothing; `slice` of a Node.js buffer would be a view. */
-function copyOf(view: Uint8Array): Uint8Array {
-  return new Uint8Array(view);
 }
 
 function commandOf(entry: CommittedEntry): KeyValueCommand {

@@ -227,7 +227,7 @@ export const serverDecoders: readonly Decoder[] = [
     ],
     async decode(bytes) {
       const pieceBytes = Math.max(1 + ((bytes.at(-1) ?? 0) % 100), bytes.byteLength >> 8);
-      return (await readState(snapshotDataOf(bytes, pieceBytes))).size;
+      return (await readState(snapshotDataOf(bytes, pieceBytes))).table.totals.keyCount;
     },
     throws: ['SNAPSHOT_CORRUPT'],
     bytesPerByte: 200,

@@ -2,16 +2,15 @@
 // and a merge deletes it. The history is not replicated state; a restart rebuilds it from the entries that are applied again.
 // Changes stay where they were made, and a split or merge only leaves a link to there.
 
-import { must } from '../../base/assert.ts';
 import type { KeyMove } from '../../index.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { ChangeLog } from './change-log.ts';
 import {
   type Change,
   type ChangesPage,
   type ChangesQuery,
   changeBytes,
-  firstPage,
-  pageChangesMax,
+  pageBytes,
 } from './queries.ts';
 import { countBefore } from './search.ts';
 
@@ -20,8 +19,11 @@ export const linksMax = 1_024;
 
 /** The history of one replica. */
 export interface Track {
-  /** Ascending. Invariant: all changes of this partition with versions above `horizon` are here. */
-  readonly changes: Change[];
+  readonly log: ChangeLog<Track>;
+  /** Of its changes in the log, ascending. Invariant: all changes with versions above `horizon` are among them. */
+  addresses: number[];
+  /** The log has dropped this many at the beginning of `addresses`. */
+  droppedCount: number;
   horizon: number;
   /** Invariant: no change has a higher version, and every later one has. */
   version: number;
@@ -41,10 +43,8 @@ interface Link extends Pick<KeyMove, 'range' | 'rangeVersion'> {
 export class History {
   readonly #bytesMax: number;
   readonly #tracks = new Map<PartitionId, Track>();
-  /** The track of each change, oldest first. */
-  readonly #order: Track[] = [];
+  readonly #log = new ChangeLog<Track>();
   readonly #links: { readonly target: Track; readonly link: Link }[] = [];
-  #bytes = 0;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -53,20 +53,26 @@ export class History {
   trackOf(partitionId: PartitionId): Track {
     let track = this.#tracks.get(partitionId);
     if (track === undefined) {
-      track = { changes: [], horizon: 0, version: 0, isSealed: false, links: [] };
+      track = {
+        log: this.#log,
+        addresses: [],
+        droppedCount: 0,
+        horizon: 0,
+        version: 0,
+        isSealed: false,
+        links: [],
+      };
       this.#tracks.set(partitionId, track);
     }
     return track;
   }
 
-  /** Notes a command; one without effect has no change. */
+  /** Notes a command; one without effect has no change. The value is copied. */
   noteCommand(track: Track, version: number, change: Change | undefined): void {
     track.version = Math.max(track.version, version);
     if (change === undefined) return;
-    track.changes.push(change);
-    this.#order.push(track);
-    this.#bytes += changeBytes(change);
-    if (this.#bytes > this.#bytesMax) this.#dropOldest();
+    track.addresses.push(this.#log.append(track, change));
+    while (this.#log.bytes > this.#bytesMax) this.#dropOldest();
   }
 
   /** The replica has skipped to this version. */
@@ -103,21 +109,14 @@ export class History {
     this.#tracks.delete(partitionId);
   }
 
-  /** Each drop moves the rest of the arrays, so it frees a sixteenth at a time. */
   #dropOldest(): void {
-    const counts = new Map<Track, number>();
-    let total = 0;
-    for (const track of this.#order) {
-      const count = counts.get(track) ?? 0;
-      const change = must(track.changes[count], 'the order lists every change');
-      track.horizon = Math.max(track.horizon, change.version);
-      counts.set(track, count + 1);
-      total += 1;
-      this.#bytes -= changeBytes(change);
-      if (this.#bytes <= (this.#bytesMax * 15) / 16) break;
-    }
-    this.#order.splice(0, total);
-    for (const [track, count] of counts) track.changes.splice(0, count);
+    const { owner: track, version } = this.#log.dropOldest();
+    track.horizon = Math.max(track.horizon, version);
+    track.droppedCount += 1;
+    // Shortening an array moves the rest of it, so that waits until the rest is the smaller part.
+    if (2 * track.droppedCount < track.addresses.length) return;
+    track.addresses = track.addresses.slice(track.droppedCount);
+    track.droppedCount = 0;
   }
 }
 
@@ -144,10 +143,23 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
   }
   if (after < track.horizon) return undefined;
   const { version } = followed ?? owner;
-  const first = countBefore(track.changes, (change) => change.version <= after);
-  const end = countBefore(track.changes, (change) => change.version <= version);
-  const changes = firstPage(track.changes.slice(first, Math.min(end, first + pageChangesMax)));
+  const first = countThrough(track, after);
+  const end = countThrough(track, version);
+  const changes: Change[] = [];
+  for (let at = first, bytes = 0; at < end && bytes < pageBytes; at++) {
+    const change = track.log.changeAt(track.addresses[at] as number);
+    changes.push(change);
+    bytes += changeBytes(change);
+  }
   const cutAt = first + changes.length < end ? changes.at(-1)?.version : undefined;
   const isLast = cutAt === undefined && followed === undefined;
   return { endHash, through: cutAt ?? version, changes, isLast };
+}
+
+/** The position in `addresses` of the first change that is kept and has a higher version. */
+function countThrough({ log, addresses }: Track, version: number): number {
+  return countBefore(
+    addresses,
+    (address) => !log.has(address) || log.versionAt(address) <= version,
+  );
 }

@@ -1,0 +1,84 @@
+// The records of a table as they were at one moment, piece by piece, while writes to it continue. Before a key that is still to
+// come changes, the view saves its record. Copying its whole page would double the table under random writes.
+
+import { lowestOf } from './cursor.ts';
+import { absent, KeyTable, type Reader, versionOf } from './key-table.ts';
+import { pageBytesMax } from './page.ts';
+
+/** A piece ends when it has this many bytes, or has passed this many keys that are newer than the view. */
+const pieceBytes = 65_536;
+const skippedKeysMax = 4_096;
+
+export class TableView implements Reader {
+  readonly keyCount: number;
+  from = '';
+  readonly #table: KeyTable;
+  /** What the keys that have changed held at first. */
+  readonly #saved = new KeyTable();
+  /** All pieces use it, so that a snapshot leaves no garbage of its own size. */
+  #buffer = new Uint8Array(0);
+  #isClosed = false;
+
+  constructor(table: KeyTable) {
+    this.keyCount = table.totals.keyCount;
+    this.#table = table;
+    table.addReader(this);
+  }
+
+  noteChange(key: string): void {
+    if (key < this.from || this.#saved.find(key) !== undefined) return;
+    const present = this.#table.find(key);
+    if (present === undefined) this.#saved.put(key, absent);
+    else this.#saved.copy(key, present);
+  }
+
+  /** The next records, which are valid until the next call. Undefined after the last ones. */
+  nextPiece(): Uint8Array | undefined {
+    if (this.#isClosed) return undefined;
+    const present = this.#table.cursor(this.from);
+    const saved = this.#saved.cursor(this.from);
+    const both = [saved, present];
+    let byteLength = 0;
+    for (let skippedCount = 0; byteLength < pieceBytes && skippedCount < skippedKeysMax; ) {
+      const next = lowestOf(both);
+      if (next === undefined) break;
+      if (next === present) {
+        byteLength = this.#append(byteLength, present.take(present.countBefore(saved.key)));
+        continue;
+      }
+      if (present.key === saved.key) present.skip(1);
+      if (versionOf(saved) !== absent.index) byteLength = this.#append(byteLength, saved.take(1));
+      else {
+        saved.skip(1);
+        skippedCount += 1;
+      }
+    }
+    const from = lowestOf(both)?.key;
+    if (from === undefined) this.close();
+    else {
+      this.from = from;
+      this.#saved.dropBefore(from);
+      this.#table.trim();
+    }
+    return this.#buffer.subarray(0, byteLength);
+  }
+
+  /** It may be called more than once. */
+  close(): void {
+    this.#isClosed = true;
+    this.#table.removeReader(this);
+    this.#saved.abandon();
+  }
+
+  /** @returns the new length of the piece */
+  #append(byteLength: number, records: Uint8Array): number {
+    const end = byteLength + records.byteLength;
+    if (end > this.#buffer.byteLength) {
+      const grown = new Uint8Array(Math.max(end, Math.min(4 * end, pieceBytes + pageBytesMax)));
+      grown.set(this.#buffer.subarray(0, byteLength));
+      this.#buffer = grown;
+    }
+    this.#buffer.set(records, byteLength);
+    return end;
+  }
+}
