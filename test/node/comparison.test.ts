@@ -223,12 +223,12 @@ test('a replica that is down or stuck is named, and a difference outlasts its si
 
 test('a digest that fails is a finding, and the replica goes on', async () => {
   await using cluster = await opened();
-  const { stateDigest } = cluster.machineOf('b');
+  const sound = { ...cluster.machineOf('b') };
   cluster.machineOf('b').stateDigest = () => assert.fail('no digest today');
   assert.equal((await cluster.drive(cluster.node('a').verify())).outcome, 'incomplete');
   await cluster.write('one');
   assert.deepEqual(await causes(cluster), ['digest-failed']);
-  Object.assign(cluster.machineOf('b'), { stateDigest });
+  Object.assign(cluster.machineOf('b'), sound);
   assert.equal((await cluster.drive(cluster.node('a').verify())).outcome, 'equal');
   assert.deepEqual(await causes(cluster), []);
 });

@@ -1,0 +1,96 @@
+// Mistakes of the application are told: a bug in `apply`, and an option of a write that does not exist.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { defineMachine } from '../../src/index.ts';
+import { bugLogLimits } from '../../src/node/diagnosis/bugs.ts';
+import { thresholds } from '../../src/node/diagnosis/thresholds.ts';
+import { warnedNamesMax } from '../../src/node/unknown-options.ts';
+import { nodeCluster } from '../support/node-cluster.ts';
+
+const bank = defineMachine({
+  initial: () => ({ paid: 0 }),
+  apply(state, amount: number) {
+    if (amount === 0) throw new Error('nothing to pay');
+    if (amount < 0) throw new TypeError(`bug ${amount}`);
+    state.paid += amount;
+  },
+});
+
+async function opened() {
+  const cluster = nodeCluster({
+    nodes: 1,
+    machine: () => bank(),
+    settings: { tickMs: 10_000, proposalTimeoutMs: 60_000 },
+  });
+  await cluster.openAll();
+  await cluster.run(300_000);
+  const node = cluster.node('a');
+  return Object.assign(cluster, {
+    pay: (amount: number, options = {}) => node.partition(1, bank).replicate(amount, options),
+    paid: () => cluster.drive(node.partition(1, bank).read(({ paid }) => paid)),
+    logged: (wanted: string) => cluster.seat('a').observed.filter(({ name }) => name === wanted),
+  });
+}
+
+test('a bug in apply is logged with its stack, counted, and a finding for an hour; a refusal is none of these', async () => {
+  await using cluster = await opened();
+  const node = cluster.node('a');
+  await cluster.driveFailure(cluster.pay(0));
+  assert.deepEqual([cluster.logged('apply-bug'), node.report().findings], [[], []]);
+  for (const amount of [-1, -1, -1]) await cluster.driveFailure(cluster.pay(amount));
+  const [event, repeated] = cluster.logged('apply-bug');
+  assert.match(String(event?.fields?.stack), /^TypeError: bug -1\n.*mistakes\.test\.ts/);
+  assert.deepEqual([event?.level, repeated], ['error', undefined]);
+  assert.equal(node.metrics().find(({ name }) => name.endsWith('apply.bugs'))?.points[0]?.value, 3);
+  const [finding] = node.report().findings;
+  assert.equal(finding?.cause, 'apply-bug');
+  assert.match(finding.evidence[0] ?? '', /^in partition 1 3 times on a, .*TypeError: bug -1$/);
+  await cluster.run(thresholds.bugMs);
+  assert.deepEqual(node.report().findings, []);
+});
+
+test('a bug with ever new messages does not flood the log', async () => {
+  await using cluster = await opened();
+  const payments = Array.from({ length: 50 }, (_, count) => cluster.pay(-1 - count));
+  await cluster.drive(Promise.allSettled(payments));
+  assert.equal(cluster.logged('apply-bug').length, bugLogLimits.messagesMax);
+});
+
+test('a misspelt option of a write is refused with the real name, and nothing is written', async () => {
+  await using cluster = await opened();
+  const misspelt = {
+    idempotency_key: 'idempotencyKey',
+    idempotencykey: 'idempotencyKey',
+    idempotenceKey: 'idempotencyKey',
+    timeout: 'timeoutMs',
+    autocommit: 'autoCommit',
+    Retry: 'retry',
+  };
+  for (const [given, meant] of Object.entries(misspelt)) {
+    const { code, message } = await cluster.driveFailure(cluster.pay(5, { [given]: 1 }));
+    assert.deepEqual(
+      [code, message],
+      [
+        'INVALID_ARGUMENT',
+        `a write has no option ${given}; nothing was written. Did you mean ${meant}?`,
+      ],
+    );
+  }
+  assert.equal(await cluster.paid(), 0);
+});
+
+test('other unknown options are written, with one warning each', async () => {
+  await using cluster = await opened();
+  const own = { traceId: 'x', timeout: 5, timeoutMs: 50_000, idempotency_key: undefined };
+  for (let count = 0; count < 3; count++) await cluster.drive(cluster.pay(1, own));
+  assert.equal(await cluster.paid(), 3);
+  assert.deepEqual(
+    cluster.logged('option-unknown').map(({ fields }) => fields),
+    [{ option: 'traceId' }, { option: 'timeout' }],
+  );
+  await cluster.driveFailure(cluster.pay(1, { timeout: 5 }));
+  for (let count = 0; count < 100; count++)
+    await cluster.drive(cluster.pay(1, { [`own${count}`]: 1 }));
+  assert.equal(cluster.logged('option-unknown').length, warnedNamesMax);
+});
