@@ -6,6 +6,9 @@ x-node: &node
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s
+  # Keys and values are held in memory, and the image sizes the heap from this limit. Swapping would delay heartbeats.
+  mem_limit: &memory ${MEMORY_LIMIT:-2g}
+  memswap_limit: *memory
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]

@@ -13,7 +13,9 @@ COPY LICENSE deploy/container/health.mjs ./
 COPY proto proto/
 COPY dist dist/
 WORKDIR /image
+# The call of node fails on a base older than 24.6, whose image would not start.
 RUN find . -type f \( -name '*.d.ts' -o -name '*.map' -o -name '*.tsbuildinfo' \) -delete \
+ && node --max-old-space-size-percentage=75 --eval 0 \
  && ldd /usr/local/bin/node > /tmp/libraries \
  && cp --parents --dereference /usr/local/bin/node /usr/bin/env $(grep -o '/[^ ]*' /tmp/libraries) . \
  && ln -s ../lib/kommander/dist/server/main.js usr/local/bin/kommander \
@@ -29,7 +31,9 @@ FROM scratch
 COPY --from=build /image /
 COPY --from=build --chown=10001:10001 /empty /data
 # The log is one level down, so that a repaired or restored copy fits beside it.
+# By itself Node.js would give its heap half of the container's memory or less, and never more than 4 GiB.
 ENV PATH=/usr/local/bin \
+    NODE_OPTIONS=--max-old-space-size-percentage=75 \
     KOMMANDER_DATA=/data/node \
     KOMMANDER_LISTEN=0.0.0.0:8001 \
     KOMMANDER_HTTP=0.0.0.0:7101

@@ -90,7 +90,8 @@ spec:
           lifecycle:
             preStop:
               sleep: { seconds: 5 } # until the service sends no new connections
-          # Keys and values are held in memory. A CPU limit would delay heartbeats.
+          # Keys and values are held in memory, and the image sizes the heap from the limit.
+          # A CPU limit would delay heartbeats.
           resources:
             requests: { cpu: 500m, memory: 2Gi }
             limits: { memory: 2Gi }

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { must } from '../../src/base/assert.ts';
 import { createClient } from '../../src/client/index.ts';
 import { bind, type Container, type Environment, fileSystem, startContainer } from './container.ts';
+import { checkHeap, heapLimitCode } from './heap.ts';
 import type { Image } from './image.ts';
 import { underLoad } from './load.ts';
 import { forward, type Network, openNetwork, type Plug } from './network.ts';
@@ -13,6 +14,8 @@ import { copyRecipe, guideCommands, passed, run, shell, soon } from './programs.
 
 interface Service {
   readonly environment: Environment;
+  /** In bytes. */
+  readonly mem_limit: string;
   readonly read_only: boolean;
   readonly stop_grace_period: string;
   readonly tmpfs: readonly string[];
@@ -75,6 +78,10 @@ async function checkStart(project: Project): Promise<void> {
   await a.signal('HUP');
   await soon(() => assert.match(a.output(), /settings-reloaded/));
   passed('process 1 is not root, has a read-only root, and reloads on SIGHUP');
+
+  const memoryBytes = Number(project.services.a?.mem_limit);
+  checkHeap(Number(await a.exec('node', '-p', heapLimitCode)), memoryBytes);
+  passed('the heap follows the memory limit');
 }
 
 async function checkReplacement(project: Project): Promise<void> {
@@ -156,8 +163,10 @@ async function up(project: Project, name: string): Promise<Container> {
     environment: { ...image.environment, ...service.environment },
     isReadOnly: service.read_only,
     openFilesMax: service.ulimits.nofile,
+    memoryBytesMax: Number(service.mem_limit),
     mounts: [
       ...plug.mounts,
+      fileSystem('cgroup', '/sys/fs/cgroup', 'ro'),
       ...service.tmpfs.map((target) => fileSystem('tmpfs', target, 'noexec')),
       ...service.volumes.map(({ source, target }) => bind(source, target, 'rw')),
     ],

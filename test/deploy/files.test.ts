@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { totalmem } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
 import { parse } from 'yaml';
@@ -11,6 +12,7 @@ import { readServeOptions } from '../../src/server/serve-options.ts';
 import { httpSecurityOf, nodeSecurityOf } from '../../src/server/serve-security.ts';
 import { fakeService } from '../server-fake-node.ts';
 import type { Environment } from './container.ts';
+import { checkHeap, heapLimitCode } from './heap.ts';
 import { imageEnvironment } from './image.ts';
 import { type Pod, podEnvironment } from './pod.ts';
 import { projectRoot, run } from './programs.ts';
@@ -53,6 +55,31 @@ test('the services of Compose are valid, and their cleartext stays on the machin
     );
     for (const port of ports) assert.match(port, /^127\.0\.0\.1:/);
   }
+});
+
+test('every recipe has a memory limit, and leaves the heap to the same option of Node.js', () => {
+  const { NODE_OPTIONS } = imageEnvironment();
+  const unit = readFileSync(fileOf('systemd/kommander.service'), 'utf8');
+  assert.match(unit, /^MemoryMax=\d+%$/m);
+  assert.ok(unit.includes(`\nEnvironment=NODE_OPTIONS=${NODE_OPTIONS}\n`));
+
+  const { spec } = yamlOf('kubernetes/stateful-set.yaml') as { spec: { template: Pod } };
+  assert.match(spec.template.spec.containers[0].resources.limits.memory, /^\d+Gi$/);
+  assert.equal(podEnvironment(spec.template.spec, 'kommander-1').NODE_OPTIONS, undefined);
+
+  const { services } = yamlOf('compose/compose.yaml') as {
+    services: Record<string, { environment: Environment; mem_limit: string }>;
+  };
+  for (const { environment, mem_limit: limit } of Object.values(services)) {
+    assert.match(limit, /^\$\{MEMORY_LIMIT:-\d+g\}$/);
+    assert.equal(environment.NODE_OPTIONS, undefined);
+  }
+});
+
+test('the option of the image gives the heap three quarters of the memory', async () => {
+  const option = `NODE_OPTIONS=${imageEnvironment().NODE_OPTIONS}`;
+  const heapBytes = Number(await run('env', option, process.execPath, '-p', heapLimitCode));
+  checkHeap(heapBytes, Math.min(process.constrainedMemory() || totalmem(), totalmem()));
 });
 
 test('the health check of the image passes only while the node is ready', async (t) => {

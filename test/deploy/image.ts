@@ -41,7 +41,7 @@ function instructions(): (readonly [string, string])[] {
 
 export function imageEnvironment(): Environment {
   const pairs = instructions().flatMap(([name, rest]) => (name === 'ENV' ? rest.split(/ +/) : []));
-  return Object.fromEntries(pairs.map((pair) => pair.split('=') as [string, string]));
+  return Object.fromEntries(pairs.map((pair) => pair.split(/=(.*)/, 2) as [string, string]));
 }
 
 /** @param context the folder that `docker build` would get */
