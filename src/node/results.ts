@@ -8,11 +8,15 @@ import type { StateMachine } from '../ports/state-machine.ts';
 export type PackedResult = Uint8Array | string;
 
 const optionalBytes = optional(block);
+/** From this length on, Node.js encodes a text faster than the loop of a `ByteWriter`. */
+const nativeLengthMin = 1_024;
 
 export const packedResult: Codec<PackedResult> = {
   write(writer, value) {
     optionalBytes.write(writer, typeof value === 'string' ? undefined : value);
-    if (typeof value === 'string') writer.text(value);
+    if (typeof value !== 'string') return;
+    if (value.length < nativeLengthMin) writer.text(value);
+    else writer.block(Buffer.from(value));
   },
   read(reader) {
     const bytes = optionalBytes.read(reader);

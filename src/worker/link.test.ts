@@ -6,7 +6,8 @@ import fc from 'fast-check';
 import { KommanderError } from '../base/errors.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { Link, linkEnds } from './link.ts';
-import { itemBytes, receiveAll, type Sink, sendAll, windowBytes } from './streams.ts';
+import { bufferBytesMax, Packer, Unpacker } from './parcel.ts';
+import { itemBytes, receiveAll, type Sink, sendAll, turnMsMax, windowBytes } from './streams.ts';
 
 interface Handlers {
   echo(value: unknown): unknown;
@@ -111,4 +112,69 @@ test('a producer may reuse its buffer, is one window ahead, and has cleaned up w
   for await (const [first] of receiveAll<Uint8Array>(near, (sink) => near.call(source, sink)))
     if (seen.push(first) === 5) break;
   assert.deepEqual([seen, state], [[1, 2, 3, 4, 5], { count: 8, isClean: true }]);
+});
+
+function streamed(t: TestContext, pieces: Iterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const { near, far } = linked(t);
+  const source = far.lend((sink: Sink<Uint8Array>) => sendAll(far, sink, pieces));
+  return receiveAll<Uint8Array>(near, (sink) => near.call(source, sink));
+}
+
+/** Keeps the thread for as long as a stream may, and notes whether it has had a turn since the last time. */
+function busyWork(): { readonly hadTurns: boolean[]; readonly run: () => void } {
+  const hadTurns: boolean[] = [];
+  let hadTurn = true;
+  const run = (): void => {
+    hadTurns.push(hadTurn);
+    hadTurn = false;
+    systemClock.defer(() => {
+      hadTurn = true;
+    });
+    const startMs = systemClock.monotonicMs();
+    while (systemClock.monotonicMs() - startMs <= turnMsMax);
+  };
+  return { hadTurns, run };
+}
+
+test('the thread of a producer has turns between slow pieces, also if they are empty', async (t) => {
+  const { hadTurns, run } = busyWork();
+  function* pieces() {
+    for (let count = 0; count < 4; count++) {
+      run();
+      yield new Uint8Array();
+    }
+  }
+  for await (const piece of streamed(t, pieces())) assert.equal(piece.length, 0);
+  assert.deepEqual(hadTurns, [true, true, true, true]);
+});
+
+test('the thread of a slow consumer has turns between the pieces of one window', async (t) => {
+  const { hadTurns, run } = busyWork();
+  for await (const _ of streamed(t, new Array<Uint8Array>(4).fill(new Uint8Array()))) run();
+  assert.deepEqual(hadTurns, [true, true, true, true]);
+});
+
+test('a large piece crosses a window at a time', async (t) => {
+  const large = Buffer.alloc(2 * windowBytes + 5, 'abcdefg');
+  const parts: Uint8Array[] = [];
+  for await (const part of streamed(t, [large])) parts.push(part);
+  assert.deepEqual(
+    parts.map(({ length }) => length),
+    [windowBytes, windowBytes, 5],
+  );
+  assert.ok(large.equals(Buffer.concat(parts)));
+});
+
+test('a large batch of small arrays is spread over buffers of a bounded size', () => {
+  const packer = new Packer();
+  const batch = Array.from({ length: 100 }, (_, at) => new Uint8Array(at * 650).fill(at));
+  for (let round = 0; round < 2; round++) {
+    packer.add(0, 'head', batch);
+    const parcel = packer.take();
+    const sizes = parcel.blocks.map(({ byteLength }) => byteLength);
+    assert.deepEqual(sizes, [bufferBytesMax, bufferBytesMax, bufferBytesMax]);
+    assert.ok(parcel.buffer.byteLength <= bufferBytesMax + 8 * parcel.numberCount);
+    const values = new Unpacker(parcel);
+    assert.deepEqual([values.next(), values.next(), values.next()], [0, 'head', batch]);
+  }
 });

@@ -11,7 +11,7 @@ export interface Parcel {
   readonly numberCount: number;
   /** Each once. */
   readonly texts: readonly string[];
-  /** Large arrays of bytes, which are transferred by themselves. */
+  /** Large arrays of bytes, and the small ones that `buffer` has no room for. They are transferred by themselves. */
   readonly blocks: readonly ArrayBuffer[];
   readonly byteLength: number;
 }
@@ -27,10 +27,14 @@ const tags = {
   object: 6,
   map: 7,
   error: 8,
+  /** Bytes in a block that they share with others. The number of the block and their offset follow. */
+  spilled: 9,
 } as const;
 /** The last stands for functions, symbols and big integers: no argument that crosses may be one, so the node refuses it. */
 const constants = [undefined, false, true, null, Symbol('not data')] as const;
 const blockBytesMin = 65_536;
+/** Of the small arrays in one buffer. A buffer that grew without a bound would be copied at each step, and kept for good. */
+export const bufferBytesMax = 1_048_576;
 /** Ends cycles. */
 const depthMax = 32;
 const causesMax = 8;
@@ -43,6 +47,8 @@ export class Packer {
   #byteCount = 0;
   readonly #texts = new Map<string, number>();
   #blocks: ArrayBuffer[] = [];
+  /** The block that is being filled with small arrays. */
+  #spill: { readonly bytes: Uint8Array; readonly block: number; end: number } | undefined;
   /** Of texts and blocks. */
   #otherBytes = 0;
 
@@ -83,6 +89,7 @@ export class Packer {
     this.#otherBytes = 0;
     this.#texts.clear();
     this.#blocks = [];
+    this.#spill = undefined;
     return parcel;
   }
 
@@ -138,10 +145,29 @@ export class Packer {
       return;
     }
     const end = this.#byteCount + length;
+    if (end > bufferBytesMax) {
+      this.#copyToSpill(bytes);
+      return;
+    }
     if (end > this.#bytes.length) this.#bytes = filled(new Uint8Array(2 * end), this.#bytes);
     this.#bytes.set(bytes, this.#byteCount);
     this.#byteCount = end;
     this.#tag(tags.bytes, length);
+  }
+
+  #copyToSpill(bytes: Uint8Array): void {
+    const { length } = bytes;
+    if (this.#spill === undefined || this.#spill.end + length > bufferBytesMax) {
+      const fresh = new Uint8Array(bufferBytesMax);
+      this.#spill = { bytes: fresh, block: this.#blocks.push(fresh.buffer) - 1, end: 0 };
+    }
+    const spill = this.#spill;
+    spill.bytes.set(bytes, spill.end);
+    this.#tag(tags.spilled, length);
+    this.#number(spill.block);
+    this.#number(spill.end);
+    spill.end += length;
+    this.#otherBytes += length;
   }
 
   #tag(tag: number, size: number): void {
@@ -193,6 +219,10 @@ export class Unpacker {
         return new Uint8Array(this.#parcel.buffer, this.#byteAt - size, size);
       case tags.block:
         return new Uint8Array(this.#parcel.blocks[size] as ArrayBuffer);
+      case tags.spilled: {
+        const block = this.#parcel.blocks[this.next() as number] as ArrayBuffer;
+        return new Uint8Array(block, this.next() as number, size);
+      }
       case tags.list:
         return this.#list(size);
       case tags.object:

@@ -1,6 +1,7 @@
 // Streams over a link: snapshots, backups and feeds. The producer sends a window of items, and then waits until the consumer
-// has taken them all.
+// has taken them all. Both let their thread have turns, however long an item takes and however small it is.
 
+import { systemClock } from '../time/system-clock.ts';
 import type { Lent, Link } from './link.ts';
 
 type AnyLink = Pick<Link<unknown, Record<never, never>>, 'lend' | 'revoke' | 'tell' | 'call'>;
@@ -18,21 +19,32 @@ export type Source<Item> = (sink: Sink<Item>) => Promise<void>;
 export const windowBytes = 262_144;
 /** What an item counts besides its data. */
 export const itemBytes = 128;
+/** Time for which a producer or a consumer keeps its thread, apart from the item that it is busy with. */
+export const turnMsMax = 4;
 
-/** Each item is copied before the next is requested. Ends the iteration if the consumer has left. */
+/**
+ * Each item is copied before the next is requested. Bytes that are larger than a window arrive as several items. Ends the
+ * iteration if the consumer has left.
+ */
 export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Array }>(
   link: AnyLink,
   sink: Sink<Item>,
   items: Iterable<Item> | AsyncIterable<Item>,
 ): Promise<void> {
   let bytes = 0;
-  for await (const item of items) {
-    link.tell(sink.put, item);
-    // A faulty `snapshot()` may yield anything, which the consumer reports.
-    bytes += itemBytes + (item instanceof Uint8Array ? item.length : (item?.data?.length ?? 0));
-    if (bytes < windowBytes) continue;
-    if (!(await link.call(sink.drained))) return;
-    bytes = 0;
+  let turnAtMs = systemClock.monotonicMs();
+  for await (const whole of items) {
+    for (const item of partsOf(whole)) {
+      link.tell(sink.put, item);
+      // A faulty `snapshot()` may yield anything, which the consumer reports.
+      bytes += itemBytes + (item instanceof Uint8Array ? item.length : (item?.data?.length ?? 0));
+      if (bytes >= windowBytes) {
+        if (!(await link.call(sink.drained))) return;
+        bytes = 0;
+      }
+      // The answer to a call does not prove a turn: Node.js delivers the messages of a port one after the other.
+      if (systemClock.monotonicMs() - turnAtMs >= turnMsMax) turnAtMs = await nextTurn();
+    }
   }
 }
 
@@ -48,6 +60,7 @@ export async function* receiveAll<Item>(
 ): AsyncGenerator<Item, void> {
   const items: Item[] = [];
   let isOver = false;
+  let turnAtMs = systemClock.monotonicMs();
   let wake: (() => void) | undefined;
   let reply: ((wantsMore: boolean) => void) | undefined;
   const put = link.lend((item: Item) => {
@@ -68,7 +81,12 @@ export async function* receiveAll<Item>(
   });
   try {
     for (;;) {
-      while (items.length > 0) yield* items.splice(0);
+      while (items.length > 0) {
+        for (const item of items.splice(0)) {
+          yield item;
+          if (systemClock.monotonicMs() - turnAtMs >= turnMsMax) turnAtMs = await nextTurn();
+        }
+      }
       if (isOver) return await sending;
       reply?.(true);
       await new Promise<void>((resolve) => {
@@ -82,4 +100,16 @@ export async function* receiveAll<Item>(
     stop?.();
     await ended;
   }
+}
+
+function partsOf<Item>(item: Item): readonly Item[] {
+  if (!(item instanceof Uint8Array) || item.length <= windowBytes) return [item];
+  const length = Math.ceil(item.length / windowBytes);
+  const partAt = (at: number) => item.subarray(at * windowBytes, (at + 1) * windowBytes) as Item;
+  return Array.from({ length }, (_, at) => partAt(at));
+}
+
+/** Resolves with the time, after the input that is already waiting was handled. */
+function nextTurn(): Promise<number> {
+  return new Promise((resolve) => systemClock.defer(() => resolve(systemClock.monotonicMs())));
 }

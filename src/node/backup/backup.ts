@@ -10,6 +10,7 @@ import { clusterIdOf } from '../formation/genesis-record.ts';
 import type { Host } from '../host.ts';
 import { machinePart } from '../snapshots/snapshot-descriptor.ts';
 import { isHostStopped } from '../snapshots/snapshots.ts';
+import { nextTurn } from '../turns.ts';
 import {
   type BackupPartition,
   backupFileName,
@@ -21,6 +22,9 @@ import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
 import type { HeldCopy } from './state.ts';
 
 type Copy = Omit<HeldCopy, 'release'>;
+
+/** Bytes after which the node gets a turn. Neither a store nor a receiver that works in memory would give it one. */
+export const turnBytesMax = 1_048_576;
 
 /**
  * Produces the stream of a backup (`backup-format.ts`).
@@ -93,11 +97,17 @@ async function* contentOf(
 ): AsyncGenerator<Uint8Array, BackupPartition> {
   const hash = createHash('sha256');
   let byteLength = 0;
+  let turnBytes = 0;
   checkNotEnded(host, signal);
   for await (const { bytes } of copy.pieces(0)) {
     hash.update(bytes);
     byteLength += bytes.byteLength;
     yield* frameOf(FrameKind.bytes, bytes);
+    turnBytes += bytes.byteLength;
+    if (turnBytes >= turnBytesMax) {
+      turnBytes = 0;
+      await nextTurn(host);
+    }
     checkNotEnded(host, signal);
   }
   const { kind } = copy.facts;

@@ -51,7 +51,7 @@ test('above the limit, the oldest decision is forgotten, also in a merge; many r
   const decided = [...decodeLedger(Buffer.concat(pieces))].at(-1)?.decided;
   assert.deepEqual(
     [pieces.length, decided?.size, decided?.has('young'), decided?.has('t1')],
-    [4, decidedMax, true, false],
+    [2, decidedMax, true, false],
   );
 });
 

@@ -3,6 +3,7 @@
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Hashes } from '../../cluster/hash-ranges.ts';
+import type { SnapshotData } from '../../ports/state-machine.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
@@ -67,6 +68,9 @@ export async function restoreLedger(
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<void> {
+  // Both sets of receipts need not fit into memory. Nothing is judged or stored by them before the restore has ended.
+  partition.ledger?.writes.clear();
+  partition.ledger?.decided.clear();
   partition.ledger = await storedLedger(host, partition, descriptor);
   if (partition.ledger === undefined) return;
   host.releases.hasLedger = true;
@@ -104,15 +108,11 @@ export async function storedLedger(
   const { name, ...metadata } = descriptor.stored;
   try {
     const reader = await host.wal.snapshots.open(name, metadata);
-    const bytes = storedData(reader, part).bytes();
-    await Promise.allSettled([bytes]);
-    await reader.close();
-    let ledger: Ledger | undefined;
-    for (const grown of decodeLedger(await bytes)) {
-      if (ledger !== undefined) await nextTurn(host);
-      ledger = grown;
+    try {
+      return await ledgerIn(host, storedData(reader, part));
+    } finally {
+      await reader.close();
     }
-    return ledger;
   } catch (cause) {
     if (!(cause instanceof MalformedBytesError)) throw damagedBase(partitionId, index, cause);
     throw new KommanderError(
@@ -120,4 +120,19 @@ export async function storedLedger(
       { code: 'WAL_CORRUPT', details: { partitionId, index }, cause },
     );
   }
+}
+
+/** @throws MalformedBytesError, errors of the store */
+async function ledgerIn(host: Host, data: SnapshotData): Promise<Ledger | undefined> {
+  const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
+  const { value: first = new Uint8Array() } = await pieces.next();
+  // A copy, because the state machine will get views of it, and the store may still own it.
+  const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
+  let ledger: Ledger | undefined;
+  for (let step = decoding.next(); step.done !== true; ) {
+    if (ledger !== undefined) await nextTurn(host);
+    ledger = step.value;
+    step = decoding.next((await pieces.next()).value);
+  }
+  return ledger;
 }
