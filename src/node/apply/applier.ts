@@ -17,7 +17,7 @@ import { failCallersOfRemoved } from '../failure.ts';
 import { wakeFeeds } from '../feed/state.ts';
 import type { Host } from '../host.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
-import { checkFits } from '../memory/fitting.ts';
+import { replayCountMax } from '../memory/fitting.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { payloadType } from '../proposals/payload.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
@@ -92,7 +92,11 @@ function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<voi
   switch (unit.kind) {
     case 'entries': {
       const entries = untilPause(partition.applying, withBacklog(partition, unit.entries));
-      return applyEntries(host, partition, entries);
+      if (!host.isReplaying) return applyEntries(host, partition, entries);
+      const count = replayCountMax(host, partition);
+      if (count < entries.length)
+        partition.applying.units.unshift({ kind: 'entries', entries: entries.slice(count) });
+      return applyEntries(host, partition, entries.slice(0, count));
     }
     case 'empty':
       finish(host, partition, [unit.entry], undefined);
@@ -246,7 +250,6 @@ function finish(
   countApplied(host, partition, entries);
   host.meters.appliedEntries += entries.length;
   settleApplied(partition, entries, results);
-  if (host.isReplaying) checkFits(host);
   noteApplied(host, partition, last.index);
 }
 

@@ -1,6 +1,7 @@
 // Ends a restore, or the replay of the log at a start, just before it would abort the process, and estimates what it needs.
 
 import { KommanderError } from '../../base/errors.ts';
+import type { MemoryReading } from '../../ports/memory-gauge.ts';
 import { sizeText } from '../diagnosis/wording.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
@@ -30,16 +31,37 @@ export function restorePacing(
 ): (readBytes: number) => Promise<void> {
   const giveWay = takingTurns(host);
   return async (readBytes) => {
-    if (partition.id !== 0) checkFits(host, { partition, readBytes, byteLength });
+    if (partition.id !== 0) checkFits(host, readingOf(host), { partition, readBytes, byteLength });
     await giveWay();
   };
 }
 
-/** @throws MEMORY_FULL the process has no room for more */
-export function checkFits(host: Host, restoring?: RestoreProgress): void {
-  const { nodeId, memoryGuard, memoryGauge, memoryBytesMax } = host.settings;
+/**
+ * How many entries a starting node may apply before it looks at its memory again: one for each free MiB of its heap, because a
+ * short command may add much.
+ *
+ * @throws MEMORY_FULL
+ */
+export function replayCountMax(host: Host, partition: Partition): number {
+  const reading = holdsState(partition) ? readingOf(host) : undefined;
+  if (reading === undefined) return Number.POSITIVE_INFINITY;
+  checkFits(host, reading);
+  return Math.ceil((memoryShares.lastSafe * reading.heapLimitBytes - reading.heapBytes) / mib);
+}
+
+function readingOf({ settings }: Host): MemoryReading | undefined {
+  const { memoryGuard, memoryGauge, memoryBytesMax } = settings;
   const needs = { spareHeapBytes: 0, residentLimitBytes: memoryBytesMax || undefined };
-  const reading = memoryGuard ? memoryGauge?.read({ ...needs, isShort: false }) : undefined;
+  return memoryGuard ? memoryGauge?.read({ ...needs, isShort: false }) : undefined;
+}
+
+/** @throws MEMORY_FULL the process has no room for more */
+function checkFits(
+  host: Host,
+  reading: MemoryReading | undefined,
+  restoring?: RestoreProgress,
+): void {
+  const { nodeId } = host.settings;
   const reason = reading && exhaustedLimit(reading);
   if (reading === undefined || reason === undefined) return;
   const [usedBytes, bytesMax, share] =
