@@ -88,8 +88,9 @@ test('a repeated write gets the first result or failure, on nodes of either kind
     assert.deepEqual(result, [{ count: 1 }, { count: 2 }]);
     await assert.rejects(partition.replicate('', { idempotencyKey: 'f' }), {
       code: 'COMMAND_FAILED',
-      details: { reason: 'an empty key' },
+      details: { reason: 'an empty key', bug: 'apply' },
     });
+    await until(() => node.report().bugs?.[0]?.message === 'RangeError: an empty key');
   }
 });
 

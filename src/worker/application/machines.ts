@@ -172,8 +172,12 @@ function rangeOf(sent: SentRange): KeyRange {
   return keyRange(sent, sent.keyRouting);
 }
 
+/** Copying a larger buffer to the other thread in one piece would block both for too long. */
+const wholeBytesMax = 8_388_608;
+
 function sentSnapshot(link: LinkToThread, bytes: SnapshotBytes): SentSnapshot {
-  if (bytes instanceof Uint8Array) return bytes;
+  if (bytes instanceof Uint8Array)
+    return bytes.byteLength <= wholeBytesMax ? bytes : sentSnapshot(link, [bytes]);
   if (
     !(Symbol.iterator in Object(bytes) || Symbol.asyncIterator in Object(bytes)) ||
     typeof bytes !== 'object'
