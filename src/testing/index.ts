@@ -1,7 +1,8 @@
-// What `kommander/testing` offers to users: contract suites for adapters and state machines of their own, the simulator
-// for whole services, a checker of linearizability, and a clock that is moved by hand. The suites take any test runner
-// that can name and run a test.
+// What `kommander/testing` offers to users: a check of typed machines, contract suites for adapters and state machines of
+// their own, the simulator for whole services, a checker of linearizability, and a clock that is moved by hand. The suites take
+// any test runner that can name and run a test.
 
+export { checkMachine, type MachineCheck } from './check-machine.ts';
 export { clockContract } from './clock-contract.ts';
 export type { ContractRunner } from './contract-runner.ts';
 export { discoveryContract } from './discovery-contract.ts';

@@ -2,8 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { type Random, seededRandom } from '../base/random.ts';
+import { jsonCodec } from '../node/typed/json-codec.ts';
+import { instanceOf, type Machine as TypedMachine } from '../node/typed/machine.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
+import type { Specimen } from './determinism/differences.ts';
 import { bytesOfSnapshot, snapshotDataOf } from './snapshot-bytes.ts';
 
 /** What a proposer would write: the type and the data of an entry. */
@@ -28,7 +31,7 @@ export interface StateMachineSubject<Machine extends StateMachine = StateMachine
    * compared by the bytes of their snapshots, so these must be equal for equal states.
    */
   state?(machine: Machine): unknown;
-  /** The next query for machines that have `query`. Default: bytes that mean nothing. */
+  /** The next query for machines that have `query`. Default: bytes that mean nothing, or a typed machine's queries without an argument. */
   query?(random: Random): Uint8Array;
   /** Releases what the factory made. Called once, after the rule. */
   dispose?(): Promise<void>;
@@ -49,6 +52,7 @@ export interface Trial {
 
 /** What a rule works with. */
 export interface Bench {
+  readonly specimen: Specimen;
   /** A trial with a machine in its first state. */
   trial(): Trial;
   /** The commands of this seed as committed entries: fresh objects and fresh buffers at each call. */
@@ -57,7 +61,7 @@ export interface Bench {
   otherEntries(): CommittedEntry[];
   /** A new stream of decisions of the rule itself. */
   random(): Random;
-  query(random: Random): Uint8Array;
+  query(random: Random, machine: StateMachine): Uint8Array;
 }
 
 interface Placing {
@@ -77,7 +81,12 @@ export function benchOf<Machine extends StateMachine>(
   const { seed, commandCount } = options;
   const draw = (from: number, firstIndex: number, placing: Placing): CommittedEntry[] =>
     drawEntries(subject, { seed: from, commandCount, firstIndex, placing });
+  const state = async (machine: Machine): Promise<unknown> =>
+    subject.state === undefined
+      ? new Uint8Array(await snapshotOf(machine))
+      : await subject.state(machine);
   return {
+    specimen: { machine: () => subject.machine(), state },
     trial() {
       const machine = subject.machine();
       const results: unknown[] = [];
@@ -91,19 +100,21 @@ export function benchOf<Machine extends StateMachine>(
           assert.equal(answer.length, entries.length, 'apply returns one result per entry');
           results.push(...answer);
         },
-        state: async () =>
-          subject.state === undefined
-            ? new Uint8Array(await snapshotOf(machine))
-            : await subject.state(machine),
+        state: () => state(machine),
       };
     },
     entries: (placing = {}) => draw(seed, 1, placing),
     otherEntries: () => draw(seed + 1_000, otherFirstIndex, {}),
     random: () => seededRandom(seed),
-    query: (random) =>
-      subject.query?.(random) ??
-      Uint8Array.from({ length: random.below(20) }, () => random.below(256)),
+    query: (random, machine) => subject.query?.(random) ?? anyQuery(random, machine),
   };
+}
+
+function anyQuery(random: Random, machine: StateMachine): Uint8Array {
+  const typed = instanceOf(machine)?.machine as TypedMachine<never, never, never> | undefined;
+  const names = Object.keys(typed?.definition.queries ?? {});
+  if (names.length > 0) return jsonCodec.encode({ name: names[random.below(names.length)] });
+  return Uint8Array.from({ length: random.below(20) }, () => random.below(256));
 }
 
 /**

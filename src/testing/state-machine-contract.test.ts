@@ -120,6 +120,15 @@ test('the contract accepts a machine that clients may write to and ask', async (
   assert.deepEqual(await brokenRules(subjectOf(machine)), []);
 });
 
+test('the contract accepts a machine that tells its digest, its size and its deletes', async () => {
+  class Telling extends Registers {
+    stateDigest = () => inPieces(this.state());
+    memoryUse = () => ({ stateBytes: this.state().byteLength });
+    freesMemory = (_type: string, data: Uint8Array) => data.byteLength === 0;
+  }
+  assert.deepEqual(await brokenRules(subjectOf(() => new Telling())), []);
+});
+
 test('a machine without snapshots is compared by what its subject calls its state', async () => {
   const make = (): { values: Map<string, Uint8Array> } & StateMachine => {
     const registers = new Registers();
@@ -324,6 +333,37 @@ const broken: Readonly<Record<string, readonly (() => StateMachine)[]>> = {
           return false;
         }
       })(),
+  ],
+  'neither the clock nor randomness changes a result or the state': [
+    () =>
+      new (class extends Registers {
+        override carryOut(entry: CommittedEntry): unknown {
+          return Math.random() < 1e-12 ? undefined : super.carryOut(entry);
+        }
+      })(),
+  ],
+  'equal states have equal digests, however they came about': [
+    // The order of a map is no part of the snapshot.
+    () =>
+      new (class extends Registers {
+        stateDigest(): Uint8Array {
+          return new TextEncoder().encode(JSON.stringify([...this.values]));
+        }
+      })(),
+  ],
+  'different states have different digests': [
+    () =>
+      new (class extends Registers {
+        stateDigest(): Uint8Array {
+          return Uint8Array.of(this.values.size);
+        }
+      })(),
+  ],
+  'memoryUse gives numbers of bytes, and about the size of a snapshot': [Number.NaN, 1e6].map(
+    (stateBytes) => () => Object.assign(new Registers(), { memoryUse: () => ({ stateBytes }) }),
+  ),
+  'writes for which freesMemory is true add no data': [
+    () => Object.assign(new Registers(), { freesMemory: () => true }),
   ],
   'neither accepts nor query changes anything': [
     () =>

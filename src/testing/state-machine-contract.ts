@@ -5,9 +5,13 @@
 import assert from 'node:assert/strict';
 import { must } from '../base/assert.ts';
 import type { Random } from '../base/random.ts';
-import type { SnapshotBytes, StateMachine } from '../ports/state-machine.ts';
+import type { CommittedEntry, SnapshotBytes, StateMachine } from '../ports/state-machine.ts';
 import { systemClock } from '../time/system-clock.ts';
 import type { ContractRunner } from './contract-runner.ts';
+import { findChangingRead } from './determinism/changing-reads.ts';
+import { dependenceText, findDependence } from './determinism/dependence.ts';
+import { shown } from './determinism/differences.ts';
+import { withDisguises } from './determinism/disguises.ts';
 import { bytesOfSnapshot } from './snapshot-bytes.ts';
 import {
   applied,
@@ -20,6 +24,7 @@ import {
   sourceOf,
   type Trial,
 } from './state-machine-bench.ts';
+import { defineFigures } from './state-machine-figures.ts';
 import { defineRanges } from './state-machine-ranges.ts';
 
 export type { StateMachineSubject } from './state-machine-bench.ts';
@@ -62,6 +67,7 @@ export function stateMachineContract<Machine extends StateMachine>(
     };
     defineApply(rule);
     defineClients(rule);
+    defineFigures(rule);
     if (snapshots) defineSnapshots(rule);
     else defineNoSnapshots(rule);
     if (ranges) defineRanges(rule);
@@ -74,6 +80,13 @@ function defineApply(rule: Rule): void {
     const first = await trial.state();
     await trial.apply(bench.entries());
     assert.notDeepStrictEqual(await trial.state(), first, 'otherwise no rule says anything');
+  });
+
+  rule('neither the clock nor randomness changes a result or the state', async (bench) => {
+    const nameOf = ({ index, type }: CommittedEntry): string => `entry ${index} of type "${type}"`;
+    const replay = { entries: () => bench.entries(), nameOf };
+    const dependence = await withDisguises(() => findDependence(bench.specimen, replay));
+    if (dependence.difference !== undefined) assert.fail(dependenceText(dependence));
   });
 
   rule('equal entries give equal results and equal states, whenever they come', async (bench) => {
@@ -269,9 +282,19 @@ function defineClients(rule: Rule): void {
     const trial = bench.trial();
     const random = bench.random();
     for (const entry of bench.entries()) {
-      accepts(trial.machine, entry.type, entry.data);
-      await answerTo(trial.machine, bench.query(random));
-      await answerTo(trial.machine, garbled(bench.query(random), random));
+      const { machine } = trial;
+      const query = (): Uint8Array => bench.query(random, machine);
+      const requests = machine.query === undefined ? [] : [query(), garbled(query(), random)];
+      const mistake = await findChangingRead(bench.specimen, machine, [
+        ...(machine.accepts === undefined
+          ? []
+          : [{ name: 'accepts()', run: () => accepts(machine, entry.type, entry.data) }]),
+        ...requests.map((request) => ({
+          name: `the query ${shown(Buffer.from(request).toString('latin1'))}`,
+          run: () => machine.query?.(request),
+        })),
+      ]);
+      if (mistake !== undefined) assert.fail(mistake);
       await trial.apply([entry]);
     }
     await expectEqual(trial, await applied(bench, [bench.entries()]));
@@ -282,7 +305,7 @@ function defineClients(rule: Rule): void {
     const other = await applied(bench, [bench.entries()]);
     const random = bench.random();
     for (let round = 0; round < 20; round++) {
-      const query = bench.query(random);
+      const query = bench.query(random, one.machine);
       const answer = await answerTo(one.machine, new Uint8Array(query));
       assert.deepStrictEqual(await answerTo(other.machine, query), answer);
     }

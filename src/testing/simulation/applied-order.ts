@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib';
 import { utf8Bytes } from '../../base/bytes.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { LogIndex, Term } from '../../raft/types.ts';
+import type { LogIndex } from '../../raft/types.ts';
 import { ViolationError } from './violation.ts';
 
 /** A place in the sequence: the last entry that was given, and the hash of all up to it. */
@@ -18,8 +18,10 @@ export interface AppliedPlace {
 
 export const appliedNothing: AppliedPlace = { index: 0, chain: 0 };
 
-interface AppliedEntry {
-  readonly term: Term;
+export const resultRule =
+  'A state machine answers an entry by nothing but the entries and its state: the same on every replica';
+
+interface AppliedEntry extends Pick<CommittedEntry, 'term' | 'timestamp' | 'type'> {
   readonly chain: number;
   /** The entry that was given before it. */
   readonly after: LogIndex;
@@ -79,6 +81,8 @@ export function noteApplied(
   if (known === undefined) {
     order.entries.set(index, {
       term,
+      timestamp,
+      type,
       chain,
       after: place.index,
       content: contentOf(type, data),
@@ -93,6 +97,14 @@ export function noteApplied(
   }
   order.next.set(place.index, index);
   return { index, chain };
+}
+
+/** The entries that were given, with fresh data. */
+export function entriesOf({ partitionId, entries }: AppliedOrder): CommittedEntry[] {
+  return [...entries].map(([index, { term, timestamp, type, content }]) => {
+    const data = new Uint8Array(Buffer.from(content.slice(type.length + 1), 'latin1'));
+    return { partitionId, index, term, timestamp, type, data, restored: false };
+  });
 }
 
 /** Where the sequence ends, or how far it goes up to an index. */
@@ -146,7 +158,7 @@ function checkSameResult(
 ): void {
   if (first === second || isDeepStrictEqual(first, second)) return;
   throw new ViolationError(
-    'A state machine answers an entry by nothing but the entries and its state: the same on every replica',
+    resultRule,
     `for entry ${index} one replica returned ${inspect(first)}, another ${inspect(second)}`,
     order.partitionId,
   );

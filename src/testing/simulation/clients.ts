@@ -9,8 +9,10 @@ import type { StateMachine } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { type LogIndex, Role } from '../../raft/types.ts';
+import { shown } from '../determinism/differences.ts';
 import type { HistoryOperation } from '../linearizability/history.ts';
 import { contentOf } from './applied-order.ts';
+import type { SeenRead } from './determinism-check.ts';
 import { oneOf, type SimulatedOperation, type SimulatedWorkload, streamOf } from './options.ts';
 import { partitionRecord } from './safety.ts';
 import { asViolation, callUsers, ViolationError } from './violation.ts';
@@ -41,6 +43,8 @@ export interface Clients {
     readonly code: string;
   }[];
   readonly unknown: UnknownWrite[];
+  /** Every look at a machine. */
+  readonly reads: SeenRead[];
   /** Operations that are under way. */
   busyCount: number;
   readCount: number;
@@ -58,7 +62,15 @@ export interface UnknownWrite {
 }
 
 export function newClients(): Clients {
-  return { history: [], acknowledged: [], failed: [], unknown: [], busyCount: 0, readCount: 0 };
+  return {
+    history: [],
+    acknowledged: [],
+    failed: [],
+    unknown: [],
+    reads: [],
+    busyCount: 0,
+    readCount: 0,
+  };
 }
 
 /** What tells a write from all others. One that goes by its key may end in any partition. */
@@ -240,6 +252,23 @@ export function checkAcknowledged(
   );
 }
 
+function noteRead(
+  world: World,
+  clients: Clients,
+  seen: {
+    readonly machine: StateMachine;
+    readonly operation: Extract<AnyOperation, { kind: 'read' }>;
+  },
+): void {
+  if (world.isMachineTrusted) return;
+  const { machine, operation } = seen;
+  const name = `the read ${shown(operation.input)}`;
+  const run = (each: StateMachine): unknown => operation.output(each);
+  for (const { machines } of openLives(world))
+    for (const [partitionId, { inner, place }] of machines)
+      if (inner === machine) clients.reads.push({ name, run, partitionId, index: place.index });
+}
+
 async function read(
   world: World,
   clients: Clients,
@@ -251,9 +280,10 @@ async function read(
   const calledAt = world.nextMoment++;
   const outcome = await attempt(world, { ...turn, way }, async (node, options, life) => {
     const visit = { way, node, life, options: { ...options, consistency } };
-    const reading = await readBy(world, visit, (machine) =>
-      callUsers('the output of a read', () => operation.output(machine)),
-    );
+    const reading = await readBy(world, visit, (machine) => {
+      noteRead(world, clients, { machine, operation });
+      return callUsers('the output of a read', () => operation.output(machine));
+    });
     const role = life.host?.partitions.get(reading.partitionId)?.raft.role;
     return { ...reading, isFollower: role !== Role.leader };
   });

@@ -18,6 +18,7 @@ import { memoryWal } from '../../wal/memory.ts';
 import { type VirtualClock, virtualClock } from '../virtual-clock.ts';
 import { type Clients, newClients, runClient, rush } from './clients.ts';
 import { type Coverage, newCoverage } from './coverage.ts';
+import { withCause } from './determinism-check.ts';
 import { type SimulatedDisk, simulatedDisk } from './disk.ts';
 import { eventLog } from './event-log.ts';
 import { type PlannedFault, planFaults } from './fault-plan.ts';
@@ -28,6 +29,7 @@ import { checkMaySend } from './fleet/rules.ts';
 import { newFleet } from './fleet/state.ts';
 import { heal, run } from './healing.ts';
 import { checkHistory } from './history-check.ts';
+import { keyValueMachine } from './key-value-workload.ts';
 import { beginLife } from './lives.ts';
 import { healthyLink, type LinkQuality, simulatedNetwork } from './network.ts';
 import {
@@ -115,7 +117,9 @@ async function simulateAny(options: AnySimulationOptions & Played): Promise<Simu
   } catch (error) {
     world.violation ??= asViolation(error);
   }
-  const { violation } = world;
+  const violation = world.isMachineTrusted
+    ? world.violation
+    : await withCause(world, clients.reads);
   const evidence = violation === undefined ? [] : evidenceFor(world, violation);
   for (const { life } of world.seats.values()) life?.clock.kill();
   return {
@@ -301,6 +305,7 @@ function newWorld(
     play: undefined,
     random: streamOf(seed, 'world'),
     makeMachine: options.stateMachine,
+    isMachineTrusted: options.stateMachine === keyValueMachine || settings.machines === 'none',
     invariant: options.invariant,
     baseQuality,
     wantedVoters: [],

@@ -170,6 +170,8 @@ export interface World {
   play: Play | undefined;
   readonly random: Random;
   readonly makeMachine: (partitionId: PartitionId) => StateMachine;
+  /** There is no machine of a user whose dependence on the clock would have to be checked. */
+  readonly isMachineTrusted: boolean;
   readonly invariant:
     | ((machine: StateMachine, partitionId: PartitionId) => string | undefined)
     | undefined;

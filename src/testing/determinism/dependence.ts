@@ -1,0 +1,117 @@
+// Finds out whether a state machine depends on the clock or on randomness: pairs of machines get the same entries in different
+// disguises. Reading a source is no mistake in itself, since a machine may measure its time or balance a tree with it.
+
+import { isDeepStrictEqual } from 'node:util';
+import { instanceOf } from '../../node/typed/machine.ts';
+import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
+import { differenceOf, type Specimen, shown } from './differences.ts';
+import { type Disguise, disguised, newDisguise, type Source } from './disguises.ts';
+
+export interface Dependence {
+  /** What the machines have read. */
+  readonly sources: readonly Source[];
+  /** In what two of them differed; undefined if none did. */
+  readonly difference: string | undefined;
+}
+
+export interface Replay {
+  /** Fresh ones at each call. */
+  entries(): readonly CommittedEntry[];
+  /** What a message calls the entry. */
+  nameOf(entry: CommittedEntry): string;
+}
+
+interface Twin {
+  readonly disguise: Disguise;
+  readonly machine: StateMachine;
+  readonly entries: readonly CommittedEntry[];
+}
+
+/** Further pairs are tried only if a source was read, until one of these bounds is reached. */
+const pairsMax = 16;
+const entriesMax = 10_000;
+/** States of one pair that are compared before the end. A later entry may overwrite a difference. */
+const looksMax = 64;
+
+const remedies = {
+  clock: 'Take the time from the command, or from the timestamp of its entry.',
+  randomness: 'Draw random values and ids before the write, and put them into the command.',
+} as const;
+
+/** Only within `withDisguises`. */
+export async function findDependence(specimen: Specimen, replay: Replay): Promise<Dependence> {
+  // The `initial` of a typed machine opens nothing.
+  const isGentle = instanceOf(specimen.machine()) === undefined;
+  const twinOf = async (disguise: Disguise): Promise<Twin> => ({
+    disguise,
+    machine: await disguised(disguise, () => specimen.machine(), isGentle),
+    entries: replay.entries(),
+  });
+  const sources = new Map<string, Source>();
+  for (let count = 1; ; count++) {
+    const one = await twinOf(newDisguise(count === 1 ? 'low' : 2 * count));
+    const other = await twinOf(newDisguise(count === 1 ? 'high' : 2 * count + 1));
+    const difference = await differenceOfPair(specimen, replay, [one, other]);
+    for (const [name, source] of [...one.disguise.sources, ...other.disguise.sources])
+      sources.set(name, source);
+    const isEnough = count === pairsMax || count * one.entries.length >= entriesMax;
+    if (difference !== undefined || sources.size === 0 || isEnough)
+      return { sources: [...sources.values()], difference };
+  }
+}
+
+/** The mistake, its place and its remedy. */
+export function dependenceText({ sources, difference }: Dependence): string {
+  const kinds = [...new Set(sources.map(({ kind }) => kind))];
+  const what = kinds.map((kind) => (kind === 'clock' ? 'the clock' : kind)).join(' or ');
+  return [
+    `the state machine depends on ${what || 'something outside its state and its entries, such as a variable, the clock or randomness'}`,
+    ...(difference === undefined ? [] : [difference]),
+    ...sources.map(({ name, caller }) => `it calls ${name}() ${caller}`),
+    ...kinds.map((kind) => remedies[kind]),
+  ].join('\n  ');
+}
+
+async function differenceOfPair(
+  specimen: Specimen,
+  replay: Replay,
+  [one, other]: readonly [Twin, Twin],
+): Promise<string | undefined> {
+  const look = async (when: string): Promise<string | undefined> => {
+    const states = [
+      await specimen.state(one.machine),
+      await specimen.state(other.machine),
+    ] as const;
+    const place = await differenceOf(specimen, states);
+    return place && `${when}, the states of two replicas differ ${place}`;
+  };
+  const readCount = (): number => one.disguise.readCount + other.disguise.readCount;
+  let found = await look('from the beginning');
+  let lookCount = 0;
+  for (const [at, entry] of one.entries.entries()) {
+    if (found !== undefined) return found;
+    const before = readCount();
+    const [ours, theirs] = [await outcomeAt(one, at), await outcomeAt(other, at)];
+    const isSame = isDeepStrictEqual(ours, theirs);
+    // What a machine does after it has thrown is of no account.
+    if (isSame && 'thrown' in ours) return undefined;
+    if (!isSame || (readCount() > before && lookCount++ < looksMax))
+      found = await look(`after ${replay.nameOf(entry)}`);
+    if (!isSame)
+      found ??= `two replicas answer ${replay.nameOf(entry)} with ${shown(ours)} and ${shown(theirs)}`;
+  }
+  return found ?? (await look('at the end'));
+}
+
+async function outcomeAt(
+  { disguise, machine, entries }: Twin,
+  at: number,
+): Promise<{ readonly result: unknown } | { readonly thrown: true }> {
+  try {
+    const results = await disguised(disguise, () => machine.apply(entries.slice(at, at + 1)));
+    return { result: results?.[0] };
+  } catch {
+    // The other rules report it, with the true clock.
+    return { thrown: true };
+  }
+}
