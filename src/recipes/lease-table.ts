@@ -51,7 +51,11 @@ const expire = operation(
   },
 );
 
-export const leaseOperations: Operations = { commands: [renew, release, expire], queries: [] };
+export const leaseOperations: Operations = {
+  commands: [renew, release, expire],
+  freeing: [renew, release, expire],
+  queries: [],
+};
 
 /** A lock passes to the next in its line. An item goes to the end of its queue, where it holds up no other. */
 function endLease(state: State, token: number): void {

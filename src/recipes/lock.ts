@@ -51,7 +51,7 @@ const holder = operation('lock.holder', { name: aName }, (state, { name }) => {
   return lease && { nodeId: lease.nodeId, token };
 });
 
-export const lockOperations: Operations = { commands: [join], queries: [holder] };
+export const lockOperations: Operations = { commands: [join], freeing: [], queries: [holder] };
 
 /** @throws INVALID_ARGUMENT */
 export function lockOf(link: Link, name: string, leaseOptions?: LeaseOptions): Lock {

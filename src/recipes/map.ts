@@ -89,7 +89,11 @@ const since = operation(
   },
 );
 
-export const mapOperations: Operations = { commands: [set, remove], queries: [get, list, since] };
+export const mapOperations: Operations = {
+  commands: [set, remove],
+  freeing: [remove],
+  queries: [get, list, since],
+};
 
 function tryChange(
   state: State,

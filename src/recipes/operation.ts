@@ -14,6 +14,8 @@ export interface Operation<Fields = never, Result = unknown> {
 /** What one recipe adds to the state machine. */
 export interface Operations {
   readonly commands: readonly Operation[];
+  /** The commands that go on while memory is full: they free some, or keep or lend what is there. */
+  readonly freeing: readonly Operation[];
   readonly queries: readonly Operation[];
 }
 

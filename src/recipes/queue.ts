@@ -79,7 +79,11 @@ const size = operation('queue.size', { name: aName }, (state, { name }) => {
   return { ready: queue?.ready.size ?? 0, taken: queue?.takenCount ?? 0 };
 });
 
-export const queueOperations: Operations = { commands: [push, take, finish], queries: [size] };
+export const queueOperations: Operations = {
+  commands: [push, take, finish],
+  freeing: [take, finish],
+  queries: [size],
+};
 
 function tryFinishItem(state: State, { token }: { token: number }): boolean {
   const lease = state.leases.get(token);

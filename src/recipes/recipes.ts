@@ -52,11 +52,13 @@ export interface Recipes extends AsyncDisposable {
 }
 
 const all = [leaseOperations, lockOperations, mapOperations, queueOperations, sequenceOperations];
+const freeingKinds = new Set(all.flatMap(({ freeing }) => freeing.map(({ kind }) => kind)));
 
 /** The state machine of a partition with recipes. */
 export const recipeMachine: Machine<State, Call, unknown, Queries> = defineMachine({
   initial: emptyState,
   apply: runnerOf(all.flatMap(({ commands }) => commands)),
+  frees: ({ kind }) => freeingKinds.has(kind),
   queries: { run: runnerOf(all.flatMap(({ queries }) => queries)) },
 });
 

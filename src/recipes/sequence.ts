@@ -22,7 +22,7 @@ const last = operation(
   (state, { name }) => state.sequences.get(name) ?? 0,
 );
 
-export const sequenceOperations: Operations = { commands: [reserve], queries: [last] };
+export const sequenceOperations: Operations = { commands: [reserve], freeing: [], queries: [last] };
 
 function reserveNumbers(state: State, { name, count }: { name: string; count: number }): number {
   const given = state.sequences.get(name) ?? 0;

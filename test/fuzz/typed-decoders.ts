@@ -1,14 +1,23 @@
-// The decoders of typed machines: commands, states and outcomes.
+// The decoders of typed machines: commands, states, outcomes and outlines.
 
-import { dataCodec } from '../../src/node/typed/data-codec.ts';
+import { dataCodec, tableIn } from '../../src/node/typed/data-codec.ts';
 import { jsonCodec } from '../../src/node/typed/json-codec.ts';
 import { failureOf, outcomeCodec } from '../../src/node/typed/outcome.ts';
+import {
+  decodeFocus,
+  decodeOutline,
+  jsonBytes,
+  narrowed,
+  rootFocus,
+} from '../../src/node/typed/outline.ts';
+import { outlineOf } from '../../src/node/typed/state-outline.ts';
+import { finished } from '../../src/node/typed/steps.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 const shared = { list: [1n, undefined, new Date(1), Uint8Array.of(1)], holes: new Array(2) };
 const state = new Map<unknown, unknown>([[shared, new Set([Object.create(shared)])]]);
 
-export const typedDecoders: readonly Decoder[] = (
+const codecDecoders = (
   [
     ['typed-command', 'json', jsonCodec, [{ kind: 'add', amounts: [1, null] }]],
     ['typed-state', 'json', dataCodec, [state]],
@@ -27,3 +36,55 @@ export const typedDecoders: readonly Decoder[] = (
     encode: (value) => codec.encode(value),
   }),
 );
+
+const facts = {
+  form: 'json',
+  throws: ['MalformedBytesError'],
+  bytesPerByte: 512,
+  weight: 0.3,
+} as const;
+const outlineAt = (value: object, focus: Uint8Array): Uint8Array =>
+  jsonBytes(finished(outlineOf(value, decodeFocus(focus))));
+const lists = [0, 1].map((last) => ({ list: [...new Array<number>(500).fill(0), last] }));
+const [one, other] = lists.map((each) => outlineAt(each, rootFocus)) as [Uint8Array, Uint8Array];
+const listFocus = narrowed(rootFocus, one, other)?.focus ?? rootFocus;
+const groupFocus = jsonBytes({ ...decodeFocus(listFocus), end: 501 });
+
+export const typedDecoders: readonly Decoder[] = [
+  ...codecDecoders,
+  decoderOf({
+    ...facts,
+    name: 'typed-state-in-pieces',
+    covers: [],
+    form: 'bytes',
+    samples: [state, ['é\n😀'.repeat(700), Buffer.alloc(4_000, 'abc')]].map((each) =>
+      dataCodec.encode(each),
+    ),
+    async decode(bytes) {
+      const pieces = [];
+      const step = 1 + (bytes.byteLength >>> 4);
+      for (let at = 0; at < bytes.byteLength; at += step)
+        pieces.push(bytes.subarray(at, at + step));
+      return (await tableIn(pieces, bytes.byteLength)).value;
+    },
+    encode: (value) => dataCodec.encode(value),
+  }),
+  decoderOf({
+    ...facts,
+    name: 'typed-focus',
+    covers: ['node/typed/outline.ts#decodeFocus'],
+    samples: [rootFocus, listFocus, groupFocus],
+    decode: (focus) => narrowed(focus, outlineAt(lists[0] as object, focus), other),
+  }),
+  decoderOf({
+    ...facts,
+    name: 'typed-outline',
+    covers: ['node/typed/outline.ts#decodeOutline'],
+    samples: [one, outlineAt(lists[0] as object, groupFocus)],
+    decode(bytes) {
+      narrowed(rootFocus, bytes, other);
+      return decodeOutline(bytes);
+    },
+    encode: jsonBytes,
+  }),
+];

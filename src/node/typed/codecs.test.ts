@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
-import { copyOf, dataCodec, NotDataError, piecesOf } from './data-codec.ts';
+import { copyOf, dataCodec, NotDataError } from './data-codec.ts';
 import { jsonCodec } from './json-codec.ts';
 import { failureOf, outcomeCodec } from './outcome.ts';
 
@@ -60,13 +60,13 @@ test('any data comes back equal, and gives the same bytes again', () => {
   );
 });
 
-test('a large value is given in lines', () => {
+test('a large value is written in lines', () => {
   const long = 'x'.repeat(65_536);
   const value = [long, ['\n']];
-  assert.deepEqual([...piecesOf(value)].map(utf8Text), [
-    `[1,[0],["Array","${long}",[1]]]`,
-    '\n[["Array","\\n"]]',
-  ]);
+  assert.equal(
+    utf8Text(dataCodec.encode(value)),
+    `[1,[0],["Array","${long}",[1]]]\n[["Array","\\n"]]`,
+  );
   assert.deepEqual(around(value), value);
 });
 

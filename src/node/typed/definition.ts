@@ -40,6 +40,11 @@ export interface MachineDefinition<State, Command, Result, Queries = unknown> {
   readonly codec?: Codec<Command>;
   /** For snapshots. The default keeps primitives, plain objects, arrays, `Map`, `Set`, `Date` and `Uint8Array`. */
   readonly stateCodec?: Codec<NoInfer<State>>;
+  /**
+   * `false`: replicas do not compare their states. Default: they do, with a `stateCodec` while it gives at most 4 MiB.
+   * `true` lifts that limit; each comparison then decodes a copy of the state.
+   */
+  readonly compare?: boolean;
   /** For results. Default: as for snapshots. */
   readonly resultCodec?: Codec<NoInfer<Result>>;
 }
@@ -68,6 +73,7 @@ const rules: Readonly<Record<keyof MachineDefinition<never, never, never>, Rule>
   merge: aFunction,
   codec: aCodec,
   stateCodec: aCodec,
+  compare: ['true or false', (value: unknown) => typeof value === 'boolean'],
   resultCodec: aCodec,
 };
 

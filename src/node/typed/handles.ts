@@ -9,9 +9,9 @@ import { badArgument } from '../bad-argument.ts';
 import type { CommitResult, ProposalInput, ReadOptions, WriteOptions } from '../call-types.ts';
 import type { Route } from '../routing/api.ts';
 import type { TypedPartition, TypedRoute } from './api.ts';
-import { copyOf, dataCodec, NotDataError } from './data-codec.ts';
+import { copyOf, NotDataError, tableIn } from './data-codec.ts';
 import { jsonCodec } from './json-codec.ts';
-import { instanceOf, type Machine, refusedArgument } from './machine.ts';
+import { instanceOf, type Machine, type RestorableInstance, refusedArgument } from './machine.ts';
 import { resultOf } from './outcome.ts';
 
 /** Not the host, which may be in another thread. */
@@ -84,7 +84,7 @@ function typedCalls<State, Command, Result, Queries>(
 ): TypedRoute<State, Command, Result, Queries> {
   const { node } = owner;
   // Once is enough for a key too: a range passes only to partitions of the same machine.
-  stateOf(owner, target.partitionId(), machine);
+  instanceFor(owner, target.partitionId(), machine);
   const placed = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId(),
     ...commit,
@@ -109,20 +109,31 @@ function typedCalls<State, Command, Result, Queries>(
     rollback: (ticket, options) => node.rollback(ticket, options),
     async read(reader: (state: State, index: LogIndex) => unknown, options?: ReadOptions) {
       if (typeof reader !== 'function') throw badArgument('reader', reader);
-      const look = (id: PartitionId): unknown =>
-        detached(reader(stateOf(owner, id, machine) as State, owner.indexOf(id)));
-      return (await target.read(look, options)) as never;
+      for (;;) {
+        let restoring: Promise<void> | undefined;
+        const answer = await target.read((id) => {
+          const instance = instanceFor(owner, id, machine);
+          restoring = instance.restoring;
+          return restoring ?? detached(reader(instance.state as State, owner.indexOf(id)));
+        }, options);
+        // A restore has begun since the node admitted the read, which has waited for its end and must be admitted anew.
+        if (restoring === undefined) return answer as never;
+      }
     },
     async query(name: string, ...[argument, options]: readonly unknown[]) {
       const { answer } = await target.query(requestOf(name, argument), options as ReadOptions);
-      return dataCodec.decode(answer) as never;
+      return (await tableIn([answer], answer.byteLength)).value as never;
     },
   };
 }
 
-function stateOf(owner: Owner, partitionId: PartitionId, machine: unknown): unknown {
+function instanceFor(
+  owner: Owner,
+  partitionId: PartitionId,
+  machine: unknown,
+): RestorableInstance<unknown> {
   const instance = instanceOf(owner.machineOf(partitionId));
-  if (instance !== undefined && instance.machine === machine) return instance.state;
+  if (instance !== undefined && instance.machine === machine) return instance;
   const runs = instance === undefined ? 'no machine of defineMachine' : 'another machine';
   throw new KommanderError(
     `partition ${partitionId} runs ${runs}; pass the same result of defineMachine here and to the option stateMachine`,

@@ -2,15 +2,17 @@
 // ordinary `StateMachine`, and `handles.ts` stands between it and the caller.
 
 import { invalidOption, KommanderError } from '../../base/errors.ts';
-import type { Codec, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
+import type { SnapshotData, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ProposalInput } from '../call-types.ts';
 import { outcomeOf, passes } from './commands.ts';
-import { dataCodec, NotDataError, piecesOf } from './data-codec.ts';
+import { dataCodec } from './data-codec.ts';
 import { checkDefinition, type MachineDefinition, type MachineQueries } from './definition.ts';
 import type { Instance } from './instance.ts';
 import { jsonCodec } from './json-codec.ts';
 import { outcomeCodec, reasonOf } from './outcome.ts';
+import { decodeFocus } from './outline.ts';
+import { codecStore, type StateStore, tableStore } from './state-store.ts';
 
 /** A typed state machine. It is the option `stateMachine` of a node, and the key to its typed handles. */
 export interface Machine<State, Command, Result, Queries = unknown> {
@@ -21,6 +23,12 @@ export interface Machine<State, Command, Result, Queries = unknown> {
   encode(command: Command): ProposalInput;
   /** The command in an entry. Throws if it has none. */
   decode(entry: ProposalInput): Command;
+}
+
+/** An instance has no state while it is restored, so that the old and the new one are never held together. */
+export interface RestorableInstance<State> extends Instance<State> {
+  /** Set while there is no state. It stays, rejected, if the restore fails. */
+  restoring?: Promise<void> | undefined;
 }
 
 /** A property rather than a table beside the machines, so that it survives `{ ...machine }`. */
@@ -70,7 +78,9 @@ export function defineMachine<State extends object, Command, Result, Queries>(
 }
 
 /** The typed side of a state machine, if it has one. */
-export function instanceOf(stateMachine: StateMachine | undefined): Instance<unknown> | undefined {
+export function instanceOf(
+  stateMachine: StateMachine | undefined,
+): RestorableInstance<unknown> | undefined {
   return (stateMachine as { [instanceKey]?: Instance<unknown> } | undefined)?.[instanceKey];
 }
 
@@ -83,38 +93,48 @@ export function refusedArgument(argument: string, cause: unknown): KommanderErro
   });
 }
 
-function stateMachineOf<State, Command, Result>(
+function stateMachineOf<State extends object, Command, Result>(
   machine: Machine<State, Command, Result>,
-  instance: Instance<State>,
+  instance: RestorableInstance<State>,
 ): StateMachine & { readonly state: State; readonly [instanceKey]: unknown } {
-  const { queries, check, accepts, frees, split, merge, stateCodec, resultCodec } =
+  const { queries, check, accepts, frees, split, merge, stateCodec, resultCodec, compare } =
     machine.definition;
-  const states = stateCodec ?? (dataCodec as Codec<State>);
-  const bytesOf = (state: State): SnapshotBytes => stateCodec?.encode(state) ?? statePieces(state);
-  const encodeOnTrial = (): Uint8Array =>
-    stateCodec?.encode(instance.state) ?? Buffer.concat([...statePieces(instance.state)]);
+  const store =
+    stateCodec === undefined
+      ? tableStore<State>(compare !== false)
+      : codecStore(stateCodec, compare);
   let appliedCount = 0;
   // As if from a snapshot: `initial` may have used objects that all partitions would share.
-  instance.state = states.decode(encodeOnTrial());
+  instance.state = store.first(instance.state);
   return {
     [instanceKey]: instance,
     get state() {
       return instance.state;
     },
-    apply: (entries) =>
-      entries.map((entry) => {
+    apply(entries) {
+      store.noteChange();
+      return entries.map((entry) => {
         const outcome = outcomeOf(machine, instance, entry);
         if (appliedCount < trialCountMax && Number.isInteger(Math.log2(++appliedCount)))
-          encodeOnTrial();
+          store.tryOut(instance.state);
         return outcome;
-      }),
-    resultCodec: outcomeCodec(resultCodec ?? dataCodec),
-    snapshot: () => bytesOf(instance.state),
-    async restore(data) {
-      instance.state = states.decode(await data.bytes());
-      appliedCount = trialCountMax;
+      });
     },
-    ...(queries && { query: (request) => answerOf(queries, instance.state, request) }),
+    resultCodec: outcomeCodec(resultCodec ?? dataCodec),
+    snapshot: () => store.snapshot(instance.state),
+    restore(data) {
+      appliedCount = trialCountMax;
+      instance.restoring = restore(instance, store, data);
+      return instance.restoring;
+    },
+    memoryUse: () => store.memoryUse(instance.state),
+    ...(compare !== false && {
+      stateDigest: () => store.digest(instance.state),
+      stateOutline: (focus) => store.outline(instance.state, decodeFocus(focus)),
+    }),
+    ...(queries && {
+      query: (request) => whenWhole(instance, () => answerOf(queries, instance.state, request)),
+    }),
     ...(accepts && {
       accepts(type, data) {
         const command = machine.decode({ type, data });
@@ -124,9 +144,10 @@ function stateMachineOf<State, Command, Result>(
     ...(frees && { freesMemory: (type, data) => frees(machine.decode({ type, data })) }),
     ...(split &&
       merge && {
-        snapshotRange: (range) => bytesOf(split(instance.state, (key) => range.has(key))),
+        snapshotRange: (range) => store.partBytes(split(instance.state, (key) => range.has(key))),
         async restoreRange(range, data, sourceIndex = 0) {
-          const other = data && states.decode(await data.bytes());
+          const other = data && (await store.partIn(data));
+          store.noteChange();
           instance.state = split(instance.state, (key) => !range.has(key));
           if (other !== undefined) merge(instance.state, other, sourceIndex);
         },
@@ -134,14 +155,23 @@ function stateMachineOf<State, Command, Result>(
   };
 }
 
-/** In pieces, so that the process goes on while a large state is stored. */
-function* statePieces(state: unknown): Generator<Uint8Array, void> {
-  try {
-    yield* piecesOf(state);
-  } catch (error) {
-    if (!(error instanceof NotDataError)) throw error;
-    throw invalidOption('stateCodec', `is needed for this state, because ${error.message}`);
-  }
+async function restore<State>(
+  instance: RestorableInstance<State>,
+  store: StateStore<State>,
+  data: SnapshotData,
+): Promise<void> {
+  store.noteChange();
+  instance.state = undefined as State;
+  instance.state = await store.restore(data);
+  instance.restoring = undefined;
+}
+
+/** The node admits no read during a restore, but one that it has admitted may arrive just after the restore began. */
+function whenWhole<Answer>(
+  instance: RestorableInstance<unknown>,
+  look: () => Answer,
+): Answer | Promise<Answer> {
+  return instance.restoring?.then(() => whenWhole(instance, look)) ?? look();
 }
 
 function answerOf<State>(

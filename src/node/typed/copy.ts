@@ -1,0 +1,78 @@
+// Copies data directly, in one go. The copy is what writing and reading a table would give, but it shares its strings with
+// the original, which nobody can change.
+
+import { Items, ObjectTable } from './long-lists.ts';
+import { defineProperty, protectors, setLength } from './objects.ts';
+import {
+  checkPrimitive,
+  isObject,
+  type KeyLists,
+  nextBatch,
+  protectionOf,
+  type Row,
+  rowAtOnce,
+  rowInSteps,
+} from './rows.ts';
+import { finished } from './steps.ts';
+
+/** An equal value that shares no object with `value`. @throws NotDataError */
+export function copyOf<Value>(value: Value): Value {
+  if (!isObject(value)) {
+    checkPrimitive(value);
+    return value;
+  }
+  const keyLists: KeyLists = new Map();
+  const copies = new ObjectTable<object>();
+  const waiting = new Items<readonly [original: object, row: Row, copy: object]>();
+  const copyOfCell = (cell: unknown): unknown => {
+    if (!isObject(cell)) {
+      checkPrimitive(cell);
+      return cell;
+    }
+    const known = copies.get(cell);
+    if (known !== undefined) return known;
+    const row = rowAtOnce(cell, keyLists) ?? finished(rowInSteps(cell, keyLists));
+    const copy = emptyCopy(cell, row);
+    copies.add(cell, copy);
+    // What holds no objects is done at once, so that the rows of a long list of records do not pile up.
+    if (row.rest === undefined && !row.cells.some(isObject)) fill(cell, row, copy, copyOfCell);
+    else waiting.push([cell, row, copy]);
+    return copy;
+  };
+  const root = copyOfCell(value);
+  while (waiting.takenCount < waiting.length) fill(...waiting.take(), copyOfCell);
+  return root as Value;
+}
+
+function emptyCopy(original: object, { kind, cells }: Row): object {
+  if (kind === 'Object' || kind === 'Derived') return {};
+  if (kind === 'Array' || kind === 'Sparse') return [];
+  if (kind === 'Map') return new Map();
+  if (kind === 'Set') return new Set();
+  if (kind === 'Date') return new Date(cells[0] as number);
+  const bytes = new Uint8Array(original as Uint8Array);
+  return kind === 'Buffer' ? Buffer.from(bytes.buffer) : bytes;
+}
+
+function fill(
+  original: object,
+  row: Row,
+  copy: object,
+  copyOfCell: (cell: unknown) => unknown,
+): void {
+  const { kind } = row;
+  let at = kind === 'Sparse' || kind === 'Derived' || kind === 'Date' ? 1 : 0;
+  for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row), at = 0) {
+    while (at < cells.length) {
+      const cell = copyOfCell(cells[at++]);
+      if (kind === 'Array') (copy as unknown[]).push(cell);
+      else if (kind === 'Set') (copy as Set<unknown>).add(cell);
+      else if (kind === 'Map') (copy as Map<unknown, unknown>).set(cell, copyOfCell(cells[at++]));
+      else defineProperty(copy, cell as string, copyOfCell(cells[at++]));
+    }
+  }
+  if (kind === 'Sparse') setLength(copy as unknown[], row.cells[0] as number);
+  if (kind === 'Derived') Object.setPrototypeOf(copy, copyOfCell(row.cells[0]) as object | null);
+  const protection = protectionOf(original);
+  if (protection !== undefined) protectors[protection](copy);
+}

@@ -1,0 +1,140 @@
+// A fingerprint is a hash of what an object itself holds, without the objects in it, and takes bounded time. While a
+// state does not change, an object has one fingerprint. So an object whose fingerprint occurs once is not shared.
+
+import { types } from 'node:util';
+import { Hash, tags } from './hash.ts';
+import { ObjectTable } from './long-lists.ts';
+import { isObject, type KeyLists, keysOf } from './rows.ts';
+
+/** The values of an object, and the characters at each end of a text, that go into a fingerprint. */
+const sampleLength = 32;
+
+/** Gives the fingerprints of one walk. */
+export class Fingerprints {
+  /** Counts the values that were looked at. */
+  work = 0;
+  readonly #hash = new Hash();
+  readonly #keyLists: KeyLists;
+  /** Of objects with many keys. Their keys must not be listed again for each reference to them. */
+  readonly #known = new ObjectTable<number>();
+  #mayHoldObjects = false;
+
+  constructor(keyLists: KeyLists) {
+    this.#keyLists = keyLists;
+  }
+
+  /** An integer of 32 bits. The lowest is 0 only if the object holds no objects. */
+  of(object: object): number {
+    this.#hash.reset();
+    this.#mayHoldObjects = false;
+    this.work += 1;
+    const prototype: unknown = Object.getPrototypeOf(object);
+    if (Array.isArray(object)) this.#addArray(object);
+    else if (prototype === Object.prototype || !this.#tryAddBuiltIn(object)) {
+      this.#mayHoldObjects = prototype !== Object.prototype;
+      return this.#known.get(object) ?? this.#ofProperties(object);
+    }
+    return this.#result();
+  }
+
+  #result(): number {
+    return (this.#hash.high & ~1) | (this.#mayHoldObjects ? 1 : 0);
+  }
+
+  #ofProperties(object: object): number {
+    const keys = keysOf(object, this.#keyLists);
+    this.work += keys.length;
+    this.#add(keys.at(-1));
+    for (let at = 0; at < keys.length && at < sampleLength; at++)
+      this.#add((object as Record<string, unknown>)[keys[at] as string]);
+    if (keys.length <= sampleLength) return this.#result();
+    this.#mayHoldObjects = true;
+    this.#known.add(object, this.#result());
+    return this.#result();
+  }
+
+  #addArray(array: readonly unknown[]): void {
+    this.#hash.word(array.length);
+    // The values include those of named properties.
+    if (array.length <= sampleLength) this.#addSome(Object.values(array));
+    else this.#addSome(array);
+  }
+
+  #tryAddBuiltIn(object: object): boolean {
+    if (types.isMap(object)) {
+      this.#hash.word(object.size);
+      this.#addSome(object.keys());
+      this.#addSome(object.values());
+    } else if (types.isSet(object)) {
+      this.#hash.word(object.size);
+      this.#addSome(object);
+    } else if (types.isDate(object)) this.#add(object.getTime());
+    else if (types.isTypedArray(object)) {
+      this.#hash.word(object.length);
+      this.#addSome(object);
+    } else return false;
+    return true;
+  }
+
+  #addSome(values: Iterable<unknown>): void {
+    let count = 0;
+    for (const value of values) {
+      if (count++ === sampleLength) {
+        this.#mayHoldObjects = true;
+        return;
+      }
+      this.#add(value);
+    }
+  }
+
+  #add(value: unknown): void {
+    const hash = this.#hash;
+    this.work += 1;
+    if (typeof value === 'string') {
+      const { length } = value;
+      hash.word(length);
+      hash.characters(value, 0, Math.min(length, sampleLength));
+      hash.characters(value, Math.max(sampleLength, length - sampleLength), length);
+    } else if (typeof value === 'number') hash.primitive(value);
+    else if (typeof value === 'bigint') hash.word(Number(BigInt.asIntN(32, value)));
+    else if (isObject(value)) {
+      this.#mayHoldObjects = true;
+      hash.word(tags.object);
+    } else hash.word(value === true ? 1 : 0);
+  }
+}
+
+/** Tells of each fingerprint whether it was counted never, once or more often. It takes 6 to 16 bytes for each, outside the heap. */
+export class FingerprintCounts {
+  /** Hash tables, chosen by the highest bits, so that each grows by itself. A slot has the other bits and a count. */
+  readonly #shelves = Array.from({ length: 256 }, () => new Int32Array(256));
+  readonly #sizes = new Int32Array(256);
+
+  /** Counts a fingerprint. @returns how often it was counted before: 0, 1, or 2 for more */
+  add(fingerprint: number): number {
+    const shelf = fingerprint >>> 24;
+    const slots = this.#shelves[shelf] as Int32Array;
+    const key = (fingerprint >>> 1) & 0x7f_ffff;
+    const at = slotOf(slots, key);
+    const count = (slots[at] as number) & 3;
+    slots[at] = (key << 2) | Math.min(count + 1, 2);
+    if (count > 0) return count;
+    const size = (this.#sizes[shelf] as number) + 1;
+    this.#sizes[shelf] = size;
+    if (3 * size > 2 * slots.length) this.#shelves[shelf] = doubled(slots);
+    return 0;
+  }
+}
+
+function slotOf(slots: Int32Array, key: number): number {
+  const mask = slots.length - 1;
+  let at = key & mask;
+  while (slots[at] !== 0 && (slots[at] as number) >>> 2 !== key) at = (at + 1) & mask;
+  return at;
+}
+
+function doubled(slots: Int32Array): Int32Array<ArrayBuffer> {
+  const more = new Int32Array(2 * slots.length);
+  for (const slot of slots) if (slot !== 0) more[slotOf(more, slot >>> 2)] = slot;
+  return more;
+}

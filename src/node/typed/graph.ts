@@ -1,0 +1,119 @@
+// Which row of a table refers to which, with a hash of each row's own cells, outside the heap. The digest of a state is
+// folded from it. It is the hash of the tree that a program sees by following references, so it does not tell whether
+// two equal parts are one object: a constant that `apply` stores is one object before a restore, and two after it.
+
+import { Hash, tags } from './hash.ts';
+import { Integers } from './long-lists.ts';
+import { pause, type Steps, stepWork } from './steps.ts';
+
+export interface Graph {
+  /** By row: the halves of its hash. `fold` adds to it the rows that it refers to. */
+  readonly lows: Integers;
+  readonly highs: Integers;
+  /** By row: the exclusive end of its references in `edges`. */
+  readonly edgeEnds: Integers;
+  /** The rows that the rows refer to, in the order of their cells. */
+  readonly edges: Integers;
+}
+
+/** A graph in which the hash of each row covers all that it leads to. The arrays are by row. */
+export interface FoldedGraph extends Graph {
+  /** The order of the first visits, from 1. */
+  readonly serials: Int32Array;
+  /** How many objects precede the row in the tree, in which a shared object counts each time. Modulo 2^32. */
+  readonly positions: Int32Array;
+  /**
+   * The objects in the tree of a row that is closed, or 0. A row is closed if it leads to none that was open at its
+   * first visit. Only then its hash means the same in every place.
+   */
+  readonly sizes: Int32Array;
+}
+
+export function newGraph(): Graph {
+  const [lows, highs] = [new Integers(), new Integers()];
+  return { lows, highs, edgeEnds: new Integers(), edges: new Integers() };
+}
+
+/** The place in `edges` of the first reference of a row. */
+export function firstEdgeOf({ edgeEnds }: Graph, row: number): number {
+  return row === 0 ? 0 : edgeEnds.at(row - 1);
+}
+
+/**
+ * Hashes the rows depth first, each once. A reference into a cycle has no hash to give, and counts by how far back it
+ * leads. The graph must have a row, and is changed.
+ */
+export function* fold(graph: Graph): Steps<FoldedGraph> {
+  const { lows, highs, edgeEnds, edges } = graph;
+  const column = (): Int32Array => new Int32Array(edgeEnds.length);
+  const folded = { ...graph, serials: column(), positions: column(), sizes: column() };
+  const { serials, positions, sizes } = folded;
+  // By depth: the row, its next edge, and the lowest serial of an open row that it leads to.
+  const [rows, nextEdges, reaches] = [column(), column(), column()];
+  const hash = new Hash();
+  let [depth, serial, position] = [-1, 0, 0];
+  const enter = (row: number): void => {
+    depth += 1;
+    serial += 1;
+    rows[depth] = row;
+    nextEdges[depth] = firstEdgeOf(graph, row);
+    reaches[depth] = serial;
+    serials[row] = serial;
+    positions[row] = position;
+    position = (position + 1) | 0;
+  };
+  const add = (low: number, high: number, reach: number): void => {
+    const row = rows[depth] as number;
+    hash.reset(lows.at(row), highs.at(row)).word(low);
+    hash.word(high);
+    lows.set(row, hash.low);
+    highs.set(row, hash.high);
+    reaches[depth] = Math.min(reaches[depth] as number, reach);
+  };
+  enter(0);
+  for (let work = 1; depth >= 0; work++) {
+    if (work % (4 * stepWork) === 0) yield pause;
+    const row = rows[depth] as number;
+    const edge = nextEdges[depth] as number;
+    if (edge === edgeEnds.at(row)) {
+      const reach = reaches[depth--] as number;
+      if (reach === serials[row]) sizes[row] = position - (positions[row] as number) || 1;
+      if (depth >= 0) add(lows.at(row), highs.at(row), reach);
+      continue;
+    }
+    nextEdges[depth] = edge + 1;
+    const target = edges.at(edge);
+    if (serials[target] === 0) enter(target);
+    else if (sizes[target] === 0)
+      add(tags.cycle, position - (positions[target] as number), serials[target] as number);
+    else {
+      add(lows.at(target), highs.at(target), serial);
+      position = (position + (sizes[target] as number)) | 0;
+    }
+  }
+  return folded;
+}
+
+/**
+ * A shortest way from the first row to another: for each row on it, which of its references to follow. It lists the
+ * last row first. The graph needs only the rows before `row`.
+ */
+export function* routeTo(graph: Graph, row: number): Steps<Integers> {
+  const { edges, edgeEnds } = graph;
+  // Rows are numbered in the order of their first references.
+  const firstEdges = new Int32Array(row + 1);
+  for (let edge = 0, next = 1; next <= row; edge++) {
+    if (edges.at(edge) === next) firstEdges[next++] = edge;
+    if (edge % stepWork === stepWork - 1) yield pause;
+  }
+  const route = new Integers();
+  for (let child = row, parent = row - 1; child > 0; parent--) {
+    const edge = firstEdges[child] as number;
+    if (edge >= firstEdgeOf(graph, parent) && edge < edgeEnds.at(parent)) {
+      route.push(edge - firstEdgeOf(graph, parent));
+      child = parent;
+    }
+    if (parent % stepWork === stepWork - 1) yield pause;
+  }
+  return route;
+}

@@ -1,0 +1,101 @@
+// Lists and tables that grow to any length in bounded steps. An array or a Map of V8 copies all that it has when it
+// grows, needs the old and the new room at once, and has a largest size; these are made of parts instead.
+
+const partBits = 13;
+const partLength = 2 ** partBits;
+const partMask = partLength - 1;
+
+/** A list of 32-bit integers, outside the heap. */
+export class Integers {
+  length = 0;
+  /** The first part starts small, because most values have few objects. */
+  readonly #parts = [new Int32Array(16)];
+
+  push(value: number): void {
+    const at = this.length++;
+    let part = this.#parts[at >>> partBits];
+    if (part === undefined || part.length === (at & partMask)) {
+      const longer = new Int32Array(part === undefined ? partLength : 8 * part.length);
+      if (part !== undefined) longer.set(part);
+      part = longer;
+      this.#parts[at >>> partBits] = longer;
+    }
+    part[at & partMask] = value;
+  }
+
+  at(at: number): number {
+    return (this.#parts[at >>> partBits] as Int32Array)[at & partMask] as number;
+  }
+
+  set(at: number, value: number): void {
+    (this.#parts[at >>> partBits] as Int32Array)[at & partMask] = value;
+  }
+}
+
+/** A list of values, at 8 bytes of heap each. It is a queue too, which frees what was taken from it. */
+export class Items<Item> {
+  /** Of all that were pushed. */
+  length = 0;
+  /** Invariant: takenCount <= length. */
+  takenCount = 0;
+  readonly #parts: Item[][] = [[]];
+
+  push(item: Item): void {
+    const at = this.length++;
+    if (at > 0 && (at & partMask) === 0) this.#parts.push(new Array<Item>(partLength));
+    (this.#parts[at >>> partBits] as Item[])[at & partMask] = item;
+  }
+
+  /** @param at takenCount … length - 1 */
+  at(at: number): Item {
+    return (this.#parts[at >>> partBits] as Item[])[at & partMask] as Item;
+  }
+
+  /** The first item that was not taken yet. There must be one. */
+  take(): Item {
+    const at = this.takenCount++;
+    const item = this.at(at);
+    if ((at & partMask) === partMask) this.#parts[at >>> partBits] = [];
+    return item;
+  }
+}
+
+const shelfCount = 256;
+
+/**
+ * A table by the identity of objects, at 28 to 56 bytes of heap an entry. A program cannot see the hash that V8 has of an
+ * object, so the caller gives one of its own. Objects with equal hashes fill one Map after the other.
+ */
+export class ObjectTable<Value> {
+  size = 0;
+  readonly #shelves: (Map<object, Value>[] | undefined)[] = [];
+
+  get(object: object, hash = 0): Value | undefined {
+    const maps = this.#shelves[shelfOf(hash)];
+    if (maps === undefined) return undefined;
+    for (const map of maps) {
+      const value = map.get(object);
+      if (value !== undefined) return value;
+    }
+    return undefined;
+  }
+
+  /** The object must be new to the table. */
+  add(object: object, value: Value, hash = 0): void {
+    this.size += 1;
+    this.#shelves[shelfOf(hash)] ??= [];
+    const maps = this.#shelves[shelfOf(hash)] as Map<object, Value>[];
+    const last = maps.at(-1);
+    if (last !== undefined && last.size < mapSizeMax(maps.length - 1)) last.set(object, value);
+    else maps.push(new Map<object, Value>().set(object, value));
+  }
+}
+
+function shelfOf(hash: number): number {
+  return (hash >>> 8) & (shelfCount - 1);
+}
+
+/** A Map whose size is a power of two wastes no room. The last doubling of the largest takes about 20 ms. */
+function mapSizeMax(place: number): number {
+  return 1 << Math.min(17 + (place >>> 1), 20);
+}

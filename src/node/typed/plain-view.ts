@@ -1,0 +1,47 @@
+// Turns what a `stateCodec` has decoded into data, so that it has a digest. An instance of a class counts by its own
+// enumerable properties, and by its entries if it is a collection. What cannot be seen from outside does not count.
+
+import { types } from 'node:util';
+import { Items, ObjectTable } from './long-lists.ts';
+import { defineProperty } from './objects.ts';
+import { isObject } from './rows.ts';
+
+/** Data with the paths of `root`. It shares byte arrays with it. */
+export function plainViewOf(root: unknown): object {
+  const views = new ObjectTable<object>();
+  const waiting = new Items<object>();
+  const viewOf = (value: unknown): unknown => {
+    if (typeof value === 'function' || typeof value === 'symbol') return undefined;
+    if (!isObject(value)) return value;
+    if (types.isDate(value)) return new Date(value.getTime());
+    if (types.isAnyArrayBuffer(value)) return new Uint8Array(value);
+    if (ArrayBuffer.isView(value))
+      return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+    const known = views.get(value);
+    if (known !== undefined) return known;
+    const view = emptyView(value);
+    views.add(value, view);
+    waiting.push(value);
+    return view;
+  };
+  const result = viewOf(root);
+  while (waiting.takenCount < waiting.length) {
+    const object = waiting.take();
+    const view = views.get(object) as object;
+    if (types.isMap(object))
+      for (const [key, value] of object)
+        (view as Map<unknown, unknown>).set(viewOf(key), viewOf(value));
+    else if (types.isSet(object))
+      for (const member of object) (view as Set<unknown>).add(viewOf(member));
+    else
+      for (const key of Object.keys(object))
+        defineProperty(view, key, viewOf(Object.getOwnPropertyDescriptor(object, key)?.value));
+  }
+  return isObject(result) ? result : [result];
+}
+
+function emptyView(object: object): object {
+  if (types.isMap(object)) return new Map();
+  if (types.isSet(object)) return new Set();
+  return Array.isArray(object) ? [] : {};
+}

@@ -1,0 +1,220 @@
+// Decides what is data, and takes one object apart into the row that describes it: a kind, and cells in batches of
+// bounded length. All that walks a state does so through these rows. docs/internals/typed-format.md lists the kinds.
+
+import { inspect, types } from 'node:util';
+import { builtInOf, kindOf } from './json-codec.ts';
+import { pause, type Steps, stepWork } from './steps.ts';
+
+export type Kind =
+  | 'Object'
+  | 'Array'
+  | 'Map'
+  | 'Set'
+  | 'Sparse'
+  | 'Derived'
+  | 'Date'
+  | 'Uint8Array'
+  | 'Buffer';
+
+/** What cannot be done to an object. A write that throws on one replica must throw on a restored one too. */
+export type Protection = 'frozen' | 'sealed' | 'closed';
+
+export interface Row {
+  readonly kind: Kind;
+  /** The first batch. A byte array has no cells. No batch ends between a key and its value. */
+  readonly cells: readonly unknown[];
+  /** The further batches of a long row. Asking for one may throw NotDataError. */
+  readonly rest: Iterator<readonly unknown[], undefined> | undefined;
+}
+
+/** The keys of objects that have more than a batch of them. V8 lists keys in one step, so a walk asks only once. */
+export type KeyLists = Map<object, readonly string[]>;
+
+/** The entries of a collection, or properties of an object, in one batch. */
+export const batchLength = 1_024;
+
+/** How many keys such objects had when they were last listed, for those who must not spend that time. */
+export const wideKeyCounts: WeakMap<object, number> = new WeakMap();
+
+/** The value has a part that is not data, such as a function or an instance of a class. */
+export class NotDataError extends TypeError {
+  readonly what: string;
+
+  constructor(what: string, path?: string) {
+    super(
+      `${what}${path === undefined ? '' : ` at ${path}`} is not data: use plain objects, arrays, Map, Set, Date and Uint8Array`,
+    );
+    this.what = what;
+  }
+}
+
+export function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null;
+}
+
+/** @throws NotDataError for a function or a symbol */
+export function checkPrimitive(value: unknown): void {
+  if (typeof value === 'function' || typeof value === 'symbol')
+    throw new NotDataError(kindOf(value));
+}
+
+export function protectionOf(object: object): Protection | undefined {
+  if (Object.isExtensible(object)) return undefined;
+  if (ArrayBuffer.isView(object) || !Object.isSealed(object)) return 'closed';
+  return Object.isFrozen(object) ? 'frozen' : 'sealed';
+}
+
+/** The row of any object. @throws NotDataError */
+export function* rowInSteps(object: object, keyLists: KeyLists): Steps<Row> {
+  return rowAtOnce(object, keyLists) ?? (yield* longArrayRow(object as unknown[], keyLists));
+}
+
+/** The row of an object, or undefined if it needs `rowInSteps`, which is slower for small ones. @throws NotDataError */
+export function rowAtOnce(object: object, keyLists: KeyLists): Row | undefined {
+  const prototype = Object.getPrototypeOf(object) as object | null;
+  const kind = prototype === Buffer.prototype ? 'Buffer' : builtInOf(prototype);
+  if (kind === 'Object') return propertiesRow(kind, object, keyLists, []);
+  if (kind === 'Array' && Array.isArray(object))
+    return object.length > batchLength ? undefined : arrayRow(object, keyLists);
+  if ((kind === 'Uint8Array' || kind === 'Buffer') && types.isUint8Array(object))
+    return { kind, cells: [], rest: undefined };
+  if (kind !== undefined && Reflect.ownKeys(object).length > 0)
+    throw new NotDataError(`${kindOf(object)} with properties`);
+  if (kind === 'Map' && types.isMap(object)) return mapRow(object);
+  if (kind === 'Set' && types.isSet(object)) return setRow(object);
+  if (kind === 'Date' && types.isDate(object))
+    return { kind, cells: [object.getTime()], rest: undefined };
+  const isOfClass = prototype !== null && prototype.constructor?.prototype === prototype;
+  if (isOfClass || Array.isArray(object)) throw new NotDataError(kindOf(object));
+  // Without a prototype, or with data as one: `object[key] = value` does that when a user chooses the key `__proto__`.
+  return propertiesRow('Derived', object, keyLists, [prototype]);
+}
+
+/** The batch after the last one that was asked for. */
+export function nextBatch(row: Row): readonly unknown[] | undefined {
+  return row.rest?.next().value;
+}
+
+/** The own keys of an object that are text, including hidden ones. */
+export function keysOf(object: object, keyLists: KeyLists): readonly string[] {
+  const known = keyLists.size === 0 ? undefined : keyLists.get(object);
+  if (known !== undefined) return known;
+  const keys = Object.getOwnPropertyNames(object);
+  if (keys.length > batchLength) {
+    keyLists.set(object, keys);
+    wideKeyCounts.set(object, keys.length);
+  }
+  return keys;
+}
+
+function propertiesRow(kind: Kind, object: object, keyLists: KeyLists, cells: unknown[]): Row {
+  const [symbol] = Object.getOwnPropertySymbols(object);
+  if (symbol !== undefined) throw new NotDataError(`the key ${String(symbol)}`);
+  const keys = keysOf(object, keyLists);
+  if (keys.length > batchLength) return { kind, cells, rest: propertyBatches(object, keys) };
+  return { kind, cells: withProperties(cells, object, keys), rest: undefined };
+}
+
+function* propertyBatches(
+  object: object,
+  keys: readonly string[],
+): Generator<unknown[], undefined> {
+  for (let at = 0; at < keys.length; at += batchLength)
+    yield withProperties([], object, keys.slice(at, at + batchLength));
+}
+
+function withProperties(cells: unknown[], object: object, keys: readonly string[]): unknown[] {
+  for (const key of keys) {
+    if (key === 'length' && Array.isArray(object)) continue;
+    const property = Object.getOwnPropertyDescriptor(object, key);
+    // A faulty read has deleted it since the keys were listed.
+    if (property === undefined) continue;
+    if (property.enumerable !== true || !('value' in property))
+      throw new NotDataError(`the getter or hidden property "${key}"`);
+    cells.push(key, property.value);
+  }
+  return cells;
+}
+
+function arrayRow(array: readonly unknown[], keyLists: KeyLists): Row {
+  const { length } = array;
+  let isDense = length <= batchLength && Object.values(array).length === length;
+  for (let at = 0; isDense && at < length; at++) isDense = at in array;
+  return isDense
+    ? { kind: 'Array', cells: array, rest: undefined }
+    : propertiesRow('Sparse', array, keyLists, [length]);
+}
+
+/** Avoids the list of its keys, which V8 makes in one step, with a string for each item. */
+function* longArrayRow(array: readonly unknown[], keyLists: KeyLists): Steps<Row> {
+  const { length } = array;
+  let holeCount = 0;
+  for (let at = 0; at < length; at++) {
+    if (!(at in array)) holeCount += 1;
+    if (at % (8 * stepWork) !== 8 * stepWork - 1) continue;
+    // The holes may be billions. Their share is the same for equal arrays, and so is the row in either way.
+    if (holeCount > 1_048_576 + 16 * (at - holeCount)) return arrayRow(array, keyLists);
+    yield pause;
+  }
+  if (hasNamedProperties(array)) return arrayRow(array, keyLists);
+  return holeCount === 0
+    ? { kind: 'Array', cells: [], rest: itemBatches(array, length) }
+    : { kind: 'Sparse', cells: [length], rest: indexBatches(array, length) };
+}
+
+/** Nothing else in Node.js tells this without listing every index. A property is shown as `name: value`. */
+function hasNamedProperties(array: readonly unknown[]): boolean {
+  const options = { maxArrayLength: 0, depth: 0, customInspect: false, showHidden: false };
+  return inspect(array, options).includes(':');
+}
+
+function* itemBatches(array: readonly unknown[], length: number): Generator<unknown[], undefined> {
+  for (let at = 0; at < length; at += batchLength) yield array.slice(at, at + batchLength);
+}
+
+function* indexBatches(array: readonly unknown[], length: number): Generator<unknown[], undefined> {
+  for (let from = 0; from < length; from += batchLength) {
+    const cells: unknown[] = [];
+    for (let at = from; at < from + batchLength; at++)
+      if (at in array) cells.push(String(at), array[at]);
+    yield cells;
+  }
+}
+
+function mapRow(map: ReadonlyMap<unknown, unknown>): Row {
+  if (map.size > batchLength) return { kind: 'Map', cells: [], rest: entryBatches(map) };
+  const cells: unknown[] = [];
+  for (const [key, value] of map) cells.push(key, value);
+  return { kind: 'Map', cells, rest: undefined };
+}
+
+/** Counts the entries, because reads that move entries to the end would keep an iterator going for ever. */
+function* entryBatches(map: ReadonlyMap<unknown, unknown>): Generator<unknown[], undefined> {
+  let cells: unknown[] = [];
+  let leftCount = map.size;
+  for (const [key, value] of map) {
+    if (leftCount-- === 0) break;
+    if (cells.push(key, value) < 2 * batchLength) continue;
+    yield cells;
+    cells = [];
+  }
+  yield cells;
+}
+
+function setRow(set: ReadonlySet<unknown>): Row {
+  return set.size > batchLength
+    ? { kind: 'Set', cells: [], rest: memberBatches(set) }
+    : { kind: 'Set', cells: [...set], rest: undefined };
+}
+
+function* memberBatches(set: ReadonlySet<unknown>): Generator<unknown[], undefined> {
+  let cells: unknown[] = [];
+  let leftCount = set.size;
+  for (const member of set) {
+    if (leftCount-- === 0) break;
+    if (cells.push(member) < batchLength) continue;
+    yield cells;
+    cells = [];
+  }
+  yield cells;
+}

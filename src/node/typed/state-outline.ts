@@ -1,0 +1,150 @@
+// Makes the outline of one place of a state, in bounded steps. The hashes of objects are those of the state's digest, so
+// it takes as long as a digest, wherever the focus is. `outline.ts` has the format.
+
+import { type FoldedGraph, firstEdgeOf, fold } from './graph.ts';
+import { Hash, sliceLength, tags } from './hash.ts';
+import { type Focus, groupLengthOf, type Outline, type PartOutline } from './outline.ts';
+import { labelOf, type Part, partsOf } from './paths.ts';
+import { isObject, type KeyLists, rowInSteps } from './rows.ts';
+import { pause, type Steps, silent, stepWork } from './steps.ts';
+import { tableOf } from './table-writer.ts';
+
+interface Look {
+  readonly graph: FoldedGraph;
+  readonly keyLists: KeyLists;
+  /** Since the last pause. */
+  work: number;
+}
+
+/** An object with the number of its row. */
+interface Place {
+  readonly object: object;
+  readonly row: number;
+}
+
+/** A part with its hashes. It has a place if the search may go on in it. */
+interface HashedPart {
+  readonly part: Part;
+  readonly key: Hash;
+  readonly value: Hash;
+  readonly place: Place | undefined;
+}
+
+/** @throws NotDataError */
+export function* outlineOf(state: object, focus: Focus): Steps<Outline> {
+  const { graph, keyLists } = yield* silent(tableOf(state));
+  const look: Look = { graph: yield* fold(graph), keyLists, work: 0 };
+  let place: Place | undefined = { object: state, row: 0 };
+  for (const wanted of focus.keys) {
+    const outer: Place = place;
+    const [high, low] = [0, 8].map((at) => Number.parseInt(wanted.slice(at, at + 8), 16) | 0);
+    place = undefined;
+    yield* visitParts(look, outer, (each) => {
+      if (each.key.low === low && each.key.high === high) place = each.place;
+      return place === undefined;
+    });
+    if (place === undefined)
+      return { kind: 'absent', hash: String(new Hash()), count: 0, parts: [], groups: [] };
+  }
+  return yield* outlineAt(look, place, focus);
+}
+
+function* outlineAt(look: Look, place: Place, focus: Focus): Steps<Outline> {
+  const groupLength = groupLengthOf(focus);
+  const parts: PartOutline[] = [];
+  const groups: Hash[] = [];
+  let count = 0;
+  const kind = yield* visitParts(look, place, ({ part, key, value, place: inner }) => {
+    const position = count++;
+    if (position < focus.from || position >= focus.end) return true;
+    if (groupLength === 1)
+      parts.push([labelOf(part), String(key), String(value), inner !== undefined]);
+    else {
+      if ((position - focus.from) % groupLength === 0) groups.push(new Hash());
+      for (const word of [key.low, key.high, value.low, value.high]) groups.at(-1)?.word(word);
+    }
+    return true;
+  });
+  const hash = new Hash().reset(look.graph.lows.at(place.row), look.graph.highs.at(place.row));
+  return { kind, hash: String(hash), count, parts, groups: groups.map(String) };
+}
+
+/** Calls `visit` for the parts of an object for as long as it returns true. @returns the kind of the object */
+function* visitParts(
+  look: Look,
+  place: Place,
+  visit: (part: HashedPart) => boolean,
+): Steps<string> {
+  const { graph } = look;
+  const row = yield* rowInSteps(place.object, look.keyLists);
+  // An array is an array to a program, whether or not it has holes.
+  const kind = row.kind === 'Sparse' ? 'Array' : row.kind;
+  const [key, value] = [new Hash(), new Hash()];
+  let edge = firstEdgeOf(graph, place.row);
+  for (const parts of partsOf(row)) {
+    look.work += 256;
+    for (const part of parts) {
+      key.reset().primitive(part.way);
+      value.reset();
+      if (!tryHash(look, key, part.key)) yield* hashText(key, part.key as string);
+      let inner: Place | undefined;
+      if (!isObject(part.value)) {
+        if (!tryHash(look, value, part.value)) yield* hashText(value, part.value as string);
+        // There are more objects than edges only if a faulty read has added some.
+      } else if (edge < graph.edgeEnds.at(place.row)) {
+        const target = graph.edges.at(edge++);
+        if (tryHashRow(graph, value, { from: place.row, target }) && hasParts(part.value))
+          inner = { object: part.value, row: target };
+      }
+      if (!visit({ part, key, value, place: inner })) return kind;
+      if (isStepOver(look)) yield pause;
+    }
+    if (isStepOver(look)) yield pause;
+  }
+  return kind;
+}
+
+function isStepOver(look: Look): boolean {
+  if (look.work < 2 * stepWork) return false;
+  look.work = 0;
+  return true;
+}
+
+function hasParts(object: object): boolean {
+  return !ArrayBuffer.isView(object) && !(object instanceof Date);
+}
+
+/** A reference back into a cycle counts by its length, and must not be followed. @returns whether it is another one */
+function tryHashRow(
+  { serials, positions, sizes, lows, highs }: FoldedGraph,
+  hash: Hash,
+  { from, target }: { readonly from: number; readonly target: number },
+): boolean {
+  const isEarlier = (serials[target] as number) <= (serials[from] as number);
+  const distance = ((positions[from] as number) - (positions[target] as number)) | 0;
+  const size = sizes[target] as number;
+  if (isEarlier && (size === 0 || distance < size)) {
+    hash.word(tags.cycle);
+    hash.word(distance);
+    return false;
+  }
+  hash.reset(lows.at(target), highs.at(target));
+  return true;
+}
+
+/** Hashes any primitive but a long text. */
+function tryHash(look: Look, hash: Hash, value: unknown): boolean {
+  const length = typeof value === 'string' ? value.length : 0;
+  if (length > sliceLength) return false;
+  look.work += 1 + (length >>> 6);
+  hash.primitive(value);
+  return true;
+}
+
+function* hashText(hash: Hash, text: string): Steps {
+  hash.textLength(text.length);
+  for (let from = 0; from < text.length; from += sliceLength) {
+    hash.characters(text, from, Math.min(from + sliceLength, text.length));
+    yield pause;
+  }
+}

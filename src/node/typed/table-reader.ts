@@ -1,0 +1,222 @@
+// Reads the text of a table as it arrives, in pieces that may end anywhere. It keeps no more than one unfinished cell,
+// and of a long text only what is decoded. What the cells mean is decided in `table-builder.ts`.
+// `JSON.parse` would need whole rows, and it enters short texts into a table of V8 that blocks when it grows.
+
+import { constants } from 'node:buffer';
+import { jsonIn } from './json-codec.ts';
+import { pause, type Steps } from './steps.ts';
+import { expect, type ReadTable, Reference, TableBuilder } from './table-builder.ts';
+
+const signs = { quote: 0x22, comma: 0x2c, open: 0x5b, backslash: 0x5c, close: 0x5d } as const;
+const stepBytes = 65_536;
+/** An unfinished text with more bytes is decoded as far as it has come. */
+const textBytesMax = 4_096;
+/** A longer text stays a chain of its parts until it is used, because V8 joins them in one step. */
+const joinedLengthMax = 4_194_304;
+const unfinished = Symbol('unfinished');
+const namedValues = new Map<string, unknown>([
+  ['undefined', undefined],
+  ['NaN', Number.NaN],
+  ['Infinity', Number.POSITIVE_INFINITY],
+  ['-Infinity', Number.NEGATIVE_INFINITY],
+  ['-0', -0],
+]);
+
+/** Its methods throw MalformedBytesError. */
+export class TableReader {
+  readonly #builder = new TableBuilder();
+  /** From `#at` on they are unread. */
+  #bytes: Buffer = Buffer.alloc(0);
+  #at = 0;
+  /** 0 between lines, 1 in a line, 2 in a row. */
+  #depth = 0;
+  /** What came last in the present line or row. */
+  #last: 'open' | 'comma' | 'item' = 'open';
+  /** The version and the value, which precede the rows. */
+  readonly #head: unknown[] = [];
+  /** The decoded parts of an unfinished text. */
+  #parts: string[] = [];
+  /** Recent texts by a hash. Equal texts are mostly one string in a running state, and should be so in a restored one. */
+  readonly #recent: (string | undefined)[];
+
+  /** @param byteLength of the whole table, or a guess */
+  constructor(byteLength: number) {
+    this.#recent = new Array<string | undefined>(byteLength > 4_096 ? 4_096 : 16);
+  }
+
+  /** Reads the next piece, and does not keep it. */
+  *read(piece: Uint8Array): Steps {
+    for (let from = 0; from < piece.byteLength; from += stepBytes) {
+      if (from > 0) yield pause;
+      const rest = this.#bytes.subarray(this.#at);
+      this.#bytes = Buffer.concat([rest, piece.subarray(from, from + stepBytes)]);
+      this.#at = 0;
+      this.#readSigns();
+    }
+  }
+
+  /** Ends the table. */
+  *end(): Steps<ReadTable> {
+    expect(this.#depth === 0 && this.#head.length === 2, 'a whole table');
+    return yield* this.#builder.end(this.#head[1]);
+  }
+
+  #readSigns(): void {
+    for (let sign = this.#nextSign(); sign !== undefined; sign = this.#nextSign()) {
+      if (sign === signs.comma) {
+        expect(this.#depth > 0 && this.#last === 'item', 'an item before a comma');
+        this.#last = 'comma';
+      } else if (sign === signs.close) {
+        expect(this.#depth > 0 && this.#last !== 'comma', 'an item after a comma');
+        if (this.#depth-- === 2) this.#builder.endRow();
+        this.#last = 'item';
+      } else if (this.#depth === 0 || (this.#depth === 1 && this.#head.length === 2)) {
+        expect(sign === signs.open, 'a line or a row');
+        expect(this.#depth++ === 0 || this.#last !== 'item', 'a comma');
+        this.#last = 'open';
+      } else if (this.#tryReadCell(sign)) continue;
+      else return;
+      this.#at += 1;
+    }
+  }
+
+  /** Passes over white space. */
+  #nextSign(): number | undefined {
+    for (; this.#at < this.#bytes.length; this.#at++) {
+      const sign = this.#bytes[this.#at] as number;
+      if (sign > 0x20 || (sign !== 0x20 && sign !== 0x0a && sign !== 0x0d && sign !== 0x09))
+        return sign;
+    }
+    return undefined;
+  }
+
+  #tryReadCell(sign: number): boolean {
+    expect(this.#last !== 'item', 'a comma');
+    const start = this.#at;
+    let cell = sign === signs.open ? this.#bracketed() : this.#primitive(sign);
+    if (cell === unfinished) {
+      this.#at = start;
+      if (sign === signs.quote && this.#bytes.length - start > textBytesMax) this.#takePart();
+      return false;
+    }
+    if (this.#parts.length > 0) cell = this.#joined(cell as string);
+    this.#last = 'item';
+    if (this.#depth === 2) this.#builder.add(cell);
+    else if (this.#head.push(cell) === 1) expect(cell === 1, 'a table of version 1');
+    return true;
+  }
+
+  #bracketed(): unknown {
+    this.#at += 1;
+    const first = this.#nextSign();
+    const name = first === undefined ? unfinished : this.#primitive(first);
+    const last = name === unfinished ? undefined : this.#nextSign();
+    if (last === undefined) return unfinished;
+    expect(last === signs.close, 'a cell');
+    this.#at += 1;
+    if (typeof name === 'number') return new Reference(name);
+    expect(typeof name === 'string', 'a cell');
+    if (namedValues.has(name)) return namedValues.get(name);
+    expect(/^-?\d+n$/.test(name), 'a primitive');
+    return BigInt(name.slice(0, -1));
+  }
+
+  #primitive(sign: number): unknown {
+    if (sign === signs.quote) return this.#text();
+    const bytes = this.#bytes;
+    const start = this.#at;
+    let end = start;
+    let whole = 0;
+    let isWhole = true;
+    for (; end < bytes.length; end++) {
+      const byte = bytes[end] as number;
+      if (byte === signs.comma || byte === signs.close || byte <= 0x20) break;
+      isWhole &&= byte >= 0x30 && byte <= 0x39;
+      whole = isWhole ? 10 * whole + byte - 0x30 : 0;
+    }
+    const length = end - start;
+    expect(length > 0 && length <= textBytesMax, 'a number');
+    if (end === bytes.length) return unfinished;
+    this.#at = end;
+    if (isWhole && length <= 15 && (length === 1 || sign !== 0x30))
+      return length <= 9 ? whole | 0 : whole;
+    const word = this.#ascii(start, end);
+    if (word === 'true' || word === 'false') return word === 'true';
+    if (word === 'null') return null;
+    expect(/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?$/.test(word), 'a number');
+    return Number(word);
+  }
+
+  #text(): string | typeof unfinished {
+    const bytes = this.#bytes;
+    const start = this.#at + 1;
+    let isPlain = true;
+    let end = start;
+    for (; end < bytes.length; end++) {
+      const byte = bytes[end] as number;
+      if (byte === signs.quote) break;
+      if (byte === signs.backslash) end += 1;
+      if (byte === signs.backslash || byte < 0x20 || byte > 0x7f) isPlain = false;
+    }
+    if (end >= bytes.length) return unfinished;
+    this.#at = end + 1;
+    if (isPlain) return this.#ascii(start, end);
+    return this.#shared(jsonIn(bytes.subarray(start - 1, end + 1)) as string);
+  }
+
+  /** Makes no string if a short one is recent, as the names of kinds and properties are. */
+  #ascii(start: number, end: number): string {
+    const bytes = this.#bytes;
+    const length = end - start;
+    if (length > 32) return this.#shared(bytes.toString('latin1', start, end));
+    let hash = 0;
+    for (let at = start; at < end; at++) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0;
+    const slot = hash & (this.#recent.length - 1);
+    const recent = this.#recent[slot];
+    if (recent?.length === length) {
+      let at = 0;
+      while (at < length && recent.charCodeAt(at) === bytes[start + at]) at += 1;
+      if (at === length) return recent;
+    }
+    const text = bytes.toString('latin1', start, end);
+    this.#recent[slot] = text;
+    return text;
+  }
+
+  #shared(text: string): string {
+    let hash = text.length;
+    for (let at = text.length - 1; at >= 0; at -= 1 + (text.length >>> 4))
+      hash = (Math.imul(hash, 31) + text.charCodeAt(at)) | 0;
+    const slot = hash & (this.#recent.length - 1);
+    const recent = this.#recent[slot];
+    if (recent === text) return recent;
+    this.#recent[slot] = text;
+    return text;
+  }
+
+  /** Decodes the unfinished text up to its last whole character, and leaves a quote and the rest to be read. */
+  #takePart(): void {
+    const bytes = this.#bytes;
+    let end = bytes.length - 1;
+    while (end > bytes.length - 4 && ((bytes[end] as number) & 0xc0) === 0x80) end -= 1;
+    for (let at = bytes.indexOf(signs.backslash, this.#at); at >= 0 && at < end; ) {
+      const next = at + (bytes[at + 1] === 0x75 ? 6 : 2);
+      if (next > end) end = at;
+      at = bytes[next] === signs.backslash ? next : bytes.indexOf(signs.backslash, next);
+    }
+    const quoted = Buffer.concat([bytes.subarray(this.#at, end), Uint8Array.of(signs.quote)]);
+    const part = jsonIn(quoted) as string;
+    if (!(this.#depth === 2 && this.#builder.tryAddDigits(part))) this.#parts.push(part);
+    this.#at = end - 1;
+    bytes[this.#at] = signs.quote;
+  }
+
+  #joined(last: string): string {
+    const parts = [...this.#parts, last];
+    this.#parts = [];
+    const length = parts.reduce((sum, part) => sum + part.length, 0);
+    if (length <= joinedLengthMax) return this.#shared(parts.join(''));
+    expect(length <= constants.MAX_STRING_LENGTH, 'a text that fits into a string');
+    return parts.reduce((text, part) => text + part);
+  }
+}

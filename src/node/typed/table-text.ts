@@ -1,0 +1,100 @@
+// Writes the cells of a table as the bytes that `JSON.stringify` would give, and hands them out in pieces.
+
+/** A piece ends after the cell with which it has this many bytes. */
+export const pieceBytes = 65_536;
+
+const quote = 0x22;
+const backslash = 0x5c;
+
+export class TableText {
+  /** Of the piece that is being written. */
+  length = 0;
+  /** Of all pieces that were taken. */
+  takenBytes = 0;
+  #bytes = Buffer.allocUnsafe(256);
+
+  /** The bytes since the last call, which the caller may keep. */
+  take(): Uint8Array {
+    const piece = Buffer.from(this.#bytes.subarray(0, this.length));
+    this.takenBytes += this.length;
+    this.length = 0;
+    return piece;
+  }
+
+  /** A few characters of ASCII, as they are. */
+  signs(text: string): void {
+    const bytes = this.#room(text.length);
+    for (let at = 0; at < text.length; at++) bytes[this.length + at] = text.charCodeAt(at);
+    this.length += text.length;
+  }
+
+  /** Any text, as it is. */
+  raw(text: string): void {
+    this.length += this.#room(3 * text.length).write(text, this.length);
+  }
+
+  /** A comma and the cell of a primitive. */
+  primitive(value: unknown): void {
+    if (typeof value === 'string') this.#text(value);
+    else if (typeof value === 'number' && Object.is(value >>> 0, value)) {
+      this.signs(',');
+      this.#digits(value);
+    } else if (Object.is(value, -0)) this.signs(',["-0"]');
+    else if (typeof value === 'boolean') this.signs(value ? ',true' : ',false');
+    else if (value === null || Number.isFinite(value)) this.signs(`,${String(value)}`);
+    else if (typeof value === 'bigint') this.raw(`,["${value}n"]`);
+    else this.signs(typeof value === 'number' ? `,["${value}"]` : ',["undefined"]');
+  }
+
+  /** A comma and the cell that refers to a row. */
+  reference(rowNumber: number): void {
+    this.signs(',[');
+    this.#digits(rowNumber);
+    this.signs(']');
+  }
+
+  #text(text: string): void {
+    const { length } = text;
+    if (length <= 64) {
+      const bytes = this.#room(length + 3);
+      const start = this.length + 2;
+      let at = 0;
+      for (; at < length; at++) {
+        const code = text.charCodeAt(at);
+        if (code < 0x20 || code > 0x7e || code === quote || code === backslash) break;
+        bytes[start + at] = code;
+      }
+      if (at === length) {
+        bytes[start - 2] = 0x2c;
+        bytes[start - 1] = quote;
+        bytes[start + length] = quote;
+        this.length += length + 3;
+        return;
+      }
+    }
+    this.signs(',');
+    this.raw(JSON.stringify(text));
+  }
+
+  #digits(value: number): void {
+    const bytes = this.#room(10);
+    let count = 1;
+    for (let bound = 10; bound <= value; bound *= 10) count += 1;
+    let rest = value;
+    for (let at = this.length + count - 1; at >= this.length; at--) {
+      const tens = Math.floor(rest / 10);
+      bytes[at] = 0x30 + rest - 10 * tens;
+      rest = tens;
+    }
+    this.length += count;
+  }
+
+  #room(count: number): Buffer {
+    if (this.length + count > this.#bytes.length) {
+      const larger = Buffer.allocUnsafe(2 * (this.length + count));
+      larger.set(this.#bytes.subarray(0, this.length));
+      this.#bytes = larger;
+    }
+    return this.#bytes;
+  }
+}

@@ -1,0 +1,215 @@
+// Writes a value as a table, in pieces of bounded size and work, also inside one row or one cell. Rows are numbered
+// breadth first, so equal values give equal bytes. On its way it notes the graph of the rows, from which the digest
+// and the path of a flaw are found. The format: docs/internals/typed-format.md.
+
+import { type Graph, newGraph, routeTo } from './graph.ts';
+import { Hash, sliceLength, tags } from './hash.ts';
+import { pathAlong } from './paths.ts';
+import { RowNumbers } from './row-numbers.ts';
+import {
+  checkPrimitive,
+  isObject,
+  type KeyLists,
+  type Kind,
+  NotDataError,
+  nextBatch,
+  protectionOf,
+  type Row,
+  rowAtOnce,
+  rowInSteps,
+} from './rows.ts';
+import { type Steps, stepWork } from './steps.ts';
+import { pieceBytes, TableText } from './table-text.ts';
+
+/** What is known of a value once it is written. */
+export interface WrittenTable {
+  readonly byteLength: number;
+  readonly graph: Graph;
+  /** Of the objects that had to be remembered by identity. */
+  readonly rememberedCount: number;
+  /** The collection with the most cells, if one has more than a batch. */
+  readonly largest: object | undefined;
+  /** It holds for as long as the value does not change. */
+  readonly keyLists: KeyLists;
+}
+
+/** About the characters after which a line ends. Earlier releases read a line at once. */
+const lineSize = 65_536;
+
+interface Writer {
+  readonly text: TableText;
+  /** Of the row that is being written, without the rows that it refers to. */
+  readonly hash: Hash;
+  readonly graph: Graph;
+  readonly numbers: RowNumbers;
+  readonly keyLists: KeyLists;
+  /** Of the present line: the characters of its texts, and 4 for each cell. */
+  size: number;
+  /** Counts references and batches, which may take longer than their bytes show. */
+  work: number;
+  /** The work of the writer and of its numbers at which the present piece ends. */
+  workEnd: number;
+}
+
+/**
+ * The table of a value, in pieces that the caller may keep. Some may be empty. If the value changes between two pieces,
+ * the table has some of the changes, and can be read.
+ *
+ * @throws NotDataError with the path
+ */
+export function* tableOf(root: unknown): Steps<WrittenTable> {
+  const keyLists: KeyLists = new Map();
+  const writer: Writer = {
+    text: new TableText(),
+    hash: new Hash(),
+    graph: newGraph(),
+    numbers: new RowNumbers(keyLists),
+    keyLists,
+    size: 0,
+    work: 0,
+    workEnd: 4 * stepWork,
+  };
+  const { text, graph, numbers } = writer;
+  text.signs('[1');
+  if (isObject(root)) {
+    text.reference(numbers.numberOf(root));
+    writer.size += 4;
+  } else if (isLongText(root)) yield* writeLongText(writer, root);
+  else writePrimitive(writer, root);
+  let largest: object | undefined;
+  try {
+    largest = yield* writeRows(writer);
+  } catch (error) {
+    if (!(error instanceof NotDataError)) throw error;
+    const route = yield* routeTo(graph, graph.edgeEnds.length);
+    throw new NotDataError(error.what, yield* pathAlong(root as object, route, keyLists));
+  }
+  text.signs(']');
+  yield text.take();
+  const { rememberedCount } = numbers;
+  return { byteLength: text.takenBytes, graph, rememberedCount, largest, keyLists };
+}
+
+/** One generator does all rows, because one for each would double the time of small ones. @returns the largest collection */
+function* writeRows(writer: Writer): Steps<object | undefined> {
+  const { numbers, keyLists } = writer;
+  const { objects } = numbers;
+  let largest: object | undefined;
+  let largestCount = 0;
+  while (objects.takenCount < objects.length) {
+    const object = objects.take();
+    const row = rowAtOnce(object, keyLists) ?? (yield* rowInSteps(object, keyLists));
+    beginRow(writer, object, row);
+    if (isBytes(row.kind)) yield* writeBytes(writer, object as Uint8Array);
+    let count = 0;
+    for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
+      // A short array is its own batch, and a faulty read may change it.
+      const { length } = cells;
+      for (let at = 0; at < length; at++) {
+        const cell = cells[at];
+        if (isObject(cell)) {
+          if (numbers.needsCensus) yield* numbers.takeCensus();
+          writeReference(writer, cell);
+        } else if (isLongText(cell)) yield* writeLongText(writer, cell);
+        else writePrimitive(writer, cell);
+        if (isPieceFull(writer)) yield takePiece(writer);
+      }
+      count += length;
+      writer.work += row.rest === undefined ? 1 : 256;
+      if (isPieceFull(writer)) yield takePiece(writer);
+    }
+    endRow(writer);
+    if (row.rest !== undefined && count > largestCount) [largest, largestCount] = [object, count];
+  }
+  return largest;
+}
+
+function isBytes(kind: Kind): boolean {
+  return kind === 'Uint8Array' || kind === 'Buffer';
+}
+
+function isLongText(value: unknown): value is string {
+  return typeof value === 'string' && value.length > sliceLength;
+}
+
+function isPieceFull({ text, work, numbers, workEnd }: Writer): boolean {
+  return text.length >= pieceBytes || work + numbers.work >= workEnd;
+}
+
+function takePiece(writer: Writer): Uint8Array {
+  writer.workEnd = writer.work + writer.numbers.work + 4 * stepWork;
+  return writer.text.take();
+}
+
+function beginRow(writer: Writer, object: object, { kind }: Row): void {
+  const { text, hash } = writer;
+  const isNewLine = writer.size >= lineSize;
+  if (isNewLine) writer.size = 0;
+  text.signs(isNewLine ? ']\n[["' : ',["');
+  hash.reset();
+  const protection = protectionOf(object);
+  if (protection !== undefined) {
+    text.signs(`${protection}","`);
+    hash.primitive(protection);
+  }
+  text.signs(kind);
+  text.signs('"');
+  hash.primitive(kind);
+}
+
+function endRow({ text, hash, graph }: Writer): void {
+  text.signs(']');
+  graph.lows.push(hash.low);
+  graph.highs.push(hash.high);
+  graph.edgeEnds.push(graph.edges.length);
+}
+
+function writeReference(writer: Writer, object: object): void {
+  const rowNumber = writer.numbers.numberOf(object);
+  writer.text.reference(rowNumber);
+  writer.graph.edges.push(rowNumber);
+  writer.hash.word(tags.object);
+  writer.size += 4;
+  writer.work += 4;
+}
+
+function writePrimitive(writer: Writer, value: unknown): void {
+  checkPrimitive(value);
+  writer.text.primitive(value);
+  writer.hash.primitive(value);
+  writer.size += typeof value === 'string' ? value.length + 4 : 4;
+}
+
+function* writeLongText(writer: Writer, value: string): Steps {
+  const { text, hash } = writer;
+  writer.size += value.length + 4;
+  hash.textLength(value.length);
+  text.signs(',"');
+  let writtenEnd = 0;
+  for (let from = 0; from < value.length; from += sliceLength) {
+    const end = Math.min(from + sliceLength, value.length);
+    hash.characters(value, from, end);
+    // The halves of a surrogate pair are one character of UTF-8.
+    const cut = (value.codePointAt(end - 1) as number) > 0xffff ? end - 1 : end;
+    text.raw(JSON.stringify(value.slice(writtenEnd, cut)).slice(1, -1));
+    writtenEnd = cut;
+    if (isPieceFull(writer)) yield takePiece(writer);
+  }
+  text.signs('"');
+}
+
+function* writeBytes(writer: Writer, bytes: Uint8Array): Steps {
+  const { text, hash } = writer;
+  const { length } = bytes;
+  const stepBytes = (3 * sliceLength) / 4;
+  text.signs(',"');
+  writer.size += 4;
+  for (let from = 0; from < length; from += stepBytes) {
+    const digits = Buffer.from(bytes.subarray(from, from + stepBytes)).toString('base64');
+    hash.characters(digits, 0, digits.length);
+    text.raw(digits);
+    writer.size += digits.length;
+    if (isPieceFull(writer)) yield takePiece(writer);
+  }
+  text.signs('"');
+}
