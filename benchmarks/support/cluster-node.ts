@@ -20,6 +20,7 @@ import { memoryWal } from '../../src/wal/memory.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
 import { sqliteWal } from '../../src/wal/sqlite.ts';
+import { answerParent } from './answering.ts';
 import { callRate } from './call-rate.ts';
 import { CallRecord } from './call-record.ts';
 import { ClosedLoop } from './closed-loop.ts';
@@ -30,9 +31,6 @@ import type {
   Mark,
   NodeRequests,
   OpenRequest,
-  ReplyMessage,
-  RequestMessage,
-  RequestName,
   TableProgress,
   WalEngine,
 } from './node-requests.ts';
@@ -58,11 +56,7 @@ const applied = { entryCount: 0, dataBytes: 0 };
 let leaderChanges = 0;
 const warnings = new Map<string, number>();
 
-const answers: {
-  readonly [Name in RequestName]: (
-    request: NodeRequests[Name]['request'],
-  ) => NodeRequests[Name]['reply'] | Promise<NodeRequests[Name]['reply']>;
-} = {
+answerParent<NodeRequests>({
   open,
   leaders,
   async transfer({ partitionId, to }) {
@@ -105,21 +99,7 @@ const answers: {
   async close() {
     await opened().close();
   },
-};
-
-process.on('disconnect', () => process.exit(0));
-process.on('message', (message) => void answer(message as RequestMessage));
-
-async function answer({ id, name, body }: RequestMessage): Promise<void> {
-  let reply: ReplyMessage;
-  try {
-    // The parent's side of the channel is typed by the same table.
-    reply = { id, body: await answers[name](body as never) };
-  } catch (error) {
-    reply = { id, error: error instanceof Error ? (error.stack ?? error.message) : String(error) };
-  }
-  process.send?.(reply);
-}
+});
 
 function callOf({
   operation,

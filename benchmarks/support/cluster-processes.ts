@@ -4,12 +4,12 @@
 import { type ChildProcess, execFileSync, fork } from 'node:child_process';
 import { globSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.ts';
 import type { Endpoint, NodeId } from '../../src/index.ts';
 import { type SecurityKind, securityOf, type TransportKind } from './network-choice.ts';
-import type { NodeRequests, ReplyMessage, RequestName, WalEngine } from './node-requests.ts';
+import type { NodeRequests, ReplyMessage, RequestTable, WalEngine } from './node-requests.ts';
 
 /** Milliseconds until an answer is overdue. */
 const answerMsMax = 60_000;
@@ -19,11 +19,11 @@ const root = join(import.meta.dirname, '../..');
 const sourceEntry = fileURLToPath(new URL('./cluster-node.ts', import.meta.url));
 
 /** Compiles the program of the nodes. Run as TypeScript, it takes time and memory that users do not pay. */
-export function compiledEntry(directory: string): string {
+export function compiledEntry(directory: string, source: string = sourceEntry): string {
   // Nothing imports the programs of threads.
   const threads = globSync(join(root, 'src/{wal,worker}/**/!(*.test).ts'));
-  compile([sourceEntry, ...threads], { from: root, to: directory });
-  return join(directory, 'benchmarks/support/cluster-node.js');
+  compile([source, ...threads], { from: root, to: directory });
+  return join(directory, relative(root, source).replace(/\.ts$/, '.js'));
 }
 
 export function compile(
@@ -36,7 +36,7 @@ export function compile(
   execFileSync(join(root, 'node_modules/.bin/tsc'), [...options.split(' '), ...places, ...files]);
 }
 
-export class NodeProcess {
+export class NodeProcess<Requests extends RequestTable<Requests> = NodeRequests> {
   readonly nodeId: NodeId;
   readonly #child: ChildProcess;
   readonly #exited: Promise<void>;
@@ -73,12 +73,10 @@ export class NodeProcess {
     return must(this.#child.pid, 'the process has started');
   }
 
-  ask<Name extends RequestName>(
+  ask<Name extends keyof Requests & string>(
     name: Name,
-    ...[body]: NodeRequests[Name]['request'] extends undefined
-      ? []
-      : [body: NodeRequests[Name]['request']]
-  ): Promise<NodeRequests[Name]['reply']> {
+    ...[body]: Requests[Name]['request'] extends undefined ? [] : [body: Requests[Name]['request']]
+  ): Promise<Requests[Name]['reply']> {
     if (this.#exit !== '') return Promise.reject(new Error(this.#exit));
     this.#requestCount += 1;
     const id = this.#requestCount;
@@ -89,7 +87,7 @@ export class NodeProcess {
       }, answerMsMax);
       this.#waiting.set(id, ({ body: answer, error }) => {
         clearTimeout(overdue);
-        if (error === undefined) resolve(answer as NodeRequests[Name]['reply']);
+        if (error === undefined) resolve(answer as Requests[Name]['reply']);
         else reject(new Error(`node ${this.nodeId}, ${name}: ${error}`));
       });
       this.#child.send({ id, name, body });

@@ -119,12 +119,13 @@ export interface NodeRequests {
   close: { readonly request: undefined; readonly reply: undefined };
 }
 
-export type RequestName = keyof NodeRequests;
+/** The form of `NodeRequests`, for other programs of nodes. */
+export type RequestTable<Requests> = Record<keyof Requests, Record<'request' | 'reply', unknown>>;
 
 /** On its way to a node process. */
-export interface RequestMessage {
+export interface RequestMessage<Name> {
   readonly id: number;
-  readonly name: RequestName;
+  readonly name: Name;
   readonly body: unknown;
 }
 
