@@ -12,11 +12,11 @@ const stepBytes = 65_536;
 /** Bytes that `freeSoon` frees in one turn of the event loop. */
 const freedBytesPerTurn = 2_097_152;
 
-/** Both views follow the length of the buffer. */
+/** Both views follow the length of the buffer. A `DataView` of a resizable buffer would be three times as slow. */
 interface Segment {
   readonly buffer: ArrayBuffer;
   readonly bytes: Uint8Array;
-  readonly words: DataView;
+  readonly words: Int32Array;
 }
 
 /** `capacity` bytes from `start` on. Resizing or freeing any block may move any other: keep no view or offset across that. */
@@ -102,9 +102,9 @@ async function freeUnwanted(): Promise<void> {
   freeing = undefined;
 }
 
-/** There are eight capacities between two powers of two, so at most a ninth of a new block is unused. */
+/** Four between two powers of two, all multiples of 32. More would waste less, but a page that grows would move more often. */
 function capacityFor(byteLength: number): number {
-  const step = Math.max(32, 1 << Math.max(0, 28 - Math.clz32(byteLength)));
+  const step = Math.max(32, 1 << Math.max(0, 29 - Math.clz32(byteLength)));
   return Math.ceil(byteLength / step) * step;
 }
 
@@ -155,7 +155,7 @@ function shelfOf(capacity: number): Shelf {
 
 function newSegment(maxByteLength: number): Segment {
   const buffer = new ArrayBuffer(0, { maxByteLength });
-  return { buffer, bytes: new Uint8Array(buffer), words: new DataView(buffer) };
+  return { buffer, bytes: new Uint8Array(buffer), words: new Int32Array(buffer) };
 }
 
 function fit({ buffer }: Segment, usedBytes: number): void {

@@ -4,6 +4,7 @@
 import { assert } from '../../base/assert.ts';
 import type { StoredValue } from '../stored-value.ts';
 import { Cursor } from './cursor.ts';
+import { levelOf, lowBetween } from './level.ts';
 import {
   appendRecords,
   countBelow,
@@ -28,7 +29,6 @@ import {
   dropAllPages,
   dropPage,
   dropPagesBefore,
-  lowBetween,
   type PageIndex,
   type Path,
   pageAt,
@@ -65,7 +65,7 @@ export class KeyTable {
   readonly totals: Totals = { keyCount: 0, bytes: 0, firstSum: 0, secondSum: 0 };
   /** Invariant: no stored version is higher. */
   lastVersion = 0;
-  readonly #index: PageIndex = { lows: [], items: [] };
+  readonly #index: PageIndex = levelOf([], []);
   #readers: readonly Reader[] = [];
   #isAbandoned = false;
 
@@ -221,7 +221,7 @@ export class KeyTable {
   }
 
   #count(page: Page, position: number, sign: 1 | -1): void {
-    countRecord(this.totals, { segment: page.segment, start: startOf(page, position) }, sign);
+    countRecord(this.totals, { bytes: page.segment.bytes, start: startOf(page, position) }, sign);
   }
 }
 

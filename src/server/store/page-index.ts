@@ -3,19 +3,11 @@
 
 import { must } from '../../base/assert.ts';
 import { freeBlock, freeSoon } from './blocks.ts';
+import { insertItem, type Level, levelOf, positionOf, removeItems, splitLevel } from './level.ts';
 import type { Page } from './page.ts';
 
 /** Pages in a branch; a larger branch is split in two. */
 export const branchPagesMax = 256;
-
-/**
- * Invariant: the keys of `items[at]` are at or after `lows[at]`, and before `lows[at + 1]`. The first item also has all keys
- * before its low, which therefore means nothing.
- */
-interface Level<Item> {
-  readonly lows: string[];
-  readonly items: Item[];
-}
 
 /** Invariant: no branch is empty. */
 export type PageIndex = Level<Level<Page>>;
@@ -28,9 +20,9 @@ export interface Path {
 
 /** The path of the page that has the key, or would get it. */
 export function pathOf(index: PageIndex, key: string): Path {
-  const branchAt = positionOf(index.lows, key);
+  const branchAt = positionOf(index, key);
   const branch = index.items[branchAt];
-  return { branchAt, pageAt: branch === undefined ? 0 : positionOf(branch.lows, key) };
+  return { branchAt, pageAt: branch === undefined ? 0 : positionOf(branch, key) };
 }
 
 /** Undefined beyond either end of the branch. */
@@ -44,8 +36,7 @@ export function nextPath(index: PageIndex, path: Path): Path {
 }
 
 export function addFirstPage(index: PageIndex, page: Page): void {
-  index.lows.push('');
-  index.items.push({ lows: [''], items: [page] });
+  insertItem(index, 0, { item: levelOf([page], ['']), low: '' });
 }
 
 /** Puts two pages in the place of one. The keys from `low` on belong to the upper. */
@@ -54,57 +45,29 @@ export function dividePage(
   path: Path,
   { lower, low, upper }: { readonly lower: Page; readonly low: string; readonly upper: Page },
 ): void {
-  const { lows, items } = must(index.items[path.branchAt], 'a path leads to a branch');
-  items.splice(path.pageAt, 1, lower, upper);
-  lows.splice(path.pageAt + 1, 0, low);
-  if (items.length <= branchPagesMax) return;
-  const half = items.length >>> 1;
-  index.lows.splice(path.branchAt + 1, 0, lows[half] as string);
-  index.items.splice(path.branchAt + 1, 0, { lows: lows.splice(half), items: items.splice(half) });
+  const branch = must(index.items[path.branchAt], 'a path leads to a branch');
+  branch.items[path.pageAt] = lower;
+  insertItem(branch, path.pageAt + 1, { item: upper, low });
+  if (branch.items.length <= branchPagesMax) return;
+  const item = splitLevel(branch);
+  insertItem(index, path.branchAt + 1, { item, low: item.lows[0] as string });
 }
 
 /** Frees a page. Its keys belong to the page before it in the branch, if there is one. */
 export function dropPage(index: PageIndex, path: Path): void {
-  const { lows, items } = must(index.items[path.branchAt], 'a path leads to a branch');
-  freeBlock(must(items.splice(path.pageAt, 1)[0], 'a path leads to a page'));
-  lows.splice(path.pageAt, 1);
-  if (items.length > 0) return;
-  index.items.splice(path.branchAt, 1);
-  index.lows.splice(path.branchAt, 1);
+  const branch = must(index.items[path.branchAt], 'a path leads to a branch');
+  for (const page of removeItems(branch, path.pageAt, 1)) freeBlock(page);
+  if (branch.items.length === 0) removeItems(index, path.branchAt, 1);
 }
 
 /** Frees the pages before that of `key`. */
 export function dropPagesBefore(index: PageIndex, key: string): void {
   const path = pathOf(index, key);
-  for (const branch of index.items.splice(0, path.branchAt)) freeSoon(branch.items);
-  index.lows.splice(0, path.branchAt);
+  for (const branch of removeItems(index, 0, path.branchAt)) freeSoon(branch.items);
   const [first] = index.items;
-  if (first === undefined || path.pageAt === 0) return;
-  freeSoon(first.items.splice(0, path.pageAt));
-  first.lows.splice(0, path.pageAt);
+  if (first !== undefined && path.pageAt > 0) freeSoon(removeItems(first, 0, path.pageAt));
 }
 
 export function dropAllPages(index: PageIndex): void {
-  for (const branch of index.items.splice(0)) freeSoon(branch.items);
-  index.lows.length = 0;
-}
-
-/** The shortest string that is after `lower`, and not after `upper`. */
-export function lowBetween(lower: string, upper: string): string {
-  const codes: number[] = [];
-  for (let at = 0; at === 0 || lower.charCodeAt(at - 1) === codes[at - 1]; at++)
-    codes.push(upper.charCodeAt(at));
-  // A slice would keep the whole key in the heap, and V8 compares slices more slowly.
-  return String.fromCharCode(...codes);
-}
-
-function positionOf(lows: readonly string[], key: string): number {
-  let low = 0;
-  let high = lows.length - 1;
-  // The last one is tried first, because restores and moves add their keys in order.
-  for (let middle = high; low < high; middle = (low + high + 1) >>> 1) {
-    if (key < (lows[middle] as string)) high = middle - 1;
-    else low = middle;
-  }
-  return low;
+  for (const branch of removeItems(index, 0, index.items.length)) freeSoon(branch.items);
 }

@@ -1,5 +1,5 @@
 // A page: the records of neighbouring keys in one block, ascending and without gaps. From the end of the block backwards lies a
-// directory, with the offset of each record (u16) and the tag of its key (u8). The block grows and shrinks with the records.
+// directory: for each record a word with its offset (the low 16 bits) and the tag of its key. The block grows and shrinks with the records.
 
 import { type Block, noSegment, resizeBlock } from './blocks.ts';
 import { compareKey, type Probe } from './record.ts';
@@ -7,7 +7,8 @@ import { compareKey, type Probe } from './record.ts';
 /** Bytes of a page with its directory. Only a page with a single record may be larger. */
 export const pageBytesMax = 8_192;
 /** Bytes of the directory for each record. */
-export const entryBytes = 3;
+export const entryBytes = 4;
+const offsetMask = 0xffff;
 
 export interface Page extends Block {
   count: number;
@@ -32,7 +33,7 @@ export function pageBytes(page: Page): number {
 /** The offset of a record in the page's segment; for position `count`, the end of the last one. */
 export function startOf(page: Page, position: number): number {
   if (position === page.count) return page.start + page.usedBytes;
-  return page.start + page.segment.words.getUint16(entryOf(page, position), true);
+  return page.start + ((page.segment.words[entryOf(page, position)] as number) & offsetMask);
 }
 
 export function lengthOf(page: Page, position: number): number {
@@ -46,11 +47,14 @@ export function recordsOf(page: Page, position: number, end: number): Uint8Array
 
 /** The position of a key. The tags save it the reads of other records, most of which would miss the processor's cache. */
 export function findKey(page: Page, key: Probe): number | undefined {
-  const { bytes } = page.segment;
-  const { count } = page;
-  const { tag } = key;
-  for (let position = 0, at = entryOf(page, 0) + 2; position < count; position++, at -= entryBytes)
-    if (bytes[at] === tag && compareKey(bytes, startOf(page, position), key) === 0) return position;
+  const { bytes, words } = page.segment;
+  const { count, start } = page;
+  const first = entryOf(page, 0);
+  for (let position = 0; position < count; position++) {
+    const word = words[first - position] as number;
+    if (word >>> 16 === key.tag && compareKey(bytes, start + (word & offsetMask), key) === 0)
+      return position;
+  }
   return undefined;
 }
 
@@ -70,13 +74,12 @@ export function countBelow(page: Page, key: Probe): number {
 /** Adds a record of `byteLength` bytes, which the caller writes. */
 export function insertRecord({ page, position }: Place, { tag }: Probe, byteLength: number): void {
   fit(page, pageBytes(page) + entryBytes + byteLength);
-  const { bytes, words } = page.segment;
+  const { words } = page.segment;
   const offset = startOf(page, position) - page.start;
   const entry = entryOf(page, position);
   const last = entryOf(page, page.count);
-  if (last < entry) bytes.copyWithin(last, last + entryBytes, entry + entryBytes);
-  words.setUint16(entry, offset, true);
-  bytes[entry + 2] = tag;
+  if (last < entry) words.copyWithin(last, last + 1, entry + 1);
+  words[entry] = (tag << 16) | offset;
   page.count += 1;
   shift(page, position + 1, byteLength);
 }
@@ -93,7 +96,7 @@ export function resizeRecord({ page, position }: Place, byteLength: number): voi
 export function removeRecord({ page, position }: Place): void {
   shift(page, position + 1, -lengthOf(page, position));
   const last = entryOf(page, page.count - 1);
-  page.segment.bytes.copyWithin(last + entryBytes, last, entryOf(page, position));
+  page.segment.words.copyWithin(last + 1, last, entryOf(page, position));
   page.count -= 1;
   fit(page, pageBytes(page));
 }
@@ -116,18 +119,18 @@ export function appendRecords(target: Page, { page, position }: Place): void {
   fit(target, pageBytes(target) + byteLength + count * entryBytes);
   const { bytes, words } = target.segment;
   bytes.set(recordsOf(page, position, page.count), target.start + target.usedBytes);
-  const distance = target.usedBytes - startOf(page, position);
+  const distance = target.usedBytes - (startOf(page, position) - page.start);
   for (let each = 0; each < count; each++) {
-    const entry = entryOf(target, target.count + each);
-    words.setUint16(entry, startOf(page, position + each) + distance, true);
-    bytes[entry + 2] = page.segment.bytes[entryOf(page, position + each) + 2] as number;
+    const word = page.segment.words[entryOf(page, position + each)] as number;
+    words[entryOf(target, target.count + each)] = word + distance;
   }
   target.count += count;
   target.usedBytes += byteLength;
 }
 
+/** Where the directory has a record, among the words of the segment. */
 function entryOf(page: Page, position: number): number {
-  return page.start + page.capacity - (position + 1) * entryBytes;
+  return ((page.start + page.capacity) >>> 2) - 1 - position;
 }
 
 /** Moves the records from `position` on by `distance` bytes, for which there must be room. */
@@ -137,8 +140,8 @@ function shift(page: Page, position: number, distance: number): void {
     const start = startOf(page, position);
     bytes.copyWithin(start + distance, start, page.start + page.usedBytes);
     const last = entryOf(page, page.count - 1);
-    for (let entry = entryOf(page, position); entry >= last; entry -= entryBytes)
-      words.setUint16(entry, words.getUint16(entry, true) + distance, true);
+    for (let entry = entryOf(page, position); entry >= last; entry--)
+      words[entry] = (words[entry] as number) + distance;
   }
   page.usedBytes += distance;
 }

@@ -20,7 +20,7 @@ export interface Fields {
 export interface Probe {
   readonly bytes: Uint8Array;
   readonly byteLength: number;
-  /** One byte of a hash, which rules out most other keys. */
+  /** 15 bits of a hash, which rules out most other keys. */
   readonly tag: number;
 }
 
@@ -40,7 +40,7 @@ export function probeOf(key: string): Probe {
   let hash = 0;
   for (let at = 0; at < byteLength; at++)
     hash = Math.imul(hash + (bytes[at] as number), 0x9e37_79b1);
-  return { bytes, byteLength, tag: hash >>> 24 };
+  return { bytes, byteLength, tag: hash >>> 17 };
 }
 
 /** Negative, zero or positive as the key of the record at `start` is before, at or after `key` among JavaScript strings. */

@@ -4,13 +4,16 @@
 
 import { crc32 } from 'node:zlib';
 import { ByteWriter } from '../../base/bytes.ts';
-import type { Block } from './blocks.ts';
 import { fieldsAt } from './record.ts';
 
 /** Bytes per key besides the key and its value, in a snapshot and roughly in memory. */
 export const recordOverheadBytes = 32;
 /** Longer values enter the hash as their CRC-32, which native code computes several times as fast. */
 const mixedValueBytesMax = 512;
+
+/** V8 reads whole words quickly only from a buffer that cannot be resized, so a record is copied here. */
+let copy = new Uint8Array(0);
+let words = new DataView(copy.buffer);
 
 export interface Totals {
   keyCount: number;
@@ -24,22 +27,27 @@ export interface Totals {
 /** Adds the record at `start` to the totals, or takes it out. */
 export function countRecord(
   totals: Totals,
-  { segment: { bytes, words }, start }: Pick<Block, 'segment' | 'start'>,
+  { bytes, start }: { readonly bytes: Uint8Array; readonly start: number },
   sign: 1 | -1,
 ): void {
   const { keyStart, keyEnd, valueStart, end } = fieldsAt(bytes, start);
   const isLong = end - valueStart > mixedValueBytesMax;
-  const mixedEnd = isLong ? valueStart : end;
+  const mixedEnd = (isLong ? valueStart : end) - start;
+  if (mixedEnd > copy.byteLength) {
+    copy = new Uint8Array(2 * mixedEnd);
+    words = new DataView(copy.buffer);
+  }
+  copy.set(bytes.subarray(start, start + mixedEnd));
   let first = isLong ? crc32(bytes.subarray(valueStart, end)) | 0 : 0;
   let second = ~first;
-  let at = start;
+  let at = 0;
   for (; at + 4 <= mixedEnd; at += 4) {
     const word = words.getInt32(at, true);
     first = mixFirst(first, word);
     second = mixSecond(second, word);
   }
   let rest = 0;
-  for (; at < mixedEnd; at++) rest = (rest << 8) | (bytes[at] as number);
+  for (; at < mixedEnd; at++) rest = (rest << 8) | (copy[at] as number);
   // The further rounds spread the last bytes over all bits.
   first = mixFirst(mixFirst(first, rest), second);
   second = mixSecond(mixSecond(second, rest), first);
