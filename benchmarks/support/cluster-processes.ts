@@ -38,6 +38,8 @@ export function compile(
 
 export class NodeProcess<Requests extends RequestTable<Requests> = NodeRequests> {
   readonly nodeId: NodeId;
+  /** May be raised for requests that take long. */
+  answerMsMax: number = answerMsMax;
   readonly #child: ChildProcess;
   readonly #exited: Promise<void>;
   readonly #waiting: Map<number, (reply: ReplyMessage) => void> = new Map();
@@ -84,7 +86,7 @@ export class NodeProcess<Requests extends RequestTable<Requests> = NodeRequests>
       const overdue = setTimeout(() => {
         this.#waiting.delete(id);
         reject(new Error(`node ${this.nodeId} did not answer "${name}"`));
-      }, answerMsMax);
+      }, this.answerMsMax);
       this.#waiting.set(id, ({ body: answer, error }) => {
         clearTimeout(overdue);
         if (error === undefined) resolve(answer as Requests[Name]['reply']);

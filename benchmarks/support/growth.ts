@@ -10,9 +10,9 @@ import type { GrowthKind, GrowthRequests, Pauses } from './growth-requests.ts';
 type GrowthProcess = NodeProcess<GrowthRequests>;
 
 const nodeIds = ['a', 'b', 'c'];
-/** Each request must be answered within a minute. */
 const keysPerRequest = 100_000;
-const checkpointMsMax = 600_000;
+/** For one request, a restart or a checkpoint. */
+const stepMsMax = 600_000;
 
 interface GrowthCase {
   readonly kind: GrowthKind;
@@ -45,6 +45,7 @@ export async function measureGrowth(growthCase: GrowthCase): Promise<GrowthFigur
   const started: GrowthProcess[] = [];
   async function start(nodeId: string): Promise<GrowthProcess> {
     const node = new NodeProcess<GrowthRequests>(nodeId, false, entry);
+    node.answerMsMax = stepMsMax;
     started.push(node);
     const http = endpoints[nodeIds.length + nodeIds.indexOf(nodeId)] ?? '';
     await node.ask('open', { kind, nodeId, members, http, path: join(directory, nodeId) });
@@ -114,7 +115,7 @@ async function checkKeys(node: GrowthProcess, keyCount: number): Promise<void> {
 }
 
 async function checkpoint(leader: GrowthProcess, nodes: readonly GrowthProcess[]): Promise<void> {
-  const endMs = performance.now() + checkpointMsMax;
+  const endMs = performance.now() + stepMsMax;
   const index = await leader.ask('checkpoint');
   for (const node of nodes) {
     while (!(await node.ask('hasSnapshot', index))) {
