@@ -89,7 +89,7 @@ export class NodeProcess<Requests extends RequestTable<Requests> = NodeRequests>
       }, this.answerMsMax);
       this.#waiting.set(id, ({ body: answer, error }) => {
         clearTimeout(overdue);
-        if (error === undefined) resolve(answer as Requests[Name]['reply']);
+        if (error === undefined) resolve(answer);
         else reject(new Error(`node ${this.nodeId}, ${name}: ${error}`));
       });
       this.#child.send({ id, name, body });

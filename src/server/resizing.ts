@@ -1,6 +1,7 @@
 // Splits and merges partitions of the key-value store as `resize-plan.ts` decides. The leader of a partition splits it, because it
 // has the keys. Only the leader of partition 0 merges, so that two nodes do not both take the last spare partition.
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKommanderError } from '../base/errors.ts';
 import {
   hashOfKey,
@@ -31,6 +32,8 @@ export const looksPerSurvey = 12;
 export const resizesMax = 16;
 const changeMsMax = 60_000;
 const sampleCount = 512;
+/** Partitions that are sampled in one turn of the event loop. Any number of them may be too large and yet have no split. */
+const samplesPerTurn = 32;
 
 export interface ResizeContext {
   readonly node: Pick<
@@ -85,7 +88,7 @@ export function startResizing(context: ResizeContext): void {
 async function look(state: Resizing): Promise<void> {
   const { node, observer, signal, postponed } = state;
   const options = { signal, timeoutMs: changeMsMax };
-  for (const { info, at, reason } of planSplits(state)) {
+  for (const { info, at, reason } of await planSplits(state)) {
     if (!isUnchanged(state, info)) continue;
     const { partitionId } = info;
     try {
@@ -118,12 +121,13 @@ async function look(state: Resizing): Promise<void> {
 }
 
 /** Measures the partitions that this node leads. */
-function planSplits(state: Resizing): PlannedSplit[] {
+async function planSplits(state: Resizing): Promise<PlannedSplit[]> {
   const { node, machines, clock, limits } = state;
   const map = node.partitionMap();
   const atMs = clock.monotonicMs();
   const led = new Map<PartitionId, Usage>();
   const splits: PlannedSplit[] = [];
+  let sampledCount = 0;
   for (const info of settledRanges(map)) {
     const { partitionId, rangeVersion } = info;
     const machine = machines.get(partitionId);
@@ -150,6 +154,7 @@ function planSplits(state: Resizing): PlannedSplit[] {
         fields: { partitionId, reason },
       });
     }
+    if (choices.length > 0 && ++sampledCount % samplesPerTurn === 0) await nextTurn();
   }
   state.led = led;
   return splits;
