@@ -135,3 +135,111 @@ tests:
           - { labels: '{alertname="KommanderWritesSlow", job="sick"}', value: 1 }
           - { labels: '{alertname="KommanderLeadersUnstable", job="sick"}', value: 1 }
           - { labels: '{alertname="KommanderDiskFillingUp", job="sick"}', value: 1 }
+
+  - name: a fault of the state fires one alert, whichever nodes report it and are suspected
+    interval: 1m
+    input_series:
+      - series: kommander_findings{job="k", node_id="a", cause="replicas-differ", severity="critical", subject="b"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="replicas-differ", severity="critical"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="b", cause="replicas-differ", severity="critical", subject="c"}
+        values: 1x4 0x5
+      - series: kommander_findings{job="k", node_id="a", cause="apply-bug", severity="warning"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="b", cause="apply-bug", severity="warning"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="a", cause="digest-failed", severity="warning"}
+        values: 1x4 stale
+      - series: kommander_findings{job="k", node_id="b", cause="digest-failed", severity="warning"}
+        values: 1x4 stale
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="KommanderReplicasDiffer", severity="critical"}', value: 1 }
+          - { labels: '{alertname="KommanderApplyBug", severity="warning"}', value: 1 }
+          - { labels: '{alertname="KommanderDigestFailed", severity="warning"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: []
+
+  - name: memory that fills up has one alert at a time, and none once it is freed
+    interval: 1m
+    input_series:
+      - series: kommander_memory_fullness{job="k", node_id="a"}
+        values: 0.4+0.005x120 1x19 0.3x10
+      - series: kommander_findings{job="k", node_id="a", cause="memory-nearly-full", severity="warning", subject="a"}
+        values: _x80 1x39 stale
+      - series: kommander_findings{job="k", node_id="a", cause="memory-full", severity="critical", subject="a"}
+        values: _x120 1x20 stale
+      - series: kommander_writes_total{job="k"}
+        values: 0+100x150
+      - series: kommander_write_failures_total{job="k", error_type="MEMORY_FULL"}
+        values: 0x119 50+50x20 1050x9
+      # This node is fuller at first, but does not grow.
+      - series: kommander_memory_fullness{job="k", node_id="b"}
+        values: 0.7x150
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+      - expr: count by (alertname, node_id) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="KommanderMemoryFillingUp", node_id="a"}', value: 1 }
+      - expr: count by (alertname, subject) (ALERTS{alertstate="firing"})
+        eval_time: 100m
+        exp_samples:
+          - { labels: '{alertname="KommanderMemoryNearlyFull", subject="a"}', value: 1 }
+      - expr: count by (alertname, subject) (ALERTS{alertstate="firing"})
+        eval_time: 135m
+        exp_samples:
+          - { labels: '{alertname="KommanderMemoryFull", subject="a"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 144m
+        exp_samples: []
+
+  - name: a node that is full and nearly full by turns is full, and hides no other node
+    interval: 1m
+    input_series:
+      - series: kommander_findings{job="k", node_id="a", cause="memory-full", severity="critical", subject="a"}
+        values: 1 stale 1 stale 1 stale
+      - series: kommander_findings{job="k", node_id="a", cause="memory-nearly-full", severity="warning", subject="a"}
+        values: _ 1 stale 1 stale 1
+      - series: kommander_findings{job="k", node_id="b", cause="memory-nearly-full", severity="warning", subject="b"}
+        values: 1x5
+    promql_expr_test:
+      - expr: count by (alertname, subject) (ALERTS{alertstate="firing"})
+        eval_time: 3m30s
+        exp_samples:
+          - { labels: '{alertname="KommanderMemoryFull", subject="a"}', value: 1 }
+          - { labels: '{alertname="KommanderMemoryNearlyFull", subject="b"}', value: 1 }
+      - expr: count by (alertname, subject) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="KommanderMemoryFull", subject="a"}', value: 1 }
+          - { labels: '{alertname="KommanderMemoryNearlyFull", subject="b"}', value: 1 }
+
+  - name: failed writes have their alert unless a full node explains them
+    interval: 1m
+    input_series:
+      - series: kommander_writes_total{job="full"}
+        values: 0+100x10
+      - series: kommander_write_failures_total{job="full", error_type="MEMORY_FULL"}
+        values: 0+50x10
+      - series: kommander_writes_total{job="bursts"}
+        values: 0+100x10
+      - series: kommander_write_failures_total{job="bursts", error_type="MEMORY_FULL"}
+        values: 0+50x10
+      - series: kommander_write_failures_total{job="full", error_type="NO_LEADER"}
+        values: 0+50x10
+      - series: kommander_findings{job="full", node_id="a", cause="memory-full", severity="critical", subject="a"}
+        values: 1x10
+    promql_expr_test:
+      - expr: count by (job, error_type) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{job="full"}', value: 1 }
+          - { labels: '{job="full", error_type="NO_LEADER"}', value: 1 }
+          - { labels: '{job="bursts", error_type="MEMORY_FULL"}', value: 1 }

@@ -33,6 +33,39 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.subject }} is slow
           description: *explain
+      # A node at its limit is full and nearly full by turns, so a refusal is remembered for two minutes.
+      - alert: KommanderMemoryFull
+        expr: max by (job, cause, severity, subject) (max_over_time(kommander_findings{cause="memory-full"}[2m])) > 0
+        annotations:
+          summary: The memory of node {{ $labels.subject }} is full, so writes that may add data are refused
+          description: *explain
+      - alert: KommanderMemoryNearlyFull
+        expr: |
+          max by (job, cause, severity, subject) (kommander_findings{cause="memory-nearly-full"}) > 0
+            unless on (job, subject) max_over_time(kommander_findings{cause="memory-full"}[2m]) > 0
+        for: 1m
+        annotations:
+          summary: The memory of node {{ $labels.subject }} is nearly full
+          description: *explain
+      # One mistake makes the replicas of many partitions differ, each with another suspect, so there is no `subject`.
+      - alert: KommanderReplicasDiffer
+        expr: max by (job, cause, severity) (kommander_findings{cause="replicas-differ"}) > 0
+        for: 30s
+        annotations:
+          summary: The replicas of a partition hold different states
+          description: *explain
+      - alert: KommanderApplyBug
+        expr: max by (job, cause, severity) (kommander_findings{cause="apply-bug"}) > 0
+        for: 30s
+        annotations:
+          summary: A state machine has met a bug in apply within the last hour
+          description: *explain
+      - alert: KommanderDigestFailed
+        expr: max by (job, cause, severity) (kommander_findings{cause="digest-failed"}) > 0
+        for: 30s
+        annotations:
+          summary: The state of a partition cannot be compared, and perhaps not stored
+          description: *explain
       - alert: KommanderClockOff
         expr: max by (job, cause, severity, subject) (kommander_findings{cause="clock-off"}) > 0
         for: 2m
@@ -69,7 +102,8 @@ groups:
           max by (job, cause, severity, subject) (kommander_findings{
             severity!="info",
             cause!~"node-down|node-unreachable|link-cut|quorum-lost|quorum-unreachable|disk-full|disk-slow",
-            cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied"
+            cause!~"clock-off|certificate-expired|wrong-secret|node-removed|directory-emptied",
+            cause!~"memory-full|memory-nearly-full|replicas-differ|apply-bug|digest-failed"
           }) > 0
         for: 2m
         annotations:
@@ -86,10 +120,15 @@ groups:
         annotations:
           summary: Prometheus gets no metrics from {{ $labels.instance }}
           description: Check that the node runs, and the error on Prometheus' page of targets.
+      # The refusals of a full node have their own alert.
       - alert: KommanderWritesFailing
         expr: |
           sum by (job, error_type) (rate(kommander_write_failures_total[5m]))
             / on (job) group_left sum by (job) (rate(kommander_writes_total[5m])) > 0.05
+            unless on (job, error_type) (
+              kommander_write_failures_total{error_type="MEMORY_FULL"}
+                and on (job) max_over_time(kommander_findings{cause="memory-full"}[5m]) > 0
+            )
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -118,3 +157,13 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.node_id }} will be full within 4 hours
           description: Make room, or see in kommander_log_entries what keeps the log.
+      # From 0.8 on, the node reports that its memory is nearly full.
+      - alert: KommanderMemoryFillingUp
+        expr: |
+          predict_linear(kommander_memory_fullness[1h], 4 * 3600) > 1
+            and kommander_memory_fullness > 0.5 < 0.8
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The memory of node {{ $labels.node_id }} will be full within 4 hours
+          description: Raise its limit, split partitions and add nodes, or delete data. kommander_partition_state_size_bytes shows what grows.

@@ -4,6 +4,7 @@ import { html, nothing, type TemplateResult } from 'lit-html';
 import type { ClusterOverview, NodeOverview, NodeReport } from '../index.ts';
 import { actionButton } from './action-dialog.ts';
 import { addNode, backUp, removeNode } from './actions.ts';
+import { memoryFigures } from './memory.ts';
 import { icon, nodeName } from './parts.ts';
 import type { Tone } from './verdict.ts';
 import { age, latency, size, whole } from './words.ts';
@@ -26,7 +27,7 @@ function card(cluster: ClusterOverview, node: NodeOverview): TemplateResult {
   ];
   return html`<article class="card node ${tone}" aria-label="Node ${nodeId}">
     <header><h3>${nodeName(nodeId)}</h3><span class="condition">${icon(tone)}<span>${condition}</span></span></header>
-    ${report ? figures(report) : html`<p class="absence">${absenceText(node)}</p>`}
+    ${report ? [figures(report), memoryView(cluster, report)] : html`<p class="absence">${absenceText(node)}</p>`}
     <footer>
       <span>${facts.filter(Boolean).join(' · ')}</span>
       ${cluster.nodes.length > 1 ? actionButton('Remove', removeNode(cluster, nodeId)) : nothing}
@@ -62,6 +63,22 @@ function figures({
     </div>
     <div><dt>Sync</dt><dd>${syncMs === undefined ? '–' : latency(syncMs)}</dd></div>
   </dl>`;
+}
+
+function memoryView({ findings }: ClusterOverview, report: NodeReport): TemplateResult {
+  const memory = memoryFigures(report);
+  if (!memory) return html`<p class="memory"><small>Memory is not reported.</small></p>`;
+  const { title, usedBytes, limitBytes, percent, isRefusing } = memory;
+  const isNearlyFull = findings.some(
+    ({ cause, nodeId }) => cause === 'memory-nearly-full' && nodeId === report.nodeId,
+  );
+  const tone = isNearlyFull ? 'warning' : 'unknown';
+  return html`<div class="memory ${isRefusing ? 'critical' : tone}"
+    title="Writes that may add data are refused at 100 %, before the limit is exceeded.">
+    <span><small>${title}</small> <b>${size(usedBytes)}</b> <small>of ${size(limitBytes)}</small></span>
+    <small class="share">${isRefusing ? 'Refuses new data' : `${percent} % full`}</small>
+    <div role="meter" aria-label=${title} aria-valuenow=${percent} .style=${`--share: ${percent}%`}></div>
+  </div>`;
 }
 
 function absenceText({ absence, silentMs }: NodeOverview): string {

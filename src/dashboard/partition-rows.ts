@@ -2,6 +2,7 @@
 
 import { html } from 'lit-html';
 import type { ClusterOverview, PartitionOverview } from '../index.ts';
+import { differingNodes } from './differences.ts';
 import { icon, nodeName } from './parts.ts';
 import { state } from './state.ts';
 import { isViewPartial, type Tone } from './verdict.ts';
@@ -12,6 +13,8 @@ export interface Row extends PartitionOverview {
   readonly condition: string;
   /** The nodes of the cluster that are out of contact, or do not work as a whole. */
   readonly absent: ReadonlySet<string>;
+  /** If the replicas differ: the nodes whose state is not that of most. */
+  readonly differing: readonly string[] | undefined;
 }
 
 interface Column {
@@ -19,7 +22,7 @@ interface Column {
   /** The lowest comes first. */
   readonly rank: (row: Row) => number | string;
   readonly isDescending?: true;
-  /** Classes: `number` aligns right, and `wide` is left out on a phone. */
+  /** Classes: `number` aligns right, `wide` is left out on a phone, and `widest` also on a tablet. */
   readonly look?: string;
 }
 
@@ -50,6 +53,13 @@ export const columns: Readonly<Record<string, Column>> = {
     rank: (row) => row.leader ?? '',
   },
   Replicas: { cell: replicas, rank: (row) => row.voters.length, look: 'wide' },
+  Size: {
+    cell: ({ stateBytes }) => (stateBytes === undefined ? '–' : size(stateBytes)),
+    // An unknown size comes after an empty state.
+    rank: ({ stateBytes = -1 }) => -stateBytes,
+    isDescending: true,
+    look: 'number wide',
+  },
   Lag: {
     cell: ({ leader, lagEntries, laggingNode }) =>
       leader
@@ -69,7 +79,7 @@ export const columns: Readonly<Record<string, Column>> = {
     cell: (row) => (row.keptBy ? size(row.bytesSinceCheckpoint) : '–'),
     rank: (row) => -row.bytesSinceCheckpoint,
     isDescending: true,
-    look: 'number wide',
+    look: 'number widest',
   },
   'Log kept by': { cell: keeperOf, rank: keeperOf, look: 'wide muted' },
 };
@@ -101,31 +111,48 @@ function judgedRows(cluster: ClusterOverview): Row[] {
   const absent = new Set(
     nodes.flatMap(({ nodeId, absence }) => (absence === 'not-connected' ? [nodeId] : [])),
   );
-  for (const { severity, nodeId, partitionIds } of findings)
-    if (severity === 'critical' && nodeId && !partitionIds) absent.add(nodeId);
+  // A node whose memory is full still votes and replicates.
+  for (const { cause, severity, nodeId, partitionIds } of findings)
+    if (severity === 'critical' && nodeId && !partitionIds && cause !== 'memory-full')
+      absent.add(nodeId);
+  const full = nodes.flatMap(({ nodeId, report }) => (report?.memory?.isRefusing ? [nodeId] : []));
+  const differences = differingNodes(cluster);
   const named = new Map(
     findings
       .filter(({ severity, nodeId = '' }) => severity !== 'info' && !absent.has(nodeId))
       .toReversed()
       .flatMap((finding) => (finding.partitionIds ?? []).map((id) => [id, finding] as const)),
   );
-  function judge({ partitionId, leader, voters, isAsleep }: PartitionOverview): [Tone, string] {
+  function judge(partition: PartitionOverview): [Tone, string] {
+    const { partitionId, leader, voters, learners, isAsleep } = partition;
     if (voters.length === 0) return ['warning', 'no report'];
     if (leader === undefined) return isPartial ? ['warning', 'unknown'] : ['critical', 'no leader'];
+    if (differences.has(partitionId)) return ['critical', 'replicas differ'];
     const finding = named.get(partitionId);
+    // The system partition takes no writes of users, so it refuses none.
+    const isFull =
+      partitionId !== 0 && full.some((id) => voters.includes(id) || learners.includes(id));
+    if (isFull && finding?.severity !== 'critical') return ['critical', 'memory full'];
     if (finding) return [finding.severity, finding.cause.replaceAll('-', ' ')];
     if (voters.some((voter) => absent.has(voter))) return ['warning', 'voter failing'];
     return ['good', isAsleep ? 'idle' : 'active'];
   }
   return partitions.map((partition) => {
     const [tone, condition] = judge(partition);
-    return { tone, condition, absent, ...partition };
+    return {
+      tone,
+      condition,
+      absent,
+      differing: differences.get(partition.partitionId),
+      ...partition,
+    };
   });
 }
 
-function replicas({ voters, learners, absent }: Row): unknown {
+function replicas({ voters, learners, absent, differing }: Row): unknown {
   return [...voters, ...learners].map((nodeId) => {
-    const kind = `${absent.has(nodeId) ? 'failing ' : ''}${voters.includes(nodeId) ? 'voter' : 'learner'}`;
+    const faults = `${absent.has(nodeId) ? 'failing ' : ''}${differing?.includes(nodeId) ? 'differing ' : ''}`;
+    const kind = `${faults}${voters.includes(nodeId) ? 'voter' : 'learner'}`;
     return html`<span class="tag ${kind}" title="${nodeId}: ${kind}">${short(nodeId)}</span> `;
   });
 }

@@ -75,13 +75,44 @@ function judged(cluster: ClusterOverview): Verdict {
       headline: `${counted(leaderlessCount, 'partition has', 'partitions have')} no known leader`,
     };
   if (worst) {
-    // What follows a colon is detail, which the finding itself shows.
-    const problem = capitalized(worst.summary.replace(/: .*/, ''), nodes);
-    const others =
-      problems.length > 1 ? `, and ${counted(problems.length - 1, 'more problem')}` : '';
-    return { tone, detail, headline: problem + others };
+    const told = isPartial ? [] : consequences(problems);
+    const headline = capitalized(problemsText(worst, problems), nodes);
+    return { tone, detail: [...told, detail].join(' '), headline };
   }
   if (silentCount > 0)
     return { tone, detail, headline: `No report from ${counted(silentCount, 'node')}` };
   return { tone: 'good', detail, headline: 'All is well' };
+}
+
+function problemsText(worst: Finding, problems: readonly Finding[]): string {
+  const alike = problems.filter(({ cause }) => cause === worst.cause);
+  const joint = alike.length > 1 ? jointSummary(worst, alike) : undefined;
+  const otherCount = problems.length - (joint === undefined ? 1 : alike.length);
+  // What follows a colon is detail, which the finding itself shows.
+  const problem = joint ?? worst.summary.replace(/: .*/, '');
+  return otherCount > 0 ? `${problem}, and ${counted(otherCount, 'more problem')}` : problem;
+}
+
+/** All replicas run the same code on the same data, so these findings come in numbers and are still one problem. */
+function jointSummary({ cause }: Finding, alike: readonly Finding[]): string | undefined {
+  if (cause === 'memory-full') return `the memory of ${alike.length} nodes is full`;
+  if (cause === 'memory-nearly-full') return `the memory of ${alike.length} nodes is nearly full`;
+  if (cause !== 'replicas-differ') return undefined;
+  const count = alike.reduce((sum, { partitionCount = 1 }) => sum + partitionCount, 0);
+  return `the replicas of ${whole(count)} partitions hold different states`;
+}
+
+/** What clients notice in a cluster that has all its leaders, and so looks as if it worked. */
+function consequences(problems: readonly Finding[]): string[] {
+  const critical = problems.filter(({ severity }) => severity === 'critical');
+  const causes = new Set(critical.map(({ cause }) => cause));
+  const [isFull, isDiffering] = [causes.delete('memory-full'), causes.delete('replicas-differ')];
+  // Another outage, such as a full disk, may stop reads and deletes too.
+  const rest = causes.size === 0 ? '; reads and deletes work' : '';
+  return [
+    ...(isFull ? [`Writes that may add data to a full node are refused${rest}.`] : []),
+    ...(isDiffering
+      ? ['Nodes may answer the same read differently until you rebuild a replica.']
+      : []),
+  ];
 }

@@ -6,7 +6,7 @@ import { actionButton } from './action-dialog.ts';
 import { moveLeader, split } from './actions.ts';
 import { icon, nodeName, notice, prose, table } from './parts.ts';
 import { state, update, type Why } from './state.ts';
-import { capitalized, sentence, whole } from './words.ts';
+import { capitalized, sentence, size, whole } from './words.ts';
 
 /** Root causes come first; further findings are folded, so that the nodes stay in sight. */
 const unfoldedMax = 3;
@@ -52,7 +52,9 @@ function panel({ query, explanation, error }: Why): TemplateResult {
     ${partition && actionsView(partition)}`;
 }
 
-function answersView({ answers, replicas }: PartitionExplanation): TemplateResult {
+function answersView({ partitionId, answers, replicas }: PartitionExplanation): TemplateResult {
+  const { stateBytes } =
+    state.cluster?.partitions.find((each) => each.partitionId === partitionId) ?? {};
   const rows = replicas.map(
     ({ nodeId, role, stopped, learners, term, lastIndex, commitIndex, lastApplied }) => {
       const part = learners.includes(nodeId) ? 'learner' : role.replace('preC', 'pre-c');
@@ -67,6 +69,7 @@ function answersView({ answers, replicas }: PartitionExplanation): TemplateResul
     <div><h3>Who leads?</h3><p>${sentence(answers.leader, state.cluster?.nodes)}</p></div>
     <div><h3>What do writes wait for?</h3><p>${sentence(answers.writes, state.cluster?.nodes)}</p></div>
     <div><h3>What keeps the log?</h3><p>${sentence(answers.log, state.cluster?.nodes)}</p></div>
+    ${stateBytes === undefined ? nothing : html`<div><h3>How large is its state?</h3><p>About ${size(stateBytes)}.</p></div>`}
     ${table([['Node', 'Role', 'Term', 'Last entry', 'Committed', 'Applied'], ...rows])}`;
 }
 

@@ -25,6 +25,7 @@ import {
   tokens,
   watchPage,
 } from './fixtures.ts';
+import { memoryWith, mib, withStates } from './states.ts';
 
 const markup = '<img src=x onerror=alert(1)>';
 
@@ -84,6 +85,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
   test('shows nodes, leaders and the rate of writes, light or dark', async () => {
     await shows(page, '3 of 3 nodes report. 5 of 5 partitions have a leader.');
     await shows(card('b'), /Leads\s+\d of 5\s+Disk free\s+[\d.]+ .iB/);
+    await shows(card('b'), /(Heap|Memory) [\d.]+ .iB of [\d.]+ .iB\s+\d+ % full/);
     await eventually('writes and the leader are shown', async () => {
       await Promise.all([cluster.useKey('k'), pause(300)]);
       const leader = await page.locator('#row-2 .name').textContent();
@@ -232,6 +234,52 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await enter('Filter', `key ${markup}`);
     await shows(dialog(), markup);
     assert.equal(await page.locator('[onerror]').count(), 0);
+  });
+
+  test('shows full memory, sizes and replicas that differ, but no figure that is unknown', async (t) => {
+    const real = await node().overview();
+    const sizesMib = [undefined, 20, 0, 250, undefined, 30];
+    const partitions = real.partitions.map((each) => ({
+      ...each,
+      voters: each.partitionId === 5 ? ['b', 'c'] : ['a', 'b', 'c'],
+      isAsleep: true,
+      stateBytes: sizesMib[each.partitionId] && mib * Number(sizesMib[each.partitionId]),
+    }));
+    const keyPath = `$["\`${markup}\`${'long'.repeat(30)}"]`;
+    const differences = [{ partitionId: 2, index: 9, groups: [['a', 'c'], ['b']], path: keyPath }];
+    const reports = [
+      { memory: memoryWith(810) },
+      { memory: memoryWith(680), differences },
+      { memory: undefined },
+    ];
+    await pretend(t, withStates({ ...real, partitions }, reports));
+    await shows(page.locator('.verdict'), 'reads and deletes work');
+    await shows(card('a'), /Heap 810 MiB of 0\.98 GiB\s+Refuses new data/);
+    await shows(card('b').locator('.memory.warning'), '85 % full');
+    await shows(card('c'), 'Memory is not reported.');
+    assert.equal(await card('c').getByRole('meter').count(), 0);
+    await shows(page.locator('[data-cause=replicas-differ]'), keyPath);
+    assert.equal(await page.locator('[onerror]').count(), 0);
+    await picture(page, 'states');
+    await press(page, 'Size');
+    const cells = (column: number): Promise<string[]> =>
+      page.locator(`[role=gridcell]:nth-child(${column})`).allInnerTexts();
+    assert.deepEqual(await cells(5), ['250 MiB', '30 MiB', '20 MiB', '0 B', '–', '–']);
+    assert.deepEqual(await cells(2), [
+      'Memory full',
+      'Idle',
+      'Memory full',
+      'Replicas differ',
+      'Idle',
+      'Memory full',
+    ]);
+    assert.deepEqual(await page.locator('.differing, .failing').allInnerTexts(), ['b']);
+    await press(page, 'State');
+    await page.setViewportSize(phone);
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), phone.width);
+    await page.setViewportSize(desktop);
+    await enter('Filter', '3');
+    await shows(dialog(), 'About 250 MiB.');
   });
 
   test('draws few of 10,000 partitions, the troubled first, and reaches all', async (t) => {

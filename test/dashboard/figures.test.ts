@@ -1,14 +1,17 @@
-// What the dashboard computes without a document: the points of its plots, its verdict, and the archive of a backup.
+// What the dashboard computes without a document: the points of its plots, its verdict, memory, differences, and the archive of a backup.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { archiveBytesMax, archiveOf } from '../../src/dashboard/backup-archive.ts';
+import { differingNodes } from '../../src/dashboard/differences.ts';
 import { historyMsMax, lastReports, withPoint } from '../../src/dashboard/history.ts';
+import { memoryFigures } from '../../src/dashboard/memory.ts';
 import { verdictOf } from '../../src/dashboard/verdict.ts';
 import { idRuns, sentence, shortId } from '../../src/dashboard/words.ts';
 import { backupFailure, type ClusterOverview, KommanderError } from '../../src/index.ts';
 import { addDuration, bucketBoundsMs } from '../../src/node/telemetry/histogram.ts';
 import { newMeters } from '../../src/node/telemetry/state.ts';
+import { memoryWith, mib, withStates } from './states.ts';
 
 function nodeAfter(nodeId: string, uptimeMs: number, writesMs: readonly number[]) {
   const meters = { ...newMeters(), bucketBoundsMs };
@@ -26,6 +29,13 @@ function overview(changes: object): ClusterOverview {
     findings: [],
   };
   return { ...usual, ...changes } as ClusterOverview;
+}
+
+const three = overview({ nodes: ['a', 'b', 'c'].map((nodeId) => ({ nodeId })) });
+
+function verdictText(cluster: ClusterOverview): string {
+  const { tone, headline, detail } = verdictOf({ cluster, answeredMs: 0, nowMs: 0 });
+  return `${tone}: ${headline}. ${detail.replace(/3 of 3 nodes.*/, '')}`.trim();
 }
 
 test('a point has what happened since the last reports, on the nodes that ran all that time', () => {
@@ -85,6 +95,81 @@ test('a node that is cut off does not claim that the cluster has no leaders', ()
   const { headline, detail } = verdictOf({ cluster, answeredMs: 0, nowMs: 0 });
   assert.equal(headline, 'The secret differs');
   assert.match(detail, /other nodes may still work/);
+});
+
+test('full memory is one problem, in which reads and deletes work unless something else is out', () => {
+  const filled = (...heapsMib: number[]): ClusterOverview =>
+    withStates(
+      three,
+      heapsMib.map((heapMib) => ({ memory: memoryWith(heapMib) })),
+    );
+  const refusal = 'Writes that may add data to a full node are refused';
+  assert.equal(
+    verdictText(filled(700, 700, 100)),
+    'warning: The memory of 2 nodes is nearly full.',
+  );
+  assert.equal(
+    verdictText(filled(700, 800, 100)),
+    `critical: The heap of node b is full, and 1 more problem. ${refusal}; reads and deletes work.`,
+  );
+  const full = filled(800, 800, 800);
+  assert.equal(
+    verdictText(full),
+    `critical: The memory of 3 nodes is full. ${refusal}; reads and deletes work.`,
+  );
+  const disk = { cause: 'disk-full', severity: 'critical', summary: 'the disk is full' };
+  assert.equal(
+    verdictText(overview({ ...full, findings: [disk, ...full.findings] })),
+    `critical: The disk is full, and 3 more problems. ${refusal}.`,
+  );
+});
+
+test('replicas that differ are one problem, in however many partitions', () => {
+  const groups = [['a', 'b'], ['c']];
+  for (const [length, which] of [
+    [1, 'partition 1'],
+    [9, '9 partitions'],
+  ] as const) {
+    const differences = Array.from({ length }, (_, at) => ({
+      partitionId: at + 1,
+      index: 7,
+      groups,
+    }));
+    assert.equal(
+      verdictText(withStates(three, [{ differences }, { differences }])),
+      `critical: The replicas of ${which} hold different states. Nodes may answer the same read differently until you rebuild a replica.`,
+    );
+  }
+});
+
+test('the latest comparison marks the replicas outside the largest group, and all in a tie', () => {
+  const verdict = (partitionId: number, index: number, groups: string) => ({
+    partitionId,
+    index,
+    groups: groups.split('|').map((group) => group.split(',')),
+  });
+  const cluster = withStates(three, [
+    { differences: [verdict(1, 9, 'a,c|b'), verdict(2, 9, 'a|b|c')] },
+    { differences: [verdict(1, 8, 'a,b|c')] },
+  ]);
+  assert.deepEqual(Object.fromEntries(differingNodes(cluster)), { 1: ['b'], 2: ['a', 'b', 'c'] });
+});
+
+test('memory is shown against the nearest limit, and not at all if none is known', () => {
+  const memory = { ...memoryWith(400), quotaBytes: 250 * mib };
+  for (const [changes, title, usedMib, limitMib, percent] of [
+    [{}, 'Heap', 400, 1_000, 50],
+    [{ nearestLimit: 'resident' }, 'Memory', 900, 8_192, 50],
+    [{ nearestLimit: 'quota', process: undefined, fullness: 1.2 }, 'Quota', 300, 250, 100],
+  ] as const)
+    assert.partialDeepStrictEqual(memoryFigures({ memory: { ...memory, ...changes } }), {
+      title,
+      usedBytes: usedMib * mib,
+      limitBytes: limitMib * mib,
+      percent,
+    });
+  assert.equal(memoryFigures({ memory: { ...memory, nearestLimit: undefined } }), undefined);
+  assert.equal(memoryFigures({}), undefined);
 });
 
 test('a list of ids has runs, and an end', () => {
