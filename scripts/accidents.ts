@@ -1,4 +1,4 @@
-// Plays ten accidents with real processes, and checks that `kommander explain`, the dashboard and the metrics name each cause.
+// Plays twelve accidents with real processes, and checks that `kommander explain`, the dashboard and the metrics name each cause.
 // It moves into network and mount namespaces of its own first, so that its firewall and mounts touch nothing else.
 
 import { spawnSync } from 'node:child_process';

@@ -86,6 +86,8 @@ test('a read-only token sees the cluster, but no data, and changes nothing', asy
       transfer,
       'POST /v1/members',
       'POST /v1/backup',
+      'POST /v1/verify',
+      'POST /v1/partitions/1/rebuild',
       'POST /v1/kv',
       'PUT /v1/kv/k',
       'DELETE /v1/kv/k',

@@ -249,6 +249,7 @@ test('status tells node, cluster, roster and every partition, absent values as n
     },
     queuedProposals: 0,
     keys: 1,
+    stateBytes: null,
     stopped: null,
     hasReplica: true,
   });

@@ -184,6 +184,8 @@ function isSilence({ code, details }: KommanderError): boolean {
 /** Whether time or another node can help. */
 function isPassing({ code, details: { status }, retryable }: KommanderError): boolean {
   if (typeof status === 'number') return status >= 500 || status === 408 || status === 429;
+  // Every node refuses while one is short of memory, and that lasts until somebody acts.
+  if (code === 'MEMORY_FULL') return false;
   return code !== 'UPGRADE_NEEDED' && (retryable || httpStatusOf[code] === 503);
 }
 

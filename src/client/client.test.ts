@@ -62,6 +62,8 @@ test('a failed write may have committed if any attempt may have, unless the stat
     [[broken('ERR_SSL_WRONG_VERSION_NUMBER')], 'TRANSPORT_FAILED', false, 9],
     [[noLeader, refused], 'NO_LEADER', false, 9],
     [[failing('NOT_AUTHENTICATED')], 'NOT_AUTHENTICATED', false, 1],
+    [[failing('MEMORY_FULL')], 'MEMORY_FULL', false, 1],
+    [[lost, failing('MEMORY_FULL')], 'OUTCOME_UNKNOWN', true, 2],
     [[lost, failing('CONDITION_FAILED')], 'CONDITION_FAILED', false, 2],
     [[lost, noLeader], 'OUTCOME_UNKNOWN', true, 9],
     [[lost, failing('NOT_AUTHENTICATED')], 'OUTCOME_UNKNOWN', true, 2],

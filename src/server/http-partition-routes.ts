@@ -4,11 +4,11 @@ import * as v from 'valibot';
 import { badArgument } from '../base/http-errors.ts';
 import type { BalanceStep, PartitionChange, PartitionInfo } from '../index.ts';
 import { type Answer, jsonAnswer } from '../transport/http/answers.ts';
-import { jsonOf } from '../transport/http/request-body.ts';
 import { parseQuery } from '../transport/http/request-target.ts';
 import type { RouteContext } from '../transport/http/route-server.ts';
-import { jsonBytesMax, pagePartitions } from './http-limits.ts';
+import { pagePartitions } from './http-limits.ts';
 import { stepsJson } from './http-node-routes.ts';
+import { optionsOf, someFlag, someNumber } from './http-options.ts';
 import type { KeyValueService } from './http-service.ts';
 import { pageOf } from './http-status-routes.ts';
 import { surveyMembers, surveySizes } from './partition-survey.ts';
@@ -21,8 +21,6 @@ import type {
   PlacementJson,
 } from './partitions-json.ts';
 
-const someNumber = v.exactOptional(v.number('a number'));
-const someFlag = v.exactOptional(v.boolean('true or false'));
 const changeFields = { plan: someFlag, timeoutMs: someNumber };
 const placementFields = {
   replicationFactor: someNumber,
@@ -67,6 +65,8 @@ export async function getPartitions(
       phase,
     })),
     nextPartition: status.nextPartition,
+    node: node.nodeId,
+    memory: status.memory,
   } satisfies PartitionsJson);
 }
 
@@ -150,26 +150,6 @@ export async function setBalance(
     throw badArgument('body', 'the body must have "replicationFactor" or "paused"');
   await node.setBalance(settings, { signal });
   return jsonAnswer(200, settings);
-}
-
-/** The fields of the body, which may be empty, and the signal of the request. @throws INVALID_ARGUMENT */
-async function optionsOf<Fields extends v.ObjectEntries>(
-  context: RouteContext,
-  fields: Fields,
-): Promise<v.InferOutput<v.StrictObjectSchema<Fields, undefined>> & { signal: AbortSignal }> {
-  parseQuery(context.query, []);
-  const body = await context.readBody(jsonBytesMax);
-  const given = body.byteLength === 0 ? {} : jsonOf(body);
-  // The schema would take an empty list for an object.
-  const parsed = v.safeParse(v.strictObject(fields), Array.isArray(given) ? undefined : given);
-  if (parsed.success) return { ...parsed.output, signal: context.signal };
-  const [{ type, path, message }] = parsed.issues;
-  throw badArgument(
-    'body',
-    type === 'strict_object'
-      ? `the body must be a JSON object with no other fields than ${Object.keys(fields).join(', ')}`
-      : `"${String(path?.[0].key)}" must be ${message}`,
-  );
 }
 
 function changeAnswer({ kind, partitionId, partitions, voters, steps }: PartitionChange): Answer {

@@ -2,6 +2,7 @@
 // of the files that are imported here, and describe it in docs/reference/http-api.md.
 
 import type { RouteTable } from '../transport/http/router.ts';
+import { rebuildReplica, verifyReplicas } from './comparison/routes.ts';
 import { getAccess, getDashboardFile } from './dashboard/routes.ts';
 import { clusterRoute, explainRoute } from './explain/routes.ts';
 import { runBatch } from './http-batch.ts';
@@ -53,6 +54,8 @@ export const httpRoutes: RouteTable<HttpRoute> = {
   'POST /v1/partitions/{p}/split': { answer: splitPartition, isForOperators },
   'POST /v1/partitions/{p}/merge': { answer: mergePartitions, isForOperators },
   'POST /v1/partitions/{p}/place': { answer: placePartition, isForOperators },
+  'POST /v1/verify': { answer: verifyReplicas, isForOperators },
+  'POST /v1/partitions/{p}/rebuild': { answer: rebuildReplica, isForOperators },
   'GET /v1/balance': { answer: getBalance, isForOperators },
   'POST /v1/balance': { answer: setBalance, isForOperators },
   'GET /v1/upgrade': { answer: getUpgrade, isForOperators },

@@ -70,6 +70,13 @@ export const switched: OptionValue<boolean> = {
   ),
 };
 
+/** A switch whose flag may also say `false`. */
+export const trueOrFalse: OptionValue<boolean> = {
+  ...switched,
+  placeholder: 'BOOLEAN',
+  isOptional: true,
+};
+
 export const file: OptionValue<string> = {
   placeholder: 'FILE',
   schema: textOf('expected the path of a file'),

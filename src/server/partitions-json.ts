@@ -5,6 +5,7 @@ import type {
   BalanceStep,
   Hashes,
   KeyRouting,
+  MemoryStatus,
   NodeLoad,
   PartitionChange,
   RangeChange,
@@ -41,6 +42,9 @@ export interface PartitionsJson {
     readonly target: number;
   })[];
   readonly nextPartition: number | Absent;
+  /** The node that answers, and its memory. An earlier release tells neither. */
+  readonly node?: string;
+  readonly memory?: MemoryStatus;
 }
 
 /** A creation, removal, split or merge. */

@@ -36,6 +36,7 @@ import {
   replicationFactor,
   secret,
   switched,
+  trueOrFalse,
 } from './option-values.ts';
 import { clusterOptionsOf, clusterProblem, usualPartitionCount } from './serve-cluster.ts';
 import { checkVariables, plainText } from './serve-variables.ts';
@@ -165,7 +166,7 @@ export const serveOptionTable = {
     otherwise: '0, which means all nodes',
   },
   balance: {
-    value: { ...switched, placeholder: 'BOOLEAN', isOptional: true },
+    value: trueOrFalse,
     help: 'spread replicas and leaders over the nodes',
     note: 'counts until the cluster has a setting, which kommander balance pause and resume change',
     otherwise: 'only with --replication-factor',
@@ -193,6 +194,28 @@ export const serveOptionTable = {
     help: 'number of partitions that automatic merges leave',
     note: 'the same on every node',
     otherwise: `--partitions, or ${usualPartitionCount}`,
+  },
+  quotaBytes: {
+    value: byteCount(1_024, 1_099_511_627_776),
+    help: 'refuse puts while the keys and values on this node have this size',
+    otherwise: 'no quota',
+  },
+  memoryBytesMax: {
+    value: byteCount(67_108_864, 1_099_511_627_776),
+    help: 'memory that this process may use, if that is less than its container or machine has',
+    otherwise: 'all of that',
+  },
+  memoryGuard: {
+    value: trueOrFalse,
+    help: 'refuse puts before the memory runs out, and do not load data that does not fit',
+    note: 'false turns this off, but not a quota',
+    otherwise: 'true',
+  },
+  compareReplicas: {
+    value: trueOrFalse,
+    help: 'compare the replicas of each partition at checkpoints and after writes',
+    note: 'false leaves only kommander verify',
+    otherwise: 'true',
   },
   sessionMs: {
     value: integer('MS', sessionMsMin, 2_147_483_647),

@@ -43,6 +43,18 @@ const formingElections = 5;
 /** Milliseconds for the last lines of the log. */
 const flushMsMax = 500;
 const standardOutput = 1;
+/** Options that the node has under the same name, and whose defaults are the node's. */
+const passedOnNames = [
+  'keyRouting',
+  'replicationFactor',
+  'balance',
+  'zone',
+  'labels',
+  'quotaBytes',
+  'memoryBytesMax',
+  'memoryGuard',
+  'compareReplicas',
+] as const satisfies readonly (keyof ServeOptions & keyof NodeOptions)[];
 
 export interface Server {
   readonly node: KommanderNode;
@@ -134,7 +146,7 @@ async function openService(
   const log = await openWal(options, logger);
   const node = await openNode({
     ...clusterOptionsOf(options),
-    ...placementOptionsOf(options),
+    ...givenOptionsOf(options),
     nodeId: options.nodeId,
     listen: options.listen,
     advertise: options.advertise,
@@ -157,10 +169,9 @@ async function openService(
   return { node, machines, log, removed: removal.promise };
 }
 
-function placementOptionsOf(options: ServeOptions): Partial<NodeOptions> {
-  const { keyRouting, replicationFactor, balance, zone, labels } = options;
-  const given = Object.entries({ keyRouting, replicationFactor, balance, zone, labels });
-  return Object.fromEntries(given.filter(([, value]) => value !== undefined));
+function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {
+  const given = passedOnNames.filter((name) => options[name] !== undefined);
+  return Object.fromEntries(given.map((name) => [name, options[name]]));
 }
 
 /**

@@ -1,4 +1,4 @@
-// The cheapest accident, without a browser. `npm run accidents` plays all ten.
+// The cheapest accident, without a browser. `npm run accidents` plays all of them.
 
 import { test } from 'node:test';
 import { killedLeader } from './catalogue.ts';

@@ -1,4 +1,4 @@
-// The ten accidents: how each is caused, what has to be said about it, and how it is repaired.
+// The accidents: how each is caused, what has to be said about it, and how it is repaired.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -10,6 +10,8 @@ import { until } from '../support/until.ts';
 import {
   certify,
   dropPackets,
+  faultyMemory,
+  fillMemory,
   flagOf,
   joinAnew,
   kommander,
@@ -21,6 +23,7 @@ import {
   threeNodes,
 } from './means.ts';
 import type { Accident } from './play.ts';
+import { explained } from './views.ts';
 
 export const killedLeader: Accident = {
   cause: 'node-down',
@@ -242,6 +245,53 @@ const cutNetwork: Accident = {
   },
 };
 
+const fullMemory: Accident = {
+  cause: 'memory-full',
+  advice: /delete data/,
+  check: 'memory',
+  stopsWrites: true,
+  async arrange(t) {
+    const { nodes, a, c } = await threeNodes(t, {
+      flagsOf: (nodeId) => (nodeId === 'c' ? ['--memory-bytes-max', `${384 * 1_048_576}`] : []),
+    });
+    let keys: string[] = [];
+    return {
+      nodes,
+      victim: c,
+      async strike() {
+        keys = await fillMemory(a);
+      },
+      async repair() {
+        for (const key of keys) await kommander('delete', key, '--url', a.url);
+      },
+    };
+  },
+};
+
+const differingReplicas: Accident = {
+  cause: 'replicas-differ',
+  advice: /`kommander rebuild \d --node c --from [ab]`/,
+  check: 'node',
+  async arrange(t) {
+    const { nodes, a, c } = await threeNodes(t);
+    await restartInOrder(c, { env: faultyMemory('price') });
+    return {
+      nodes,
+      victim: c,
+      // Nobody asks for a comparison: the nodes have to notice by themselves.
+      strike: () => kommander('put', 'price', '40', '--url', a.url),
+      async repair() {
+        assert.equal(await kommander('get', 'price', '--url', c.url), '50');
+        const steps = (await explained(a.url)).map(({ nextStep }) => nextStep).join();
+        const [, line = ''] = /`kommander (rebuild .*?)`/.exec(steps) ?? [];
+        await kommander(...line.split(' '), '--confirm', 'c', '--url', a.url);
+        assert.equal(await kommander('get', 'price', '--url', c.url), '40');
+        await kommander('verify', '--url', a.url);
+      },
+    };
+  },
+};
+
 export const accidents: Readonly<Record<string, Accident>> = {
   'killed-leader': killedLeader,
   'full-disk': fullDisk,
@@ -253,4 +303,6 @@ export const accidents: Readonly<Record<string, Accident>> = {
   'removed-node': removedNode,
   'emptied-disk': emptiedDisk,
   'cut-network': cutNetwork,
+  'memory-full': fullMemory,
+  'replicas-differ': differingReplicas,
 };

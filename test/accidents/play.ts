@@ -19,6 +19,8 @@ export interface Accident {
   readonly advice: RegExp;
   /** The check of `kommander doctor` that objects, given the options of the victim. */
   readonly check?: CheckName;
+  /** No node takes writes until the repair. */
+  readonly stopsWrites?: true;
   /** Starts a healthy cluster. */
   arrange(t: TestContext): Promise<Scene>;
 }
@@ -67,7 +69,7 @@ export async function play(
     await scene.strike(load);
     await allViews(`${cause} of ${victim?.nodeId ?? 'no single node'}`, { nodes, pages }, isNamed);
     if (record) await keep(record, pages);
-    if (victim) await load.progress([witness.url]);
+    if (victim && !accident.stopsWrites) await load.progress([witness.url]);
     if (accident.check) await checkDoctor(victim ?? witness, accident.check);
     const { nextStep = '' } =
       (await explained(witness.url)).find((each) => each.cause === cause) ?? {};

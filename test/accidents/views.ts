@@ -27,7 +27,7 @@ export async function scraped(urls: readonly string[]): Promise<Blame[]> {
   }));
 }
 
-/** The node is taken from the headline that a person reads. */
+/** The node is taken from the headline that a person reads. A replica that differs stands behind a bar. */
 export async function displayed(page: Page): Promise<Blame[]> {
   // A page without contact would pass for one without findings.
   await page.getByText('Live from node').waitFor();
@@ -35,7 +35,7 @@ export async function displayed(page: Page): Promise<Blame[]> {
   for (const finding of await page.locator('[data-cause]:visible').elementHandles()) {
     const headline = (await (await finding.$('summary b'))?.textContent()) ?? '';
     const cause = (await finding.getAttribute('data-cause')) ?? undefined;
-    blames.push({ cause, nodeId: /\bnode ([abc])\b/i.exec(headline)?.[1] });
+    blames.push({ cause, nodeId: /(?:\bnode|\|) ([abc])\b/i.exec(headline)?.[1] });
   }
   return blames;
 }

@@ -49,6 +49,8 @@ const lines: Readonly<Record<string, object | string>> = {
   'wal convert @/x @/y --engine segment': { partitionCount: 3 },
   'wal repair @/y --url URL': { outcome: 'intact' },
   'certs dev --nodes a --out @/certs': { certificates: [{ name: 'a', isKept: false }] },
+  verify: { outcome: 'equal' },
+  'rebuild 1 --node z --from a --confirm z': 'UNKNOWN_NODE',
   explain: { findings: [] },
   'upgrade status': { nodes: [] },
   profiles: { profiles: [] },

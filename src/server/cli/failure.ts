@@ -6,7 +6,16 @@ import { errorBody } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
 import { isAllJson, printError } from './output.ts';
 
-export const exitCodes = { done: 0, failed: 1, usage: 2, removed: 3 } as const;
+export const exitCodes = {
+  done: 0,
+  failed: 1,
+  usage: 2,
+  removed: 3,
+  /** The stored state does not fit into the memory of a server. */
+  tooLarge: 4,
+  /** Replicas hold different states. */
+  different: 5,
+} as const;
 
 /** Prints what went wrong and returns the exit code. */
 export function reportFailure(command: Command, error: unknown): number {

@@ -6,13 +6,13 @@ import { addClusterCommand, jsonOption } from './command.ts';
 import { partitionCountMax, partitionIn, valueIn } from './command-arguments.ts';
 import { jsonLine, show } from './output.ts';
 import { jsonOf } from './requests.ts';
-import { alignedLines } from './table.ts';
+import type { StatusJson } from './status-table.ts';
 import { targetOf } from './target.ts';
 
 export function addStatusCommand(program: Command): void {
   addClusterCommand(program, {
     name: 'status',
-    summary: 'show a node and its partitions',
+    summary: 'show a node, its memory and its partitions',
     examples: {
       'Show the node on this machine': 'kommander status',
       'List the leaders, for a script':
@@ -23,6 +23,7 @@ export function addStatusCommand(program: Command): void {
     .option('--from <PARTITION>', 'only partitions from this one on')
     .option('--limit <N>', 'at most this many partitions')
     .action(async (flags: PageFlags, command: Command) => {
+      const { statusTable } = await import('./status-table.ts');
       const path = `/v1/status${pageQuery(flags)}`;
       show(command, await jsonOf<StatusJson>(targetOf(command), path), statusTable);
     });
@@ -55,58 +56,4 @@ function pageQuery({ from, limit }: PageFlags): string {
   if (from !== undefined) query.set('from', `${partitionIn(from, '--from')}`);
   if (limit !== undefined) query.set('limit', `${valueIn('--limit', limit, count)}`);
   return query.size === 0 ? '' : `?${query.toString()}`;
-}
-
-interface StatusJson {
-  readonly node: string;
-  readonly clusterId: string;
-  readonly state: string;
-  readonly roster: readonly {
-    node: string;
-    endpoint: string | null;
-    reachable: boolean;
-    phase?: string;
-  }[];
-  readonly partitions: readonly Readonly<Record<string, string | number | boolean | null>>[];
-  /** Missing in the answers of released nodes. */
-  readonly failure?: string | null;
-  readonly nextPartition?: number | null;
-  readonly diskFull: boolean;
-}
-
-function statusTable(status: StatusJson): string {
-  const columns = [
-    'partition',
-    'role',
-    'term',
-    'leader',
-    'commitIndex',
-    'lastApplied',
-    'lastIndex',
-  ];
-  const rows = status.partitions
-    .map((each): typeof each =>
-      each.hasReplica === false ? { partition: `${each.partition}`, role: 'none' } : each,
-    )
-    .map((each) => columns.map((name) => String(each[name] ?? '-')));
-  const roster = status.roster.map(
-    ({ node, endpoint, reachable, phase = 'member' }) =>
-      `${node}=${endpoint ?? '?'}${phase === 'member' ? '' : ` (${phase})`}${reachable ? '' : ' (unreachable)'}`,
-  );
-  const stopped = status.partitions.filter(({ stopped: why }) => typeof why === 'string');
-  return [
-    `node ${status.node} is ${status.state}, cluster ${status.clusterId}`,
-    ...(typeof status.failure === 'string' ? [status.failure] : []),
-    `members: ${roster.join(', ')}`,
-    ...(status.state === 'forming'
-      ? ['the cluster forms when all first members are connected']
-      : []),
-    ...(status.diskFull ? ['the disk of its log store is full: it stores nothing new'] : []),
-    ...alignedLines([columns, ...rows]),
-    ...stopped.map(({ partition, stopped: why }) => `partition ${partition} stopped: ${why}`),
-    ...(typeof status.nextPartition === 'number'
-      ? [`more partitions follow: --from ${status.nextPartition}`]
-      : []),
-    '',
-  ].join('\n');
 }

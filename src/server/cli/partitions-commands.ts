@@ -119,7 +119,9 @@ export async function fetchPartitions(target: Target): Promise<PartitionsJson> {
 }
 
 async function showPartitions(_flags: object, command: Command): Promise<void> {
-  show(command, await fetchPartitions(targetOf(command)), partitionsTable);
+  const json = await fetchPartitions(targetOf(command));
+  const { memoryLines } = await import('./memory-text.ts');
+  show(command, json, () => partitionsTable(json, memoryLines(json.node ?? '?', json.memory)));
 }
 
 function addChange(partitions: Command, text: CommandText): Command {

@@ -12,13 +12,11 @@ import { hashEnd } from '../partitions-json.ts';
 import { stepsTable } from './members-table.ts';
 import { alignedLines } from './table.ts';
 
-/** In the order of the hashes, so that neighbours stand together. */
-export function partitionsTable({
-  version,
-  keyRouting,
-  partitions,
-  changes,
-}: PartitionsJson): string {
+/** In the order of the hashes, so that neighbours stand together. `remarks` are lines below the table. */
+export function partitionsTable(
+  { version, keyRouting, partitions, changes }: PartitionsJson,
+  remarks: readonly string[] = [],
+): string {
   const columns = [
     'partition',
     'hashes',
@@ -46,6 +44,7 @@ export function partitionsTable({
   return textOf([
     ...alignedLines([columns, ...rows]),
     ...changes.map(rangeChangeLine),
+    ...remarks,
     `version ${version}, routed by ${keyRouting}`,
   ]);
 }

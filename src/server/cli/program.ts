@@ -3,6 +3,7 @@
 
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../../base/release.ts';
+import { addRebuildCommand, addVerifyCommand } from '../comparison/commands.ts';
 import { addDoctorCommand } from '../doctor/command.ts';
 import { addExplainCommand } from '../explain/command.ts';
 import { addRecoverCommands } from '../recover/command.ts';
@@ -40,6 +41,7 @@ export function buildProgram(entryFile: string): Command {
   addStatusCommand(program);
   addExplainCommand(program);
   addDoctorCommand(program);
+  addVerifyCommand(program);
   addReplayCommand(program);
 
   program.commandsGroup('Manage the cluster:');
@@ -51,6 +53,7 @@ export function buildProgram(entryFile: string): Command {
 
   program.commandsGroup('Back up and repair:');
   addBackupCommands(program);
+  addRebuildCommand(program);
   addRecoverCommands(program);
   addWalCommands(program);
 

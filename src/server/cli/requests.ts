@@ -82,7 +82,8 @@ function mayTryNext(
   { code, mayHaveCommitted }: KommanderError,
   { method = 'GET' }: RequestInput,
 ): boolean {
-  const isUnavailable = httpStatusOf[code] >= 503;
+  // All nodes refuse for the sake of one that is short of memory.
+  const isUnavailable = httpStatusOf[code] >= 503 && code !== 'MEMORY_FULL';
   if (method === 'GET') return isUnavailable;
   return !mayHaveCommitted && (method === 'POST' ? unbegunCodes.includes(code) : isUnavailable);
 }

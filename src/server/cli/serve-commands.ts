@@ -1,9 +1,14 @@
 // `kommander serve` and `kommander demo`: their help, and the step from their options to their work.
 
 import type { Command } from 'commander';
-import { isKommanderError } from '../../base/errors.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { demoOptionTable, readDemoOptions } from '../demo/demo-options.ts';
-import { configOption, readServeOptions, serveOptionTable } from '../serve-options.ts';
+import {
+  configOption,
+  readServeOptions,
+  type ServeOptions,
+  serveOptionTable,
+} from '../serve-options.ts';
 import { addCommand, addOptions } from './command.ts';
 import { exitCodes, reportFailure } from './failure.ts';
 import { isJson, note, show } from './output.ts';
@@ -15,6 +20,7 @@ const serveHeadings = {
   http: 'HTTP API:',
   data: 'Storage:',
   partitions: 'Partitions:',
+  quotaBytes: 'Memory and replicas:',
   sessionMs: 'Limits and tuning:',
   logLevel: 'Options:',
 } satisfies Partial<Record<keyof typeof serveOptionTable, string>>;
@@ -54,14 +60,22 @@ export function addServeCommand(program: Command): void {
     // The server's listeners (signals, standard input) must not keep a failed process alive.
     process.exit(
       await runServe(options, sources, isJson(command)).catch((error: unknown) =>
-        reportFailedStart(command, error),
+        reportFailedStart(command, options, error),
       ),
     );
   });
 }
 
-/** A removed node has an exit code of its own, so that a service manager can be told not to try again. */
-function reportFailedStart(command: Command, error: unknown): number {
+/** What another start cannot mend has an exit code of its own, so that a service manager can be told not to try again. */
+function reportFailedStart(command: Command, options: ServeOptions, error: unknown): number {
+  if (isKommanderError(error, 'MEMORY_FULL')) {
+    const { code, details, message } = error;
+    // The node does not know where its limit comes from.
+    const isByOption = details.reason === 'resident' && details.bytesMax === options.memoryBytesMax;
+    const advice = isByOption ? `, with --memory-bytes-max ${details.neededBytes}` : '';
+    reportFailure(command, new KommanderError(message + advice, { code, details }));
+    return exitCodes.tooLarge;
+  }
   const exitCode = reportFailure(command, error);
   return isKommanderError(error, 'NODE_REMOVED') ? exitCodes.removed : exitCode;
 }

@@ -11,6 +11,7 @@ export const checkNames = [
   'directory',
   'disk',
   'sync',
+  'memory',
   'clock',
   'files',
   'certificate',

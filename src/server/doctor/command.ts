@@ -17,7 +17,7 @@ export function addDoctorCommand(program: Command): void {
     name: 'doctor',
     summary: 'check a node before or after its start',
     description:
-      'Checks the disk, sync time, clock, file limit, certificates, ports, peers and versions of one node, and changes nothing. ' +
+      'Checks the disk, sync time, memory, clock, file limit, certificates, ports, peers and versions of one node, and changes nothing. ' +
       'On its machine, give it the flags, variables or file of "kommander serve", whether the node runs or not. From elsewhere, give --url.\n\n' +
       'Exit code 0: no check failed; 1: one did, or --url does not answer; 2: invalid options.',
     examples: {

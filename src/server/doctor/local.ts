@@ -16,6 +16,7 @@ import { checkCertificates } from './certificates.ts';
 import { type Check, type Examination, failed, ok, problemOf, unchecked } from './check.ts';
 import { judgeCluster } from './cluster.ts';
 import { checkDirectory } from './directory.ts';
+import { checkMemory } from './memory.ts';
 import { judgeReplies, withoutFormer } from './peers.ts';
 import { checkLoopback, checkPorts } from './ports.ts';
 import { examineRunning } from './running.ts';
@@ -53,6 +54,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
   ];
   if (isRunning) return { nodeId, isRunning, checks: merged(checks, await askItself(options)) };
   checks.push(
+    ...(await checkMemory(options, directory.state)),
     directory.state === 'open'
       ? failed(
           'node',
@@ -104,7 +106,7 @@ function unasked({ nodeId, discovery }: ServeOptions, replies: readonly Reply[])
 
 async function askItself(options: ServeOptions): Promise<readonly Check[]> {
   const step = 'Ask it with `kommander doctor --url URL`.';
-  const lacking = (['files', 'ports', 'versions'] as const).map((name) =>
+  const lacking = (['memory', 'files', 'ports', 'versions'] as const).map((name) =>
     unchecked(name, 'needs the report of the node'),
   );
   if (options.http.endsWith(':0'))

@@ -14,6 +14,7 @@ import {
   unchecked,
   warning,
 } from './check.ts';
+import { judgeMemory } from './memory.ts';
 import {
   judgeClocks,
   judgeExpiry,
@@ -24,7 +25,7 @@ import {
 } from './verdicts.ts';
 
 /** These have checks of their own, which also show a healthy value. */
-const measuredCauses = /^(?:disk-|clock-|certificate-expir)/;
+const measuredCauses = /^(?:disk-|memory-|clock-|certificate-expir)/;
 
 /** @throws as `callRoute` */
 export async function examineRunning(target: Target): Promise<Examination> {
@@ -41,6 +42,7 @@ export async function examineRunning(target: Target): Promise<Examination> {
     checks.push(ok('node', `${nodeId} has been running for ${durationText(report.uptimeMs)}`));
   checks.push(
     ...judgeReport(report),
+    ...judgeMemory(report, findings),
     ok('ports', `the HTTP API answers at ${url}`),
     judgeOthers(findings.filter((each) => each.nodeId !== nodeId && each.severity !== 'info')),
     ...judgeReleases(nodes),

@@ -3,11 +3,11 @@
 
 import { rm } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
-import { createInterface } from 'node:readline';
 import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
 import { lockStoreForReading } from '../../wal/store-lock.ts';
-import { isJson, printError, show } from '../cli/output.ts';
+import { answerTo, canAsk } from '../cli/confirmation.ts';
+import { show } from '../cli/output.ts';
 import { withProgress } from '../cli/progress.ts';
 import { isIdList } from '../discovery-option.ts';
 import { buildStore, namesIn, placeStore } from '../wal-build.ts';
@@ -86,14 +86,10 @@ async function isFinished(plan: Plan, { nodeId, path }: Place): Promise<boolean>
 
 /** @returns undefined if nobody is there to answer */
 async function ask(command: Command, plan: Plan): Promise<string | undefined> {
-  if (!process.stdin.isTTY || isJson(command)) return undefined;
-  printError(
+  if (!canAsk(command)) return undefined;
+  return await answerTo(
     `${planText(plan)}\nAll nodes of the old cluster must be stopped, and stay so.\nTo accept this, type the id of the plan: `,
   );
-  const lines = createInterface({ input: process.stdin, terminal: false });
-  const first = await lines[Symbol.asyncIterator]().next();
-  lines.close();
-  return first.done ? '' : first.value.trim();
 }
 
 function checkConfirmed({ id }: Plan, answer: string | undefined): void {
