@@ -343,6 +343,24 @@ test('at most 10,000 calls wait, and one that ends leaves nothing behind', async
   assert.deepEqual(link, { waiterCount: 9_999, lines: new Map() });
 });
 
+test('only operations that add nothing for good go on while memory is full', () => {
+  const frees = (kind: string) => {
+    const { type, data } = recipeMachine.encode({ kind });
+    return recipeMachine().freesMemory?.(type, data);
+  };
+  for (const kind of [
+    'lease.renew',
+    'lease.release',
+    'lease.expire',
+    'queue.take',
+    'queue.finish',
+    'map.delete',
+  ])
+    assert.equal(frees(kind), true, kind);
+  for (const kind of ['map.set', 'queue.push', 'lock.join', 'sequence.reserve'])
+    assert.equal(frees(kind), false, kind);
+});
+
 test('an operation of a later release stops the replica, and other bytes do not', () => {
   const place = { partitionId: 1, index: 1, term: 1, timestamp: 1, restored: false };
   const apply = (kind: string) =>

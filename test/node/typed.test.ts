@@ -4,6 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
 import { defineMachine, KommanderError, type StateMachine } from '../../src/index.ts';
+import { typedPartition } from '../../src/node/typed/handles.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
 const scores = defineMachine({
@@ -164,6 +166,26 @@ clusterTest(
     await repeat();
   },
 );
+
+clusterTest('a read that meets a restore sees the whole new state', scores, async (cluster) => {
+  const machine = scores();
+  const other = scores();
+  applyTo(other, JSON.stringify(ada(3)));
+  const data = snapshotDataOf(await bytesOfSnapshot((await other.snapshot?.()) ?? []));
+  const owner = { node: cluster.node('a'), machineOf: () => machine, indexOf: () => 1 };
+  const { promise: released, resolve: release } = Promise.withResolvers<void>();
+  const restoring = machine.restore?.({
+    ...data,
+    async *[Symbol.asyncIterator]() {
+      await released;
+      yield* data;
+    },
+  });
+  const reading = typedPartition(owner, 1, scores).read((state) => state.get('ada'));
+  await owner.node.replicate(1, [scores.encode(ada(0))]);
+  release();
+  assert.deepEqual(await Promise.all([reading, restoring]), [{ points: 3n }, undefined]);
+});
 
 clusterTest('entries go on where a read has ended, and are commands', scores, async (cluster) => {
   const node = cluster.node('b');
@@ -339,6 +361,7 @@ test('a mistake in a definition is named', () => {
     { codec: JSON },
     { queries: null },
     { onError: 'ignore' },
+    { compare: 'no' },
     { snapshot() {} },
   ]) {
     const use = () => defineMachine({ ...scores.definition, ...mistake } as never)();

@@ -15,6 +15,8 @@ import {
 } from './rows.ts';
 import { finished } from './steps.ts';
 
+type CellCopier = (cell: unknown) => unknown;
+
 /** An equal value that shares no object with `value`. @throws NotDataError */
 export function copyOf<Value>(value: Value): Value {
   if (!isObject(value)) {
@@ -22,7 +24,7 @@ export function copyOf<Value>(value: Value): Value {
     return value;
   }
   const keyLists: KeyLists = new Map();
-  const copies = new ObjectTable<object>();
+  const copies = new ObjectTable<object>('atOnce');
   const waiting = new Items<readonly [original: object, row: Row, copy: object]>();
   const copyOfCell = (cell: unknown): unknown => {
     if (!isObject(cell)) {
@@ -32,16 +34,39 @@ export function copyOf<Value>(value: Value): Value {
     const known = copies.get(cell);
     if (known !== undefined) return known;
     const row = rowAtOnce(cell, keyLists) ?? finished(rowInSteps(cell, keyLists));
-    const copy = emptyCopy(cell, row);
+    const copy = shallowCopy(cell, row) ?? emptyCopy(cell, row);
     copies.add(cell, copy);
     // What holds no objects is done at once, so that the rows of a long list of records do not pile up.
-    if (row.rest === undefined && !row.cells.some(isObject)) fill(cell, row, copy, copyOfCell);
+    if (row.rest === undefined && !row.cells.some(isObject)) complete(cell, row, copy);
     else waiting.push([cell, row, copy]);
     return copy;
   };
+  const complete = (original: object, row: Row, copy: object): void => {
+    if (isCopiedShallowly(row)) replaceObjects(row, copy, copyOfCell);
+    else fill(row, copy, copyOfCell);
+    const protection = protectionOf(original);
+    if (protection !== undefined) protectors[protection](copy);
+  };
   const root = copyOfCell(value);
-  while (waiting.takenCount < waiting.length) fill(...waiting.take(), copyOfCell);
+  while (waiting.takenCount < waiting.length) complete(...waiting.take());
   return root as Value;
+}
+
+function isCopiedShallowly({ kind, rest }: Row): boolean {
+  return rest === undefined && (kind === 'Object' || kind === 'Array');
+}
+
+function shallowCopy(original: object, row: Row): object | undefined {
+  if (!isCopiedShallowly(row)) return undefined;
+  return row.kind === 'Array' ? [...row.cells] : { ...original };
+}
+
+function replaceObjects({ kind, cells }: Row, copy: object, copyOfCell: CellCopier): void {
+  for (let at = 0; at < cells.length; at++) {
+    const cell = copyOfCell(cells[at]);
+    if (!isObject(cell)) continue;
+    (copy as Record<string, unknown>)[kind === 'Array' ? at : (cells[at - 1] as string)] = cell;
+  }
 }
 
 function emptyCopy(original: object, { kind, cells }: Row): object {
@@ -54,12 +79,7 @@ function emptyCopy(original: object, { kind, cells }: Row): object {
   return kind === 'Buffer' ? Buffer.from(bytes.buffer) : bytes;
 }
 
-function fill(
-  original: object,
-  row: Row,
-  copy: object,
-  copyOfCell: (cell: unknown) => unknown,
-): void {
+function fill(row: Row, copy: object, copyOfCell: CellCopier): void {
   const { kind } = row;
   let at = kind === 'Sparse' || kind === 'Derived' || kind === 'Date' ? 1 : 0;
   for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row), at = 0) {
@@ -73,6 +93,4 @@ function fill(
   }
   if (kind === 'Sparse') setLength(copy as unknown[], row.cells[0] as number);
   if (kind === 'Derived') Object.setPrototypeOf(copy, copyOfCell(row.cells[0]) as object | null);
-  const protection = protectionOf(original);
-  if (protection !== undefined) protectors[protection](copy);
 }

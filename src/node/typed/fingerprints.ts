@@ -11,53 +11,60 @@ const sampleLength = 32;
 
 /** Gives the fingerprints of one walk. */
 export class Fingerprints {
-  /** Counts the values that were looked at. */
-  work = 0;
   readonly #hash = new Hash();
   readonly #keyLists: KeyLists;
   /** Of objects with many keys. Their keys must not be listed again for each reference to them. */
-  readonly #known = new ObjectTable<number>();
+  readonly #known = new ObjectTable<number>('inSteps');
+  #valueCount = 0;
   #mayHoldObjects = false;
 
   constructor(keyLists: KeyLists) {
     this.#keyLists = keyLists;
   }
 
-  /** An integer of 32 bits. The lowest is 0 only if the object holds no objects. */
-  of(object: object): number {
-    this.#hash.reset();
-    this.#mayHoldObjects = false;
-    this.work += 1;
-    const prototype: unknown = Object.getPrototypeOf(object);
-    if (Array.isArray(object)) this.#addArray(object);
-    else if (prototype === Object.prototype || !this.#tryAddBuiltIn(object)) {
-      this.#mayHoldObjects = prototype !== Object.prototype;
-      return this.#known.get(object) ?? this.#ofProperties(object);
-    }
-    return this.#result();
+  /** Grows with the time that was taken. */
+  get work(): number {
+    return this.#valueCount + this.#known.work;
   }
 
-  #result(): number {
-    return (this.#hash.high & ~1) | (this.#mayHoldObjects ? 1 : 0);
+  /** An integer of 32 bits. */
+  of(object: object): number {
+    const hash = this.#hash.reset();
+    this.#mayHoldObjects = false;
+    this.#valueCount += 1;
+    if (Array.isArray(object)) {
+      hash.word(object.length);
+      for (let at = 0; at < object.length && at < sampleLength; at++) this.#add(object[at]);
+      return hash.high;
+    }
+    const isPlain = Object.getPrototypeOf(object) === Object.prototype;
+    if (!isPlain && this.#tryAddBuiltIn(object)) return hash.high;
+    const known = this.#known.get(object);
+    this.#mayHoldObjects = !isPlain || known !== undefined;
+    return known ?? this.#ofProperties(object);
+  }
+
+  /** Whether it is sure that an object holds no others. It must be the last that was given to `of`. */
+  isLeaf(object: object): boolean {
+    if (this.#mayHoldObjects) return false;
+    // The values of an array include those of named properties.
+    return (
+      !Array.isArray(object) ||
+      (object.length <= sampleLength && !Object.values(object).some(isObject))
+    );
   }
 
   #ofProperties(object: object): number {
     const keys = keysOf(object, this.#keyLists);
-    this.work += keys.length;
-    this.#add(keys.at(-1));
+    this.#valueCount += keys.length;
+    this.#add(keys[keys.length - 1]);
     for (let at = 0; at < keys.length && at < sampleLength; at++)
       this.#add((object as Record<string, unknown>)[keys[at] as string]);
-    if (keys.length <= sampleLength) return this.#result();
-    this.#mayHoldObjects = true;
-    this.#known.add(object, this.#result());
-    return this.#result();
-  }
-
-  #addArray(array: readonly unknown[]): void {
-    this.#hash.word(array.length);
-    // The values include those of named properties.
-    if (array.length <= sampleLength) this.#addSome(Object.values(array));
-    else this.#addSome(array);
+    if (keys.length > sampleLength) {
+      this.#mayHoldObjects = true;
+      this.#known.add(object, this.#hash.high);
+    }
+    return this.#hash.high;
   }
 
   #tryAddBuiltIn(object: object): boolean {
@@ -89,12 +96,13 @@ export class Fingerprints {
 
   #add(value: unknown): void {
     const hash = this.#hash;
-    this.work += 1;
+    this.#valueCount += 1;
     if (typeof value === 'string') {
       const { length } = value;
       hash.word(length);
       hash.characters(value, 0, Math.min(length, sampleLength));
-      hash.characters(value, Math.max(sampleLength, length - sampleLength), length);
+      if (length > sampleLength)
+        hash.characters(value, Math.max(sampleLength, length - sampleLength), length);
     } else if (typeof value === 'number') hash.primitive(value);
     else if (typeof value === 'bigint') hash.word(Number(BigInt.asIntN(32, value)));
     else if (isObject(value)) {
@@ -106,6 +114,8 @@ export class Fingerprints {
 
 /** Tells of each fingerprint whether it was counted never, once or more often. It takes 6 to 16 bytes for each, outside the heap. */
 export class FingerprintCounts {
+  /** Grows with the time that the tables have taken to grow. */
+  work = 0;
   /** Hash tables, chosen by the highest bits, so that each grows by itself. A slot has the other bits and a count. */
   readonly #shelves = Array.from({ length: 256 }, () => new Int32Array(256));
   readonly #sizes = new Int32Array(256);
@@ -114,14 +124,16 @@ export class FingerprintCounts {
   add(fingerprint: number): number {
     const shelf = fingerprint >>> 24;
     const slots = this.#shelves[shelf] as Int32Array;
-    const key = (fingerprint >>> 1) & 0x7f_ffff;
+    const key = fingerprint & 0xff_ffff;
     const at = slotOf(slots, key);
     const count = (slots[at] as number) & 3;
     slots[at] = (key << 2) | Math.min(count + 1, 2);
     if (count > 0) return count;
     const size = (this.#sizes[shelf] as number) + 1;
     this.#sizes[shelf] = size;
-    if (3 * size > 2 * slots.length) this.#shelves[shelf] = doubled(slots);
+    if (3 * size <= 2 * slots.length) return 0;
+    this.#shelves[shelf] = doubled(slots);
+    this.work += size >>> 2;
     return 0;
   }
 }

@@ -27,13 +27,10 @@ export class Hash {
     return this;
   }
 
-  /** Each line can be undone, so two sequences that differ in one word never collide. */
   word(word: number): void {
-    let low = Math.imul(this.low ^ word, 0x9e3779b1);
-    low ^= low >>> 15;
-    const high = Math.imul((this.high + low) | 0, 0x85ebca6b);
-    this.high = high ^ (high >>> 13);
-    this.low = (low + this.high) | 0;
+    const low = lowAfter(this.low, word);
+    this.high = highAfter(this.high, low);
+    this.low = low;
   }
 
   /** Any primitive but a symbol. */
@@ -57,15 +54,19 @@ export class Hash {
 
   /** Begins a text, whose characters follow. */
   textLength(length: number): void {
-    this.word(tags.text);
-    this.word(length);
+    this.word((length << 3) | tags.text);
   }
 
   /** A text may be given in parts of even length. */
   characters(text: string, from: number, end: number): void {
-    let at = from;
-    for (; at + 1 < end; at += 2) this.word(text.charCodeAt(at) | (text.charCodeAt(at + 1) << 16));
-    if (at < end) this.word(text.charCodeAt(at));
+    let { low, high } = this;
+    for (let at = from; at < end; at += 2) {
+      const second = at + 1 < end ? text.charCodeAt(at + 1) : 0;
+      low = lowAfter(low, text.charCodeAt(at) | (second << 16));
+      high = highAfter(high, low);
+    }
+    this.low = low;
+    this.high = high;
   }
 
   /** 16 hexadecimal digits. */
@@ -73,4 +74,16 @@ export class Hash {
     const digits = (word: number): string => (word >>> 0).toString(16).padStart(8, '0');
     return digits(this.high) + digits(this.low);
   }
+}
+
+/** It can be undone, so two sequences that differ in one word never collide. */
+function lowAfter(low: number, word: number): number {
+  const product = Math.imul(low ^ word, 0x9e3779b1);
+  return product ^ (product >>> 15);
+}
+
+/** Gathers all earlier lows, so it remembers a difference that the low half has lost by chance. */
+function highAfter(high: number, low: number): number {
+  const product = Math.imul((high + low) | 0, 0x85ebca6b);
+  return product ^ (product >>> 13);
 }

@@ -2,54 +2,89 @@
 // largest collection. It looks at a bounded sample of the state, and corrects that by what the last whole pass has found.
 
 import { types } from 'node:util';
+import { FingerprintCounts, Fingerprints } from './fingerprints.ts';
 import { firstCountMax } from './row-numbers.ts';
-import { batchLength, isObject, keysOf, wideKeyCounts } from './rows.ts';
+import { isObject, keysOf, wideKeyCounts } from './rows.ts';
+import { pause, type Steps, stepWork } from './steps.ts';
+import type { ReadTable } from './table-builder.ts';
 
 /** What a snapshot, digest or restore has found. */
 export interface Measure {
   readonly objectCount: number;
   /** The objects that a sample promised at that time. */
   readonly sampledCount: number;
-  /** The share of the objects that a snapshot must remember, 0 … 1. */
-  readonly rememberedShare: number;
+  /** The share of the objects after the first ones that a snapshot must remember, 0 … 1. */
+  readonly lookAlikeShare: number;
   /** A sample may miss it. */
   readonly largest: WeakRef<object> | undefined;
 }
 
-/** The heap of a snapshot: for each object in its queue, and for each that it remembers, in Maps that are 3/4 full. */
+/** The heap of a snapshot: for each object in its queue, and for each that it remembers, in Maps that are 2/3 full. */
 const queuedBytes = 8;
-const rememberedBytes = 40;
-/** The objects that one sample looks at, and the values that it takes from one collection. */
+const rememberedBytes = 42;
+/** The objects that one sample looks at, and the values that it takes from one collection and one plain object. */
 const sampledObjectsMax = 128;
-const sampledValuesMax = 8;
+const sampledItemsMax = 8;
+const sampledPropertiesMax = 64;
 
-/** Notes the findings of a whole pass. A restore does not know `rememberedCount`. */
+/** Notes the findings of a snapshot or digest. */
 export function measureOf(
   state: object,
   found: {
     readonly objectCount: number;
-    readonly rememberedCount?: number;
+    readonly rememberedCount: number;
     readonly largest: object | undefined;
   },
 ): Measure {
-  const { objectCount, rememberedCount = objectCount, largest } = found;
+  const { objectCount, rememberedCount, largest } = found;
+  const laterCount = objectCount - firstCountMax;
   return {
     objectCount,
-    sampledCount: objectCount > firstCountMax ? sampleOf(state).objectCount : objectCount,
-    rememberedShare: rememberedCount / Math.max(1, objectCount),
+    sampledCount: sampleOf(state).objectCount,
+    lookAlikeShare:
+      laterCount > 0 ? Math.min(1, (rememberedCount - firstCountMax) / laterCount) : 1,
     largest: largest && new WeakRef(largest),
   };
 }
 
-/** In bytes. It takes bounded time. */
+/** Finds what a snapshot of a restored state would find, so that a restart does not change what a node admits. */
+export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measure> {
+  const { objects, repeatedCount, largest } = table;
+  let rememberedCount = firstCountMax + repeatedCount;
+  if (objects.length > firstCountMax) {
+    const [fingerprints, counts] = [new Fingerprints(new Map()), new FingerprintCounts()];
+    for (let at = firstCountMax, pausedAt = 0; at < objects.length; at++) {
+      const object = objects.at(at);
+      if (wideKeyCounts.has(object)) continue;
+      const earlierCount = counts.add(fingerprints.of(object));
+      // The second of a kind makes the first a look-alike too.
+      if (earlierCount > 0) rememberedCount += earlierCount === 1 ? 2 : 1;
+      if (fingerprints.work + counts.work < pausedAt + 4 * stepWork) continue;
+      pausedAt = fingerprints.work + counts.work;
+      yield pause;
+    }
+  }
+  return measureOf(state, { objectCount: objects.length, rememberedCount, largest });
+}
+
+/** For a snapshot as a table and for growth, in bytes. It takes bounded time. */
 export function spareHeapOf(state: object, measure: Measure | undefined): number {
   const sample = sampleOf(state);
-  const missedCount = measure === undefined ? 0 : measure.objectCount - measure.sampledCount;
-  const objectCount = Math.max(1, sample.objectCount + missedCount);
-  const objectBytes = queuedBytes + rememberedBytes * (measure?.rememberedShare ?? 1);
+  const { objectCount = 1, sampledCount = 1, lookAlikeShare = 1 } = measure ?? {};
+  const count =
+    objectCount < sampledCount
+      ? (sample.objectCount * objectCount) / sampledCount
+      : sample.objectCount + objectCount - sampledCount;
+  const firstCount = Math.min(count, firstCountMax);
+  const rememberedCount = firstCount + lookAlikeShare * (count - firstCount);
   const largest = measure?.largest?.deref();
   const growthBytes = Math.max(sample.growthBytes, largest ? growthBytesOf(largest) : 0);
-  return Math.ceil(objectCount * objectBytes + growthBytes);
+  return Math.ceil(count * queuedBytes + rememberedCount * rememberedBytes + growthBytes);
+}
+
+/** For growth alone, in bytes. It takes bounded time. */
+export function growthHeapOf(state: object): number {
+  return sampleOf(state).growthBytes;
 }
 
 /** Goes breadth first. A value that was taken from a collection stands for its share of the others. */
@@ -62,13 +97,15 @@ function sampleOf(state: object): { objectCount: number; growthBytes: number } {
     objectCount += weight;
     if (lookedCount++ >= sampledObjectsMax) continue;
     const { values, count } = valuesOf(object);
+    // A large collection stands only for itself: the first customer may have most of the orders.
+    const valueWeight = ((count > sampledPropertiesMax ? 1 : weight) * count) / values.length;
     growthBytes = Math.max(growthBytes, growthBytesOf(object));
     for (const value of values) {
+      // V8 joins the parts of a string when it is first read.
       if (typeof value === 'string' && value.length > 1_048_576)
-        // V8 joins the parts of a string when it is first read.
         growthBytes = Math.max(growthBytes, 2 * value.length);
       else if (isObject(value) && !weights.has(value) && weights.size < 8 * sampledObjectsMax)
-        weights.set(value, (weight * count) / values.length);
+        weights.set(value, valueWeight);
     }
   }
   return { objectCount, growthBytes };
@@ -76,18 +113,22 @@ function sampleOf(state: object): { objectCount: number; growthBytes: number } {
 
 /** Some values of an object, and how many it has. */
 function valuesOf(object: object): { values: readonly unknown[]; count: number } {
-  if (Array.isArray(object))
-    return { values: object.slice(-sampledValuesMax), count: object.length };
+  if (Array.isArray(object)) {
+    const length = Math.min(object.length, sampledItemsMax);
+    const itemAt = (at: number): unknown =>
+      object[Math.floor(((at + 0.5) * object.length) / length)];
+    return { values: Array.from({ length }, (_, at) => itemAt(at)), count: object.length };
+  }
   if (types.isMap(object) || types.isSet(object)) {
     const values: unknown[] = [];
-    for (const value of object.values()) if (values.push(value) === sampledValuesMax) break;
+    for (const value of object.values()) if (values.push(value) === sampledItemsMax) break;
     return { values, count: object.size };
   }
   if (ArrayBuffer.isView(object) || wideKeyCounts.has(object)) return { values: [], count: 0 };
   const keys = keysOf(object, new Map());
   // A getter is the application's code, and is not run here.
   const values = keys
-    .slice(0, batchLength / 16)
+    .slice(0, sampledPropertiesMax)
     .map((key): unknown => Object.getOwnPropertyDescriptor(object, key)?.value);
   return { values, count: keys.length };
 }

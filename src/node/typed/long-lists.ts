@@ -68,11 +68,20 @@ const shelfCount = 256;
  */
 export class ObjectTable<Value> {
   size = 0;
+  /** Counts the Maps that were searched and the entries that V8 has moved, so that a caller can bound its steps. */
+  work = 0;
   readonly #shelves: (Map<object, Value>[] | undefined)[] = [];
+  readonly #growsInSteps: boolean;
+
+  /** @param pace `atOnce` is for work that takes no turns anyway, and makes the Maps as large as V8 allows */
+  constructor(pace: 'inSteps' | 'atOnce') {
+    this.#growsInSteps = pace === 'inSteps';
+  }
 
   get(object: object, hash = 0): Value | undefined {
     const maps = this.#shelves[shelfOf(hash)];
     if (maps === undefined) return undefined;
+    this.work += 2 * maps.length;
     for (const map of maps) {
       const value = map.get(object);
       if (value !== undefined) return value;
@@ -85,9 +94,11 @@ export class ObjectTable<Value> {
     this.size += 1;
     this.#shelves[shelfOf(hash)] ??= [];
     const maps = this.#shelves[shelfOf(hash)] as Map<object, Value>[];
-    const last = maps.at(-1);
-    if (last !== undefined && last.size < mapSizeMax(maps.length - 1)) last.set(object, value);
-    else maps.push(new Map<object, Value>().set(object, value));
+    const sizeMax = this.#growsInSteps ? mapSizeMax(maps.length - 1) : 16_777_216;
+    if (maps.length === 0 || maps[maps.length - 1]?.size === sizeMax) maps.push(new Map());
+    const map = maps[maps.length - 1] as Map<object, Value>;
+    if ((map.size & (map.size - 1)) === 0) this.work += map.size;
+    map.set(object, value);
   }
 }
 

@@ -13,12 +13,17 @@ export const protectors: Readonly<Record<Protection, (object: object) => unknown
 /** V8 makes a hash table of a literal with more properties too. */
 const shapeKeysMax = 127;
 const shapeKeyLengthMax = 256;
-const shapesMax = 1_024;
+const shapesMax = 256;
+/** Of the JSON of the objects that are made ahead for one shape. */
+const readyLengthMax = 1_024;
 
 interface Shape {
   readonly keys: readonly string[];
   /** An object with these keys. `JSON.parse` is the one way to an object of just the right size for any keys. */
   readonly json: string;
+  /** Objects that were made ahead, because a call of `JSON.parse` takes longer than an object. */
+  ready: object[];
+  usedCount: number;
 }
 
 /** Remembers recent lists of keys. */
@@ -32,11 +37,21 @@ export class Shapes {
     if (shape === undefined || !fits(shape, cells)) {
       const keys = cells.filter((_, at) => at % 2 === 0);
       if (!keys.every(isShortText) || new Set(keys).size < keys.length) return undefined;
-      shape = { keys, json: `{${keys.map((key) => `${JSON.stringify(key)}:null`).join()}}` };
+      shape = {
+        keys,
+        json: `{${keys.map((key) => `${JSON.stringify(key)}:null`).join()}}`,
+        ready: [],
+        usedCount: 0,
+      };
       if (this.#byFirstKey.size === shapesMax) this.#byFirstKey.clear();
       this.#byFirstKey.set(cells[0], shape);
     }
-    return JSON.parse(shape.json) as object;
+    if (shape.ready.length === 0) {
+      const moreCount = Math.min(shape.usedCount, Math.floor(readyLengthMax / shape.json.length));
+      shape.ready = JSON.parse(`[${`${shape.json},`.repeat(moreCount)}${shape.json}]`) as object[];
+    }
+    shape.usedCount += 1;
+    return shape.ready.pop();
   }
 
   /** A copy without spare room. */

@@ -8,7 +8,7 @@ import { isObject } from './rows.ts';
 
 /** Data with the paths of `root`. It shares byte arrays with it. */
 export function plainViewOf(root: unknown): object {
-  const views = new ObjectTable<object>();
+  const views = new ObjectTable<object>('atOnce');
   const waiting = new Items<object>();
   const viewOf = (value: unknown): unknown => {
     if (typeof value === 'function' || typeof value === 'symbol') return undefined;

@@ -17,13 +17,13 @@ import {
 import { pause, type Steps, stepWork } from './steps.ts';
 
 /** A value with no more objects needs no census. */
-export const firstCountMax = 16_384;
+export const firstCountMax = 131_072;
 
 export class RowNumbers {
   /** The objects in the order of their numbers. The writer takes them. */
   readonly objects: Items<object> = new Items();
   readonly #first = new Map<object, number>();
-  readonly #lookAlikes = new ObjectTable<number>();
+  readonly #lookAlikes = new ObjectTable<number>('inSteps');
   readonly #keyLists: KeyLists;
   readonly #fingerprints: Fingerprints;
   #counts: FingerprintCounts | undefined;
@@ -43,9 +43,9 @@ export class RowNumbers {
     return this.#first.size + this.#lookAlikes.size;
   }
 
-  /** Grows with the time that fingerprints have taken. */
+  /** Grows with the time that fingerprints and tables have taken. */
   get work(): number {
-    return this.#fingerprints.work;
+    return this.#fingerprints.work + this.#lookAlikes.work;
   }
 
   /** An object that is new gets the next number. */
@@ -72,25 +72,25 @@ export class RowNumbers {
     const census: Census = {
       counts: new FingerprintCounts(),
       waiting: new Items(),
-      entered: new ObjectTable(),
-      work: 0,
+      entered: new ObjectTable('inSteps'),
+      cellCount: 0,
+      pausedAt: 0,
     };
     const { waiting } = census;
     for (const object of this.#first.keys()) waiting.push(object);
-    let pausedAt = 0;
     while (waiting.takenCount < waiting.length) {
       const object = waiting.take();
       try {
         const row = this.#quickRow(object) ?? (yield* rowInSteps(object, this.#keyLists));
-        let cells: readonly unknown[] | undefined = row.cells;
-        for (; cells !== undefined; cells = nextBatch(row)) {
-          census.work += 1 + cells.length;
-          for (let at = 0; at <= cells.length; at++) {
-            if (at < cells.length) this.#count(census, cells[at]);
-            if (census.work + this.work < pausedAt + 4 * stepWork) continue;
-            pausedAt = census.work + this.work;
-            yield pause;
+        for (let cells: Row['cells'] | undefined = row.cells; cells; cells = nextBatch(row)) {
+          census.cellCount += cells.length + (row.rest === undefined ? 1 : 256);
+          for (let at = 0; at < cells.length; at++) {
+            const cell = cells[at];
+            if (!isObject(cell) || this.#first.has(cell)) continue;
+            this.#count(census, cell);
+            if (this.#isStepOver(census)) yield pause;
           }
+          if (this.#isStepOver(census)) yield pause;
         }
       } catch (error) {
         // The writer comes to the same object, and knows its path.
@@ -98,6 +98,13 @@ export class RowNumbers {
       }
     }
     this.#counts = census.counts;
+  }
+
+  #isStepOver(census: Census): boolean {
+    const work = census.cellCount + census.counts.work + census.entered.work + this.work;
+    if (work < census.pausedAt + 4 * stepWork) return false;
+    census.pausedAt = work;
+    return true;
   }
 
   /** The values of a plain object are enough here. The writer checks its properties. */
@@ -111,17 +118,15 @@ export class RowNumbers {
   }
 
   /** An object is entered at most twice: when its fingerprint is new, and when it is first remembered. */
-  #count(census: Census, cell: unknown): void {
-    if (!isObject(cell) || this.#first.has(cell)) return;
-    const fingerprint = this.#fingerprints.of(cell);
+  #count(census: Census, object: object): void {
+    const fingerprint = this.#fingerprints.of(object);
     const isNew = census.counts.add(fingerprint) === 0;
-    if ((fingerprint & 1) === 0) return;
+    if (this.#fingerprints.isLeaf(object)) return;
     if (!isNew) {
-      census.work += 8;
-      if (census.entered.get(cell, fingerprint) !== undefined) return;
-      census.entered.add(cell, true, fingerprint);
+      if (census.entered.get(object, fingerprint) !== undefined) return;
+      census.entered.add(object, true, fingerprint);
     }
-    census.waiting.push(cell);
+    census.waiting.push(object);
   }
 }
 
@@ -131,6 +136,7 @@ interface Census {
   readonly waiting: Items<object>;
   /** Those whose fingerprint was not new. */
   readonly entered: ObjectTable<true>;
-  /** Counts cells and searches. */
-  work: number;
+  cellCount: number;
+  /** The work at the end of the last step. */
+  pausedAt: number;
 }

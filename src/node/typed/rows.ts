@@ -5,16 +5,19 @@ import { inspect, types } from 'node:util';
 import { builtInOf, kindOf } from './json-codec.ts';
 import { pause, type Steps, stepWork } from './steps.ts';
 
-export type Kind =
-  | 'Object'
-  | 'Array'
-  | 'Map'
-  | 'Set'
-  | 'Sparse'
-  | 'Derived'
-  | 'Date'
-  | 'Uint8Array'
-  | 'Buffer';
+/** A digest has the place of a kind in this list. */
+export const kinds = [
+  'Object',
+  'Array',
+  'Map',
+  'Set',
+  'Sparse',
+  'Derived',
+  'Date',
+  'Uint8Array',
+  'Buffer',
+] as const;
+export type Kind = (typeof kinds)[number];
 
 /** What cannot be done to an object. A write that throws on one replica must throw on a restored one too. */
 export type Protection = 'frozen' | 'sealed' | 'closed';
@@ -72,16 +75,19 @@ export function* rowInSteps(object: object, keyLists: KeyLists): Steps<Row> {
 /** The row of an object, or undefined if it needs `rowInSteps`, which is slower for small ones. @throws NotDataError */
 export function rowAtOnce(object: object, keyLists: KeyLists): Row | undefined {
   const prototype = Object.getPrototypeOf(object) as object | null;
+  if (prototype === Object.prototype) return propertiesRow('Object', object, keyLists, []);
   const kind = prototype === Buffer.prototype ? 'Buffer' : builtInOf(prototype);
   if (kind === 'Object') return propertiesRow(kind, object, keyLists, []);
   if (kind === 'Array' && Array.isArray(object))
     return object.length > batchLength ? undefined : arrayRow(object, keyLists);
   if ((kind === 'Uint8Array' || kind === 'Buffer') && types.isUint8Array(object))
     return { kind, cells: [], rest: undefined };
-  if (kind !== undefined && Reflect.ownKeys(object).length > 0)
+  if (kind !== undefined && hasOwnKeys(object))
     throw new NotDataError(`${kindOf(object)} with properties`);
-  if (kind === 'Map' && types.isMap(object)) return mapRow(object);
-  if (kind === 'Set' && types.isSet(object)) return setRow(object);
+  if (kind === 'Map' && types.isMap(object))
+    return collectionRow(kind, object.size, { keys: object.keys(), values: object.values() });
+  if (kind === 'Set' && types.isSet(object))
+    return collectionRow(kind, object.size, { keys: object.keys() });
   if (kind === 'Date' && types.isDate(object))
     return { kind, cells: [object.getTime()], rest: undefined };
   const isOfClass = prototype !== null && prototype.constructor?.prototype === prototype;
@@ -107,8 +113,15 @@ export function keysOf(object: object, keyLists: KeyLists): readonly string[] {
   return keys;
 }
 
+/** `Reflect.ownKeys` takes twice as long. */
+function hasOwnKeys(object: object): boolean {
+  return (
+    Object.getOwnPropertyNames(object).length + Object.getOwnPropertySymbols(object).length > 0
+  );
+}
+
 function propertiesRow(kind: Kind, object: object, keyLists: KeyLists, cells: unknown[]): Row {
-  const [symbol] = Object.getOwnPropertySymbols(object);
+  const symbol = Object.getOwnPropertySymbols(object)[0];
   if (symbol !== undefined) throw new NotDataError(`the key ${String(symbol)}`);
   const keys = keysOf(object, keyLists);
   if (keys.length > batchLength) return { kind, cells, rest: propertyBatches(object, keys) };
@@ -181,40 +194,31 @@ function* indexBatches(array: readonly unknown[], length: number): Generator<unk
   }
 }
 
-function mapRow(map: ReadonlyMap<unknown, unknown>): Row {
-  if (map.size > batchLength) return { kind: 'Map', cells: [], rest: entryBatches(map) };
-  const cells: unknown[] = [];
-  for (const [key, value] of map) cells.push(key, value);
-  return { kind: 'Map', cells, rest: undefined };
+function collectionRow(kind: Kind, size: number, walk: Walk): Row {
+  return size > batchLength
+    ? { kind, cells: [], rest: entryBatches(size, walk) }
+    : { kind, cells: nextEntries(size, walk), rest: undefined };
 }
 
 /** Counts the entries, because reads that move entries to the end would keep an iterator going for ever. */
-function* entryBatches(map: ReadonlyMap<unknown, unknown>): Generator<unknown[], undefined> {
-  let cells: unknown[] = [];
-  let leftCount = map.size;
-  for (const [key, value] of map) {
-    if (leftCount-- === 0) break;
-    if (cells.push(key, value) < 2 * batchLength) continue;
-    yield cells;
-    cells = [];
-  }
-  yield cells;
+function* entryBatches(size: number, walk: Walk): Generator<unknown[], undefined> {
+  for (let at = 0; at < size; at += batchLength)
+    yield nextEntries(Math.min(batchLength, size - at), walk);
 }
 
-function setRow(set: ReadonlySet<unknown>): Row {
-  return set.size > batchLength
-    ? { kind: 'Set', cells: [], rest: memberBatches(set) }
-    : { kind: 'Set', cells: [...set], rest: undefined };
+/** Two iterators are quicker than one that makes a pair for each entry. */
+interface Walk {
+  readonly keys: Iterator<unknown>;
+  readonly values?: Iterator<unknown>;
 }
 
-function* memberBatches(set: ReadonlySet<unknown>): Generator<unknown[], undefined> {
-  let cells: unknown[] = [];
-  let leftCount = set.size;
-  for (const member of set) {
-    if (leftCount-- === 0) break;
-    if (cells.push(member) < batchLength) continue;
-    yield cells;
-    cells = [];
+function nextEntries(count: number, { keys, values }: Walk): unknown[] {
+  const cells: unknown[] = [];
+  for (let at = 0; at < count; at++) {
+    const key = keys.next();
+    if (key.done === true) break;
+    cells.push(key.value);
+    if (values !== undefined) cells.push(values.next().value);
   }
-  yield cells;
+  return cells;
 }

@@ -6,11 +6,18 @@ import type { Codec, MemoryUse, SnapshotBytes, SnapshotData } from '../../ports/
 import { copyOf, NotDataError, tableIn } from './data-codec.ts';
 import { fold, type Graph } from './graph.ts';
 import { Hash } from './hash.ts';
-import { type Measure, measureOf, spareHeapOf } from './heap-needs.ts';
+import {
+  growthHeapOf,
+  type Measure,
+  measureOf,
+  restoredMeasureOf,
+  spareHeapOf,
+} from './heap-needs.ts';
 import { type Focus, jsonBytes } from './outline.ts';
 import { plainViewOf } from './plain-view.ts';
+import { isObject } from './rows.ts';
 import { outlineOf } from './state-outline.ts';
-import { finished, type Steps, silent } from './steps.ts';
+import { finished, finishedInTurns, type Steps, silent } from './steps.ts';
 import { tableOf, type WrittenTable } from './table-writer.ts';
 
 /** Of one replica. What looks at a state throws INVALID_OPTION, with the path, if it is not data and has no codec. */
@@ -70,10 +77,12 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     },
     partBytes: (part) => explained(tableOf(part)),
     async restore(data) {
-      const { value, ...found } = await tableIn(data, data.byteLength);
+      measure = undefined;
       stateBytes = data.byteLength;
-      measure = typeof value === 'object' && value !== null ? measureOf(value, found) : undefined;
-      return value as State;
+      const table = await tableIn(data, data.byteLength);
+      const state = table.value as State;
+      if (isObject(state)) measure = await finishedInTurns(restoredMeasureOf(state, table));
+      return state;
     },
     partIn: async (data) => (await tableIn(data, data.byteLength)).value as State,
     *digest(state) {
@@ -136,14 +145,9 @@ export function codecStore<State extends object>(
     noteChange() {},
     memoryUse(state) {
       const codecBytes = (stateBytes ?? 0) * (isCompared() ? decodedBytesPerByte : 1);
-      return { stateBytes, spareHeapBytes: codecBytes + (state ? growthOf(state) : 0) };
+      return { stateBytes, spareHeapBytes: codecBytes + (state ? growthHeapOf(state) : 0) };
     },
   };
-}
-
-function growthOf(state: object): number {
-  const nothingRemembered = { objectCount: 0, sampledCount: 0, rememberedShare: 0 };
-  return spareHeapOf(state, { ...nothingRemembered, largest: undefined });
 }
 
 function* digestOf(graph: Graph): Steps<Uint8Array> {

@@ -4,13 +4,16 @@
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { Integers, Items } from './long-lists.ts';
 import { defineProperty, protectors, Shapes, setLength } from './objects.ts';
-import { batchLength, type Kind, type Protection, wideKeyCounts } from './rows.ts';
+import { batchLength, type Kind, kinds, type Protection, wideKeyCounts } from './rows.ts';
 import { pause, type Steps, stepWork } from './steps.ts';
 
 /** What is known of a value once it is read. */
 export interface ReadTable {
   readonly value: unknown;
-  readonly objectCount: number;
+  /** By row. */
+  readonly objects: Items<object>;
+  /** Of the references to an object that has an earlier one. */
+  readonly repeatedCount: number;
   /** The collection with the most cells, if one has more than a batch. */
   readonly largest: object | undefined;
 }
@@ -31,13 +34,10 @@ export function expect(condition: boolean, what: string): asserts condition {
     throw new MalformedBytesError(`not the data of a typed machine: expected ${what}`);
 }
 
-/** The places of links that have no position. Those of `property`, `member`, `key` and `value` have an item in `#held`. */
+/** The places of links that have no position. The name of a `property` is an item of `#held`. */
 const places = { property: -1, prototype: -2, member: -3, key: -4, value: -5 } as const;
 /** The target of a link whose value is its held item. */
 const noRow = -1;
-const kinds: readonly unknown[] = [
-  ...['Object', 'Array', 'Map', 'Set', 'Sparse', 'Derived', 'Date', 'Uint8Array', 'Buffer'],
-];
 const protections = Object.keys(protectors) as readonly unknown[];
 
 /** Its methods throw MalformedBytesError. */
@@ -64,7 +64,7 @@ export class TableBuilder {
   #count = 0;
   /** The first cell of a sparse array, or of an object with a prototype of its own. */
   #first: unknown;
-  /** A key or member is an object. It and all later entries wait, to keep their order. */
+  /** An entry or member has an object. It and all later ones wait, to keep their order. */
   #isHolding = false;
   #byteParts: Uint8Array[] = [];
   /** Up to three digits of Base64 that wait for the rest of their group. */
@@ -109,7 +109,7 @@ export class TableBuilder {
     this.#protection = undefined;
     this.#object = undefined;
     this.#first = undefined;
-    this.#cells = [];
+    if (this.#cells.length > 0) this.#cells = [];
     this.#count = 0;
     this.#isHolding = false;
   }
@@ -125,19 +125,19 @@ export class TableBuilder {
       }
       yield pause;
     }
-    yield* this.#link();
+    const repeatedCount = yield* this.#link();
     for (let at = 0; at < this.#protected.length; at += 2) {
       const protection = protections[this.#protected.at(at + 1)] as Protection;
       protectors[protection](this.#objects.at(this.#protected.at(at)));
       if (at % stepWork === stepWork - 2) yield pause;
     }
     const value = root instanceof Reference ? this.#objectOf(root.row) : root;
-    return { value, objectCount: this.#objects.length, largest: this.#largest };
+    return { value, objects: this.#objects, repeatedCount, largest: this.#largest };
   }
 
   #addWord(word: unknown): void {
     // The list's own string is quicker to compare than the one that was read.
-    this.#kind = kinds[kinds.indexOf(word)] as Kind | undefined;
+    this.#kind = kinds[kinds.indexOf(word as Kind)];
     if (this.#kind !== undefined) return;
     expect(this.#protection === undefined && protections.includes(word), 'a known kind');
     this.#protection = word as Protection;
@@ -221,21 +221,11 @@ export class TableBuilder {
     for (let at = 0; at < cells.length; at += 2) {
       const key = cells[at];
       const value = cells[at + 1];
-      this.#isHolding ||= key instanceof Reference;
+      this.#isHolding ||= key instanceof Reference || value instanceof Reference;
       if (this.#isHolding) {
         this.#hold(places.key, key);
         this.#hold(places.value, value);
-        continue;
-      }
-      const position = map.size;
-      map.set(key, value instanceof Reference ? null : value);
-      if (!(value instanceof Reference)) continue;
-      // A key comes twice if a faulty read has moved it while the table was written. It keeps its first position.
-      if (map.size > position) this.#addLink(position, value.row);
-      else {
-        this.#hold(places.key, key);
-        this.#hold(places.value, value);
-      }
+      } else map.set(key, value);
     }
     return map;
   }
@@ -272,41 +262,37 @@ export class TableBuilder {
     this.#links.push(target);
   }
 
-  *#link(): Steps {
+  /** @returns how many references are not the first to their row */
+  *#link(): Steps<number> {
     const links = this.#links;
-    let work = 0;
     let key: unknown;
-    // The Map that is being filled, and the position of the key that its iterator has given last.
-    let cursor: { map: object; keys: Iterator<unknown>; position: number } | undefined;
     let lastTarget = 0;
-    for (let at = 0; at < links.length; at += 3) {
+    let repeatedCount = 0;
+    for (let at = 0, work = 0; at < links.length; at += 3) {
       const object = this.#objects.at(links.at(at));
       const place = links.at(at + 1);
       const target = links.at(at + 2);
       const value = target === noRow ? this.#held.take() : this.#objectOf(target);
       if (place === places.key) key = value;
-      else if (place < 0 || Array.isArray(object)) this.#put(object, place, key, value);
+      else if (place !== places.value) this.#put(object, place, value);
       else {
-        const map = object as Map<unknown, unknown>;
-        if (cursor?.map !== map) cursor = { map, keys: map.keys(), position: -1 };
-        for (; cursor.position < place; cursor.position++) {
-          key = cursor.keys.next().value;
-          if (++work % stepWork === 0) yield pause;
-        }
-        map.set(key, value);
-        if (target > lastTarget) shareKey(value as object, key);
+        (object as Map<unknown, unknown>).set(key, value);
+        if (target > lastTarget) work += shareKey(value as object, key);
       }
+      if (target !== noRow && target <= lastTarget) repeatedCount += 1;
       lastTarget = Math.max(lastTarget, target);
-      if (++work % stepWork === 0) yield pause;
+      if (++work < 2 * stepWork) continue;
+      work = 0;
+      yield pause;
     }
+    return repeatedCount;
   }
 
-  #put(object: object, place: number, key: unknown, value: unknown): void {
+  #put(object: object, place: number, value: unknown): void {
     if (place >= 0) (object as unknown[])[place] = value;
     else if (place === places.property)
       (object as Record<string, unknown>)[this.#held.take() as string] = value;
     else if (place === places.member) (object as Set<unknown>).add(value);
-    else if (place === places.value) (object as Map<unknown, unknown>).set(key, value);
     else expect(Reflect.setPrototypeOf(object, value as object), 'a prototype');
   }
 
@@ -316,10 +302,16 @@ export class TableBuilder {
   }
 }
 
-/** A record often has the key under which a Map holds it. That was one string, and need not become two. */
-function shareKey(record: object, key: unknown): void {
-  if (typeof key !== 'string' || key.length > batchLength) return;
-  if (Object.getPrototypeOf(record) !== Object.prototype || wideKeyCounts.has(record)) return;
+/**
+ * A record often has the key under which a Map holds it. That was one string, and need not become two.
+ *
+ * @returns how many properties it has looked at
+ */
+function shareKey(record: object, key: unknown): number {
+  if (typeof key !== 'string' || key.length > batchLength) return 0;
+  if (Object.getPrototypeOf(record) !== Object.prototype || wideKeyCounts.has(record)) return 0;
   const properties = record as Record<string, unknown>;
-  for (const name in properties) if (properties[name] === key) properties[name] = key;
+  const names = Object.keys(record);
+  for (const name of names) if (properties[name] === key) properties[name] = key;
+  return names.length;
 }

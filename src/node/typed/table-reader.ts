@@ -38,10 +38,12 @@ export class TableReader {
   #parts: string[] = [];
   /** Recent texts by a hash. Equal texts are mostly one string in a running state, and should be so in a restored one. */
   readonly #recent: (string | undefined)[];
+  readonly #recentHashes: Int32Array;
 
   /** @param byteLength of the whole table, or a guess */
   constructor(byteLength: number) {
     this.#recent = new Array<string | undefined>(byteLength > 4_096 ? 4_096 : 16);
+    this.#recentHashes = new Int32Array(this.#recent.length);
   }
 
   /** Reads the next piece, and does not keep it. */
@@ -140,7 +142,8 @@ export class TableReader {
     this.#at = end;
     if (isWhole && length <= 15 && (length === 1 || sign !== 0x30))
       return length <= 9 ? whole | 0 : whole;
-    const word = this.#ascii(start, end);
+    const word =
+      sign < 0x61 ? bytes.toString('latin1', start, end) : this.#shortText(start, end, sign);
     if (word === 'true' || word === 'false') return word === 'true';
     if (word === 'null') return null;
     expect(/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][-+]?\d+)?$/.test(word), 'a number');
@@ -150,36 +153,38 @@ export class TableReader {
   #text(): string | typeof unfinished {
     const bytes = this.#bytes;
     const start = this.#at + 1;
+    const { length } = bytes;
     let isPlain = true;
+    let hash = 0;
     let end = start;
-    for (; end < bytes.length; end++) {
+    for (; end < length; end++) {
       const byte = bytes[end] as number;
       if (byte === signs.quote) break;
+      hash = (Math.imul(hash, 31) + byte) | 0;
+      if (byte >= 0x20 && byte <= 0x7f && byte !== signs.backslash) continue;
+      isPlain = false;
       if (byte === signs.backslash) end += 1;
-      if (byte === signs.backslash || byte < 0x20 || byte > 0x7f) isPlain = false;
     }
-    if (end >= bytes.length) return unfinished;
+    if (end >= length) return unfinished;
     this.#at = end + 1;
-    if (isPlain) return this.#ascii(start, end);
-    return this.#shared(jsonIn(bytes.subarray(start - 1, end + 1)) as string);
+    if (!isPlain) return this.#shared(jsonIn(bytes.subarray(start - 1, end + 1)) as string);
+    if (end - start > 32) return this.#shared(bytes.toString('latin1', start, end));
+    return this.#shortText(start, end, hash);
   }
 
-  /** Makes no string if a short one is recent, as the names of kinds and properties are. */
-  #ascii(start: number, end: number): string {
+  /** Makes no string if the text is recent, as the names of kinds and properties are. */
+  #shortText(start: number, end: number, hash: number): string {
     const bytes = this.#bytes;
-    const length = end - start;
-    if (length > 32) return this.#shared(bytes.toString('latin1', start, end));
-    let hash = 0;
-    for (let at = start; at < end; at++) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0;
     const slot = hash & (this.#recent.length - 1);
-    const recent = this.#recent[slot];
-    if (recent?.length === length) {
-      let at = 0;
-      while (at < length && recent.charCodeAt(at) === bytes[start + at]) at += 1;
-      if (at === length) return recent;
+    const recent = this.#recentHashes[slot] === hash ? this.#recent[slot] : undefined;
+    if (recent?.length === end - start) {
+      let at = start;
+      while (at < end && recent.charCodeAt(at - start) === bytes[at]) at += 1;
+      if (at === end) return recent;
     }
     const text = bytes.toString('latin1', start, end);
     this.#recent[slot] = text;
+    this.#recentHashes[slot] = hash;
     return text;
   }
 

@@ -15,7 +15,8 @@ export class TableText {
 
   /** The bytes since the last call, which the caller may keep. */
   take(): Uint8Array {
-    const piece = Buffer.from(this.#bytes.subarray(0, this.length));
+    const piece = Buffer.allocUnsafe(this.length);
+    this.#bytes.copy(piece, 0, 0, this.length);
     this.takenBytes += this.length;
     this.length = 0;
     return piece;
@@ -36,7 +37,7 @@ export class TableText {
   /** A comma and the cell of a primitive. */
   primitive(value: unknown): void {
     if (typeof value === 'string') this.#text(value);
-    else if (typeof value === 'number' && Object.is(value >>> 0, value)) {
+    else if (typeof value === 'number' && Object.is(value & 0x7fff_ffff, value)) {
       this.signs(',');
       this.#digits(value);
     } else if (Object.is(value, -0)) this.signs(',["-0"]');
@@ -78,15 +79,14 @@ export class TableText {
 
   #digits(value: number): void {
     const bytes = this.#room(10);
-    let count = 1;
-    for (let bound = 10; bound <= value; bound *= 10) count += 1;
-    let rest = value;
-    for (let at = this.length + count - 1; at >= this.length; at--) {
-      const tens = Math.floor(rest / 10);
+    let end = this.length + 1;
+    for (let bound = 10; bound <= value; bound *= 10) end += 1;
+    for (let at = end - 1, rest = value | 0; at >= this.length; at--) {
+      const tens = (rest / 10) | 0;
       bytes[at] = 0x30 + rest - 10 * tens;
       rest = tens;
     }
-    this.length += count;
+    this.length = end;
   }
 
   #room(count: number): Buffer {

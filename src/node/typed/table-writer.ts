@@ -11,6 +11,7 @@ import {
   isObject,
   type KeyLists,
   type Kind,
+  kinds,
   NotDataError,
   nextBatch,
   protectionOf,
@@ -154,7 +155,7 @@ function beginRow(writer: Writer, object: object, { kind }: Row): void {
   }
   text.signs(kind);
   text.signs('"');
-  hash.primitive(kind);
+  hash.word(kinds.indexOf(kind));
 }
 
 function endRow({ text, hash, graph }: Writer): void {
