@@ -94,7 +94,7 @@ async function measureCommands(): Promise<void> {
 async function measureShape(name: string, make: () => unknown): Promise<void> {
   const holder = defineMachine({
     initial: (): { value?: unknown } => ({}),
-    apply: (state, _: null) => void Object.assign(state, { value: make() }),
+    apply: (state) => void Object.assign(state, { value: make() }),
   });
   const machine = holder();
   const emptyMiB = heapMiB();
