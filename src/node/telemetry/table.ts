@@ -321,7 +321,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'counter',
     unit: '{command}',
     description:
-      'Commands at which apply of a typed machine threw a TypeError, RangeError or ReferenceError, including those replayed at the start.',
+      'Commands at which apply of a typed machine threw a TypeError, RangeError or ReferenceError, or returned what cannot be encoded, including those replayed at the start.',
     measure: ({ host }) => host.meters.applyBugs,
   },
   {
