@@ -13,8 +13,8 @@ export interface Measure {
   readonly objectCount: number;
   /** The objects that a sample promised at that time. */
   readonly sampledCount: number;
-  /** The share of the objects after the first ones that a snapshot must remember, 0 … 1. */
-  readonly lookAlikeShare: number;
+  /** The share of the objects after the first ones that a snapshot must remember, 0 … 1, if there were any. */
+  readonly lookAlikeShare: number | undefined;
   /** A sample may miss it. */
   readonly largest: WeakRef<object> | undefined;
 }
@@ -42,7 +42,7 @@ export function measureOf(
     objectCount,
     sampledCount: sampleOf(state).objectCount,
     lookAlikeShare:
-      laterCount > 0 ? Math.min(1, (rememberedCount - firstCountMax) / laterCount) : 1,
+      laterCount > 0 ? Math.min(1, (rememberedCount - firstCountMax) / laterCount) : undefined,
     largest: largest && new WeakRef(largest),
   };
 }
@@ -67,10 +67,18 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
   return measureOf(state, { objectCount: objects.length, rememberedCount, largest });
 }
 
-/** For a snapshot as a table and for growth, in bytes. It takes bounded time. */
-export function spareHeapOf(state: object, measure: Measure | undefined): number {
-  const sample = sampleOf(state);
-  const { objectCount = 1, sampledCount = 1, lookAlikeShare = 1 } = measure ?? {};
+/**
+ * For a snapshot as a table and for growth, in bytes. It takes bounded time.
+ *
+ * @param commandCount applied since the state was made or restored
+ */
+export function spareHeapOf(
+  state: object,
+  measure: Measure | undefined,
+  commandCount: number,
+): number {
+  const sample = sampleOf(state, commandCount);
+  const { objectCount = 1, sampledCount = 1, lookAlikeShare = 0.5 } = measure ?? {};
   const count =
     objectCount < sampledCount
       ? (sample.objectCount * objectCount) / sampledCount
@@ -78,17 +86,22 @@ export function spareHeapOf(state: object, measure: Measure | undefined): number
   const firstCount = Math.min(count, firstCountMax);
   const rememberedCount = firstCount + lookAlikeShare * (count - firstCount);
   const largest = measure?.largest?.deref();
-  const growthBytes = Math.max(sample.growthBytes, largest ? growthBytesOf(largest) : 0);
-  return Math.ceil(count * queuedBytes + rememberedCount * rememberedBytes + growthBytes);
+  const growthBytes = Math.max(
+    sample.growthBytes,
+    largest ? growthBytesOf(largest, commandCount) : 0,
+  );
+  const snapshotBytes = count * queuedBytes + rememberedCount * rememberedBytes;
+  // Nothing grows during a snapshot, and a collection that has grown frees its old room.
+  return Math.ceil(Math.max(growthBytes, snapshotBytes + growthBytes / 2));
 }
 
-/** For growth alone, in bytes. It takes bounded time. */
-export function growthHeapOf(state: object): number {
-  return sampleOf(state).growthBytes;
+/** For growth alone, as `spareHeapOf`. */
+export function growthHeapOf(state: object, commandCount: number): number {
+  return sampleOf(state, commandCount).growthBytes;
 }
 
 /** Goes breadth first. A value that was taken from a collection stands for its share of the others. */
-function sampleOf(state: object): { objectCount: number; growthBytes: number } {
+function sampleOf(state: object, commandCount = 0): { objectCount: number; growthBytes: number } {
   const weights = new Map([[state, 1]]);
   let objectCount = 0;
   let growthBytes = 0;
@@ -99,7 +112,7 @@ function sampleOf(state: object): { objectCount: number; growthBytes: number } {
     const { values, count } = valuesOf(object);
     // A large collection stands only for itself: the first customer may have most of the orders.
     const valueWeight = ((count > sampledPropertiesMax ? 1 : weight) * count) / values.length;
-    growthBytes = Math.max(growthBytes, growthBytesOf(object));
+    growthBytes = Math.max(growthBytes, growthBytesOf(object, commandCount));
     for (const value of values) {
       // V8 joins the parts of a string when it is first read.
       if (typeof value === 'string' && value.length > 1_048_576)
@@ -134,11 +147,15 @@ function valuesOf(object: object): { values: readonly unknown[]; count: number }
 }
 
 /** The room that V8 allocates when the object outgrows what it has, while it still holds the old room. */
-function growthBytesOf(object: object): number {
-  const doubled = (count: number): number => 2 * 2 ** Math.ceil(Math.log2(Math.max(1, count)));
-  if (types.isMap(object)) return 28 * doubled(object.size);
-  if (types.isSet(object)) return 20 * doubled(object.size);
-  if (!Array.isArray(object)) return 24 * doubled(1.5 * (wideKeyCounts.get(object) ?? 0));
+function growthBytesOf(object: object, commandCount: number): number {
+  const roomFor = (count: number): number => 2 ** Math.ceil(Math.log2(Math.max(1, count)));
+  if (types.isMap(object) || types.isSet(object)) {
+    const room = roomFor(object.size);
+    // Deleted entries keep their room until the table is full. They cannot be seen, so each command counts as one.
+    const isNear = object.size + commandCount > 0.75 * room;
+    return isNear ? 2 * room * (types.isMap(object) ? 28 : 20) : 0;
+  }
+  if (!Array.isArray(object)) return 2 * 24 * roomFor(1.5 * (wideKeyCounts.get(object) ?? 0));
   // V8 keeps no room for the holes of an array that has mostly holes.
   const hasItems = [0.25, 0.5, 0.75].some((share) => Math.floor(share * object.length) in object);
   return hasItems ? 12 * object.length : 0;

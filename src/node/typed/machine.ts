@@ -103,7 +103,9 @@ function stateMachineOf<State extends object, Command, Result>(
     stateCodec === undefined
       ? tableStore<State>(compare !== false)
       : codecStore(stateCodec, compare);
+  /** Since the state was made or restored. */
   let appliedCount = 0;
+  let isNew = true;
   // As if from a snapshot: `initial` may have used objects that all partitions would share.
   instance.state = store.first(instance.state);
   return {
@@ -115,7 +117,8 @@ function stateMachineOf<State extends object, Command, Result>(
       store.noteChange();
       return entries.map((entry) => {
         const outcome = outcomeOf(machine, instance, entry);
-        if (appliedCount < trialCountMax && Number.isInteger(Math.log2(++appliedCount)))
+        appliedCount += 1;
+        if (isNew && appliedCount <= trialCountMax && Number.isInteger(Math.log2(appliedCount)))
           store.tryOut(instance.state);
         return outcome;
       });
@@ -123,11 +126,12 @@ function stateMachineOf<State extends object, Command, Result>(
     resultCodec: outcomeCodec(resultCodec ?? dataCodec),
     snapshot: () => store.snapshot(instance.state),
     restore(data) {
-      appliedCount = trialCountMax;
+      appliedCount = 0;
+      isNew = false;
       instance.restoring = restore(instance, store, data);
       return instance.restoring;
     },
-    memoryUse: () => store.memoryUse(instance.state),
+    memoryUse: () => store.memoryUse(instance.state, appliedCount),
     ...(compare !== false && {
       stateDigest: () => store.digest(instance.state),
       stateOutline: (focus) => store.outline(instance.state, decodeFocus(focus)),

@@ -17,7 +17,7 @@ import {
 import { pause, type Steps, stepWork } from './steps.ts';
 
 /** A value with no more objects needs no census. */
-export const firstCountMax = 131_072;
+export const firstCountMax = 32_768;
 
 export class RowNumbers {
   /** The objects in the order of their numbers. The writer takes them. */

@@ -36,6 +36,7 @@ function holding(
 const snapshotOf = async (machine: Replica) => bytesOfSnapshot((await machine.snapshot?.()) ?? []);
 const digestOf = async (machine: Replica) =>
   Buffer.from(await bytesOfSnapshot((await machine.stateDigest?.()) ?? [])).toString('hex');
+const spareKiB = (of: Replica) => Math.floor((of.memoryUse?.().spareHeapBytes ?? 0) / 1_024);
 const outlineOf = async (machine: Replica, focus: Uint8Array) =>
   bytesOfSnapshot((await machine.stateOutline?.(focus)) ?? []);
 
@@ -265,16 +266,18 @@ test('a restore lets go of the old state first, and a query waits for the new on
 
 test('the memory in use follows the state between snapshots, also in a collection that a sample misses', async () => {
   const map = new Map(list(16_384, (at) => [at, at]));
-  const machine = holding(map);
-  const spareKiB = (of: Replica) => Math.floor((of.memoryUse?.().spareHeapBytes ?? 0) / 1_024);
-  assert.equal(spareKiB(machine), 28 * 32);
-  map.set(-1, 0);
-  assert.equal(spareKiB(machine), 28 * 64);
   const hidden = holding([map, ...list(99, String)]);
-  assert.equal(spareKiB(hidden), 1);
+  assert.deepEqual([spareKiB(holding(map)), spareKiB(hidden)], [28 * 32, 1]);
   const { length } = await snapshotOf(hidden);
-  assert.deepEqual([spareKiB(hidden), hidden.memoryUse?.().stateBytes], [28 * 64, length]);
-  assert.equal(spareKiB(holding(list(10_240, () => ({})))), 10 * (50 + 12));
+  assert.deepEqual([spareKiB(hidden), hidden.memoryUse?.().stateBytes], [28 * 32, length]);
+  assert.equal(spareKiB(holding(list(10_240, () => ({})))), 10 * (50 + 12 / 2));
+});
+
+test('the doubling of a Map counts once entries or commands may have filled most of its room', async () => {
+  const machine = holding(new Map(list(1_025, (at) => [at, at])));
+  assert.equal(spareKiB(machine), 0);
+  await machine.apply(list(512, () => entry));
+  assert.equal(spareKiB(machine), 28 * 4);
 });
 
 test('a few large or far entries do not make a state seem to need much heap', () => {
@@ -284,7 +287,7 @@ test('a few large or far entries do not make a state seem to need much heap', ()
 });
 
 test('a restored state needs the spare heap that it needed before', async () => {
-  const machine = holding(list(160_000, (at) => (at % 4 === 0 ? [] : [at])));
+  const machine = holding(list(50_000, (at) => (at % 4 === 0 ? [] : [at])));
   const bytes = await snapshotOf(machine);
   const before = machine.memoryUse?.().spareHeapBytes ?? 0;
   await machine.restore?.(snapshotDataOf(bytes));

@@ -37,7 +37,8 @@ export interface StateStore<State> {
   outline(state: State, focus: Focus): Steps;
   /** Must be called before the state changes. */
   noteChange(): void;
-  memoryUse(state: State | undefined): MemoryUse;
+  /** @param commandCount applied since the state was made or restored */
+  memoryUse(state: State | undefined, commandCount: number): MemoryUse;
 }
 
 /** The pieces of a trial. */
@@ -96,7 +97,10 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     noteChange() {
       snapshotDigest = undefined;
     },
-    memoryUse: (state) => ({ stateBytes, spareHeapBytes: state ? spareHeapOf(state, measure) : 0 }),
+    memoryUse: (state, commandCount) => ({
+      stateBytes,
+      spareHeapBytes: state ? spareHeapOf(state, measure, commandCount) : 0,
+    }),
   };
 }
 
@@ -143,9 +147,12 @@ export function codecStore<State extends object>(
       yield jsonBytes(yield* outlineOf(plainViewOf(codec.decode(encoded(state))), focus));
     },
     noteChange() {},
-    memoryUse(state) {
+    memoryUse(state, commandCount) {
       const codecBytes = (stateBytes ?? 0) * (isCompared() ? decodedBytesPerByte : 1);
-      return { stateBytes, spareHeapBytes: codecBytes + (state ? growthHeapOf(state) : 0) };
+      return {
+        stateBytes,
+        spareHeapBytes: codecBytes + (state ? growthHeapOf(state, commandCount) : 0),
+      };
     },
   };
 }

@@ -140,7 +140,7 @@ test('beyond its first objects, a writer remembers only those that are shared or
   let step = steps.next();
   for (; step.done !== true; step = steps.next()) pieces.push(step.value);
   assert.ok(step.value.rememberedCount < firstCountMax + 20);
-  assert.ok(pieces.filter(({ length }) => length === 0).length > 5, 'the census takes steps');
+  assert.ok(pieces.filter(({ length }) => length === 0).length > 3, 'the census takes steps');
   const copy = dataCodec.decode(Buffer.concat(pieces)) as typeof value;
   const [one, alike, first, second, array, last] = copy.late.flat(2) as Record<string, unknown>[];
   assert.ok(one !== alike && array?.leaf === one && last === copy.unique.at(-1));
