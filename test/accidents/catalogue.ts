@@ -7,11 +7,11 @@ import { statusOf } from '../server-support.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { smallDisk, type Tracer, traceSyncs } from '../support/disk-faults.ts';
 import { until } from '../support/until.ts';
+import { Ballast } from './ballast.ts';
 import {
   certify,
   dropPackets,
   faultyMemory,
-  fillMemory,
   flagOf,
   joinAnew,
   kommander,
@@ -252,18 +252,18 @@ const fullMemory: Accident = {
   stopsWrites: true,
   async arrange(t) {
     const { nodes, a, c } = await threeNodes(t, {
-      flagsOf: (nodeId) => (nodeId === 'c' ? ['--memory-bytes-max', `${384 * 1_048_576}`] : []),
+      flagsOf: (nodeId) => (nodeId === 'c' ? ['--memory-bytes-max', `${320 * 1_048_576}`] : []),
     });
-    let keys: string[] = [];
+    let ballast: Ballast | undefined;
+    t.after(() => ballast?.stop());
     return {
       nodes,
       victim: c,
-      async strike() {
-        keys = await fillMemory(a);
+      strike() {
+        ballast = new Ballast(a.url);
+        return ballast.refused();
       },
-      async repair() {
-        for (const key of keys) await kommander('delete', key, '--url', a.url);
-      },
+      repair: () => ballast?.remove(),
     };
   },
 };

@@ -119,20 +119,6 @@ export function faultyMemory(key: string): Record<string, string> {
   return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(source)}` };
 }
 
-/** Puts large values until a node refuses them for lack of memory. @returns their keys */
-export async function fillMemory({ url }: NodeProcess): Promise<string[]> {
-  const keys: string[] = [];
-  const body = Buffer.alloc(262_144, 'ballast');
-  await until(async () => {
-    const key = `ballast-${keys.length}`;
-    const response = await fetch(`${url}/v1/kv/${key}`, { method: 'PUT', body });
-    await response.arrayBuffer();
-    if (response.ok) keys.push(key);
-    return response.status === 507;
-  });
-  return keys;
-}
-
 /**
  * Drops all packets between a node and its peers. On loopback only the group of its process tells its connections from theirs.
  *

@@ -89,7 +89,7 @@ test('before a start, the heap and the snapshots are held against the memory', (
   const verdictFor = (storedMib: number, quotaBytes?: number): string =>
     judgeRoom([{ partitionId: 1, stateBytes: storedMib * mib }], { ...limits, quotaBytes }).verdict;
   assert.deepEqual(
-    [verdictFor(300), verdictFor(300, 350 * mib), verdictFor(320), verdictFor(760)],
+    [verdictFor(270), verdictFor(270, 300 * mib), verdictFor(280), verdictFor(760)],
     ['ok', 'warning', 'warning', 'failed'],
   );
   const { residentFull: full, lastSafe } = memoryShares;

@@ -20,8 +20,11 @@ export const shares = { full: 0.85, nearly: 0.8, lastSafe: 0.92 } as const;
 const mib = 1_048_576;
 /** About the resident memory of a server that has only restored its snapshots. */
 const leastNeed = { baseBytes: 96 * mib, perStoredByte: 1.1 } as const;
-/** The same with filled caches, and with a log that has added as much again, which is when the next checkpoint comes. */
-const likelyNeed = { baseBytes: 160 * mib, perStoredByte: 2.2 } as const;
+/**
+ * The same with filled caches, with what the allocator keeps after large requests, and with a log that has added as much again,
+ * which is when the next checkpoint comes.
+ */
+const likelyNeed = { baseBytes: 240 * mib, perStoredByte: 2.2 } as const;
 
 /** What a node would have that is started like this process. */
 export interface MemoryLimits {
