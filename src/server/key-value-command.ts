@@ -4,7 +4,7 @@
 // they send makes `decodeCommand` throw.
 
 import { assert } from '../base/assert.ts';
-import { ByteReader, type ByteWriter, MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
+import { ByteReader, type ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import { encodeShared } from '../base/codec.ts';
 import { KommanderError } from '../base/errors.ts';
 import type { LogIndex } from '../raft/types.ts';
@@ -52,8 +52,7 @@ export function isValidKey(key: string): boolean {
   if (!key.isWellFormed()) return false;
   const bytesMost = key.length * 3;
   return (
-    bytesMost <= keyValueLimits.keyBytesMax ||
-    utf8Bytes(key).byteLength <= keyValueLimits.keyBytesMax
+    bytesMost <= keyValueLimits.keyBytesMax || Buffer.byteLength(key) <= keyValueLimits.keyBytesMax
   );
 }
 
