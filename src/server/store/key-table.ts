@@ -62,7 +62,7 @@ const unreachableTables = new FinalizationRegistry(dropAllPages);
 
 /** Keys must be well-formed Unicode. */
 export class KeyTable {
-  readonly totals: Totals = { keyCount: 0, bytes: 0, firstSum: 0, secondSum: 0 };
+  readonly totals: Totals = { keyCount: 0, bytes: 0, recordBytes: 0, firstSum: 0, secondSum: 0 };
   /** Invariant: no stored version is higher. */
   lastVersion = 0;
   readonly #index: PageIndex = levelOf([], []);

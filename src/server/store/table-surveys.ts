@@ -14,10 +14,8 @@ const addedBytes = recordOverheadBytes - 4;
 
 /** About `count` keys, each of which stands for the same number of bytes. It reads only the pages that have one of them. */
 export function sampleKeys(table: KeyTable, count: number): string[] {
-  const branches = table.branches();
-  let total = 0;
-  for (const pages of branches) for (const page of pages) total += weightOf(page);
-  const share = total / count;
+  const { recordBytes, keyCount } = table.totals;
+  const share = (recordBytes + keyCount * addedBytes) / count;
   const keys: string[] = [];
   let passed = 0;
   const isDue = (weight: number): boolean => (keys.length + 0.5) * share < passed + weight;
@@ -27,9 +25,9 @@ export function sampleKeys(table: KeyTable, count: number): string[] {
       while (isDue(0)) keys.push(keyAt(page.segment.bytes, startOf(page, position)));
     }
   };
-  for (const pages of branches) {
+  for (const pages of table.branches()) {
     for (const page of pages) {
-      const weight = weightOf(page);
+      const weight = page.usedBytes + page.count * addedBytes;
       if (isDue(weight)) samplePage(page);
       else passed += weight;
     }
@@ -49,8 +47,4 @@ export async function highestVersion(table: KeyTable, range: KeyRange): Promise<
     if (cursor.key === undefined) return highest;
     from = cursor.key;
   }
-}
-
-function weightOf(page: Page): number {
-  return page.usedBytes + page.count * addedBytes;
 }

@@ -19,6 +19,8 @@ export interface Totals {
   keyCount: number;
   /** Of all keys and values with their overhead. */
   bytes: number;
+  /** Of the records as they are stored. */
+  recordBytes: number;
   /** Two independent sums, each modulo 2^32. */
   firstSum: number;
   secondSum: number;
@@ -53,6 +55,7 @@ export function countRecord(
   second = mixSecond(mixSecond(second, rest), first);
   totals.keyCount += sign;
   totals.bytes += sign * (keyEnd - keyStart + recordOverheadBytes + end - valueStart);
+  totals.recordBytes += sign * (end - start);
   totals.firstSum = (totals.firstSum + sign * mixFirst(first, 0)) | 0;
   totals.secondSum = (totals.secondSum + sign * mixSecond(second, 0)) | 0;
 }
