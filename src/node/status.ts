@@ -90,7 +90,7 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
       holds: holdsOf(partition),
       keptBy: logKeeper(host, partition),
     },
-    stateBytes: stateBytesOf(partition),
+    stateBytes: stateBytesOf(host, partition),
     queuedProposals: partition.proposals.entries,
     stopped: partition.stopped?.message,
   };

@@ -150,7 +150,7 @@ export interface StateMachine {
    * `stateDigest`. The formats belong to `defineMachine`: other machines leave this method out.
    */
   stateOutline?(focus: Uint8Array): SnapshotBytes | Promise<SnapshotBytes>;
-  /** Called about once a second, so it must not look at the whole state. Default: the size of the last snapshot. */
+  /** Called many times a second, so it must not look at the whole state. Default: the size of the last snapshot. */
   memoryUse?(): MemoryUse;
   /**
    * Whether this write adds no data to the state, as a delete does. Only such writes are taken while a replica's node is short

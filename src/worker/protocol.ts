@@ -166,7 +166,7 @@ export interface MachineHandlers {
 
 export interface SentMemory {
   readonly reading: MemoryReading | undefined;
-  /** Of the machines that have applied or restored something since the last call. */
+  /** Of some machines that the node has called since their sizes were last sent. */
   readonly uses: readonly (readonly [PartitionId, MemoryUse])[];
 }
 

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Bytes } from '../../src/base/bytes.ts';
+import { defineMachine } from '../../src/index.ts';
 import { samplingsMax, smallBytesMax } from '../../src/node/comparison/sampling.ts';
 import { comparisonDelayMs } from '../../src/node/comparison/schedule.ts';
 import { differencesMax } from '../../src/node/diagnosis/state-rules.ts';
@@ -231,6 +232,38 @@ test('a digest that fails is a finding, and the replica goes on', async () => {
   Object.assign(cluster.machineOf('b'), sound);
   assert.equal((await cluster.drive(cluster.node('a').verify())).outcome, 'equal');
   assert.deepEqual(await causes(cluster), []);
+});
+
+const orders = defineMachine({
+  initial: () => ({ orders: new Map<string, { seats: number[] }>() }),
+  apply: (state, name: string) => void state.orders.set(name, { seats: [3, 1, 2] }),
+  split: (state, keeps) => ({ orders: new Map([...state.orders].filter(([name]) => keeps(name))) }),
+  merge(state, other) {
+    for (const [name, order] of other.orders) state.orders.set(name, order);
+  },
+});
+
+test('typed states stay equal through a split, a merge and restarts, and a read that sorts is found with its path', async () => {
+  await using cluster = nodeCluster({ machine: () => orders() });
+  await cluster.openAll();
+  const names = Array.from({ length: 1_000 }, (_, count) => `order ${count}`);
+  const verified = () => cluster.drive(cluster.node('a').verify());
+  await cluster.drive(cluster.node('a').partition(1, orders).replicateAll(names, { retry: true }));
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  await cluster.restart('b');
+  await cluster.run(500);
+  assert.equal((await verified()).outcome, 'equal');
+  await cluster.drive(cluster.node('a').mergePartitions(1, 2));
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.restart('c');
+  await cluster.run(500);
+  assert.equal((await verified()).outcome, 'equal');
+  assert.deepEqual(logged(cluster, 'replicas-differ'), []);
+
+  const handle = cluster.node('b').partition(1, orders);
+  await cluster.drive(handle.read((state) => state.orders.get('order 777')?.seats.sort()));
+  const [{ groups, path } = assert.fail()] = (await verified()).partitions;
+  assert.deepEqual([groups, path], [[['a', 'c'], ['b']], '$.orders.get("order 777").seats[0]']);
 });
 
 test('a machine without stateDigest is not compared', async () => {

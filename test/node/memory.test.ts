@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { noticeElectionsMax } from '../../src/node/memory/measuring.ts';
+import { askedMax } from '../../src/node/memory/state-sizes.ts';
 import type { NodeOptions } from '../../src/node/option-types.ts';
 import type { MemoryReading } from '../../src/ports/memory-gauge.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
@@ -204,6 +205,21 @@ test('status, overview and metrics show the memory and the size of each state', 
   assert.deepEqual(values('kommander.memory.used'), [10 * mib, 0]);
   assert.deepEqual(values('kommander.memory.limit'), [100 * mib, 1_000 * mib]);
   assert.deepEqual(values('kommander.partition.state.size'), [mib, 7]);
+});
+
+test('many machines are asked for their sizes a few at a time, and all in the end', async () => {
+  const partitions = askedMax.all + 2;
+  let askedCount = 0;
+  const memoryUse = () => ({ stateBytes: 1, spareHeapBytes: ++askedCount });
+  await using cluster = nodeCluster({
+    nodes: 1,
+    partitions,
+    machine: () => ({ ...heapMachine(), memoryUse }),
+  });
+  await cluster.openAll();
+  assert.ok(askedCount < askedMax.all);
+  await cluster.run(2 * electionMs);
+  assert.equal(cluster.node('a').status({ limit: 0 }).memory.stateBytes, partitions);
 });
 
 for (const stored of ['snapshot', 'log']) {

@@ -2,6 +2,7 @@
 // that. The request travels ahead of later entries, so a replica is rarely past the index. Nothing is written to the log: a
 // comparison wakes no partition, needs no room on a disk, and is invisible to earlier releases.
 
+import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { LogIndex } from '../../raft/types.ts';
@@ -9,6 +10,7 @@ import { hasContact } from '../diagnosis/history.ts';
 import { type Host, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer, isUnknownCall, takesCalls } from '../peer-calls/calling.ts';
+import { narrowed, rootFocus } from '../typed/outline.ts';
 import type { Comparison, Verdict } from './api.ts';
 import { checkpointComparisonId, refused, type SampleRequest, sampleTopic } from './sampling.ts';
 import { comparisonsOf, type Sample } from './state.ts';
@@ -16,6 +18,8 @@ import { areAlike, replicaNodes, verdictTopic } from './verdicts.ts';
 
 /** Attempts at ever later indexes, while some replica is past the index. */
 const attemptsMax = 3;
+/** Outlines that are asked for in the search for a path. */
+const outlinesMax = 24;
 
 /** Why replicas are compared: at a checkpoint, some time after a write, or because somebody has asked. */
 export type Occasion =
@@ -73,8 +77,29 @@ async function verdictOf(work: Work, { index, samples }: Round, why: Occasion): 
   return {
     ...verdict,
     agreedIndex: agreed.length === 0 ? undefined : Math.min(...agreed),
-    path: isKnown ? difference?.path : undefined,
+    path: isKnown ? difference?.path : await differingPath(work, [one, other]),
   };
+}
+
+/** Writes go on between the outlines. If they end the difference on the way, the path leads only as far as it was followed. */
+async function differingPath(work: Work, pair: readonly NodeId[]): Promise<string | undefined> {
+  if (work.partition.machine?.stateOutline === undefined) return undefined;
+  let place: { readonly path?: string; readonly focus?: Uint8Array } = { focus: rootFocus };
+  for (let count = 0; count < outlinesMax && place.focus !== undefined; count++) {
+    const { focus } = place;
+    const { samples } = await sampleSoon(work, pair, { isOnlyIfSmall: false, focus });
+    const [one, other] = samples.values();
+    if (one?.kind !== 'taken' || other?.kind !== 'taken') break;
+    try {
+      const next = narrowed(focus, one.bytes, other.bytes);
+      if (next === undefined) break;
+      place = next;
+    } catch (error) {
+      if (error instanceof MalformedBytesError) break;
+      throw error;
+    }
+  }
+  return place.path;
 }
 
 async function sampleSoon(work: Work, nodeIds: readonly NodeId[], wanted: Wanted): Promise<Round> {

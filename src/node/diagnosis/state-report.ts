@@ -27,7 +27,7 @@ export function stateReport(host: Host, sizesMax: number = reportedPartitionsMax
   );
   return {
     memory: host.memory.status,
-    largestStates: stateSizes(host.partitions).slice(0, sizesMax),
+    largestStates: stateSizes(host).slice(0, sizesMax),
     differences: few(troubled.flatMap(([, { difference }]) => difference ?? [])),
     digestFailures: few(failures),
     bugs: few(bugs),

@@ -10,7 +10,7 @@ import { callPeer, type Topic, takesCalls } from '../peer-calls/calling.ts';
 import type { MemoryLimit, MemoryStatus } from './api.ts';
 import { fullnessMarks, fullnessOf, usesOf } from './limits.ts';
 import type { Shortage } from './state.ts';
-import { holdsState, stateTotals } from './state-sizes.ts';
+import { askMachines, holdsState, stateTotals } from './state-sizes.ts';
 
 /** Election timeouts for which a notice holds. A full node may stand still for several while it collects garbage. */
 export const noticeElectionsMax = 15;
@@ -46,12 +46,12 @@ export function tickMemory(host: Host): void {
   if (isRound || memory.appliedEntries !== host.meters.appliedEntries) measureMemory(host, isRound);
 }
 
-/** @param isRound also does what is too much for every tick: asks thousands of machines, and repeats a notice */
+/** @param isRound also does what is too much for every tick: sums up thousands of partitions, and repeats a notice */
 export function measureMemory(host: Host, isRound = false): MemoryStatus {
   const { memory, settings } = host;
   const before = memory.status;
-  const { stateBytes, spareHeapBytes } =
-    isRound || !isCrowded(host) ? stateTotals(host.partitions) : before;
+  askMachines(host, isRound ? 'all' : 'awake');
+  const { stateBytes, spareHeapBytes } = isRound || !isCrowded(host) ? stateTotals(host) : before;
   const residentLimitBytes = settings.memoryBytesMax || undefined;
   const isShort = before.isRefusing && before.nearestLimit !== 'quota';
   const needs = settings.memoryGuard ? { spareHeapBytes, residentLimitBytes, isShort } : undefined;

@@ -1,7 +1,9 @@
 // What a node knows of its own memory, and of the peers that are short of it. Only this folder writes it.
 
+import type { MemoryUse } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import type { Partition } from '../partition.ts';
 import type { MemoryLimit, MemoryStatus } from './api.ts';
 
 /** A node for whose sake writes are refused. */
@@ -16,6 +18,10 @@ export interface Shortage {
 export interface MemoryWatch {
   /** As of the last measurement. */
   status: MemoryStatus;
+  /** What each machine has last said of its size. */
+  readonly uses: WeakMap<Partition, MemoryUse>;
+  /** The partitions that are asked next. */
+  readonly turns: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
   /** By node, this one included. */
   readonly shortages: Map<NodeId, Shortage>;
   /** What the writes since the last measurement count as. */
@@ -35,6 +41,8 @@ export function newMemoryWatch(): MemoryWatch {
       fullness: 0,
       isRefusing: false,
     },
+    uses: new WeakMap(),
+    turns: {},
     shortages: new Map(),
     admittedBytes: 0,
     appliedEntries: 0,

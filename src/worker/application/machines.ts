@@ -5,7 +5,7 @@ import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
 import type { EventHub } from '../../node/events.ts';
 import { areFreeing } from '../../node/memory/admission.ts';
-import { usedBy } from '../../node/memory/state-sizes.ts';
+import { askedMax, usedBy } from '../../node/memory/state-sizes.ts';
 import { applicationMachine } from '../../node/opening-partitions.ts';
 import type { NodeSettings } from '../../node/options.ts';
 import { joined } from '../../node/snapshots/snapshot-stream.ts';
@@ -14,6 +14,7 @@ import { instanceOf } from '../../node/typed/machine.ts';
 import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
 import type {
   KeyRange,
+  MemoryUse,
   SnapshotBytes,
   SnapshotData,
   StateMachine,
@@ -108,10 +109,11 @@ export class Machines {
   }
 
   #memory(needs: MemoryNeeds | undefined): SentMemory {
-    const uses = [...this.#used].map(
-      (id) => [id, usedBy(this.#replicas.get(id)?.machine)] as const,
-    );
-    this.#used.clear();
+    const uses: [PartitionId, MemoryUse][] = [];
+    for (const id of this.#used) {
+      this.#used.delete(id);
+      if (uses.push([id, usedBy(this.#replicas.get(id)?.machine)]) === askedMax.awake) break;
+    }
     return { reading: this.#settings.memoryGauge?.read(needs), uses };
   }
 
