@@ -34,6 +34,7 @@ const usage = `npm run sim -- [options]
   --duration MS    virtual milliseconds of trouble
   --faults LIST    only these faults of the plan, by number: 3,17,40; or "none"
   --operations N   operations of a client at most
+  --no-compare     replicas are not compared by their digests
   --shrink         makes a failing run smaller, and prints the command for it
   --trace FILE     writes all events of the run of one seed as NDJSON
   --evidence DIR   writes what the replicas of a broken partition did last, for "kommander replay FILE"
@@ -53,6 +54,7 @@ const args = parsed(
         duration: { type: 'string' },
         faults: { type: 'string' },
         operations: { type: 'string' },
+        'no-compare': { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },
         trace: { type: 'string' },
         evidence: { type: 'string' },
@@ -238,8 +240,13 @@ async function runSeed(seed: number): Promise<SeedOutcome> {
 }
 
 function proofOf(seed: number, over: ReturnType<typeof overrides>): ModelSimulation {
-  if (model !== undefined) return modelProof(model, seed, profile, over);
-  return { ...keyValueProof(seed, profile, over), counts: {} };
+  const proof =
+    model === undefined
+      ? { ...keyValueProof(seed, profile, over), counts: {} }
+      : modelProof(model, seed, profile, over);
+  return args['no-compare']
+    ? { ...proof, settings: { ...proof.settings, compareReplicas: false } }
+    : proof;
 }
 
 function keepCrashReport(directory: string, { seed, evidence }: SimulationResult): void {
@@ -281,6 +288,7 @@ function commandOf(
   return [
     `npm run sim -- --profile ${profile} --seed ${seed}`,
     ...(args.model === undefined ? [] : [`--model ${args.model}`]),
+    ...(args['no-compare'] ? ['--no-compare'] : []),
     ...(durationMs === undefined ? [] : [`--duration ${durationMs}`]),
     ...(faults === undefined ? [] : [`--faults ${faults === '' ? 'none' : faults}`]),
     ...(operations === undefined ? [] : [`--operations ${operations}`]),

@@ -518,5 +518,42 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'reviewLink', change: { without: 'wakeDependents' } }],
   },
+
+  // Comparison
+  {
+    id: 'digest-past-its-index',
+    says: 'A replica gives a digest although it has applied later entries.',
+    profile: 'quick',
+    isCompared: true,
+    seed: 1,
+    places: [{ function: 'runDuePause', change: { only: 'right', of: '&&' } }],
+  },
+  {
+    id: 'digest-fails',
+    says: 'A replica fails to hash its state.',
+    profile: 'quick',
+    isCompared: true,
+    seed: 1,
+    places: [
+      { function: 'digestOf', beside: 'sampleOf', change: { replace: "'sha256'", by: "'none'" } },
+    ],
+  },
+  {
+    id: 'sample-never-ready',
+    says: 'A replica never answers with its digest.',
+    profile: 'quick',
+    isCompared: true,
+    seed: 1,
+    places: [
+      {
+        function: 'withinElection',
+        change: {
+          returns:
+            "new Promise((done) => settings.clock.setTimer(100, () => done({ kind: 'pending' })))",
+        },
+      },
+    ],
+  },
+
   ...modelBugs,
 ];

@@ -19,7 +19,7 @@ export interface Finding {
 
 /** The first violation among `count` seeds from `firstSeed` on; undefined when there is none. */
 export async function findBug(
-  { id, profile, model }: SeededBug,
+  { id, profile, model, isCompared }: SeededBug,
   firstSeed: number,
   count = 1,
 ): Promise<Finding | undefined> {
@@ -27,6 +27,7 @@ export async function findBug(
   const seeds = ['--seed', `${firstSeed}`, '--seeds', `${count}`, '--duration', `${durationMs}`];
   const args = [`--import=${hook}`, 'scripts/sim.ts', '--profile', profile, ...seeds];
   if (model !== undefined) args.push('--model', model);
+  if (isCompared !== true) args.push('--no-compare');
   const child = spawn(process.execPath, args, {
     cwd: root,
     env: { ...process.env, KOMMANDER_SEEDED_BUG: id },

@@ -88,6 +88,8 @@ const clusterStates = {
   rotSent: 'a sender found its snapshot to be damaged',
   rotServed: 'a member that was asked for its snapshot found it to be damaged',
   rotRestored: 'a snapshot that was to be restored was damaged, and the node stopped',
+  digestGiven: 'a replica gave a digest for a comparison',
+  verifiedEqual: 'verify found all replicas equal among faults',
   replicaWoken: 'a sleeping replica woke up',
   crashAsleep: 'a node crashed while replicas of it slept',
   founded: 'nodes without a list of members formed a cluster',

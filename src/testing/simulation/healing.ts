@@ -3,6 +3,7 @@
 import { inspect } from 'node:util';
 import type { KommanderNode } from '../../node/api.ts';
 import type { Clients } from './clients.ts';
+import { expectEqual, isCompared } from './comparison-checks.ts';
 import { beginLife } from './lives.ts';
 import { healthyLink } from './network.ts';
 import { oneOf } from './options.ts';
@@ -35,6 +36,7 @@ export async function heal(world: World, clients: Clients): Promise<void> {
   await checkService(world);
   await recover(world);
   await checkEqualStates(world);
+  await checkCompared(world);
   await checkLogs(world);
 }
 
@@ -94,6 +96,21 @@ async function checkService(world: World): Promise<void> {
         );
       }
     }
+  }
+}
+
+async function checkCompared(world: World): Promise<void> {
+  for (const partitionId of partitionIds(world)) {
+    const members = membersOfPartition(world, partitionId);
+    const life = members.find((each) => isCompared(world, each));
+    if (life === undefined) continue;
+    const problem = await tried(world, life, (node) => expectEqual(node, partitionId, members));
+    if (problem !== undefined)
+      throw new ViolationError(
+        'Liveness: a healed cluster compares all its replicas, and finds them equal',
+        problem,
+        partitionId,
+      );
   }
 }
 

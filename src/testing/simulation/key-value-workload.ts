@@ -10,6 +10,7 @@ import { oneOf, type SimulatedOperation, type SimulatedWorkload } from './option
 export interface KeyValueMachine
   extends Required<Pick<StateMachine, 'snapshot' | 'restore' | 'snapshotRange' | 'restoreRange'>> {
   apply: StateMachine['apply'];
+  stateDigest(): Uint8Array;
   get(key: string): string | undefined;
 }
 
@@ -41,6 +42,7 @@ export function keyValueMachine(): KeyValueMachine {
   return {
     apply: (entries) => entries.map(applyOne),
     snapshot: () => bytesOf([...values]),
+    stateDigest: () => bytesOf([...values]),
     snapshotRange: (range) => bytesOf([...values].filter(([key]) => range.has(key))),
     async restore(data) {
       values = new Map(await pairsIn(data));

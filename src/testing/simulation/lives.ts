@@ -11,6 +11,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { isJoint } from '../../raft/membership.ts';
 import type { TraceEvent } from '../../raft/trace.ts';
 import { Role } from '../../raft/types.ts';
+import { checkComparisonEvent } from './comparison-checks.ts';
 import type { CrashKind } from './disk.ts';
 import { newDurableView, watchedWal } from './durable-view.ts';
 import { entranceOptions } from './fleet/entrances.ts';
@@ -95,6 +96,7 @@ async function openLife(world: World, life: Life): Promise<void> {
       ...siteOptions(world, nodeId),
       ...world.settings.nodeSettings,
       ...unevenClock(world, seat)?.settings,
+      ...world.play?.nodeOptions(nodeId),
     },
     nodeOf,
     (partitionId, event) => traced(world, life, partitionId, event),
@@ -273,14 +275,16 @@ function afterDiskFailure(world: World, seat: Seat): void {
   beginLater(world, seat, 100 + world.random.below(2_000));
 }
 
-function observed(world: World, life: Life, { name, level, fields }: ObservedEvent): void {
+function observed(world: World, life: Life, event: ObservedEvent): void {
   if (life.clock.isDead) return;
+  const { name, level, fields } = event;
   const { nodeId } = life.seat;
   // The id of a cluster without listed members is truly random.
   const { partitionId, error, clusterId: _clusterId, ...rest } = fields;
   const reported = error === undefined ? rest : { ...rest, error: textOf(error) };
   const where = typeof partitionId === 'number' ? { nodeId, partitionId } : { nodeId };
   if (level !== 'debug' || world.log.isRecording) world.log.note(name, where, reported);
+  checkComparisonEvent(world, life, event);
   if (name === 'disk-has-room') {
     world.coverage.diskFull += 1;
     world.coverage.storeReopened += life.seat.disk.takeReopenCount();

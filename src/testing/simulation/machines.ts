@@ -28,7 +28,8 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
   const random = streamOf(settings.seed, `machine ${of}`);
   const { order } = partitionRecord(world.safety, partitionId);
   const store = storeOf(world, life, partitionId);
-  const inner = world.play?.machine(partitionId) ?? world.makeMachine(partitionId);
+  const inner = world.play?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
+  const isAltered = (): boolean => world.play?.isAltered(inner) === true;
   const watched = watchedMachine({
     inner,
     tally:
@@ -57,6 +58,11 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
     gives(index) {
       const applying = life.host?.partitions.get(partitionId)?.applying;
       if (index > (applying?.lastApplied ?? index)) coverage.snapshotAhead += 1;
+    },
+    isAltered,
+    digests() {
+      coverage.digestGiven += 1;
+      if (isAltered()) world.alteredDigests.add(`${partitionId} ${nodeId}`);
     },
     snapshotPadding: settings.snapshotPadding,
     invariant: invariant === undefined ? undefined : (inner) => invariant(inner, partitionId),

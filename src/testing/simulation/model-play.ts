@@ -83,7 +83,10 @@ function playOf(stage: Stage): Play {
   const actors = { busyCount: 0 };
   return {
     hasMachine: parts.stateMachine !== undefined,
-    machine: (id) => observed(stage, parts.stateMachine?.(id) ?? world.makeMachine(id)),
+    machine: (id, nodeId) =>
+      observed(stage, parts.stateMachine?.(id, nodeId) ?? world.makeMachine(id)),
+    isAltered: (machine) => parts.isAltered?.(machine) === true,
+    nodeOptions: (nodeId) => parts.nodeOptions?.(nodeId) ?? {},
     keyOf: (entry) => must(parts.keyOf?.(entry), 'a model has keyOf where partitions change'),
     told: (entry) => tellOnce(stage, entry, undefined),
     start() {

@@ -6,6 +6,7 @@ import type { Random } from '../../base/random.ts';
 import type { KommanderNode } from '../../node/api.ts';
 import type { NodeOptions } from '../../node/option-types.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { SimulationSettings } from './options.ts';
 import type { ProcessClock } from './process-clock.ts';
@@ -36,7 +37,11 @@ interface ModelCluster
 /** Whatever one of these throws is a violation, unless its process is dead. */
 export interface ModelParts<Machine extends StateMachine> {
   /** Without it, the key-value machine and its clients run, and the model must not write. */
-  stateMachine?(partitionId: PartitionId): Machine;
+  stateMachine?(partitionId: PartitionId, nodeId: NodeId): Machine;
+  /** Whether the model has changed this state behind the log's back. Then it may differ, and raise an alarm. */
+  isAltered?(machine: Machine): boolean;
+  /** Further options for every process of this node. */
+  nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
   /** The key by which an entry was routed. Required with `stateMachine` where partitions change. */
   keyOf?(entry: CommittedEntry): string;
   /** Called once per entry, in log order, when the first state machine has applied it. */

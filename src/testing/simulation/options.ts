@@ -87,6 +87,7 @@ export type SimulatedNodeOptions = Partial<
     | 'snapshotsFrom'
     | 'logOnlyCompaction'
     | 'keyRouting'
+    | 'compareReplicas'
   >
 >;
 

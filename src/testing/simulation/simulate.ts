@@ -17,6 +17,7 @@ import { memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
 import { type VirtualClock, virtualClock } from '../virtual-clock.ts';
 import { type Clients, newClients, runClient, rush } from './clients.ts';
+import { keepVerifying } from './comparison-checks.ts';
 import { type Coverage, newCoverage } from './coverage.ts';
 import { withCause } from './determinism-check.ts';
 import { type SimulatedDisk, simulatedDisk } from './disk.ts';
@@ -196,6 +197,7 @@ async function trouble(
     });
   }
   world.play?.start();
+  keepVerifying(world);
   const clientCount = world.play?.hasMachine ? 0 : settings.clients;
   for (let client = 0; client < clientCount; client++) {
     runClient(world, clients, parts.workload, client).catch((error: unknown) => {
@@ -311,6 +313,7 @@ function newWorld(
     wantedVoters: [],
     machineTroubles: [],
     formerMembers: new Set(),
+    alteredDigests: new Set(),
     disturb: (apart) => {
       if (!world.isOver) powerLossBehindSplit(world, disturbance, apart);
     },

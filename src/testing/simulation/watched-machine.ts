@@ -70,6 +70,10 @@ export interface WatchOptions {
   readonly opened: (index: LogIndex) => void;
   /** It gives its state behind this entry. */
   readonly gives: (index: LogIndex) => void;
+  /** A model has changed the state on purpose. */
+  readonly isAltered: () => boolean;
+  /** It gives its digest now. */
+  readonly digests: () => void;
   /** Bytes that snapshots are larger than they need be, so that they travel in several pieces. */
   readonly snapshotPadding: number;
   /** What does not hold of the machine, or undefined. */
@@ -106,7 +110,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
 
   /** Splits and merges change a state without an entry, so there the tally compares. */
   function compareState(index: LogIndex, state: Uint8Array): void {
-    if (tally === undefined) noteState(order, index, state);
+    if (tally === undefined && !options.isAltered()) noteState(order, index, state);
   }
 
   async function pass(work: MachineWork): Promise<void> {
@@ -175,6 +179,14 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     const state = await bytesOfSnapshot((await inner.snapshot?.()) ?? new Uint8Array(0));
     compareState(index, state);
     return give({ index, chain }, state);
+  }
+
+  /** It looks at the state only after a while, so entries that are applied meanwhile raise an alarm. */
+  async function stateDigest(): Promise<SnapshotBytes> {
+    const delayMs = options.delayMs();
+    if (delayMs > 0) await pause(delayMs);
+    options.digests();
+    return must(await inner.stateDigest?.(), 'the machine gives its digest');
   }
 
   async function snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
@@ -263,6 +275,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       concurrentSnapshots: options.giving === 'concurrently',
       ...(inner.restore === undefined ? {} : { restore }),
       ...(onDisk === undefined ? {} : { appliedIndex }),
+      ...(inner.stateDigest === undefined ? {} : { stateDigest }),
       ...(tally === undefined ? {} : { snapshotRange, restoreRange }),
       ...(tally && options.tallyOf && { copyRange }),
       ...(inner.query === undefined ? {} : { query: inner.query.bind(inner) }),
@@ -275,10 +288,15 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   };
 }
 
-/** What needs no watching: the codec of results, and the symbols by which the node knows a typed machine. */
-function passedOn(machine: StateMachine): Pick<StateMachine, 'resultCodec'> {
+/** What needs no watching: the codec of results, what only describes the state, and the symbols by which the node knows a typed machine. */
+function passedOn(machine: StateMachine): Partial<StateMachine> {
   const keys = ['resultCodec', ...Object.getOwnPropertySymbols(machine)];
-  return Object.fromEntries(keys.map((key) => [key, Reflect.get(machine, key)]));
+  return {
+    ...Object.fromEntries(keys.map((key) => [key, Reflect.get(machine, key)])),
+    ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
+    ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
+    ...(machine.freesMemory && { freesMemory: machine.freesMemory.bind(machine) }),
+  };
 }
 
 function checksummed(content: Uint8Array): Uint8Array {

@@ -7,6 +7,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { KommanderNode } from '../../node/api.ts';
 import type { Host } from '../../node/host.ts';
+import type { NodeOptions } from '../../node/option-types.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -142,7 +143,9 @@ export interface Rush {
 export interface Play {
   /** The model has a state machine of its own, so the workload is left out. */
   readonly hasMachine: boolean;
-  machine(partitionId: PartitionId): StateMachine;
+  machine(partitionId: PartitionId, nodeId: NodeId): StateMachine;
+  isAltered(machine: StateMachine): boolean;
+  nodeOptions(nodeId: NodeId): Partial<NodeOptions>;
   keyOf(entry: CommittedEntry): string;
   /** A listener of a partition without a state machine was told of this entry. */
   told(entry: CommittedEntry): void;
@@ -186,6 +189,8 @@ export interface World {
   machineTroubles: MachineTrouble[];
   /** Partition and node, for each node that was missing in a configuration of the partition. */
   readonly formerMembers: Set<string>;
+  /** Partition and node, for each replica that has given the digest of a state which a model had altered. */
+  readonly alteredDigests: Set<string>;
   /** The members have just changed: these machines lose power and come back, apart from the others. */
   readonly disturb: (nodeIds: readonly NodeId[]) => void;
   readonly rush: (rush: Rush) => void;

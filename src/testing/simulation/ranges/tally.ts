@@ -67,6 +67,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       return inner.apply(entries);
     },
     snapshot: () => give(allHashes, inner.snapshot?.()),
+    ...(inner.stateDigest && { stateDigest: () => give(allHashes, inner.stateDigest?.()) }),
     snapshotRange(range) {
       hasGivenRange = true;
       return give(range, inner.snapshotRange?.(range));

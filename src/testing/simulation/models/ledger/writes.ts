@@ -8,8 +8,8 @@ import type { Random } from '../../../../base/random.ts';
 import type { KommanderNode } from '../../../../node/api.ts';
 import type { WaitOptions, WriteOptions } from '../../../../node/call-types.ts';
 import type { RoutedCommit } from '../../../../node/routing/api.ts';
-import type { CommittedEntry, StateMachine } from '../../../../ports/state-machine.ts';
-import { keyValueMachine } from '../../key-value-workload.ts';
+import type { CommittedEntry } from '../../../../ports/state-machine.ts';
+import { type KeyValueMachine, keyValueMachine } from '../../key-value-workload.ts';
 import type { Answer, ModelClient, ModelParts, ModelProcess, ModelRun } from '../../model.ts';
 import { oneOf } from '../../options.ts';
 
@@ -61,7 +61,7 @@ export function recording(
   run: Run,
   writes: readonly Write[],
   onEffect: (write: Write, entry: CommittedEntry) => void,
-): ModelParts<StateMachine> {
+): Required<Pick<ModelParts<KeyValueMachine>, 'stateMachine' | 'keyOf' | 'applied'>> {
   const hasCodec = run.random.below(2) === 0;
   return {
     stateMachine: () => newMachine(hasCodec),
@@ -82,7 +82,7 @@ export function recording(
 }
 
 /** No two effects have the same result. */
-function newMachine(hasCodec: boolean): StateMachine {
+function newMachine(hasCodec: boolean): KeyValueMachine {
   const machine = keyValueMachine();
   const resultCodec = {
     encode: (value: bigint) => utf8Bytes(String(value)),
