@@ -521,12 +521,12 @@ export const seededBugs: readonly SeededBug[] = [
 
   // Comparison
   {
-    id: 'digest-past-its-index',
-    says: 'A replica gives a digest although it has applied later entries.',
+    id: 'digest-before-its-index',
+    says: 'A replica gives a digest before it has reached the index of the comparison.',
     profile: 'quick',
     isCompared: true,
     seed: 1,
-    places: [{ function: 'runDuePause', change: { only: 'right', of: '&&' } }],
+    places: [{ function: 'runDuePause', change: { only: 'left', of: '||' } }],
   },
   {
     id: 'digest-fails',

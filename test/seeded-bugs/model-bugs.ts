@@ -329,7 +329,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 1,
+    seed: 8,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -358,8 +358,19 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 1,
+    seed: 6,
     places: [{ function: 'replaceState', beside: 'copyState', change: { without: 'useSnapshot' } }],
+  },
+  {
+    id: 'rebuild-from-old-snapshot',
+    says: 'A rebuild copies a snapshot that is older than a change of the trusted state at the same index.',
+    profile: 'quick',
+    model: 'comparison',
+    isCompared: true,
+    seed: 1,
+    places: [
+      { function: 'writeCheckpoint', beside: 'copyState', change: { returns: 'undefined' } },
+    ],
   },
 
   // Memory
@@ -384,7 +395,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A refusal goes on for ever if the notice of its end is lost.',
     profile: 'quick',
     model: 'memory',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'tickMemory', change: { without: 'delete' } }],
   },
   {
@@ -400,7 +411,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is refused for lack of memory after it was committed.',
     profile: 'quick',
     model: 'memory',
-    seed: 1,
+    seed: 3,
     places: [
       {
         function: 'replicate',

@@ -2,8 +2,8 @@
 // one as a backup would, applies its own log up to that snapshot's index, and there stores and restores the copy. Its log, term
 // and vote stay, so the partition never has fewer voters.
 
-import { nothing, record, text, whole } from '../../base/codec.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { flag, record, text, whole } from '../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { changeOf } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -13,11 +13,14 @@ import { addPause, cancelPause } from '../apply/pauses.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../arguments.ts';
 import { holdThere } from '../backup/remote-copies.ts';
 import { badArgument } from '../bad-argument.ts';
+import type { CommitResult } from '../call-types.ts';
 import { handLeadershipOver } from '../closing.ts';
 import { type Host, isLeading, partitionOf } from '../host.ts';
 import { persistently } from '../map/committing.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer, type Topic } from '../peer-calls/calling.ts';
+import { checkpointProposal } from '../proposals/proposal.ts';
+import { submitProposal } from '../proposals/proposals.ts';
 import { isLending } from '../ranges/loans.ts';
 import { checkServing, notOffered } from '../requests.ts';
 import { restMs } from '../routing/remote.ts';
@@ -44,6 +47,8 @@ interface RebuildRequest {
   readonly partitionId: PartitionId;
   readonly from: NodeId;
   readonly timeoutMs: number;
+  /** A checkpoint is written first, so that the trusted replica takes a new snapshot. */
+  readonly isRenewing: boolean;
 }
 
 interface Work {
@@ -73,9 +78,16 @@ export async function rebuild(
   const [target, source] = [memberIn(host, 'nodeId', nodeId), memberIn(host, 'from', from)];
   if (target === source) throw badArgument('from', 'it is the node that is to be rebuilt');
   const limits = limitsOf(host, options, rebuildMsMax);
-  const request = { partitionId, from: source, timeoutMs: restMs(host, limits) };
-  await callPeer(host, target, { topic: rebuildTopic, request, limits });
-  return verifyOne(host, partitionId, options);
+  for (let isRenewing = false; ; isRenewing = true) {
+    const request = { partitionId, from: source, timeoutMs: restMs(host, limits), isRenewing };
+    const copiedIndex = await callPeer(host, target, { topic: rebuildTopic, request, limits });
+    const comparison = await verifyOne(host, partitionId, options);
+    const { index, groups } = comparison;
+    const isApart =
+      groups.filter((group) => group.includes(target) || group.includes(source)).length > 1;
+    // A read may have changed the trusted state since its snapshot, which an idle replica would give again and again.
+    if (isRenewing || !isApart || index !== copiedIndex) return comparison;
+  }
 }
 
 function memberIn({ replicaIds }: Host, argument: string, nodeId: unknown): NodeId {
@@ -87,11 +99,17 @@ function memberIn({ replicaIds }: Host, argument: string, nodeId: unknown): Node
   );
 }
 
-export const rebuildTopic: Topic<RebuildRequest, void> = {
+/** The response is the index of the copy. */
+export const rebuildTopic: Topic<RebuildRequest, LogIndex> = {
   name: 'comparison.rebuild',
-  request: record<RebuildRequest>({ partitionId: whole, from: text, timeoutMs: whole }),
-  response: nothing,
-  async answer(host, { partitionId, from, timeoutMs }) {
+  request: record<RebuildRequest>({
+    partitionId: whole,
+    from: text,
+    timeoutMs: whole,
+    isRenewing: flag,
+  }),
+  response: whole,
+  async answer(host, { partitionId, from, timeoutMs, isRenewing }) {
     const partition = partitionOf(host, partitionId);
     const known = comparisonsOf(host.comparisons, partitionId);
     if (known.isRebuilding) throw busy(partition, 'it is being rebuilt already');
@@ -100,7 +118,9 @@ export const rebuildTopic: Topic<RebuildRequest, void> = {
     const timer = host.settings.clock.setTimer(timeoutMs, () => ending.abort());
     known.isRebuilding = true;
     try {
-      await rebuildHere({ host, partition, from, signal: ending.signal });
+      const work = { host, partition, from, signal: ending.signal };
+      if (isRenewing) await writeCheckpoint(work);
+      return await rebuildHere(work);
     } finally {
       known.isRebuilding = false;
       timer.cancel();
@@ -123,14 +143,26 @@ function checkRebuildable(host: Host, partition: Partition, from: NodeId): void 
     throw busy(partition, 'it is being split or merged');
 }
 
-async function rebuildHere(work: Work): Promise<void> {
+async function writeCheckpoint({ host, partition, signal }: Work): Promise<void> {
+  await waited<CommitResult>(limitsOf(host, { signal }), (wait) =>
+    submitProposal(host, partition, checkpointProposal(wait, true)),
+  ).catch((error: unknown) => {
+    if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
+    throw busy(partition, `no checkpoint was written (${error.message})`);
+  });
+}
+
+/** @returns the index of the copy */
+async function rebuildHere(work: Work): Promise<LogIndex> {
   const { host, partition, from } = work;
   await handLeadershipOver(host, [partition]);
   checkFollowing(work);
   let replacing: Promise<void> | undefined;
+  let copiedIndex = 0;
   // Entries that the applier has begun end before the commit index.
   await pausedAt(work, partition.raft.log.commitIndex, async () => {
     const copy = await copyState(work);
+    copiedIndex = copy.index;
     // The second pause is in place before the first one ends.
     replacing = pausedAt(work, copy.index, () => replaceState(work, copy)).finally(() =>
       releaseSnapshot(host, partition, copy.stored?.name),
@@ -139,12 +171,17 @@ async function rebuildHere(work: Work): Promise<void> {
   await replacing;
   const fields = { partitionId: partition.id, from };
   host.observe({ level: 'warn', name: 'replica-rebuilt', fields });
+  return copiedIndex;
 }
 
 /** A leader has judged writes that are not applied yet by its ledger, which the snapshot replaces too. */
 function checkFollowing({ host, partition }: Work): void {
-  if (isLeading(host, partition))
-    throw busy(partition, 'the replica leads, and no other voter has taken over');
+  if (!isLeading(host, partition)) return;
+  const reason =
+    partition.raft.confState.voters.length === 1
+      ? 'the replica leads as the only voter, so another one must become a voter first'
+      : 'the replica leads, and no other voter has taken over';
+  throw busy(partition, reason);
 }
 
 /** Calls `use` while the replica stands at `index`. Once that has begun, it is awaited whatever the time. */

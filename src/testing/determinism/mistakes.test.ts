@@ -136,6 +136,17 @@ test('a machine that only measures its time passes, and the true functions come 
   assert.deepEqual(globals(), before);
 });
 
+test('a typed machine keeps the whole contract', async () => {
+  const list = listWith(() => 0);
+  const bodies: (() => Promise<void>)[] = [];
+  stateMachineContract(
+    { test: (_name, body) => bodies.push(body) },
+    async () => ({ machine: list, command: (random) => list.encode(random.below(100)) }),
+    { seeds: [1], commandsPerSeed: 30 },
+  );
+  for (const body of bodies) await body();
+});
+
 test('only checkMachine refuses randomness that has changed nothing, and a loop over it ends', async () => {
   const list = listWith(() => {
     while (Math.random() < 0.5);

@@ -23,7 +23,9 @@ import {
 
 const counters = {
   rebuilt: 'a replica was rebuilt among faults',
-  notRebuilt: 'a rebuild failed, or its caller died',
+  interrupted: 'the node of a rebuild crashed or fell silent in it',
+  overtaken: 'a snapshot from the leader arrived during a rebuild',
+  leading: 'a replica was not rebuilt because it led',
   spread: 'a snapshot took a stain to another node',
   noticedAtCheckpoint: 'a difference in the healed cluster was noticed at a checkpoint',
   noticedAfterWrite: 'a difference in the healed cluster was noticed within a minute of a write',
@@ -154,7 +156,12 @@ async function rebuildAny(story: Story, client: ModelClient<Stainable>): Promise
     await process.node.rebuild(partitionId, { nodeId, from, timeoutMs });
     for (const each of old) each.isRemoved = true;
   });
-  run.count(answer.kind === 'done' ? 'rebuilt' : 'notRebuilt');
+  if (answer.kind === 'done') run.count('rebuilt');
+  if (answer.kind !== 'failed') return;
+  const { code, message, mayHaveCommitted } = answer.error;
+  if (code === 'PEER_UNAVAILABLE' && mayHaveCommitted) run.count('interrupted');
+  if (code === 'PARTITION_BUSY' && message.includes('a snapshot has')) run.count('overtaken');
+  if (code === 'PARTITION_BUSY' && message.includes('leads')) run.count('leading');
 }
 
 function anyPartition({ node, random }: Process): PartitionId {
@@ -244,7 +251,9 @@ async function expectQuiet({ run }: Story, { partitionId, members }: Group): Pro
 /** Rebuilds every replica that differs from the trusted one, which may have a stain itself. */
 async function repair({ run }: Story, { partitionId, members }: Group): Promise<void> {
   const stainOf = (each: Process): string | undefined => each.machine(partitionId)?.get(stainKey);
-  const trusted = oneOf(run.random, members);
+  // The only voter cannot be rebuilt.
+  const trusted =
+    members.find((each) => isOnlyVoter(each, partitionId)) ?? oneOf(run.random, members);
   const from = trusted.node.nodeId;
   for (const member of members) {
     if (stainOf(member) === stainOf(trusted)) continue;
@@ -259,6 +268,11 @@ async function repair({ run }: Story, { partitionId, members }: Group): Promise<
     );
   }
   await trusted.node.verify(partitionId, patience);
+}
+
+function isOnlyVoter({ node }: Process, partitionId: PartitionId): boolean {
+  const [status] = node.status({ fromPartition: partitionId, limit: 1 }).partitions;
+  return node.isLeader(partitionId) && status?.confState.voters.length === 1;
 }
 
 async function insist(run: ModelRun<Counter>, call: () => Promise<unknown>): Promise<void> {

@@ -136,9 +136,11 @@ async function finish(story: Story, processes: readonly ModelProcess[]): Promise
   // The last notice of a node may have been lost among the faults.
   await run.sleep((1.1 * noticeElectionsMax + noticeElections) * electionMs);
   await expectAll('adding', false, 'A refusal ends by itself, also if its end was not announced');
-  const { node } = must(processes[0], 'a node runs');
-  const full = await node.waitForLeader(node.partitionOf(lastKey));
-  fullUntilMs.set(full, Number.POSITIVE_INFINITY);
+  const leader = processes.find(({ node }) => node.isLeader(node.partitionOf(lastKey)));
+  fullUntilMs.set(
+    must(leader, 'a healed partition has a leader').node.nodeId,
+    Number.POSITIVE_INFINITY,
+  );
   await run.sleep(noticeElections * electionMs);
   await expectAll('adding', true, 'While the node of a replica is full, all nodes refuse new data');
   await expectAll('markedByCaller', false, freeingRule);
