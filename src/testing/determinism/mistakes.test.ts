@@ -44,7 +44,7 @@ async function contracted(machine: () => StateMachine): Promise<string> {
     async () => ({ machine, command }),
     { seeds: [1], commandsPerSeed: 20 },
   );
-  return Promise.all(bodies.map((body) => body())).then(() => '', String);
+  return (await Promise.all(bodies.map((body) => body().then(() => '', String)))).join('');
 }
 
 async function simulated(list: List, read: Reader = () => 0): Promise<string> {
