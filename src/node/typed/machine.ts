@@ -13,6 +13,7 @@ import { jsonCodec } from './json-codec.ts';
 import { outcomeCodec, reasonOf } from './outcome.ts';
 import { decodeFocus } from './outline.ts';
 import { codecStore, type StateStore, tableStore } from './state-store.ts';
+import { lettingGo } from './steps.ts';
 
 /** A typed state machine. It is the option `stateMachine` of a node, and the key to its typed handles. */
 export interface Machine<State, Command, Result, Queries = unknown> {
@@ -133,8 +134,8 @@ function stateMachineOf<State extends object, Command, Result>(
     },
     memoryUse: () => store.memoryUse(instance.state, appliedCount),
     ...(compare !== false && {
-      stateDigest: () => store.digest(instance.state),
-      stateOutline: (focus) => store.outline(instance.state, decodeFocus(focus)),
+      stateDigest: () => lettingGo(store.digest(instance.state)),
+      stateOutline: (focus) => lettingGo(store.outline(instance.state, decodeFocus(focus))),
     }),
     ...(queries && {
       query: (request) => whenWhole(instance, () => answerOf(queries, instance.state, request)),

@@ -17,7 +17,7 @@ import { type Focus, jsonBytes } from './outline.ts';
 import { plainViewOf } from './plain-view.ts';
 import { isObject } from './rows.ts';
 import { outlineOf } from './state-outline.ts';
-import { finished, finishedInTurns, type Steps, silent } from './steps.ts';
+import { finished, finishedInTurns, lettingGo, type Steps, silent } from './steps.ts';
 import { tableOf, type WrittenTable } from './table-writer.ts';
 
 /** Of one replica. What looks at a state throws INVALID_OPTION, with the path, if it is not data and has no codec. */
@@ -62,6 +62,12 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     return graph;
   }
 
+  function* snapshotOf(state: State): Steps {
+    snapshotDigest = undefined;
+    const graph = yield* measured(state);
+    if (isCompared) snapshotDigest = yield* digestOf(graph);
+  }
+
   return {
     first(initial) {
       stateBytes = finished<WrittenTable>(explained(tableOf(initial))).byteLength;
@@ -71,11 +77,7 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
       const pieces = explained(tableOf(state));
       for (let count = 0; count < trialPiecesMax; count++) if (pieces.next().done === true) return;
     },
-    *snapshot(state) {
-      snapshotDigest = undefined;
-      const graph = yield* measured(state);
-      if (isCompared) snapshotDigest = yield* digestOf(graph);
-    },
+    snapshot: (state) => lettingGo(snapshotOf(state)),
     partBytes: (part) => explained(tableOf(part)),
     async restore(data) {
       measure = undefined;

@@ -38,3 +38,21 @@ export function* silent<Result>(steps: Steps<Result>): Steps<Result> {
     yield pause;
   }
 }
+
+/** The same pieces. A generator holds its arguments even after its end, and would keep a state alive beyond a restore. */
+export function lettingGo(steps: Steps): IterableIterator<Uint8Array> {
+  let open: Steps | undefined = steps;
+  const end = (): IteratorReturnResult<undefined> => {
+    open = undefined;
+    return { done: true, value: undefined };
+  };
+  const pieces: IterableIterator<Uint8Array> = {
+    [Symbol.iterator]: () => pieces,
+    next() {
+      const step = open?.next();
+      return step === undefined || step.done === true ? end() : step;
+    },
+    return: end,
+  };
+  return pieces;
+}
