@@ -367,7 +367,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 1,
+    seed: 2,
     places: [
       { function: 'writeCheckpoint', beside: 'copyState', change: { returns: 'undefined' } },
     ],
