@@ -175,7 +175,11 @@ async function readPieces(
     if (!isOver()) use(piece);
   };
   const sink = slicingSink({ append }, takingTurns(host));
-  await appendAll(sink, stream, isOver).finally(() => closeStateStream(stream));
+  try {
+    await appendAll(sink, stream, isOver);
+  } finally {
+    await closeStateStream(stream);
+  }
   return byteLength;
 }
 
