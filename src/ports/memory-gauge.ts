@@ -18,8 +18,11 @@ export interface MemoryNeeds {
   readonly spareHeapBytes: number;
   /** A limit of the resident memory that the application has set. */
   readonly residentLimitBytes: number | undefined;
-  /** The node waits for memory to be freed, which shows only after a collection. */
-  readonly isShort: boolean;
+  /**
+   * `restoring`: a state is being built, and only the last safe share of a limit matters. `snapshotting`: the heap holds up to
+   * the spare more than it will afterwards. `refusing`: the node waits for memory to be freed, which shows only after a collection.
+   */
+  readonly phase: 'writing' | 'restoring' | 'snapshotting' | 'refusing';
 }
 
 export interface MemoryGauge {

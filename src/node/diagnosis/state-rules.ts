@@ -20,7 +20,8 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
 
 const raisings: Readonly<Record<MemoryLimit, string>> = {
   heap: 'Restart it with a larger heap (`NODE_OPTIONS=--max-old-space-size=MIB`)',
-  resident: 'Give its container or machine more memory',
+  resident:
+    'Give its container or machine more memory, and raise `--memory-bytes-max` if it has that',
   quota: 'Restart it with a larger `--quota-bytes`',
 };
 
@@ -110,7 +111,8 @@ function likelyCauses(isEachAlone: boolean): string {
   const chance = 'apply uses the clock, randomness or something else outside its arguments';
   const others =
     'the nodes run or ran different versions of apply or initial; a read or query changes the state';
-  return isEachAlone ? `${chance}; ${others}` : `${others}; ${chance}`;
+  const ofApplication = isEachAlone ? `${chance}; ${others}` : `${others}; ${chance}`;
+  return `${ofApplication}; or, as on a server, a store that was changed by hand or faulty memory`;
 }
 
 function bugFindings({ reports }: Facts): Finding[] {

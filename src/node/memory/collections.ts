@@ -1,6 +1,7 @@
 // Makes V8 collect garbage. Only a collection shows how much of the heap is in use, and a node that refuses writes allocates too
 // little to cause one.
 
+import process from 'node:process';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
@@ -26,6 +27,16 @@ export function collectSoon(): void {
     // The address space is limited. The caller falls back on `collectNow`.
     if (!(error instanceof RangeError)) throw error;
   }
+}
+
+/**
+ * V8 aborts after four collections in a row that leave 80 % of the heap in use. A restore must get further than that to learn
+ * whether its state fits, and ends by itself if it does not.
+ */
+export function tolerateFullHeap(isTolerated: boolean): void {
+  const flag = 'detect-ineffective-gcs-near-heap-limit';
+  const isChosen = process.execArgv.some((word) => word.replaceAll('_', '-').includes(flag));
+  if (!isChosen) setFlagsFromString(isTolerated ? `--no-${flag}` : `--${flag}`);
 }
 
 function exposedCollector(): Collector {

@@ -49,10 +49,12 @@ export function replayCountMax(host: Host, partition: Partition): number {
   return Math.ceil((memoryShares.lastSafe * reading.heapLimitBytes - reading.heapBytes) / mib);
 }
 
-function readingOf({ settings }: Host): MemoryReading | undefined {
+function readingOf({ settings, memory }: Host): MemoryReading | undefined {
   const { memoryGuard, memoryGauge, memoryBytesMax } = settings;
   const needs = { spareHeapBytes: 0, residentLimitBytes: memoryBytesMax || undefined };
-  return memoryGuard ? memoryGauge?.read({ ...needs, isShort: false }) : undefined;
+  const reading = memoryGuard ? memoryGauge?.read({ ...needs, phase: 'restoring' }) : undefined;
+  memory.firstReading ??= reading;
+  return reading;
 }
 
 /** @throws MEMORY_FULL the process has no room for more */
@@ -64,11 +66,18 @@ function checkFits(
   const { nodeId } = host.settings;
   const reason = reading && exhaustedLimit(reading);
   if (reading === undefined || reason === undefined) return;
-  const [usedBytes, bytesMax, share] =
+  const empty = host.memory.firstReading ?? reading;
+  const [emptyBytes, usedBytes, bytesMax, share] =
     reason === 'heap'
-      ? [reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
-      : [reading.residentBytes, reading.residentLimitBytes, memoryShares.residentFull];
-  const neededMib = Math.ceil((roomFactor * usedBytes) / doneShare(host, restoring) / share / mib);
+      ? [empty.heapBytes, reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
+      : [
+          empty.residentBytes,
+          reading.residentBytes,
+          reading.residentLimitBytes,
+          memoryShares.residentFull,
+        ];
+  const restBytes = Math.max(0, usedBytes - emptyBytes) * (1 / doneShare(host, restoring) - 1);
+  const neededMib = Math.ceil((roomFactor * (usedBytes + restBytes)) / share / mib);
   const neededBytes = neededMib * mib;
   const remedy =
     reason === 'heap'

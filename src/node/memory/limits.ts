@@ -22,11 +22,12 @@ export const fullnessMarks = {
   relieved: 0.95,
 } as const;
 
-type Figures = Pick<MemoryStatus, 'process' | 'spareHeapBytes' | 'stateBytes' | 'quotaBytes'>;
+type Figures = Pick<MemoryStatus, 'process' | 'spareHeapBytes'> &
+  Partial<Pick<MemoryStatus, 'stateBytes' | 'quotaBytes'>>;
 
 /** The bytes that are used of each known limit, and its size. */
 export function usesOf(figures: Figures): Partial<Record<MemoryLimit, readonly [number, number]>> {
-  const { process, stateBytes, quotaBytes } = figures;
+  const { process, stateBytes = 0, quotaBytes } = figures;
   return {
     ...(process && {
       heap: [process.heapBytes, process.heapLimitBytes],
@@ -38,7 +39,7 @@ export function usesOf(figures: Figures): Partial<Record<MemoryLimit, readonly [
 
 /** The use of each known limit, as a share of the use at which writes are refused. */
 export function fullnessOf(figures: Figures): Partial<Record<MemoryLimit, number>> {
-  const { process, spareHeapBytes, stateBytes, quotaBytes } = figures;
+  const { process, spareHeapBytes, stateBytes = 0, quotaBytes } = figures;
   return {
     ...(process && {
       heap: heapNeeded(process.heapBytes, spareHeapBytes) / process.heapLimitBytes,
@@ -49,7 +50,7 @@ export function fullnessOf(figures: Figures): Partial<Record<MemoryLimit, number
 }
 
 /** The smallest limit of the heap at which a node with this use is just full. */
-export function heapNeeded(heapBytes: number, spareHeapBytes: number): number {
+function heapNeeded(heapBytes: number, spareHeapBytes: number): number {
   return Math.max(
     heapBytes / memoryShares.heapFull,
     (heapBytes + spareHeapBytes) / memoryShares.heapWithSpareFull,

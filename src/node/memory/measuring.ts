@@ -3,6 +3,7 @@
 
 import { choice, list, nothing, optional, record, whole } from '../../base/codec.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { type Host, isCrowded, nowMs } from '../host.ts';
@@ -43,7 +44,18 @@ export function tickMemory(host: Host): void {
     if (isStale || isGone) memory.shortages.delete(nodeId);
   }
   const isRound = tickCount % settings.electionTicks === 0;
-  if (isRound || memory.appliedEntries !== host.meters.appliedEntries) measureMemory(host, isRound);
+  const isChanged =
+    memory.appliedEntries !== host.meters.appliedEntries || memory.phase !== phaseOf(host);
+  if (isRound || isChanged) measureMemory(host, isRound);
+}
+
+function phaseOf({ memory: { status }, snapshots }: Host): MemoryNeeds['phase'] {
+  if (status.spareHeapBytes > 0 && snapshots.writes.count > 0) return 'snapshotting';
+  return isShort(status) ? 'refusing' : 'writing';
+}
+
+function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
+  return isRefusing && nearestLimit !== 'quota';
 }
 
 /** @param isRound also does what is too much for every tick: sums up thousands of partitions, and repeats a notice */
@@ -53,9 +65,9 @@ export function measureMemory(host: Host, isRound = false): MemoryStatus {
   askMachines(host, isRound ? 'all' : 'awake');
   const { stateBytes, spareHeapBytes } = isRound || !isCrowded(host) ? stateTotals(host) : before;
   const residentLimitBytes = settings.memoryBytesMax || undefined;
-  const isShort = before.isRefusing && before.nearestLimit !== 'quota';
-  const needs = settings.memoryGuard ? { spareHeapBytes, residentLimitBytes, isShort } : undefined;
-  const process = settings.memoryGauge?.read(needs);
+  memory.phase = phaseOf(host);
+  const needs = { spareHeapBytes, residentLimitBytes, phase: memory.phase };
+  const process = settings.memoryGauge?.read(settings.memoryGuard ? needs : undefined);
   const quotaBytes = settings.quotaBytes || undefined;
   const figures = { process, spareHeapBytes, stateBytes, quotaBytes };
   const shares = Object.entries(fullnessOf(figures)) as [MemoryLimit, number][];
@@ -64,7 +76,7 @@ export function measureMemory(host: Host, isRound = false): MemoryStatus {
   const refused = shares.find(([limit, share]) =>
     limit === 'quota'
       ? share >= 1
-      : settings.memoryGuard && share >= (isShort ? fullnessMarks.relieved : 1),
+      : settings.memoryGuard && share >= (isShort(before) ? fullnessMarks.relieved : 1),
   );
   const [nearestLimit, fullness = 0] = refused ?? shares[0] ?? [];
   const status = { ...figures, nearestLimit, fullness, isRefusing: refused !== undefined };

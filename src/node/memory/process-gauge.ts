@@ -6,20 +6,25 @@ import process from 'node:process';
 import { getHeapStatistics } from 'node:v8';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { collectNow, collectSoon } from './collections.ts';
-import { exhaustedLimit, heapNeeded, memoryShares } from './limits.ts';
-import { ownHeapLimit, residentLimit } from './process-limits.ts';
+import { collectNow, collectSoon, tolerateFullHeap } from './collections.ts';
+import { exhaustedLimit, fullnessOf, memoryShares } from './limits.ts';
+import { fileBackedBytes, ownHeapLimit, residentLimit } from './process-limits.ts';
 
-/** Up to this size a heap is collected at once, which takes less than a tick or two. */
+/** Up to this size a heap is collected at once, which takes a few ticks at most. */
 const smallHeapBytes = 134_217_728;
 /** A collection that was asked for is followed by a pause of so many times its duration. */
 const pauseFactor = 10;
+/** The pause ends early at this fullness with the garbage, if the heap has grown by this share since the last collection. */
+const urgentFullness = 1.03;
+const growthShareMin = 0.01;
 /** The shortest pause of a node that is short of memory: the application may free some at any time. */
-const shortPauseMs = 1_000;
+const refusingPauseMs = 1_000;
 /** A collection beside the program that has not ended by then is done at once. */
 const collectionMsMax = 20_000;
-/** Between two looks at the limits of the container, which are in files. */
-const limitPauseMs = 1_000;
+/** A low guess at V8's speed, to tell when one of its own collections began. */
+const markedBytesPerMs = 262_144;
+/** Between two looks at what the system tells in files. */
+const systemPauseMs = 1_000;
 
 let gauge: MemoryGauge | undefined;
 
@@ -28,21 +33,35 @@ export function processGauge(): MemoryGauge {
   return gauge;
 }
 
+/** What the last full collection has shown. */
+interface Collection {
+  readonly heapBytes: number;
+  /** The share of the heap's growth before it that has survived it. */
+  readonly survivingShare: number;
+  readonly endedAtMs: number;
+  /** Of the last one that was asked for. */
+  readonly durationMs: number;
+}
+
 class ProcessGauge implements MemoryGauge {
   readonly #heapLimitBytes = ownHeapLimit();
-  /** Until the first collection it is 0: garbage must not make a new node look full. */
-  #heapBytes = 0;
-  #limit = { bytes: 0, readAtMs: Number.NEGATIVE_INFINITY };
+  #system = { limitBytes: 0, fileBackedBytes: 0, readAtMs: Number.NEGATIVE_INFINITY };
+  #last: Collection | undefined;
+  /** The most that the heap has held since then, with its garbage. */
+  #peakBytes = 0;
+  /** The spare heap when it was last in use. */
+  #spare = { bytes: 0, isInUse: false, endedAtMs: Number.NEGATIVE_INFINITY };
+  /** When a restore last had much of the heap, if that was recently. */
+  #restoredAtMs: number | undefined;
   /** When the collection that is under way was asked for. */
   #askedAtMs: number | undefined;
-  #last = { endedAtMs: Number.NEGATIVE_INFINITY, durationMs: 0 };
 
   constructor() {
     new PerformanceObserver((list) => {
       for (const entry of list.getEntries()) {
         const { kind } = (entry as { readonly detail?: { readonly kind?: number } }).detail ?? {};
         // A collection at once was measured when it ended, without the garbage of later.
-        const isNew = entry.startTime > this.#last.endedAtMs;
+        const isNew = entry.startTime > (this.#last?.endedAtMs ?? 0);
         if (kind === constants.NODE_PERFORMANCE_GC_MAJOR && isNew) this.#noteCollection();
       }
     }).observe({ type: 'gc' });
@@ -50,43 +69,87 @@ class ProcessGauge implements MemoryGauge {
 
   read(needs: MemoryNeeds | undefined): MemoryReading {
     const reading = this.#reading(needs);
-    return needs !== undefined && this.#tryCollect(reading, needs) ? this.#reading(needs) : reading;
+    if (needs === undefined) return reading;
+    const { spareHeapBytes: bytes, phase } = needs;
+    const isInUse = phase === 'snapshotting';
+    if (isInUse || this.#spare.isInUse)
+      this.#spare = { bytes, isInUse, endedAtMs: systemClock.monotonicMs() };
+    this.#followRestore(phase, reading);
+    // A collection would not show what stays.
+    if (isInUse) return reading;
+    return this.#tryCollect(reading, needs) ? this.#reading(needs) : reading;
+  }
+
+  #followRestore(phase: MemoryNeeds['phase'], { heapBytes, heapLimitBytes }: MemoryReading): void {
+    const nowMs = systemClock.monotonicMs();
+    if (phase === 'restoring' && heapBytes >= heapLimitBytes / 2) {
+      if (this.#restoredAtMs === undefined) tolerateFullHeap(true);
+      this.#restoredAtMs = nowMs;
+    } else if (nowMs - (this.#restoredAtMs ?? nowMs) >= collectionMsMax) {
+      tolerateFullHeap(false);
+      this.#restoredAtMs = undefined;
+    }
   }
 
   #reading(needs: MemoryNeeds | undefined): MemoryReading {
     const { used_heap_size: usedBytes, total_physical_size: pagesBytes } = getHeapStatistics();
     const rssBytes = process.memoryUsage.rss();
-    const nowMs = systemClock.monotonicMs();
-    if (nowMs - this.#limit.readAtMs >= limitPauseMs)
-      this.#limit = { bytes: residentLimit(rssBytes), readAtMs: nowMs };
-    this.#heapBytes = Math.min(this.#heapBytes, usedBytes);
-    const heapBytes = this.#heapBytes || Math.min(usedBytes, Math.floor(this.#heapLimitBytes / 2));
+    const readAtMs = systemClock.monotonicMs();
+    if (readAtMs - this.#system.readAtMs >= systemPauseMs) {
+      const limitBytes = residentLimit(rssBytes);
+      this.#system = { limitBytes, fileBackedBytes: fileBackedBytes(), readAtMs };
+    }
+    this.#peakBytes = Math.max(this.#peakBytes, usedBytes);
+    const heapBytes = Math.round(Math.min(usedBytes, this.#liveBytes(usedBytes)));
     return {
       heapBytes,
       heapLimitBytes: this.#heapLimitBytes,
-      residentBytes: Math.max(0, rssBytes - pagesBytes) + heapBytes,
-      residentLimitBytes: Math.min(this.#limit.bytes, needs?.residentLimitBytes ?? Infinity),
+      residentBytes: Math.max(0, rssBytes - this.#system.fileBackedBytes - pagesBytes) + heapBytes,
+      residentLimitBytes: Math.min(this.#system.limitBytes, needs?.residentLimitBytes ?? Infinity),
     };
   }
 
+  #liveBytes(usedBytes: number): number {
+    // Garbage must not make a new process look full.
+    if (this.#last === undefined) return this.#heapLimitBytes / 2;
+    const { heapBytes, survivingShare } = this.#last;
+    if (this.#askedAtMs === undefined) return heapBytes;
+    // A large heap takes seconds to collect, and a state that has been growing goes on meanwhile.
+    const expectedBytes = heapBytes + survivingShare * (usedBytes - heapBytes);
+    return Math.max(
+      heapBytes,
+      Math.min(expectedBytes, memoryShares.heapFull * this.#heapLimitBytes),
+    );
+  }
+
   /** @returns whether a collection has just ended */
-  #tryCollect(reading: MemoryReading, { spareHeapBytes, isShort }: MemoryNeeds): boolean {
-    const isAtEdge = (): boolean => usedHeap() >= memoryShares.lastSafe * reading.heapLimitBytes;
-    if (!isShort && exhaustedLimit(reading) === undefined && isAtEdge()) {
-      collectNow('young');
-      if (isAtEdge()) return this.#collectNow();
-    }
+  #tryCollect(reading: MemoryReading, { spareHeapBytes, phase }: MemoryNeeds): boolean {
+    const { heapBytes = 0, endedAtMs = -Infinity, durationMs = 0 } = this.#last ?? {};
+    /** As if all garbage stayed. */
+    const worst = (): MemoryReading => {
+      const garbageBytes = usedHeap() - reading.heapBytes;
+      const residentBytes = reading.residentBytes + garbageBytes;
+      return { ...reading, heapBytes: reading.heapBytes + garbageBytes, residentBytes };
+    };
+    const fullness = (): number => {
+      const { heap = 0, resident = 0 } = fullnessOf({ process: worst(), spareHeapBytes });
+      return Math.max(heap, resident);
+    };
+    const isUrgent = (): boolean =>
+      phase === 'restoring'
+        ? exhaustedLimit(worst()) !== undefined
+        : phase === 'writing' && fullness() >= urgentFullness;
+    const hasGrown = (): boolean => usedHeap() - heapBytes >= growthShareMin * heapBytes;
+    if (this.#askedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
+    const isDue = isUrgent() && hasGrown();
+    if (isDue && exhaustedLimit(worst()) !== undefined) return this.#collectNow();
     const nowMs = systemClock.monotonicMs();
     if (this.#askedAtMs !== undefined)
       return nowMs - this.#askedAtMs >= collectionMsMax && this.#collectNow();
-    const usedBytes = usedHeap();
-    const mayBeFull =
-      heapNeeded(usedBytes, spareHeapBytes) >= reading.heapLimitBytes ||
-      reading.residentBytes - reading.heapBytes + usedBytes >=
-        memoryShares.residentFull * reading.residentLimitBytes;
-    const pauseMs = Math.max(pauseFactor * this.#last.durationMs, isShort ? shortPauseMs : 0);
-    if (!(mayBeFull || isShort) || nowMs - this.#last.endedAtMs < pauseMs) return false;
-    if (usedBytes <= smallHeapBytes) return this.#collectNow();
+    const isWanted = phase === 'refusing' || (phase === 'writing' && fullness() >= 1);
+    const pauseMs = Math.max(pauseFactor * durationMs, phase === 'refusing' ? refusingPauseMs : 0);
+    if (!isDue && !(isWanted && nowMs - endedAtMs >= pauseMs)) return false;
+    if (usedHeap() <= smallHeapBytes) return this.#collectNow();
     this.#askedAtMs = nowMs;
     collectSoon();
     return false;
@@ -101,9 +164,21 @@ class ProcessGauge implements MemoryGauge {
 
   #noteCollection(): void {
     const endedAtMs = systemClock.monotonicMs();
-    const durationMs = endedAtMs - (this.#askedAtMs ?? endedAtMs);
-    this.#heapBytes = usedHeap();
-    this.#last = { endedAtMs, durationMs: durationMs || this.#last.durationMs };
+    const usedBytes = usedHeap();
+    const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#last ?? {};
+    const begunAtMs = this.#askedAtMs ?? endedAtMs - usedBytes / markedBytesPerMs;
+    // Otherwise every checkpoint of a large state would make the node look full.
+    const isSpareHeld = this.#spare.isInUse || begunAtMs < this.#spare.endedAtMs;
+    const lastingBytes = Math.max(beforeBytes, usedBytes - this.#spare.bytes);
+    const heapBytes = isSpareHeld ? Math.min(usedBytes, lastingBytes) : usedBytes;
+    const grownBytes = Math.max(1, this.#peakBytes - beforeBytes);
+    this.#last = {
+      heapBytes,
+      survivingShare: Math.max(0, Math.min(1, (heapBytes - beforeBytes) / grownBytes)),
+      endedAtMs,
+      durationMs: this.#askedAtMs === undefined ? durationMs : endedAtMs - this.#askedAtMs,
+    };
+    this.#peakBytes = heapBytes;
     this.#askedAtMs = undefined;
   }
 }

@@ -1,5 +1,6 @@
 // The limits of this process: that of V8's old generation, and that of its container or machine.
 
+import { readFileSync } from 'node:fs';
 import { freemem, totalmem } from 'node:os';
 import process from 'node:process';
 import { getHeapStatistics } from 'node:v8';
@@ -58,6 +59,18 @@ export function residentLimit(residentBytes: number): number {
   // Other systems count their caches as used.
   const leftBytes = process.platform === 'linux' ? residentBytes + freemem() : Infinity;
   return Math.min(containerBytes(), leftBytes);
+}
+
+/** The resident pages that belong to files, such as the program itself. The system takes them back when memory is short. */
+export function fileBackedBytes(): number {
+  try {
+    const [, kib = 0] =
+      /^RssFile:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? [];
+    return Number(kib) * 1_024;
+  } catch {
+    // Only Linux has the file, and the permission model may forbid it.
+    return 0;
+  }
 }
 
 function containerBytes(): number {

@@ -39,7 +39,7 @@ export async function closeStateStream({ rest }: StateStream): Promise<void> {
 export type StateSink = Pick<SnapshotWriter, 'append'>;
 
 /** A checksum or digest of this many bytes takes a few milliseconds. */
-export const sliceBytesMax = 4_194_304;
+const sliceBytesMax = 4_194_304;
 
 /** Passes large pieces on in slices, and awaits `giveWay` after each piece and slice. */
 export function slicingSink(sink: StateSink, giveWay: () => Promise<void>): StateSink {
