@@ -349,7 +349,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 5,
+    seed: 11,
     places: [{ function: 'replaceState', beside: 'copyState', change: { without: 'catch' } }],
   },
   {

@@ -16,7 +16,7 @@ export const comparisonDelayMs = 25_000;
 /** For a comparison of a small state. Replicas that are further behind are left out, and ask later. */
 const smallMsMax = 5_000;
 /** Comparisons after writes that a node runs at a time, and begins in one tick. */
-export const runningMax = 64;
+const runningMax = 64;
 
 /** Called when a replica has applied entries or restored a snapshot. */
 export function noteChanged(host: Host, { id, machine, applying }: Partition): void {
