@@ -14,7 +14,7 @@ export interface MemoryReading {
 
 /** What the node knows and the gauge does not. */
 export interface MemoryNeeds {
-  /** Heap that the state machines may need at once beyond what they hold. */
+  /** Heap that the state machines may need at once beyond what they hold; in a restore, what they are about to allocate. */
   readonly spareHeapBytes: number;
   /** A limit of the resident memory that the application has set. */
   readonly residentLimitBytes: number | undefined;

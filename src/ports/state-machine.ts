@@ -55,6 +55,8 @@ export interface MemoryUse {
   readonly stateBytes: number | undefined;
   /** Heap that it may need at once beyond what it holds, for a snapshot or for a table that grows. Default: 0. */
   readonly spareHeapBytes?: number;
+  /** The part of that which the next entries, or the rest of a running `restore`, will allocate in one piece. Default: 0. */
+  readonly imminentHeapBytes?: number;
 }
 
 export interface StateMachine {
@@ -142,9 +144,12 @@ export interface StateMachine {
   /**
    * Lets replicas be compared: bytes that are equal for equal states, however a replica came by its state, and that differ
    * otherwise. The node hashes them, so they may be a hash that the machine keeps, or the whole state: return `this.snapshot()`
-   * if that is deterministic. No entries are applied until the last piece is read. An empty piece only lets other work run.
+   * if that is deterministic. No entries are applied until the last piece is read. An empty piece lets other work run, and counts
+   * as 64 KiB when the node judges whether the state is small.
+   *
+   * @returns undefined if a digest would cost too much at the moment; the replica is then not compared
    */
-  stateDigest?(): SnapshotBytes | Promise<SnapshotBytes>;
+  stateDigest?(): SnapshotBytes | undefined | Promise<SnapshotBytes | undefined>;
   /**
    * Describes a part of the state, so that the node can find the path at which two replicas differ. It is read like
    * `stateDigest`. The formats belong to `defineMachine`: other machines leave this method out.

@@ -9,7 +9,7 @@ import { hashEnd, keyRange } from '../cluster/hash-ranges.ts';
 import { openStateStream } from '../node/snapshots/snapshot-stream.ts';
 import type { SnapshotData } from '../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
-import { KeyValueMachine, keptBytesMax } from './key-value.ts';
+import { awaitedKeysMax, KeyValueMachine, keptBytesMax } from './key-value.ts';
 import { commandEntryType, encodeCommand, keyValueLimits } from './key-value-command.ts';
 import type { StoredValue } from './stored-value.ts';
 
@@ -215,4 +215,16 @@ test('a large state is given up before its restore, and queries wait for the new
   await assert.rejects(async () => machine.query(request), corrupt);
   await machine.restore(snapshotDataOf(bytes));
   assert.deepEqual(await machine.query(request), before);
+});
+
+test('there is no digest during a long move, for which writes would have to wait', async () => {
+  const source = emptySide();
+  const value = new Uint8Array(1);
+  for (let index = 1; index <= 1.1 * awaitedKeysMax; index++)
+    write(source, index, `${index}`, value);
+  const target = new KeyValueMachine();
+  await target.copyRange(keyRange({ fromHash: 0, endHash: hashEnd }, 'key'), source.machine);
+  assert.equal(target.stateDigest(), undefined);
+  while (target.stateDigest() === undefined) await nextTurn();
+  assert.deepEqual(await target.stateDigest(), source.machine.stateDigest());
 });

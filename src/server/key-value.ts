@@ -53,6 +53,9 @@ interface Watching {
   answer(request: Uint8Array): Uint8Array;
 }
 
+/** A move of so many keys takes about a tenth of a second. */
+export const awaitedKeysMax = 50_000;
+
 export class KeyValueMachine implements StateMachine {
   readonly concurrentSnapshots = true;
   /** Incomplete until the move is done. */
@@ -123,9 +126,11 @@ export class KeyValueMachine implements StateMachine {
 
   /**
    * Of the keys, values, versions and terms at the time of the call, whatever is applied later. It is there at once, except
-   * that it waits for the end of a move. The version floor is left out: if it differs, so does the next version.
+   * that it waits for the end of a short move, and there is none during a long one. The version floor is left out: if it differs, so does the next version.
    */
-  stateDigest(): Uint8Array | Promise<Uint8Array> {
+  stateDigest(): Uint8Array | Promise<Uint8Array> | undefined {
+    // Writes wait for the digest.
+    if ((this.#move?.restKeyCount ?? 0) > awaitedKeysMax) return undefined;
     const look = ({ totals }: KeyTable): Uint8Array => digestOf(totals);
     return this.#move?.whenReached(look) ?? look(this.#table);
   }

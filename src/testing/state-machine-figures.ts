@@ -46,7 +46,7 @@ export function defineFigures(rule: Rule): void {
       await trial.apply([entry]);
       const [digest, state] = [await digestOf(trial.machine), await trial.state()];
       assert.ok(
-        !states.has(digest) || isDeepStrictEqual(states.get(digest), state),
+        digest === undefined || !states.has(digest) || isDeepStrictEqual(states.get(digest), state),
         `the state after entry ${entry.index} has the digest of another state`,
       );
       states.set(digest, state);
@@ -81,10 +81,11 @@ export function defineFigures(rule: Rule): void {
   });
 }
 
-/** As a node compares it; undefined for a machine without `stateDigest`. */
+/** As a node compares it; undefined if the machine gives none. */
 export async function digestOf(machine: StateMachine): Promise<string | undefined> {
-  if (machine.stateDigest === undefined) return undefined;
-  const bytes = await bytesOfSnapshot(await machine.stateDigest());
+  const pieces = await machine.stateDigest?.();
+  if (pieces === undefined) return undefined;
+  const bytes = await bytesOfSnapshot(pieces);
   return createHash('sha256').update(bytes).digest('hex');
 }
 

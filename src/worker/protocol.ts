@@ -157,7 +157,7 @@ export interface MachineHandlers {
   /** @throws NOT_OFFERED, REQUEST_REFUSED */
   accepts(id: PartitionId, type: string, data: Uint8Array): void;
   query(id: PartitionId, request: Uint8Array): Promise<Uint8Array>;
-  stateDigest(id: PartitionId): Promise<SentSnapshot>;
+  stateDigest(id: PartitionId): Promise<SentSnapshot | undefined>;
   stateOutline(id: PartitionId, focus: Uint8Array): Promise<SentSnapshot>;
   areFreeing(id: PartitionId, entries: readonly ProposalInput[]): boolean;
   /** The states are in the application's heap, so that is the one to measure. */

@@ -4,8 +4,13 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { sampleTopic } from '../../src/node/comparison/sampling.ts';
+import { compareTopic } from '../../src/node/comparison/verifying.ts';
+import { stateTopic } from '../../src/node/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/diagnosis/topics.ts';
 import { pageTopic } from '../../src/node/feed/serving.ts';
+import { shortageTopic } from '../../src/node/memory/measuring.ts';
+import { newMemoryWatch } from '../../src/node/memory/state.ts';
 import { noticesCodec } from '../../src/node/quiet/pulses.ts';
 import { writeTopic } from '../../src/node/routing/remote.ts';
 import { requestCodec } from '../../src/server/key-value-requests.ts';
@@ -42,6 +47,14 @@ const commands: readonly MapCommand[] = [
 const map = commands.reduce((present, command) => nextMap(present, command, system), system.map);
 const data = Uint8Array.of(1, 2, 3);
 
+const sampleVerdict = {
+  partitionId: 1,
+  index: 9,
+  groups: [['a', 'b'], ['c']],
+  agreedIndex: 5,
+  path: '$.a',
+};
+
 export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map]),
   described('key-value-request', requestCodec, [
@@ -66,6 +79,25 @@ export const mapDecoders: readonly Decoder[] = [
     ],
   ]),
   described('node-report', nodeTopic.response, [sampleNodeReport]),
+  described('state-report', stateTopic.response, [
+    {
+      memory: { ...newMemoryWatch().status, quotaBytes: 9, nearestLimit: 'quota', fullness: 0.5 },
+      largestStates: [{ partitionId: 1, stateBytes: 2 }],
+      differences: [sampleVerdict],
+      digestFailures: [{ partitionId: 1, message: 'm' }],
+      bugs: [{ partitionId: 1, count: 2, index: 3, message: 'm', agoMs: 4 }],
+    },
+  ]),
+  described('comparison', compareTopic.response, [
+    { ...sampleVerdict, outcome: 'different', skipped: [{ nodeId: 'd', reason: 'r' }] },
+  ]),
+  described('sample', sampleTopic.response, [
+    { kind: 'taken', bytes: new Uint8Array(4), agreedIndex: 7 },
+    { kind: 'refused', reason: 'r' },
+  ]),
+  described('shortage', shortageTopic.request, [
+    { limit: 'heap', limitBytes: 9, partitionIds: [1, 2] },
+  ]),
   described('replica-reports', replicasTopic.response, [[sampleReplicaReport]]),
   described('map-command', mapCommandCodec, commands),
   described(

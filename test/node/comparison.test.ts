@@ -266,6 +266,32 @@ test('typed states stay equal through a split, a merge and restarts, and a read 
   assert.deepEqual([groups, path], [[['a', 'c'], ['b']], '$.orders.get("order 777").seats[0]']);
 });
 
+test('a replica that gives no digest at present is left out, without an alarm', async () => {
+  await using cluster = await opened();
+  cluster.machineOf('b').stateDigest = () => undefined;
+  const [{ outcome, groups } = assert.fail()] = (await cluster.drive(cluster.node('a').verify()))
+    .partitions;
+  assert.deepEqual([outcome, groups], ['incomplete', [['a', 'c']]]);
+  assert.deepEqual(await causes(cluster), []);
+});
+
+test('a large typed state is not read to its end after a write', async () => {
+  await using cluster = nodeCluster({ nodes: 1, machine: () => orders(), settings: slow });
+  await cluster.openAll();
+  const shop = cluster.node('a').partition(1, orders);
+  const sizeAfter = async (names: readonly string[]): Promise<number | undefined> => {
+    for (const name of names) await cluster.drive(shop.replicate(name));
+    await cluster.run(60_000);
+    return cluster.node('a').status().partitions[1]?.stateBytes;
+  };
+  const smallBytes = await sizeAfter(['x'.repeat(1_000)]);
+  assert.ok(smallBytes !== undefined && smallBytes > 1_000, 'a small state is measured');
+  assert.equal(
+    await sizeAfter(['a', 'b', 'c', 'd', 'e'].map((letter) => letter.repeat(1_000_000))),
+    smallBytes,
+  );
+});
+
 test('a machine without stateDigest is not compared', async () => {
   await using cluster = nodeCluster();
   await cluster.openAll();

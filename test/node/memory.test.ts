@@ -139,7 +139,7 @@ test('the container counts, and so does the heap that a snapshot needs', async (
   assert.match((await cluster.driveFailure(cluster.add('a'))).message, /b.*memory of 1000 MiB/);
   await cluster.set('b', { heapBytes: 60 * mib });
   assert.equal(await cluster.outcome(cluster.add('a')), 'written');
-  cluster.machineOf('b').spareHeapBytes = 35 * mib;
+  cluster.machineOf('b').spareHeapBytes = 30 * mib;
   await cluster.run(2 * electionMs);
   assert.equal(await cluster.outcome(cluster.add('a')), 'MEMORY_FULL');
 });

@@ -18,7 +18,7 @@ export interface ComparisonMethods {
    * Replaces the state of one replica by that of another, then compares all. What only the replaced state had is lost. The
    * replica keeps its log and its vote. Any node takes the call. `timeoutMs` is 600_000 by default.
    *
-   * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, NO_REPLICA, NOT_OFFERED nothing was changed; correct the call
+   * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, NO_REPLICA, NOT_OFFERED, UPGRADE_NEEDED nothing was changed
    * @throws PARTITION_BUSY, PARTITION_MOVED, PEER_UNAVAILABLE, DISK_FULL, ABORTED call again
    */
   rebuild(partitionId: PartitionId, options: RebuildOptions): Promise<Comparison>;

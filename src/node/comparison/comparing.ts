@@ -8,6 +8,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { hasContact } from '../diagnosis/history.ts';
 import { type Host, nowMs } from '../host.ts';
+import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer, isUnknownCall, takesCalls } from '../peer-calls/calling.ts';
 import { narrowed, rootFocus } from '../typed/outline.ts';
@@ -128,7 +129,7 @@ async function sampleAt(
 async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<Sample> {
   const { host, deadlineMs } = work;
   const isOwn = nodeId === host.settings.nodeId;
-  for (;;) {
+  for (let attempt = 0; ; attempt++) {
     if (!isOwn && !hasContact(host, nodeId)) return refused('there is no contact with it');
     if (!isOwn && !takesCalls(host, nodeId)) return refused(earlierRelease);
     try {
@@ -138,7 +139,9 @@ async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (nowMs(host) >= deadlineMs) return { kind: 'pending' };
-      return refused(isUnknownCall(error) ? earlierRelease : error.message);
+      if (error.code !== 'QUEUE_FULL')
+        return refused(isUnknownCall(error) ? earlierRelease : error.message);
+      await backOff(host, { deadlineMs, signal: undefined }, attempt);
     }
   }
 }

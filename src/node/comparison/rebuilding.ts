@@ -18,7 +18,7 @@ import { handLeadershipOver } from '../closing.ts';
 import { type Host, isLeading, partitionOf } from '../host.ts';
 import { persistently } from '../map/committing.ts';
 import type { Partition } from '../partition.ts';
-import { callPeer, type Topic } from '../peer-calls/calling.ts';
+import { callPeer, isUnknownCall, type Topic } from '../peer-calls/calling.ts';
 import { checkpointProposal } from '../proposals/proposal.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import { isLending } from '../ranges/loans.ts';
@@ -26,7 +26,7 @@ import { checkServing, notOffered } from '../requests.ts';
 import { restMs } from '../routing/remote.ts';
 import {
   encodeDescriptor,
-  ownName,
+  rebuiltName,
   type SnapshotDescriptor,
 } from '../snapshots/snapshot-descriptor.ts';
 import { useSnapshot } from '../snapshots/snapshots.ts';
@@ -80,7 +80,10 @@ export async function rebuild(
   const limits = limitsOf(host, options, rebuildMsMax);
   for (let isRenewing = false; ; isRenewing = true) {
     const request = { partitionId, from: source, timeoutMs: restMs(host, limits), isRenewing };
-    const copiedIndex = await callPeer(host, target, { topic: rebuildTopic, request, limits });
+    const copying = callPeer(host, target, { topic: rebuildTopic, request, limits });
+    const copiedIndex = await copying.catch((error: unknown) => {
+      throw isUnknownCall(error) ? upgradeNeeded(target) : error;
+    });
     const comparison = await verifyOne(host, partitionId, options);
     const { index, groups } = comparison;
     const isApart =
@@ -88,6 +91,13 @@ export async function rebuild(
     // A read may have changed the trusted state since its snapshot, which an idle replica would give again and again.
     if (isRenewing || !isApart || index !== copiedIndex) return comparison;
   }
+}
+
+function upgradeNeeded(peer: NodeId): KommanderError {
+  return new KommanderError(
+    `"${peer}" runs an earlier release, which cannot rebuild a replica; upgrade it first`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
 }
 
 function memberIn({ replicaIds }: Host, argument: string, nodeId: unknown): NodeId {
@@ -215,7 +225,7 @@ async function copyState({ host, partition, from, signal }: Work): Promise<Copy>
   try {
     const { facts } = held;
     if (facts.kind !== 'state') throw notOffered(partitionId, 'rebuilds', 'snapshot');
-    const name = `${ownName(partitionId, facts)}-${host.nextRequestId++}`;
+    const name = rebuiltName(partitionId, facts, host.nextRequestId++);
     const writer = await host.wal.snapshots.create(name);
     try {
       for await (const { bytes } of held.pieces(0)) await writer.append(bytes);

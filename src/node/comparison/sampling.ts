@@ -9,6 +9,7 @@ import type { Pause } from '../apply/state.ts';
 import { messageText } from '../diagnosis/wording.ts';
 import { type Host, nowMs } from '../host.ts';
 import { observeMassEvent } from '../mass-events.ts';
+import { stateBytesOf } from '../memory/state-sizes.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import type { Topic } from '../peer-calls/calling.ts';
 import {
@@ -31,6 +32,10 @@ const automaticBytesPerMs = 1_024;
 /** The unused share of this time may be spent at once. */
 const savedMsMax = 60_000;
 const outlineBytesMax = 65_536;
+/** An empty piece of a digest stands for the work of so many bytes. */
+const emptyPieceBytes = 65_536;
+const noDigest =
+  'its state machine gives no digest at present: its keys are being moved, or it has a stateCodec and a large state';
 
 /** The id of the comparison that belongs to a checkpoint. Every replica begins its sample unasked. */
 export const checkpointComparisonId = 0;
@@ -109,13 +114,14 @@ async function withinElection({ settings }: Host, sample: Promise<Sample>): Prom
 /** Never rejects: a state machine that cannot give a digest may still apply entries. */
 async function take(host: Host, partition: Partition, request: SampleRequest): Promise<Sample> {
   const known = comparisonsOf(host.comparisons, partition.id);
+  host.comparisons.samplingCount += 1;
   try {
     const { focus } = request;
     const bytes = await (focus === undefined
       ? digestOf(host, partition, request)
       : outlineOf(host, partition, focus));
     if (isHostStopped(host)) return refused('it is closing');
-    if (bytes === undefined) return { kind: 'large' };
+    if (!(bytes instanceof Uint8Array)) return bytes;
     if (focus === undefined) known.failure = undefined;
     return { kind: 'taken', bytes, agreedIndex: known.agreedIndex };
   } catch (thrown) {
@@ -127,60 +133,73 @@ async function take(host: Host, partition: Partition, request: SampleRequest): P
       observeMassEvent(host, { level: 'error', name: 'digest-failed', fields });
     known.failure = reason;
     return refused(`its state machine gave no digest: ${reason}`);
+  } finally {
+    host.comparisons.samplingCount -= 1;
   }
 }
 
+/** @returns the digest, or what is answered instead */
 async function digestOf(
   host: Host,
-  { id, machine }: Partition,
+  partition: Partition,
   { isOnlyIfSmall }: SampleRequest,
-): Promise<Uint8Array | undefined> {
+): Promise<Uint8Array | Sample> {
   const { comparisons } = host;
+  const source = await partition.machine?.stateDigest?.();
+  if (source === undefined) return refused(noDigest);
   const hash = createHash('sha256');
-  const bytesMax = isOnlyIfSmall ? smallBytesMax : Number.POSITIVE_INFINITY;
-  const source = await machine?.stateDigest?.();
-  const byteLength = await readPieces(host, source, bytesMax, (piece) => hash.update(piece));
-  comparisonsOf(comparisons, id).isLarge = byteLength > smallBytesMax;
+  let workBytes = 0;
+  const isWhole = await readPieces(host, source, (piece) => {
+    hash.update(piece);
+    workBytes += piece.byteLength || emptyPieceBytes;
+    return !isOnlyIfSmall || workBytes <= smallBytesMax;
+  });
+  const known = comparisonsOf(comparisons, partition.id);
+  // The digest that follows a snapshot may cost nothing, however large the state is.
+  known.isLarge =
+    workBytes > smallBytesMax ||
+    (known.isLarge && (stateBytesOf(host, partition) ?? 0) > smallBytesMax);
   if (isOnlyIfSmall)
     comparisons.spentUntilMs =
       Math.max(comparisons.spentUntilMs, nowMs(host) - savedMsMax) +
-      Math.min(byteLength, smallBytesMax) / automaticBytesPerMs;
-  return byteLength > bytesMax ? undefined : new Uint8Array(hash.digest());
+      Math.min(workBytes, smallBytesMax, stateBytesOf(host, partition) ?? workBytes) /
+        automaticBytesPerMs;
+  return isWhole ? new Uint8Array(hash.digest()) : { kind: 'large' };
 }
 
 async function outlineOf(
   host: Host,
   { machine }: Partition,
   focus: Uint8Array,
-): Promise<Uint8Array | undefined> {
+): Promise<Uint8Array | Sample> {
   const pieces: Uint8Array[] = [];
-  const source = await machine?.stateOutline?.(focus);
-  const keep = (piece: Uint8Array): number => pieces.push(new Uint8Array(piece));
-  const byteLength = await readPieces(host, source, outlineBytesMax, keep);
-  return byteLength > outlineBytesMax ? undefined : Buffer.concat(pieces);
+  let byteLength = 0;
+  const isWhole = await readPieces(host, await machine?.stateOutline?.(focus), (piece) => {
+    if (piece.byteLength > 0) pieces.push(new Uint8Array(piece));
+    byteLength += piece.byteLength;
+    return byteLength <= outlineBytesMax;
+  });
+  return isWhole ? Buffer.concat(pieces) : { kind: 'large' };
 }
 
-/** @returns the bytes that were read; more than `bytesMax` if that has ended it @throws StateStreamError */
+/** @param use returns whether it wants more @returns whether it has always done so @throws StateStreamError */
 async function readPieces(
   host: Host,
   source: unknown,
-  bytesMax: number,
-  use: (piece: Uint8Array) => unknown,
-): Promise<number> {
+  use: (piece: Uint8Array) => boolean,
+): Promise<boolean> {
   const stream = await openStateStream(source);
-  let byteLength = 0;
-  const isOver = (): boolean => byteLength > bytesMax || isHostStopped(host);
+  let isWanted = true;
   const append = async (piece: Uint8Array): Promise<void> => {
-    byteLength += piece.byteLength;
-    if (!isOver()) use(piece);
+    isWanted &&= use(piece);
   };
   const sink = slicingSink({ append }, takingTurns(host));
   try {
-    await appendAll(sink, stream, isOver);
+    await appendAll(sink, stream, () => !isWanted || isHostStopped(host));
   } finally {
     await closeStateStream(stream);
   }
-  return byteLength;
+  return isWanted;
 }
 
 export function refused(reason: string): Sample {

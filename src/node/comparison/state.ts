@@ -61,6 +61,8 @@ export interface Comparisons {
   readonly due: Map<PartitionId, Due>;
   /** Comparisons that this node has begun by itself, and that have not ended. */
   runningCount: number;
+  /** Replicas of this node that are reading their state for a sample. */
+  samplingCount: number;
   /** Until this time on the monotonic clock, the digests that nobody has asked for have used up their share of the processor. */
   spentUntilMs: number;
   /** The verdicts that this node has heard since its start. */
@@ -72,6 +74,7 @@ export function newComparisons(): Comparisons {
     replicas: new Map(),
     due: new Map(),
     runningCount: 0,
+    samplingCount: 0,
     spentUntilMs: Number.NEGATIVE_INFINITY,
     counts: { equal: 0, different: 0 },
   };

@@ -8,7 +8,7 @@ import type { Partition } from '../partition.ts';
 import { machinePart, partOf } from '../snapshots/snapshot-descriptor.ts';
 import { takingTurns } from '../turns.ts';
 import { exhaustedLimit, memoryShares } from './limits.ts';
-import { holdsState } from './state-sizes.ts';
+import { holdsState, usedBy } from './state-sizes.ts';
 
 const mib = 1_048_576;
 /** The estimate leaves this much room, so that the node takes writes again after its start. */
@@ -31,42 +31,41 @@ export function restorePacing(
 ): (readBytes: number) => Promise<void> {
   const giveWay = takingTurns(host);
   return async (readBytes) => {
-    if (partition.id !== 0) checkFits(host, readingOf(host), { partition, readBytes, byteLength });
+    if (partition.id !== 0) checkFits(host, partition, { partition, readBytes, byteLength });
     await giveWay();
   };
 }
 
 /**
- * How many entries a starting node may apply before it looks at its memory again: one for each free MiB of its heap, because a
+ * How many entries a starting node may apply before it looks at its memory again: one for every two free MiB of its heap, because a
  * short command may add much.
  *
  * @throws MEMORY_FULL
  */
 export function replayCountMax(host: Host, partition: Partition): number {
-  const reading = holdsState(partition) ? readingOf(host) : undefined;
+  const reading = holdsState(partition) ? checkFits(host, partition) : undefined;
   if (reading === undefined) return Number.POSITIVE_INFINITY;
-  checkFits(host, reading);
-  return Math.ceil((memoryShares.lastSafe * reading.heapLimitBytes - reading.heapBytes) / mib);
+  return Math.ceil((reading.heapLimitBytes - reading.heapBytes) / (2 * mib));
 }
 
-function readingOf({ settings, memory }: Host): MemoryReading | undefined {
-  const { memoryGuard, memoryGauge, memoryBytesMax } = settings;
-  const needs = { spareHeapBytes: 0, residentLimitBytes: memoryBytesMax || undefined };
-  const reading = memoryGuard ? memoryGauge?.read({ ...needs, phase: 'restoring' }) : undefined;
-  memory.firstReading ??= reading;
-  return reading;
-}
-
-/** @throws MEMORY_FULL the process has no room for more */
+/** @returns undefined if the memory is not guarded @throws MEMORY_FULL the process has no room for more */
 function checkFits(
   host: Host,
-  reading: MemoryReading | undefined,
+  partition: Partition,
   restoring?: RestoreProgress,
-): void {
-  const { nodeId } = host.settings;
-  const reason = reading && exhaustedLimit(reading);
-  if (reading === undefined || reason === undefined) return;
-  const empty = host.memory.firstReading ?? reading;
+): MemoryReading | undefined {
+  const { nodeId, memoryGuard, memoryGauge, memoryBytesMax } = host.settings;
+  if (!memoryGuard || memoryGauge === undefined) return undefined;
+  const { imminentHeapBytes } = usedBy(partition.machine);
+  const reading = memoryGauge.read({
+    spareHeapBytes: imminentHeapBytes,
+    residentLimitBytes: memoryBytesMax || undefined,
+    phase: 'restoring',
+  });
+  host.memory.firstReading ??= reading;
+  const reason = exhaustedLimit(reading, imminentHeapBytes);
+  if (reason === undefined) return reading;
+  const empty = host.memory.firstReading;
   const [emptyBytes, usedBytes, bytesMax, share] =
     reason === 'heap'
       ? [empty.heapBytes, reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
@@ -77,7 +76,9 @@ function checkFits(
           memoryShares.residentFull,
         ];
   const restBytes = Math.max(0, usedBytes - emptyBytes) * (1 / doneShare(host, restoring) - 1);
-  const neededMib = Math.ceil((roomFactor * (usedBytes + restBytes)) / share / mib);
+  const neededMib = Math.ceil(
+    (roomFactor * (usedBytes + restBytes + imminentHeapBytes)) / share / mib,
+  );
   const neededBytes = neededMib * mib;
   const remedy =
     reason === 'heap'

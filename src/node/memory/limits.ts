@@ -7,8 +7,8 @@ import type { MemoryLimit, MemoryStatus } from './api.ts';
 export const memoryShares = {
   /** From here on, V8 aborts a process that spends most of its time on collections. */
   heapFull: 0.8,
-  /** The same for the heap together with what the state machines may need at once. */
-  heapWithSpareFull: 0.95,
+  /** The same for the heap together with what the state machines may need at once. V8 needs the rest for gaps in its pages. */
+  heapWithSpareFull: 0.9,
   residentFull: 0.85,
   /** A state is not restored beyond this. It is above the others, so that a full node starts again. */
   lastSafe: 0.92,
@@ -57,9 +57,16 @@ function heapNeeded(heapBytes: number, spareHeapBytes: number): number {
   );
 }
 
-/** The limit that the process is about to reach, if there is one. */
-export function exhaustedLimit(reading: MemoryReading): 'heap' | 'resident' | undefined {
-  if (reading.heapBytes >= memoryShares.lastSafe * reading.heapLimitBytes) return 'heap';
+/** The limit that the process is about to reach, if there is one. @param imminentBytes what it will allocate at once */
+export function exhaustedLimit(
+  reading: MemoryReading,
+  imminentBytes: number,
+): 'heap' | 'resident' | undefined {
+  const { heapBytes, heapLimitBytes } = reading;
+  if (heapBytes >= memoryShares.lastSafe * heapLimitBytes) return 'heap';
+  // A large allocation cannot use the gaps in V8's pages, which may take a tenth more.
+  const gapBytes = Math.min(heapBytes / 10, imminentBytes / 2);
+  if (heapBytes + gapBytes + imminentBytes >= heapLimitBytes) return 'heap';
   if (reading.residentBytes >= memoryShares.lastSafe * reading.residentLimitBytes)
     return 'resident';
   return undefined;

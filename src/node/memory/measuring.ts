@@ -49,8 +49,9 @@ export function tickMemory(host: Host): void {
   if (isRound || isChanged) measureMemory(host, isRound);
 }
 
-function phaseOf({ memory: { status }, snapshots }: Host): MemoryNeeds['phase'] {
-  if (status.spareHeapBytes > 0 && snapshots.writes.count > 0) return 'snapshotting';
+function phaseOf({ memory: { status }, snapshots, comparisons }: Host): MemoryNeeds['phase'] {
+  const isReading = snapshots.writes.count + comparisons.samplingCount > 0;
+  if (isReading && status.spareHeapBytes > 0) return 'snapshotting';
   return isShort(status) ? 'refusing' : 'writing';
 }
 

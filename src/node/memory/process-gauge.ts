@@ -3,7 +3,7 @@
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
-import { getHeapStatistics } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics } from 'node:v8';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { collectNow, collectSoon, tolerateFullHeap } from './collections.ts';
@@ -23,6 +23,7 @@ const refusingPauseMs = 1_000;
 const collectionMsMax = 20_000;
 /** A low guess at V8's speed, to tell when one of its own collections began. */
 const markedBytesPerMs = 262_144;
+const gapShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
 /** Between two looks at what the system tells in files. */
 const systemPauseMs = 1_000;
 
@@ -74,10 +75,14 @@ class ProcessGauge implements MemoryGauge {
     const isInUse = phase === 'snapshotting';
     if (isInUse || this.#spare.isInUse)
       this.#spare = { bytes, isInUse, endedAtMs: systemClock.monotonicMs() };
-    this.#followRestore(phase, reading);
+    this.#followRestore(phase, withGarbage(reading));
     // A collection would not show what stays.
     if (isInUse) return reading;
-    return this.#tryCollect(reading, needs) ? this.#reading(needs) : reading;
+    if (this.#tryCollect(reading, needs))
+      return phase === 'restoring' ? withGaps(this.#reading(needs)) : this.#reading(needs);
+    // Nearly all that a restore allocates stays, so it takes its next step by the worst case.
+    const worst = phase === 'restoring' ? withGarbage(reading) : reading;
+    return exhaustedLimit(worst, bytes) === undefined ? worst : reading;
   }
 
   #followRestore(phase: MemoryNeeds['phase'], { heapBytes, heapLimitBytes }: MemoryReading): void {
@@ -125,24 +130,21 @@ class ProcessGauge implements MemoryGauge {
   /** @returns whether a collection has just ended */
   #tryCollect(reading: MemoryReading, { spareHeapBytes, phase }: MemoryNeeds): boolean {
     const { heapBytes = 0, endedAtMs = -Infinity, durationMs = 0 } = this.#last ?? {};
-    /** As if all garbage stayed. */
-    const worst = (): MemoryReading => {
-      const garbageBytes = usedHeap() - reading.heapBytes;
-      const residentBytes = reading.residentBytes + garbageBytes;
-      return { ...reading, heapBytes: reading.heapBytes + garbageBytes, residentBytes };
-    };
+    const imminentBytes = phase === 'restoring' ? spareHeapBytes : 0;
+    const worst = (): MemoryReading => withGarbage(reading);
     const fullness = (): number => {
       const { heap = 0, resident = 0 } = fullnessOf({ process: worst(), spareHeapBytes });
       return Math.max(heap, resident);
     };
     const isUrgent = (): boolean =>
       phase === 'restoring'
-        ? exhaustedLimit(worst()) !== undefined
+        ? exhaustedLimit(withGaps(worst()), imminentBytes) !== undefined
         : phase === 'writing' && fullness() >= urgentFullness;
     const hasGrown = (): boolean => usedHeap() - heapBytes >= growthShareMin * heapBytes;
     if (this.#askedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
     const isDue = isUrgent() && hasGrown();
-    if (isDue && exhaustedLimit(worst()) !== undefined) return this.#collectNow();
+    if (isDue && (phase === 'restoring' || exhaustedLimit(worst(), 0) !== undefined))
+      return this.#collectNow();
     const nowMs = systemClock.monotonicMs();
     if (this.#askedAtMs !== undefined)
       return nowMs - this.#askedAtMs >= collectionMsMax && this.#collectNow();
@@ -181,6 +183,24 @@ class ProcessGauge implements MemoryGauge {
     this.#peakBytes = heapBytes;
     this.#askedAtMs = undefined;
   }
+}
+
+/** As if all that is in the heap now stayed. */
+function withGarbage(reading: MemoryReading): MemoryReading {
+  const heapBytes = usedHeap();
+  const residentBytes = reading.residentBytes + heapBytes - reading.heapBytes;
+  return { ...reading, heapBytes, residentBytes };
+}
+
+/** V8 applies its limit to whole pages. When they are nearly all taken by a full heap, the gaps in them count as used. */
+function withGaps(reading: MemoryReading): MemoryReading {
+  const { heapBytes, heapLimitBytes } = reading;
+  if (heapBytes < gapShares.heapMin * heapLimitBytes) return reading;
+  const pagesBytes = getHeapSpaceStatistics()
+    .filter(({ space_name: name }) => name !== 'new_space')
+    .reduce((sum, { space_size: bytes }) => sum + bytes, 0);
+  const isTight = pagesBytes >= gapShares.pagesMin * heapLimitBytes;
+  return isTight ? { ...reading, heapBytes: Math.max(heapBytes, pagesBytes) } : reading;
 }
 
 function usedHeap(): number {

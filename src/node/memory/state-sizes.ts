@@ -76,6 +76,7 @@ export function usedBy(machine: StateMachine | undefined): Required<MemoryUse> {
   return {
     stateBytes: asBytes(use?.stateBytes),
     spareHeapBytes: asBytes(use?.spareHeapBytes) ?? 0,
+    imminentHeapBytes: asBytes(use?.imminentHeapBytes) ?? 0,
   };
 }
 

@@ -11,6 +11,7 @@ import { durableIndexOf } from './bases.ts';
 import {
   descriptorOf,
   isBorrowed,
+  isRebuiltName,
   machinePart,
   partOf,
   receivedPlace,
@@ -129,10 +130,11 @@ export async function restoreBase(
     throw storeWithoutLog(partition);
   const neededIndex = descriptor?.machineIndex ?? 0;
   // A store that was emptied when its replica moved away has kept its index, and may not have restored this snapshot yet.
-  const isReceived = receivedPlace(descriptor?.stored?.name ?? '') !== undefined;
-  const mayBeEmpty =
-    isReceived && machine?.restoreRange !== undefined && durableIndex === neededIndex;
-  if (durableIndex !== undefined && durableIndex >= neededIndex && !mayBeEmpty) {
+  // Neither does the index of a rebuilt one tell whether it has its old state or the new one.
+  const name = descriptor?.stored?.name ?? '';
+  const mayBeEmpty = receivedPlace(name) !== undefined && machine?.restoreRange !== undefined;
+  const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
+  if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted) {
     partition.applying.machineIndex = durableIndex;
     return;
   }

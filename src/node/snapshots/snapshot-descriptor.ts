@@ -160,6 +160,19 @@ export function ownName(
   return `p${partitionId}-i${position.index}-t${position.term}-own`;
 }
 
+/** Name of the copy of another replica's snapshot with which this one is rebuilt. It may have its own at the same position. */
+export function rebuiltName(
+  partitionId: PartitionId,
+  position: { readonly index: LogIndex; readonly term: Term },
+  number: number,
+): string {
+  return `p${partitionId}-i${position.index}-t${position.term}-rebuilt-${number}`;
+}
+
+export function isRebuiltName(name: string): boolean {
+  return name.includes('-rebuilt-');
+}
+
 /**
  * Name of a received snapshot. Equal bytes have equal names, so any node that stores them can resume the transfer.
  */

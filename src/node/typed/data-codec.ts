@@ -28,8 +28,8 @@ export const dataCodec: Codec<unknown> = {
 export async function tableIn(
   pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   byteLength: number,
+  reader: TableReader = new TableReader(byteLength),
 ): Promise<ReadTable> {
-  const reader = new TableReader(byteLength);
   for await (const piece of pieces) await finishedInTurns(reader.read(piece));
   return finishedInTurns(reader.end());
 }

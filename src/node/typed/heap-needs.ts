@@ -3,6 +3,8 @@
 
 import { types } from 'node:util';
 import { FingerprintCounts, Fingerprints } from './fingerprints.ts';
+import { growthBytesOf, imminentBytesOf, presentBytesOf } from './growth.ts';
+import { lookAlikeShareOf } from './look-alikes.ts';
 import { firstCountMax } from './row-numbers.ts';
 import { isObject, keysOf, wideKeyCounts } from './rows.ts';
 import { pause, type Steps, stepWork } from './steps.ts';
@@ -22,6 +24,8 @@ export interface Measure {
 /** The heap of a snapshot: for each object in its queue, and for each that it remembers, in Maps that are 2/3 full. */
 const queuedBytes = 8;
 const rememberedBytes = 42;
+/** The heap of a restore, for each object and the reference to it. */
+const restoredBytes = 16;
 /** The objects that one sample looks at, and the values that it takes from one collection and one plain object. */
 const sampledObjectsMax = 128;
 const sampledItemsMax = 8;
@@ -72,43 +76,67 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
  *
  * @param commandCount applied since the state was made or restored
  */
-export function spareHeapOf(
+export function heapNeedsOf(
   state: object,
   measure: Measure | undefined,
   commandCount: number,
-): number {
+): { readonly spareHeapBytes: number; readonly imminentHeapBytes: number } {
   const sample = sampleOf(state, commandCount);
-  const { objectCount = 1, sampledCount = 1, lookAlikeShare = 0.5 } = measure ?? {};
+  const { objectCount = 1, sampledCount = 1 } = measure ?? {};
   const count =
     objectCount < sampledCount
       ? (sample.objectCount * objectCount) / sampledCount
       : sample.objectCount + objectCount - sampledCount;
   const firstCount = Math.min(count, firstCountMax);
+  const lookAlikeShare =
+    count > firstCount ? (measure?.lookAlikeShare ?? estimatedShare(state, count)) : 0;
   const rememberedCount = firstCount + lookAlikeShare * (count - firstCount);
   const largest = measure?.largest?.deref();
+  const looked = largest === undefined ? sample.looked : [...sample.looked, largest];
   const growthBytes = Math.max(
     sample.growthBytes,
     largest ? growthBytesOf(largest, commandCount) : 0,
   );
-  const snapshotBytes = count * queuedBytes + rememberedCount * rememberedBytes;
   // Nothing grows during a snapshot, and a collection that has grown frees its old room.
-  return Math.ceil(Math.max(growthBytes, snapshotBytes + growthBytes / 2));
+  const snapshotBytes = count * queuedBytes + rememberedCount * rememberedBytes + growthBytes / 2;
+  // A restore fills a collection of objects last, so the rest of the state is there when that doubles.
+  const restoreBytes = count * restoredBytes + Math.max(...looked.map(presentBytesOf)) / 2;
+  return {
+    spareHeapBytes: Math.ceil(Math.max(growthBytes, snapshotBytes, restoreBytes)),
+    imminentHeapBytes: Math.max(...looked.map(imminentBytesOf)),
+  };
 }
 
-/** For growth alone, as `spareHeapOf`. */
+/** By state: the last estimate of its look-alikes, and its number of objects then. */
+const estimates = new WeakMap<object, { readonly share: number; readonly count: number }>();
+
+/** The estimate is renewed whenever the state has grown by a quarter. */
+function estimatedShare(state: object, count: number): number {
+  const known = estimates.get(state);
+  if (known !== undefined && count < 1.25 * known.count) return known.share;
+  const share = lookAlikeShareOf(state, count);
+  estimates.set(state, { share, count });
+  return share;
+}
+
+/** For growth alone, as `heapNeedsOf`. */
 export function growthHeapOf(state: object, commandCount: number): number {
   return sampleOf(state, commandCount).growthBytes;
 }
 
 /** Goes breadth first. A value that was taken from a collection stands for its share of the others. */
-function sampleOf(state: object, commandCount = 0): { objectCount: number; growthBytes: number } {
+function sampleOf(
+  state: object,
+  commandCount = 0,
+): { objectCount: number; growthBytes: number; looked: object[] } {
   const weights = new Map([[state, 1]]);
   let objectCount = 0;
   let growthBytes = 0;
-  let lookedCount = 0;
+  const looked: object[] = [];
   for (const [object, weight] of weights) {
     objectCount += weight;
-    if (lookedCount++ >= sampledObjectsMax) continue;
+    if (looked.length === sampledObjectsMax) continue;
+    looked.push(object);
     const { values, count } = valuesOf(object);
     // A large collection stands only for itself: the first customer may have most of the orders.
     const valueWeight = ((count > sampledPropertiesMax ? 1 : weight) * count) / values.length;
@@ -121,7 +149,7 @@ function sampleOf(state: object, commandCount = 0): { objectCount: number; growt
         weights.set(value, valueWeight);
     }
   }
-  return { objectCount, growthBytes };
+  return { objectCount, growthBytes, looked };
 }
 
 /** Some values of an object, and how many it has. */
@@ -144,19 +172,4 @@ function valuesOf(object: object): { values: readonly unknown[]; count: number }
     .slice(0, sampledPropertiesMax)
     .map((key): unknown => Object.getOwnPropertyDescriptor(object, key)?.value);
   return { values, count: keys.length };
-}
-
-/** The room that V8 allocates when the object outgrows what it has, while it still holds the old room. */
-function growthBytesOf(object: object, commandCount: number): number {
-  const roomFor = (count: number): number => 2 ** Math.ceil(Math.log2(Math.max(1, count)));
-  if (types.isMap(object) || types.isSet(object)) {
-    const room = roomFor(object.size);
-    // Deleted entries keep their room until the table is full. They cannot be seen, so each command counts as one.
-    const isNear = object.size + commandCount > 0.75 * room;
-    return isNear ? 2 * room * (types.isMap(object) ? 28 : 20) : 0;
-  }
-  if (!Array.isArray(object)) return 2 * 24 * roomFor(1.5 * (wideKeyCounts.get(object) ?? 0));
-  // V8 keeps no room for the holes of an array that has mostly holes.
-  const hasItems = [0.25, 0.5, 0.75].some((share) => Math.floor(share * object.length) in object);
-  return hasItems ? 12 * object.length : 0;
 }

@@ -134,7 +134,10 @@ function stateMachineOf<State extends object, Command, Result>(
     },
     memoryUse: () => store.memoryUse(instance.state, appliedCount),
     ...(compare !== false && {
-      stateDigest: () => lettingGo(store.digest(instance.state)),
+      stateDigest() {
+        const steps = store.digest(instance.state);
+        return steps && lettingGo(steps);
+      },
       stateOutline: (focus) => lettingGo(store.outline(instance.state, decodeFocus(focus))),
     }),
     ...(queries && {

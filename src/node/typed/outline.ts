@@ -34,7 +34,7 @@ export interface Outline {
 }
 
 /** With these limits, an outline has less than `bytesMax`. */
-export const partsMax = 200;
+const partsMax = 200;
 const groupsMax = 2_048;
 const bytesMax = 65_536;
 const keysMax = 64;

@@ -198,7 +198,7 @@ test('a large state with a codec is compared only on request, and any state can 
     decode: (bytes: Uint8Array) => deserialize(bytes) as State,
   };
   const large = 'x'.repeat(4_200_000);
-  assert.equal(await digestOf(holding(large, { stateCodec })), '');
+  assert.equal(holding(large, { stateCodec }).stateDigest?.(), undefined);
   assert.notEqual(await digestOf(holding(large, { stateCodec, compare: true })), '');
   assert.equal('stateDigest' in holding(0, { compare: false }), false);
 });
@@ -275,7 +275,7 @@ test('the memory in use follows the state between snapshots, also in a collectio
 
 test('the doubling of a Map counts once entries or commands may have filled most of its room', async () => {
   const machine = holding(new Map(list(1_025, (at) => [at, at])));
-  assert.equal(spareKiB(machine), 0);
+  assert.equal(spareKiB(machine), 28, 'a restore holds the former table for a moment');
   await machine.apply(list(512, () => entry));
   assert.equal(spareKiB(machine), 28 * 4);
 });
@@ -292,4 +292,34 @@ test('a restored state needs the spare heap that it needed before', async () => 
   const before = machine.memoryUse?.().spareHeapBytes ?? 0;
   await machine.restore?.(snapshotDataOf(bytes));
   assert.ok(Math.abs((machine.memoryUse?.().spareHeapBytes ?? 0) / before - 1) < 0.01);
+});
+
+test('the spare heap of a state that was never measured allows for objects that look alike', () => {
+  const bytesPerObject = (make: (at: number) => object): number =>
+    Math.round((holding(list(400_000, make)).memoryUse?.().spareHeapBytes ?? 0) / 400_000);
+  assert.equal(
+    bytesPerObject((at) => ({ at })),
+    17,
+  );
+  assert.equal(
+    bytesPerObject(() => ({ count: 0 })),
+    56,
+  );
+  assert.equal(
+    bytesPerObject((at) => ({ at: Math.imul(at * at, 0x9e3779b1) >>> 15 })),
+    56,
+  );
+});
+
+test('a restore tells of the table that it is about to allocate', async () => {
+  const machine = holding(new Map(list(20_000, (at) => [at, { at }])));
+  const bytes = await snapshotOf(machine);
+  let imminentBytes: number | undefined;
+  async function* pieces(): AsyncGenerator<Uint8Array> {
+    yield bytes;
+    imminentBytes = machine.memoryUse?.().imminentHeapBytes;
+  }
+  await machine.restore?.({ ...snapshotDataOf(bytes), [Symbol.asyncIterator]: pieces });
+  assert.equal(imminentBytes, 1.5 * 32_768 * 28);
+  assert.equal(machine.memoryUse?.().imminentHeapBytes, 0);
 });

@@ -8,16 +8,17 @@ import { fold, type Graph } from './graph.ts';
 import { Hash } from './hash.ts';
 import {
   growthHeapOf,
+  heapNeedsOf,
   type Measure,
   measureOf,
   restoredMeasureOf,
-  spareHeapOf,
 } from './heap-needs.ts';
 import { type Focus, jsonBytes } from './outline.ts';
 import { plainViewOf } from './plain-view.ts';
 import { isObject } from './rows.ts';
 import { outlineOf } from './state-outline.ts';
 import { finished, finishedInTurns, lettingGo, type Steps, silent } from './steps.ts';
+import { TableReader } from './table-reader.ts';
 import { tableOf, type WrittenTable } from './table-writer.ts';
 
 /** Of one replica. What looks at a state throws INVALID_OPTION, with the path, if it is not data and has no codec. */
@@ -32,8 +33,8 @@ export interface StateStore<State> {
   restore(data: SnapshotData): Promise<State>;
   /** As `restore`, for a state that is not the replica's own. */
   partIn(data: SnapshotData): Promise<State>;
-  /** Empty pieces, each for about 64 KiB of a snapshot, and then the hash. No hash if the state is not compared. */
-  digest(state: State): Steps;
+  /** Empty pieces, each for about 64 KiB of a snapshot, and then the hash. Undefined if the state is not compared. */
+  digest(state: State): Steps | undefined;
   outline(state: State, focus: Focus): Steps;
   /** Must be called before the state changes. */
   noteChange(): void;
@@ -54,6 +55,8 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
   let measure: Measure | undefined;
   /** Of the last snapshot, for the one call of `digest` that follows it. A read may change the state at any time. */
   let snapshotDigest: Uint8Array | undefined;
+  /** Of the running restore. */
+  let reader: TableReader | undefined;
 
   function* measured(state: State): Steps<Graph> {
     const { graph, byteLength, rememberedCount, largest } = yield* explained(tableOf(state));
@@ -82,7 +85,10 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     async restore(data) {
       measure = undefined;
       stateBytes = data.byteLength;
-      const table = await tableIn(data, data.byteLength);
+      reader = new TableReader(data.byteLength);
+      const table = await tableIn(data, data.byteLength, reader).finally(() => {
+        reader = undefined;
+      });
       const state = table.value as State;
       if (isObject(state)) measure = await finishedInTurns(restoredMeasureOf(state, table));
       return state;
@@ -99,10 +105,10 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     noteChange() {
       snapshotDigest = undefined;
     },
-    memoryUse: (state, commandCount) => ({
-      stateBytes,
-      spareHeapBytes: state ? spareHeapOf(state, measure, commandCount) : 0,
-    }),
+    memoryUse(state, commandCount) {
+      if (state !== undefined) return { stateBytes, ...heapNeedsOf(state, measure, commandCount) };
+      return { stateBytes, spareHeapBytes: 0, imminentHeapBytes: reader?.imminentHeapBytes ?? 0 };
+    },
   };
 }
 
@@ -126,6 +132,11 @@ export function codecStore<State extends object>(
   };
   const partIn = async (data: SnapshotData): Promise<State> => codec.decode(await data.bytes());
 
+  function* decodedDigest(bytes: Uint8Array): Steps {
+    const { graph } = yield* silent(tableOf(plainViewOf(codec.decode(bytes))));
+    yield yield* digestOf(graph);
+  }
+
   return {
     first: (initial) => codec.decode(encoded(initial)),
     tryOut(state) {
@@ -138,12 +149,9 @@ export function codecStore<State extends object>(
       return partIn(data);
     },
     partIn,
-    *digest(state) {
-      if (!isCompared()) return;
-      const bytes = encoded(state);
-      if (!isCompared()) return;
-      const { graph } = yield* silent(tableOf(plainViewOf(codec.decode(bytes))));
-      yield yield* digestOf(graph);
+    digest(state) {
+      const bytes = isCompared() ? encoded(state) : undefined;
+      return bytes === undefined || !isCompared() ? undefined : decodedDigest(bytes);
     },
     *outline(state, focus) {
       yield jsonBytes(yield* outlineOf(plainViewOf(codec.decode(encoded(state))), focus));

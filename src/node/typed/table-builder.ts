@@ -2,6 +2,7 @@
 // such places are left empty and noted, mostly outside the heap. They are filled when all rows are there.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
+import { imminentBytesOf, tableBytesOf } from './growth.ts';
 import { Integers, Items } from './long-lists.ts';
 import { defineProperty, protectors, Shapes, setLength } from './objects.ts';
 import { batchLength, type Kind, kinds, type Protection, wideKeyCounts } from './rows.ts';
@@ -54,6 +55,9 @@ export class TableBuilder {
   #largest: object | undefined;
   #largestCount = batchLength;
 
+  /** The tables of the Maps and Sets that `end` fills. */
+  readonly #waiting = { bytes: 0, largestBytes: 0 };
+
   // The row that is being read.
   #kind: Kind | undefined;
   #protection: Protection | undefined;
@@ -69,6 +73,14 @@ export class TableBuilder {
   #byteParts: Uint8Array[] = [];
   /** Up to three digits of Base64 that wait for the rest of their group. */
   #digits = '';
+
+  /** The heap that collections will take at once: the one that is being read if it is about to grow, and those that wait for `end`. */
+  get imminentHeapBytes(): number {
+    const growing =
+      this.#object === undefined || this.#isHolding ? 0 : imminentBytesOf(this.#object);
+    // While a table doubles, the former one is still there.
+    return Math.max(growing, this.#waiting.bytes + this.#waiting.largestBytes / 2);
+  }
 
   /** Adds a cell to the present row. */
   add(cell: unknown): void {
@@ -104,6 +116,12 @@ export class TableBuilder {
       [this.#largest, this.#largestCount] = [object, this.#count];
     if (this.#count > 2 * batchLength && (kind === 'Object' || kind === 'Derived'))
       wideKeyCounts.set(object, this.#count / 2);
+    if (this.#isHolding) {
+      const bytes =
+        kind === 'Map' ? tableBytesOf('Map', this.#count / 2) : tableBytesOf('Set', this.#count);
+      this.#waiting.bytes += bytes;
+      this.#waiting.largestBytes = Math.max(this.#waiting.largestBytes, bytes);
+    }
     this.#objects.push(object);
     this.#kind = undefined;
     this.#protection = undefined;

@@ -46,6 +46,11 @@ export class TableReader {
     this.#recentHashes = new Int32Array(this.#recent.length);
   }
 
+  /** As that of the builder. */
+  get imminentHeapBytes(): number {
+    return this.#builder.imminentHeapBytes;
+  }
+
   /** Reads the next piece, and does not keep it. */
   *read(piece: Uint8Array): Steps {
     for (let from = 0; from < piece.byteLength; from += stepBytes) {

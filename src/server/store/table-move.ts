@@ -56,6 +56,11 @@ export class TableMove {
     return this.#former === undefined && this.#layers.length === 0;
   }
 
+  /** Of the former tables. */
+  get restKeyCount(): number {
+    return this.#former === undefined ? 0 : this.#formerKeyCount - this.#passedKeyCount;
+  }
+
   /** About the bytes that the table will have, if the keys still to come are like those so far. */
   get expectedBytes(): number {
     const scale = this.#formerKeyCount / Math.max(1, this.#passedKeyCount);

@@ -182,11 +182,11 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   /** It looks at the state only after a while, so entries that are applied meanwhile raise an alarm. */
-  async function stateDigest(): Promise<SnapshotBytes> {
+  async function stateDigest(): Promise<SnapshotBytes | undefined> {
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
     options.digests();
-    return must(await inner.stateDigest?.(), 'the machine gives its digest');
+    return inner.stateDigest?.();
   }
 
   async function snapshotRange(range: KeyRange): Promise<SnapshotBytes> {

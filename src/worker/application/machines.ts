@@ -101,7 +101,10 @@ export class Machines {
       appliedIndex: async (id) => of(id).appliedIndex(),
       accepts: (id, type, data) => checkAccepted({ id, machine: of(id) }, { type, data }),
       query: async (id, request) => of(id).query(request),
-      stateDigest: async (id) => sentSnapshot(link, await of(id).stateDigest()),
+      async stateDigest(id) {
+        const digest = await of(id).stateDigest();
+        return digest === undefined ? undefined : sentSnapshot(link, digest);
+      },
       stateOutline: async (id, focus) => sentSnapshot(link, await of(id).stateOutline(focus)),
       areFreeing: (id, entries) => areFreeing(this.#replicas.get(id)?.machine, entries),
       memory: (needs) => this.#memory(needs),
@@ -111,8 +114,10 @@ export class Machines {
   #memory(needs: MemoryNeeds | undefined): SentMemory {
     const uses: [PartitionId, MemoryUse][] = [];
     for (const id of this.#used) {
-      this.#used.delete(id);
-      if (uses.push([id, usedBy(this.#replicas.get(id)?.machine)]) === askedMax.awake) break;
+      const use = usedBy(this.#replicas.get(id)?.machine);
+      // The figures of a machine change throughout its restore.
+      if (needs?.phase !== 'restoring' || this.#used.size > askedMax.awake) this.#used.delete(id);
+      if (uses.push([id, use]) === askedMax.awake) break;
     }
     return { reading: this.#settings.memoryGauge?.read(needs), uses };
   }

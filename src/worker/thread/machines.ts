@@ -136,7 +136,10 @@ export class StandIns {
       appliedIndex: () => link.call('appliedIndex', id),
       accepts: () => true,
       query: (request) => this.#ask(request, () => link.call('query', id, request)),
-      stateDigest: async () => bytesOf(link, await link.call('stateDigest', id)),
+      async stateDigest() {
+        const sent = await link.call('stateDigest', id);
+        return sent === undefined ? undefined : bytesOf(link, sent);
+      },
       stateOutline: async (focus) => bytesOf(link, await link.call('stateOutline', id, focus)),
       memoryUse: () => this.gauge.uses.get(id) ?? { stateBytes: undefined },
       freesMemory: () => false,

@@ -67,7 +67,12 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       return inner.apply(entries);
     },
     snapshot: () => give(allHashes, inner.snapshot?.()),
-    ...(inner.stateDigest && { stateDigest: () => give(allHashes, inner.stateDigest?.()) }),
+    ...(inner.stateDigest && {
+      async stateDigest() {
+        const digest = await inner.stateDigest?.();
+        return digest && give(allHashes, digest);
+      },
+    }),
     snapshotRange(range) {
       hasGivenRange = true;
       return give(range, inner.snapshotRange?.(range));

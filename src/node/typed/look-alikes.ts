@@ -1,0 +1,44 @@
+// Estimates which share of a large state's objects look like another one, before any snapshot has counted them. A snapshot must
+// remember those, which takes six times the heap that it needs for the others.
+
+import { types } from 'node:util';
+import { Fingerprints } from './fingerprints.ts';
+import { isObject, keysOf, wideKeyCounts } from './rows.ts';
+
+/** Values that one estimate looks at: a few milliseconds. */
+const valuesMax = 32_768;
+
+/** @param objectCount about the number of all objects @returns 0 … 1 */
+export function lookAlikeShareOf(state: object, objectCount: number): number {
+  const fingerprints = new Fingerprints(new Map());
+  const counts = new Map<number, number>();
+  const seen = new Set([state]);
+  // Depth first, so that records are seen with their parts.
+  const open = [valuesIn(state)];
+  for (let count = 0; count < valuesMax && open.length > 0; count++) {
+    const next = open.at(-1)?.next();
+    if (next?.done !== false) open.pop();
+    else if (isObject(next.value) && !seen.has(next.value) && !wideKeyCounts.has(next.value)) {
+      seen.add(next.value);
+      const fingerprint = fingerprints.of(next.value);
+      counts.set(fingerprint, (counts.get(fingerprint) ?? 0) + 1);
+      open.push(valuesIn(next.value));
+    }
+  }
+  let [frequentCount, pairedCount] = [0, 0];
+  for (const count of counts.values()) {
+    if (count > 2) frequentCount += count;
+    else if (count === 2) pairedCount += count;
+  }
+  // The chance that an object has a twin grows with the number of objects.
+  return Math.min(1, (frequentCount + (pairedCount * objectCount) / seen.size) / seen.size);
+}
+
+function* valuesIn(object: object): Iterator<unknown> {
+  if (types.isMap(object) || types.isSet(object)) yield* object.values();
+  else if (Array.isArray(object)) yield* object;
+  else if (!ArrayBuffer.isView(object) && !wideKeyCounts.has(object))
+    // A getter is the application's code, and is not run here.
+    for (const key of keysOf(object, new Map()))
+      yield Object.getOwnPropertyDescriptor(object, key)?.value;
+}
