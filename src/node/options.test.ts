@@ -101,6 +101,8 @@ const numbers: readonly {
   { name: 'snapshotBytesPerSecond', min: 65_536, max: 1_048_576 * mib, byDefault: 64 * mib },
   { name: 'checkpointBytes', min: 0, max: 1_048_576 * mib, byDefault: 64 * mib },
   { name: 'checkpointEntries', min: 0, max: 1_000_000_000, byDefault: 250_000 },
+  { name: 'memoryBytesMax', min: 0, max: 1_048_576 * mib, byDefault: 0 },
+  { name: 'quotaBytes', min: 0, max: 1_048_576 * mib, byDefault: 0 },
 ];
 
 for (const { name, min, max, byDefault, atMin = {}, atMax = {} } of numbers) {

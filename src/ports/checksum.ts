@@ -18,3 +18,8 @@ export function checksum(bytes: Uint8Array, start: number, end: number, seed = 0
     sum = (table[(sum ^ (bytes[at] as number)) & 0xff] as number) ^ (sum >>> 8);
   return ~sum >>> 0;
 }
+
+/** The CRC-32 of a sequence after one more piece. For some empty views, zlib would return 0 instead of `seed`. */
+export function checksumAfter(seed: number, piece: Uint8Array): number {
+  return checksum(piece, 0, piece.byteLength, seed);
+}

@@ -44,6 +44,15 @@ export function defineSnapshots(
     });
   }
 
+  define('an empty piece changes nothing', async ({ wal }) => {
+    const bytes = sample(100, 5);
+    const writer = await wal.snapshots.create('pieces');
+    await writer.append(bytes);
+    // For such a view, `crc32` of Node.js returns 0 instead of the value that it is to continue.
+    await writer.append(new Uint8Array(new ArrayBuffer(0)));
+    assert.deepEqual(await writer.finish(), { byteLength: 100, checksum: crc32(bytes) });
+  });
+
   define('any range of a snapshot can be read', async ({ wal }) => {
     const bytes = sample(700_000, 2);
     const facts = await stored(wal.snapshots, 'ranges', bytes, 99_999);

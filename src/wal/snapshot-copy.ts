@@ -3,8 +3,8 @@
 
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { crc32 } from 'node:zlib';
 import { isKommanderError } from '../base/errors.ts';
+import { checksumAfter } from '../ports/checksum.ts';
 import type { SnapshotFacts, SnapshotReader, SnapshotStore } from '../ports/snapshot-store.ts';
 import { isMissing } from './files.ts';
 import { closedDirectoryFiles } from './node-files.ts';
@@ -49,7 +49,7 @@ export async function snapshotProblem(
     const reader = await closedSnapshots(sourcePath).open(name, expected);
     try {
       let checksum = 0;
-      for await (const piece of piecesOf(reader)) checksum = crc32(piece, checksum);
+      for await (const piece of piecesOf(reader)) checksum = checksumAfter(checksum, piece);
       if (checksum === expected.checksum) return undefined;
       return `the checksum of the whole is ${checksum}, expected ${expected.checksum}`;
     } finally {

@@ -1,10 +1,10 @@
 // Stores each snapshot in a file, for every engine, on a disk or in memory. A file is written under a temporary name
 // and renamed when it is complete and synced. So a file with its final name is complete, even after a power loss.
 
-import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
 import { MalformedBytesError } from '../base/bytes.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { checksumAfter } from '../ports/checksum.ts';
 import type {
   SnapshotFacts,
   SnapshotReader,
@@ -237,7 +237,7 @@ function writerOf(draft: Draft): SnapshotWriter {
           at += part.byteLength;
           if (filledBytes === blockBytes) await writeBlock();
         }
-        checksum = crc32(bytes, checksum);
+        checksum = checksumAfter(checksum, bytes);
         byteLength += bytes.byteLength;
       }),
     finish: () =>
@@ -276,7 +276,7 @@ async function wholeBlocks(file: StoredFile): Promise<SnapshotFacts | undefined>
     if (!isThere) return { byteLength: number * blockBytes, checksum };
     const bytes = await file.read({ position, byteLength: blockHeadBytes + blockBytes });
     try {
-      checksum = crc32(decodeBlock(number, bytes, blockBytes), checksum);
+      checksum = checksumAfter(checksum, decodeBlock(number, bytes, blockBytes));
     } catch (error) {
       if (error instanceof MalformedBytesError)
         return { byteLength: number * blockBytes, checksum };

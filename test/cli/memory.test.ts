@@ -63,6 +63,9 @@ test('a server whose state does not fit ends with what it needs and exit code 4,
   await eventually('ready', () => isReady(`http://${server.http}`));
   const put = await runCommand(['put', 'k', 'v', '--url', server.http]);
   assert.equal(put.code, 0, 'without the guard nothing is refused');
+  const body = new Uint8Array(mib);
+  for (let count = 0; count < 40; count++)
+    await fetch(`http://${server.http}/v1/kv/${count}`, { method: 'PUT', body });
   await server.node.checkpoint(1);
   await eventually('it is stored', async () => (await storedStates(data)).length > 0);
   await server.close();
@@ -72,7 +75,7 @@ test('a server whose state does not fit ends with what it needs and exit code 4,
     ...[`--data=${data}`, `--memory-bytes-max=${64 * mib}`],
   ];
   const { stdout } = await runCommand(['doctor', ...flags]);
-  assert.match(stdout, /FAILED +memory +with its snapshots of 1 KiB .* too much for a start/);
+  assert.match(stdout, /FAILED +memory +with its snapshots of 40 MiB .* too much for a start/);
   const { code, stderr } = await startCommand(['serve', ...flags]);
   assert.match(
     stderr,

@@ -117,7 +117,13 @@ test('every option of the gRPC transport is read by it', () => {
 
 test('every option of the server is read by it', () => {
   const names = Object.keys(serveOptionTable);
-  assert.deepEqual(unread(names, sourcesOf('src/server/*.ts', ['serve-options.ts'])), []);
+  const source = sourcesOf('src/server/*.ts', ['serve-options.ts']);
+  // These go to the node under their own names, and another test shows that it reads them.
+  const passedOn = /const passedOnNames = \[([^\]]*)\]/.exec(source)?.[1] ?? '';
+  assert.deepEqual(
+    unread(names, source).filter((name) => !passedOn.includes(`'${name}'`)),
+    [],
+  );
 });
 
 test('every option of the core is read by it', () => {

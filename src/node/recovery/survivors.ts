@@ -1,10 +1,10 @@
 // Reads what the stores of surviving nodes have, checking every byte, and refuses those that do not belong together.
 
-import { crc32 } from 'node:zlib';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
 import type { Roster } from '../../cluster/roster.ts';
 import { decodeSystemState, type SystemState } from '../../cluster/system-state.ts';
+import { checksumAfter } from '../../ports/checksum.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
@@ -149,7 +149,8 @@ async function isIntact(store: OldStore, snapshot: NamedSnapshot | undefined): P
   if (snapshot === undefined) return true;
   try {
     let checksum = 0;
-    for await (const piece of snapshotPieces(store, snapshot)) checksum = crc32(piece, checksum);
+    for await (const piece of snapshotPieces(store, snapshot))
+      checksum = checksumAfter(checksum, piece);
     return checksum === snapshot.checksum;
   } catch (error) {
     if (isKommanderError(error, 'SNAPSHOT_CORRUPT')) return false;

@@ -45,12 +45,13 @@ const sliceBytesMax = 4_194_304;
 export function slicingSink(sink: StateSink, giveWay: () => Promise<void>): StateSink {
   return {
     async append(piece) {
-      let at = 0;
-      do {
-        await sink.append(piece.subarray(at, at + sliceBytesMax));
+      let rest = piece;
+      for (; rest.byteLength > sliceBytesMax; rest = rest.subarray(sliceBytesMax)) {
+        await sink.append(rest.subarray(0, sliceBytesMax));
         await giveWay();
-        at += sliceBytesMax;
-      } while (at < piece.byteLength);
+      }
+      await sink.append(rest);
+      await giveWay();
     },
   };
 }

@@ -5,6 +5,7 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
 import { utf8Bytes } from '../../base/bytes.ts';
+import { checksumAfter } from '../../ports/checksum.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
@@ -72,7 +73,7 @@ export function noteApplied(
     new ViolationError(rule, what, order.partitionId);
   if (index <= place.index) throw broken(`entry ${index} was given after entry ${place.index}`);
   const head = crc32(utf8Bytes(`${index} ${term} ${timestamp} ${type}`), place.chain);
-  const chain = crc32(data, head);
+  const chain = checksumAfter(head, data);
   const known = order.entries.get(index);
   const next = order.next.get(place.index);
   if (next !== undefined && next !== index) {
