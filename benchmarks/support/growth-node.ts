@@ -29,6 +29,10 @@ answerParent<GrowthRequests>({
     const leader = await node.waitForLeader(1, patience);
     return { leader, termSum: node.status().partitions.reduce((sum, { term }) => sum + term, 0) };
   },
+  async leadAll() {
+    const { node } = opened();
+    await repeated(() => node.transferLeadership(0, node.nodeId, patience));
+  },
   async fill({ from, end }) {
     let next = from;
     const write = async (): Promise<void> => {

@@ -35,6 +35,8 @@ export interface GrowthRequests {
   open: Exchange<Opening, undefined>;
   /** Waits for the leaders. `termSum` is of both partitions, so each election raises it. */
   leadership: Exchange<undefined, { readonly leader: NodeId; readonly termSum: number }>;
+  /** The node takes partition 0 too, so that killing a follower causes no election. */
+  leadAll(): void;
   fill: Exchange<KeyNumbers, undefined>;
   /** Begins to overwrite keys below this number, one at a time. */
   startWrites: Exchange<number, undefined>;

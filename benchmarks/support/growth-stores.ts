@@ -1,4 +1,4 @@
-// The two things that the benchmark `growth` fills, behind one interface: a typed machine with one Map, and the key-value server.
+// The two things that the benchmark `growth` fills, behind one interface: a typed machine with Maps, and the key-value server.
 // Both get the same pairs, in a scattered order, from inside their process: a client would take a third of the cores.
 
 import { decode, encode } from '../../src/base/codec.ts';
@@ -29,9 +29,10 @@ export interface GrowthStore {
 export const storeOpeners: Record<GrowthKind, (opening: Opening) => Promise<GrowthStore>> = {
   async typed({ nodeId, members, path }) {
     const machine = defineMachine({
-      initial: () => new Map<string, string>(),
-      apply(map, pairs: readonly (readonly [string, string])[]) {
-        for (const [key, value] of pairs) map.set(key, value);
+      // In Node.js 24, one Map holds at most 8,388,608 entries.
+      initial: () => [new Map<string, string>(), new Map<string, string>()],
+      apply(maps, pairs: readonly (readonly [string, string])[]) {
+        for (const [key, value] of pairs) maps[key.charCodeAt(key.length - 1) & 1]?.set(key, value);
       },
     });
     const wal = durableWal({ path });
@@ -50,7 +51,8 @@ export const storeOpeners: Record<GrowthKind, (opening: Opening) => Promise<Grow
       node,
       wal,
       put: (numbers) => partition.replicate(keysOf(numbers).map(pairOf), patience),
-      keyCount: () => partition.read((map) => map.size, patience),
+      keyCount: () =>
+        partition.read((maps) => maps.reduce((sum, { size }) => sum + size, 0), patience),
     };
   },
 

@@ -65,6 +65,7 @@ async function measure(
   start: (nodeId: string) => Promise<GrowthProcess>,
 ): Promise<GrowthFigures> {
   const leader = await leaderOf(nodes);
+  await leader.ask('leadAll');
   const empty = await leader.ask('memory');
   const { termSum } = await leader.ask('leadership');
   const fillMs = await timed(async () => {
