@@ -19,7 +19,11 @@ for (const mode of ['plain', 'worker']) {
         const words = [...flags, program, step, directory, mode];
         return JSON.parse((await promisify(execFile)(process.execPath, words)).stdout) as object;
       };
-      assert.deepEqual(await run('fill', 80), { outcome: 'MEMORY_FULL', isFound: true });
+      assert.deepEqual(await run('fill', 80), {
+        outcome: 'MEMORY_FULL',
+        isFound: true,
+        copies: ['MEMORY_FULL', 'MEMORY_FULL'],
+      });
       const { neededMib = 0 } = await run('start', 44);
       assert.ok(neededMib >= 80 && neededMib < 200, `it asks for ${neededMib} MiB`);
       assert.deepEqual(await run('start', 80), { isWritten: true });

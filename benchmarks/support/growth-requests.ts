@@ -36,7 +36,7 @@ export interface GrowthRequests {
   /** Waits for the leaders. `termSum` is of both partitions, so each election raises it. */
   leadership: Exchange<undefined, { readonly leader: NodeId; readonly termSum: number }>;
   /** The node takes partition 0 too, so that killing a follower causes no election. */
-  leadAll(): void;
+  leadAll: Exchange<undefined, undefined>;
   fill: Exchange<KeyNumbers, undefined>;
   /** Begins to overwrite keys below this number, one at a time. */
   startWrites: Exchange<number, undefined>;

@@ -29,10 +29,10 @@ export interface GrowthStore {
 export const storeOpeners: Record<GrowthKind, (opening: Opening) => Promise<GrowthStore>> = {
   async typed({ nodeId, members, path }) {
     const machine = defineMachine({
-      // In Node.js 24, one Map holds at most 8,388,608 entries.
-      initial: () => [new Map<string, string>(), new Map<string, string>()],
+      // V8 enlarges a Map in one step, which takes a second for four million entries. The last two digits choose one of 100.
+      initial: () => Array.from({ length: 100 }, () => new Map<string, string>()),
       apply(maps, pairs: readonly (readonly [string, string])[]) {
-        for (const [key, value] of pairs) maps[key.charCodeAt(key.length - 1) & 1]?.set(key, value);
+        for (const [key, value] of pairs) maps[Number(key.slice(-2))]?.set(key, value);
       },
     });
     const wal = durableWal({ path });

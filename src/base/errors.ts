@@ -219,7 +219,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   MEMORY_FULL: entry(
     true,
     false,
-    'A node with a replica of the partition is short of memory, or has reached its quota. Nothing was written; reads and writes that free memory continue. Delete data, raise the limit, or add nodes. At a start: the stored state does not fit, and `details.neededBytes` is about what it needs.',
+    'A node with a replica of the partition is short of memory, or has reached its quota. Nothing was written; reads and writes that free memory continue. Delete data, raise the limit, or add nodes. At a start: the stored state does not fit, and `details.neededBytes` is about what it needs. For a typed read: its result is too large to be copied.',
   ),
   THREAD_FAILED: entry(
     false,

@@ -12,6 +12,7 @@ import { LogPages, type PageSource } from './apply/log-pages.ts';
 import { systemMachine } from './apply/system-entries.ts';
 import { noteBug } from './diagnosis/bugs.ts';
 import { type Host, isCrowded, ownReplicaId } from './host.ts';
+import { checkCopyFits } from './memory/fitting.ts';
 import { openPartition, type Partition } from './partition.ts';
 import { machineFailed } from './ranges/range-machine.ts';
 import { seeksLongerLog } from './snapshots/longer-logs.ts';
@@ -168,6 +169,7 @@ export function applicationMachine(
     );
   }
   const typed = instanceOf(machine);
-  if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug });
+  const checkHeap = (imminentBytes: number): void => checkCopyFits(settings, imminentBytes);
+  if (typed !== undefined) Object.assign(typed, { observe: settings.logger, onBug, checkHeap });
   return machine;
 }

@@ -51,7 +51,8 @@ const holder = operation('lock.holder', { name: aName }, (state, { name }) => {
   return lease && { nodeId: lease.nodeId, token };
 });
 
-export const lockOperations: Operations = { commands: [join], freeing: [], queries: [holder] };
+/** Leases are few and end by themselves, and the work that frees memory may need a lock. */
+export const lockOperations: Operations = { commands: [join], freeing: [join], queries: [holder] };
 
 /** @throws INVALID_ARGUMENT */
 export function lockOf(link: Link, name: string, leaseOptions?: LeaseOptions): Lock {

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
+import { defineMachine } from '../../src/index.ts';
 import { noticeElectionsMax } from '../../src/node/memory/measuring.ts';
 import { askedMax } from '../../src/node/memory/state-sizes.ts';
 import type { NodeOptions } from '../../src/node/option-types.ts';
@@ -111,6 +112,38 @@ test('while one replica is full, every node refuses writes that add data, and al
   await cluster.drive(cluster.add('b', 1, { frees: true }));
   await cluster.drive(b.checkpoint(1));
   await cluster.drive(b.splitPartition(1));
+});
+
+test('a write that has taken effect can be repeated while memory is full', async () => {
+  await using cluster = await opened();
+  const { index } = await cluster.drive(cluster.add('b', 1, { idempotencyKey: 'first' }));
+  await cluster.set('c', { heapBytes: 80 * mib });
+  assert.equal(
+    (await cluster.drive(cluster.add('a', 1, { idempotencyKey: 'first' }))).index,
+    index,
+  );
+  assert.equal(
+    await cluster.outcome(cluster.add('a', 1, { idempotencyKey: 'next' })),
+    'MEMORY_FULL',
+  );
+});
+
+test('a quota holds for a typed state, and deletes end its refusal', async () => {
+  const notes = defineMachine({
+    initial: (): string[] => [],
+    apply: (texts, note: string) => void (note === '' ? texts.splice(0) : texts.push(note)),
+    frees: (note) => note === '',
+  });
+  await using cluster = nodeCluster({ machine: () => notes(), settings: { quotaBytes: 100_000 } });
+  await cluster.openAll();
+  const book = cluster.node(await cluster.leader()).partition(1, notes);
+  const add = () => cluster.drive(book.replicate('x'.repeat(10_000)).then(() => 'written', codeOf));
+  let count = 0;
+  for (; count < 20 && (await add()) === 'written'; count++) await cluster.run(electionMs);
+  assert.equal(count, 10);
+  await cluster.drive(book.replicate(''));
+  await cluster.run(10 * electionMs);
+  assert.equal(await add(), 'written');
 });
 
 test('a finding warns before the refusal, which ends by itself a little below where it began', async () => {

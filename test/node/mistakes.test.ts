@@ -77,6 +77,8 @@ test('a misspelt option of a write is refused with the real name, and nothing is
       ],
     );
   }
+  const deciding = cluster.node('a').commit('a ticket', { timeout: 5 } as never);
+  assert.match((await cluster.driveFailure(deciding)).message, /Did you mean timeoutMs/);
   assert.equal(await cluster.paid(), 0);
 });
 

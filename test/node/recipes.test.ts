@@ -349,6 +349,7 @@ test('only operations that add nothing for good go on while memory is full', () 
     return recipeMachine().freesMemory?.(type, data);
   };
   for (const kind of [
+    'lock.join',
     'lease.renew',
     'lease.release',
     'lease.expire',
@@ -357,7 +358,7 @@ test('only operations that add nothing for good go on while memory is full', () 
     'map.delete',
   ])
     assert.equal(frees(kind), true, kind);
-  for (const kind of ['map.set', 'queue.push', 'lock.join', 'sequence.reserve'])
+  for (const kind of ['map.set', 'queue.push', 'sequence.reserve'])
     assert.equal(frees(kind), false, kind);
 });
 

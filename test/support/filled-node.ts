@@ -19,6 +19,7 @@ const orders = defineMachine({
     for (let left = count; left < 0; left++) state.delete(state.size - 1);
     return state.size;
   },
+  queries: { all: (state) => state },
   frees: (count) => count < 0,
 });
 
@@ -43,7 +44,11 @@ async function run(): Promise<object> {
     while (typeof outcome === 'number') outcome = await shop.replicate(100).catch(codeOf);
     const causes = node.report().findings.map(({ cause }) => cause);
     await node.checkpoint(1);
-    return { outcome, isFound: causes.includes('memory-full') };
+    const copies = [
+      await shop.read((state) => state).catch(codeOf),
+      await shop.query('all').catch(codeOf),
+    ];
+    return { outcome, isFound: causes.includes('memory-full'), copies };
   }
   const size = await shop.read((state) => state.size);
   await shop.replicate(-Math.floor(size / 2));

@@ -153,7 +153,7 @@ function digestFindings({ reports }: Facts): Finding[] {
       summary: `the state of ${partitionsText(ids)} cannot be compared, and perhaps not stored`,
       evidence: few(failures.map((each) => `in partition ${each.partitionId}: ${each.message}`)),
       nextStep:
-        'A typed state that cannot be encoded stops its replicas at the next checkpoint: remove that value with a command, or give the machine a stateCodec. Then run `kommander verify`.',
+        'Act now: a typed state that cannot be encoded stops all its replicas at the next checkpoint. Until then a command can remove the value; afterwards only a restart with a corrected apply or a stateCodec helps. Then run `kommander verify`.',
     },
   ];
 }

@@ -67,7 +67,10 @@ export function judge(
 }
 
 /** Whether this write, or a later one of its session, has taken effect. */
-export function hasReceipt(ledger: Ledger | undefined, { session, sequence }: WriteId): boolean {
+export function hasReceipt(
+  ledger: Ledger | undefined,
+  { session, sequence }: Pick<WriteId, 'session' | 'sequence'>,
+): boolean {
   const last = ledger?.writes.get(session)?.id;
   return last !== undefined && last.sequence >= sequence;
 }

@@ -12,6 +12,7 @@ import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { routedVersion } from '../ranges/fence.ts';
 import { readAndUse } from '../requests.ts';
 import { type Addressed, addressed, isServedHere, restMs } from '../routing/remote.ts';
+import { checkOptionNames } from '../unknown-options.ts';
 import type { WaitLimits } from '../wait.ts';
 import type { OpenTicket, TicketMethods } from './api.ts';
 import { noCommands } from './entries.ts';
@@ -42,8 +43,10 @@ async function decide(
   { ticket, decision }: { readonly ticket: string; readonly decision: 'committed' | 'rolledBack' },
   options: WaitOptions | undefined,
 ): Promise<{ readonly answer: Answer; readonly receipt: Receipt }> {
+  const checked = checkedOptions(options);
+  checkOptionNames(host, checked);
   const to = homeOfTicket(ticket);
-  const limits = limitsOf(host, checkedOptions(options), retryingMs(host));
+  const limits = limitsOf(host, checked, retryingMs(host));
   const errand = {
     to,
     rangeVersion: routedVersion(host, to.partitionId),

@@ -8,6 +8,8 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { Write } from '../arguments.ts';
 import { sizeText } from '../diagnosis/wording.ts';
 import type { Host } from '../host.ts';
+import { hasReceipt } from '../ledger/judging.ts';
+import { keyPrefix } from '../ledger/state.ts';
 import type { Partition } from '../partition.ts';
 import { typeText } from '../proposals/payload.ts';
 import type { MemoryLimit } from './api.ts';
@@ -36,7 +38,14 @@ export function checkRoom(host: Host, partition: Partition, write: Write): void 
   if (memory.admittedBytes >= measureAfterBytes) measureMemory(host);
   if (write.isFreeing) return;
   const refusal = refusalOf(host, partition);
-  if (refusal !== undefined && !isFreeing(partition.machine, write)) throw refusal();
+  if (refusal === undefined || isRepeated(partition, write)) return;
+  if (!isFreeing(partition.machine, write)) throw refusal();
+}
+
+/** Its caller wants to learn the outcome of a write that has taken effect. */
+function isRepeated({ ledger }: Partition, { once }: Write): boolean {
+  if (once?.idempotencyKey === undefined) return false;
+  return hasReceipt(ledger, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
 }
 
 /** Makes the error for a write that adds data to the partition now; undefined if it may be written. */

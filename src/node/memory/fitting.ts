@@ -4,6 +4,7 @@ import { KommanderError } from '../../base/errors.ts';
 import type { MemoryReading } from '../../ports/memory-gauge.ts';
 import { sizeText } from '../diagnosis/wording.ts';
 import type { Host } from '../host.ts';
+import type { NodeSettings } from '../options.ts';
 import type { Partition } from '../partition.ts';
 import { machinePart, partOf } from '../snapshots/snapshot-descriptor.ts';
 import { takingTurns } from '../turns.ts';
@@ -48,20 +49,34 @@ export function replayCountMax(host: Host, partition: Partition): number {
   return Math.ceil((reading.heapLimitBytes - reading.heapBytes) / (2 * mib));
 }
 
+/** For the copy that a read or query gives its caller. @throws MEMORY_FULL */
+export function checkCopyFits(settings: NodeSettings, imminentBytes: number): void {
+  const reading = readingOf(settings, imminentBytes);
+  const reason = reading && exhaustedLimit(reading, imminentBytes);
+  if (reason === undefined) return;
+  const { nodeId } = settings;
+  throw new KommanderError(
+    `a copy of the result does not fit into the memory of node ${nodeId}; return a smaller part of the state`,
+    { code: 'MEMORY_FULL', details: { nodeId, reason } },
+  );
+}
+
+function readingOf(settings: NodeSettings, imminentBytes: number): MemoryReading | undefined {
+  const { memoryGuard, memoryGauge, memoryBytesMax } = settings;
+  const needs = { spareHeapBytes: imminentBytes, residentLimitBytes: memoryBytesMax || undefined };
+  return memoryGuard ? memoryGauge?.read({ ...needs, phase: 'restoring' }) : undefined;
+}
+
 /** @returns undefined if the memory is not guarded @throws MEMORY_FULL the process has no room for more */
 function checkFits(
   host: Host,
   partition: Partition,
   restoring?: RestoreProgress,
 ): MemoryReading | undefined {
-  const { nodeId, memoryGuard, memoryGauge, memoryBytesMax } = host.settings;
-  if (!memoryGuard || memoryGauge === undefined) return undefined;
+  const { nodeId, memoryBytesMax } = host.settings;
   const { imminentHeapBytes } = usedBy(partition.machine);
-  const reading = memoryGauge.read({
-    spareHeapBytes: imminentHeapBytes,
-    residentLimitBytes: memoryBytesMax || undefined,
-    phase: 'restoring',
-  });
+  const reading = readingOf(host.settings, imminentHeapBytes);
+  if (reading === undefined) return undefined;
   host.memory.firstReading ??= reading;
   const reason = exhaustedLimit(reading, imminentHeapBytes);
   if (reason === undefined) return reading;
@@ -83,7 +98,7 @@ function checkFits(
   const remedy =
     reason === 'heap'
       ? `start it with --max-old-space-size=${neededMib}, for example in NODE_OPTIONS`
-      : 'give it that much memory';
+      : `give it that much memory${bytesMax === memoryBytesMax ? ', and raise memoryBytesMax' : ''}`;
   throw new KommanderError(
     `the state of node ${nodeId} does not fit into its ${reason === 'heap' ? 'heap' : 'memory'} of ${sizeText(bytesMax)}: it needs about ${sizeText(neededBytes)}. Nothing is lost; ${remedy}`,
     { code: 'MEMORY_FULL', details: { nodeId, reason, bytesMax, neededBytes } },

@@ -10,6 +10,7 @@ import { type Host, isCrowded, nowMs } from '../host.ts';
 import { callPeer, type Topic, takesCalls } from '../peer-calls/calling.ts';
 import type { MemoryLimit, MemoryStatus } from './api.ts';
 import { fullnessMarks, fullnessOf, usesOf } from './limits.ts';
+import { askForSizes } from './quota.ts';
 import type { Shortage } from './state.ts';
 import { askMachines, holdsState, stateTotals } from './state-sizes.ts';
 
@@ -46,7 +47,9 @@ export function tickMemory(host: Host): void {
   const isRound = tickCount % settings.electionTicks === 0;
   const isChanged =
     memory.appliedEntries !== host.meters.appliedEntries || memory.phase !== phaseOf(host);
-  if (isRound || isChanged) measureMemory(host, isRound);
+  if (!isRound && !isChanged) return;
+  measureMemory(host, isRound);
+  askForSizes(host);
 }
 
 function phaseOf({ memory: { status }, snapshots, comparisons }: Host): MemoryNeeds['phase'] {

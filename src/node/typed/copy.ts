@@ -1,6 +1,7 @@
 // Copies data directly, in one go. The copy is what writing and reading a table would give, but it shares its strings with
 // the original, which nobody can change.
 
+import { growthBytesOf, presentBytesOf } from './growth.ts';
 import { Items, ObjectTable } from './long-lists.ts';
 import { defineProperty, protectors, setLength } from './objects.ts';
 import {
@@ -17,8 +18,16 @@ import { finished } from './steps.ts';
 
 type CellCopier = (cell: unknown) => unknown;
 
-/** An equal value that shares no object with `value`. @throws NotDataError */
-export function copyOf<Value>(value: Value): Value {
+/** Cells between two calls of `checkHeap`: less than a MiB of heap. */
+const checkedCells = 8_192;
+
+/**
+ * An equal value that shares no object with `value`.
+ *
+ * @param checkHeap is called now and then in a large copy, with the bytes that are about to be allocated; it may throw
+ * @throws NotDataError
+ */
+export function copyOf<Value>(value: Value, checkHeap?: (imminentBytes: number) => void): Value {
   if (!isObject(value)) {
     checkPrimitive(value);
     return value;
@@ -26,7 +35,11 @@ export function copyOf<Value>(value: Value): Value {
   const keyLists: KeyLists = new Map();
   const copies = new ObjectTable<object>('atOnce');
   const waiting = new Items<readonly [original: object, row: Row, copy: object]>();
+  let cellCount = 0;
+  /** Of the collection that is being filled. */
+  let imminentBytes = 0;
   const copyOfCell = (cell: unknown): unknown => {
+    if (++cellCount % checkedCells === 0) checkHeap?.(imminentBytes);
     if (!isObject(cell)) {
       checkPrimitive(cell);
       return cell;
@@ -43,7 +56,12 @@ export function copyOf<Value>(value: Value): Value {
   };
   const complete = (original: object, row: Row, copy: object): void => {
     if (isCopiedShallowly(row)) replaceObjects(row, copy, copyOfCell);
-    else fill(row, copy, copyOfCell);
+    else {
+      // A row that is not long may be filled in the middle of one that is.
+      if (row.rest !== undefined)
+        imminentBytes = presentBytesOf(original) || growthBytesOf(original, 0);
+      fill(row, copy, copyOfCell);
+    }
     const protection = protectionOf(original);
     if (protection !== undefined) protectors[protection](copy);
   };

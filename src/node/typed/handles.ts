@@ -13,6 +13,7 @@ import { copyOf, NotDataError, tableIn } from './data-codec.ts';
 import { jsonCodec } from './json-codec.ts';
 import { instanceOf, type Machine, type RestorableInstance, refusedArgument } from './machine.ts';
 import { resultOf } from './outcome.ts';
+import { TableReader } from './table-reader.ts';
 
 /** Not the host, which may be in another thread. */
 export interface Owner {
@@ -84,7 +85,7 @@ function typedCalls<State, Command, Result, Queries>(
 ): TypedRoute<State, Command, Result, Queries> {
   const { node } = owner;
   // Once is enough for a key too: a range passes only to partitions of the same machine.
-  instanceFor(owner, target.partitionId(), machine);
+  const { checkHeap } = instanceFor(owner, target.partitionId(), machine);
   const placed = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId(),
     ...commit,
@@ -114,7 +115,9 @@ function typedCalls<State, Command, Result, Queries>(
         const answer = await target.read((id) => {
           const instance = instanceFor(owner, id, machine);
           restoring = instance.restoring;
-          return restoring ?? detached(reader(instance.state as State, owner.indexOf(id)));
+          return (
+            restoring ?? detached(instance, reader(instance.state as State, owner.indexOf(id)))
+          );
         }, options);
         // A restore has begun since the node admitted the read, which has waited for its end and must be admitted anew.
         if (restoring === undefined) return answer as never;
@@ -122,7 +125,7 @@ function typedCalls<State, Command, Result, Queries>(
     },
     async query(name: string, ...[argument, options]: readonly unknown[]) {
       const { answer } = await target.query(requestOf(name, argument), options as ReadOptions);
-      return (await tableIn([answer], answer.byteLength)).value as never;
+      return (await answerIn(answer, checkHeap)) as never;
     },
   };
 }
@@ -142,13 +145,30 @@ function instanceFor(
 }
 
 /** A part of the state would change under the caller, and a change by the caller would reach only this replica. */
-function detached(answer: unknown): unknown {
+function detached({ checkHeap }: RestorableInstance<unknown>, answer: unknown): unknown {
   try {
-    return copyOf(answer);
+    return copyOf(answer, checkHeap);
   } catch (error) {
     if (error instanceof NotDataError) return answer;
     throw error;
   }
+}
+
+/** A longer answer is read in pieces, with a look at the heap after each. */
+const answerPieceBytes = 262_144;
+
+async function answerIn(
+  bytes: Uint8Array,
+  checkHeap: RestorableInstance<unknown>['checkHeap'],
+): Promise<unknown> {
+  const reader = new TableReader(bytes.byteLength);
+  function* pieces(): Iterable<Uint8Array> {
+    for (let at = 0; at < bytes.byteLength; at += answerPieceBytes) {
+      if (at > 0) checkHeap?.(reader.imminentHeapBytes);
+      yield bytes.subarray(at, at + answerPieceBytes);
+    }
+  }
+  return (await tableIn(pieces(), bytes.byteLength, reader)).value;
 }
 
 function requestOf(name: string, argument: unknown): Uint8Array {

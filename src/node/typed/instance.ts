@@ -17,6 +17,8 @@ export interface Instance<State> {
   state: State;
   /** The log of its node. */
   observe?: Observer;
+  /** Throws MEMORY_FULL if the heap has no room for a caller's copy, which is about to allocate so many bytes at once. */
+  checkHeap?: (imminentBytes: number) => void;
   /** Its node logs and counts each. */
   onBug?: (bug: ApplyBug) => void;
 }
