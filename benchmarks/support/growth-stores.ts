@@ -29,10 +29,12 @@ export interface GrowthStore {
 export const storeOpeners: Record<GrowthKind, (opening: Opening) => Promise<GrowthStore>> = {
   async typed({ nodeId, members, path }) {
     const machine = defineMachine({
-      // V8 enlarges a Map in one step, which takes a second for four million entries. The last two digits choose one of 100.
+      // V8 enlarges a Map in one step, which takes a second for four million entries. These 100 have different
+      // sizes, so that they do not all grow with the same command.
       initial: () => Array.from({ length: 100 }, () => new Map<string, string>()),
       apply(maps, pairs: readonly (readonly [string, string])[]) {
-        for (const [key, value] of pairs) maps[Number(key.slice(-2))]?.set(key, value);
+        for (const [key, value] of pairs)
+          maps[Math.floor(Math.sqrt(Number(key.slice(-4))))]?.set(key, value);
       },
     });
     const wal = durableWal({ path });
