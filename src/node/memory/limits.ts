@@ -18,6 +18,8 @@ export const memoryShares = {
 export const fullnessMarks = {
   /** A finding warns from here on. */
   nearlyFull: 0.8,
+  /** During a snapshot the lasting use of the heap is an estimate, so a refusal begins only from here on. */
+  fullInSnapshot: 1.05,
   /** The refusal of writes ends below this, so that it does not begin and end with every collection. */
   relieved: 0.95,
 } as const;

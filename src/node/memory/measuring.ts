@@ -58,6 +58,15 @@ function phaseOf({ memory: { status }, snapshots, comparisons }: Host): MemoryNe
   return isShort(status) ? 'refusing' : 'writing';
 }
 
+function refusalMark(
+  before: MemoryStatus,
+  phase: MemoryNeeds['phase'],
+  limit: MemoryLimit,
+): number {
+  if (isShort(before)) return fullnessMarks.relieved;
+  return phase === 'snapshotting' && limit === 'heap' ? fullnessMarks.fullInSnapshot : 1;
+}
+
 function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
   return isRefusing && nearestLimit !== 'quota';
 }
@@ -80,7 +89,7 @@ export function measureMemory(host: Host, isRound = false): MemoryStatus {
   const refused = shares.find(([limit, share]) =>
     limit === 'quota'
       ? share >= 1
-      : settings.memoryGuard && share >= (isShort(before) ? fullnessMarks.relieved : 1),
+      : settings.memoryGuard && share >= refusalMark(before, memory.phase, limit),
   );
   const [nearestLimit, fullness = 0] = refused ?? shares[0] ?? [];
   const status = { ...figures, nearestLimit, fullness, isRefusing: refused !== undefined };

@@ -39,6 +39,8 @@ interface Collection {
   readonly heapBytes: number;
   /** The share of the heap's growth before it that has survived it. */
   readonly survivingShare: number;
+  /** It ran at once and outside a snapshot. Any other may have kept garbage that was still in use when it began. */
+  readonly isExact: boolean;
   readonly endedAtMs: number;
   /** Of the last one that was asked for. */
   readonly durationMs: number;
@@ -140,6 +142,10 @@ class ProcessGauge implements MemoryGauge {
       phase === 'restoring'
         ? exhaustedLimit(withGaps(worst()), imminentBytes) !== undefined
         : phase === 'writing' && fullness() >= urgentFullness;
+    // A refusal ends only well below where it begins, so it should not begin because of garbage.
+    const isFull = (fullnessOf({ process: reading, spareHeapBytes }).heap ?? 0) >= 1;
+    const isDoubted = phase === 'writing' && isFull && this.#last?.isExact === false;
+    if (isDoubted && usedHeap() <= smallHeapBytes) return this.#collectNow();
     const hasGrown = (): boolean => usedHeap() - heapBytes >= growthShareMin * heapBytes;
     if (this.#askedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
     const isDue = isUrgent() && hasGrown();
@@ -160,11 +166,11 @@ class ProcessGauge implements MemoryGauge {
   #collectNow(): true {
     this.#askedAtMs = systemClock.monotonicMs();
     collectNow('all');
-    this.#noteCollection();
+    this.#noteCollection(true);
     return true;
   }
 
-  #noteCollection(): void {
+  #noteCollection(isAtOnce = false): void {
     const endedAtMs = systemClock.monotonicMs();
     const usedBytes = usedHeap();
     const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#last ?? {};
@@ -177,6 +183,7 @@ class ProcessGauge implements MemoryGauge {
     this.#last = {
       heapBytes,
       survivingShare: Math.max(0, Math.min(1, (heapBytes - beforeBytes) / grownBytes)),
+      isExact: isAtOnce && !isSpareHeld,
       endedAtMs,
       durationMs: this.#askedAtMs === undefined ? durationMs : endedAtMs - this.#askedAtMs,
     };
