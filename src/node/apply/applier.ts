@@ -33,7 +33,7 @@ import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { releaseSnapshot } from '../snapshots/stored-snapshots.ts';
 import { markIfWorking, resumeApplying, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
-import { runDuePause, untilPause } from './pauses.ts';
+import { countBeforePause, runDuePause } from './pauses.ts';
 import type { ApplyUnit } from './state.ts';
 import { applySystemEntry, proposeGenesis } from './system-entries.ts';
 import { isSystemType, systemTypes } from './system-types.ts';
@@ -90,14 +90,8 @@ export function runApplier(host: Host, partition: Partition): void {
 function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<void> | undefined {
   if (partition.ranging.applied.isReleased && needsState(unit)) return undefined;
   switch (unit.kind) {
-    case 'entries': {
-      const entries = untilPause(partition.applying, withBacklog(partition, unit.entries));
-      if (!host.isReplaying) return applyEntries(host, partition, entries);
-      const count = replayCountMax(host, partition);
-      if (count < entries.length)
-        partition.applying.units.unshift({ kind: 'entries', entries: entries.slice(count) });
-      return applyEntries(host, partition, entries.slice(0, count));
-    }
+    case 'entries':
+      return applyEntries(host, partition, nextBatch(host, partition, unit.entries));
     case 'empty':
       finish(host, partition, [unit.entry], undefined);
       proposeGenesis(host, partition);
@@ -119,6 +113,17 @@ function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<voi
       markIfWorking(host, partition);
       return undefined;
   }
+}
+
+/** What is applied in one call. Entries beyond a pause, or beyond what a start has room for, go back to the front of the queue. */
+function nextBatch(host: Host, partition: Partition, first: readonly Entry[]): readonly Entry[] {
+  const { applying } = partition;
+  const entries = withBacklog(partition, first);
+  const countMax = host.isReplaying ? replayCountMax(host, partition) : entries.length;
+  const count = Math.min(countMax, countBeforePause(applying, entries));
+  if (count === entries.length) return entries;
+  applying.units.unshift({ kind: 'entries', entries: entries.slice(count) });
+  return entries.slice(0, count);
 }
 
 /** Takes the entries that are queued behind `first` too, so that an asynchronous machine catches up with one call. */

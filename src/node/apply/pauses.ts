@@ -33,12 +33,9 @@ export function runDuePause({ applying, ranging }: Partition): Promise<void> | u
   }
 }
 
-/** The entries up to the next pause. The others go back to the front of the queue. */
-export function untilPause(applying: Applying, entries: readonly Entry[]): readonly Entry[] {
-  const index: LogIndex | undefined = applying.pauses?.[0]?.index;
-  if (index === undefined) return entries;
-  const count = entries.findIndex((entry) => entry.index > index);
-  if (count <= 0) return entries;
-  applying.units.unshift({ kind: 'entries', entries: entries.slice(count) });
-  return entries.slice(0, count);
+/** How many of these entries may be applied before the next pause. */
+export function countBeforePause({ pauses }: Applying, entries: readonly Entry[]): number {
+  const index: LogIndex | undefined = pauses?.[0]?.index;
+  const count = index === undefined ? 0 : entries.findIndex((entry) => entry.index > index);
+  return count > 0 ? count : entries.length;
 }

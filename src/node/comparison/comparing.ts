@@ -6,7 +6,7 @@ import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { LogIndex } from '../../raft/types.ts';
-import { hasContact } from '../diagnosis/history.ts';
+import { electionMsOf, hasContact } from '../diagnosis/history.ts';
 import { type Host, nowMs } from '../host.ts';
 import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
@@ -150,8 +150,7 @@ export const earlierRelease = 'it runs an earlier release, which does not compar
 
 /** A replica answers within an election timeout, if only that it is not ready. */
 function callDeadlineMs(host: Host): number {
-  const { tickMs, electionTicks, proposalTimeoutMs } = host.settings;
-  return nowMs(host) + tickMs * electionTicks + proposalTimeoutMs;
+  return nowMs(host) + electionMsOf(host) + host.settings.proposalTimeoutMs;
 }
 
 async function tell(host: Host, nodeId: NodeId, request: Verdict): Promise<void> {

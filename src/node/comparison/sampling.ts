@@ -6,6 +6,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { addPause, cancelPause } from '../apply/pauses.ts';
 import type { Pause } from '../apply/state.ts';
+import { electionMsOf } from '../diagnosis/history.ts';
 import { messageText } from '../diagnosis/wording.ts';
 import { type Host, nowMs } from '../host.ts';
 import { observeMassEvent } from '../mass-events.ts';
@@ -104,10 +105,11 @@ export function sampleOf(
 }
 
 /** The caller asks again. So a call that gets no answer in time always means a node that does not respond. */
-async function withinElection({ settings }: Host, sample: Promise<Sample>): Promise<Sample> {
+async function withinElection(host: Host, sample: Promise<Sample>): Promise<Sample> {
   const { promise: pending, resolve } = Promise.withResolvers<Sample>();
-  const waitMs = settings.tickMs * settings.electionTicks;
-  const timer = settings.clock.setTimer(waitMs, () => resolve({ kind: 'pending' }));
+  const timer = host.settings.clock.setTimer(electionMsOf(host), () =>
+    resolve({ kind: 'pending' }),
+  );
   return await Promise.race([sample, pending]).finally(() => timer.cancel());
 }
 
@@ -155,15 +157,13 @@ async function digestOf(
     return !isOnlyIfSmall || workBytes <= smallBytesMax;
   });
   const known = comparisonsOf(comparisons, partition.id);
+  const stateBytes = stateBytesOf(host, partition);
   // The digest that follows a snapshot may cost nothing, however large the state is.
-  known.isLarge =
-    workBytes > smallBytesMax ||
-    (known.isLarge && (stateBytesOf(host, partition) ?? 0) > smallBytesMax);
+  known.isLarge = workBytes > smallBytesMax || (known.isLarge && (stateBytes ?? 0) > smallBytesMax);
   if (isOnlyIfSmall)
     comparisons.spentUntilMs =
       Math.max(comparisons.spentUntilMs, nowMs(host) - savedMsMax) +
-      Math.min(workBytes, smallBytesMax, stateBytesOf(host, partition) ?? workBytes) /
-        automaticBytesPerMs;
+      Math.min(workBytes, smallBytesMax, stateBytes ?? workBytes) / automaticBytesPerMs;
   return isWhole ? new Uint8Array(hash.digest()) : { kind: 'large' };
 }
 

@@ -72,7 +72,7 @@ function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
 }
 
 /** @param isRound also does what is too much for every tick: sums up thousands of partitions, and repeats a notice */
-export function measureMemory(host: Host, isRound = false): MemoryStatus {
+export function measureMemory(host: Host, isRound = false): void {
   const { memory, settings } = host;
   const before = memory.status;
   askMachines(host, isRound ? 'all' : 'awake');
@@ -98,7 +98,6 @@ export function measureMemory(host: Host, isRound = false): MemoryStatus {
   memory.appliedEntries = host.meters.appliedEntries;
   if (status.isRefusing !== before.isRefusing) logChange(host);
   if (status.isRefusing !== before.isRefusing || (status.isRefusing && isRound)) announce(host);
-  return status;
 }
 
 function logChange({ observe, memory: { status } }: Host): void {
