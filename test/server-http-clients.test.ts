@@ -131,7 +131,7 @@ test('only the named origins get answers, only for keys, and only a preflight ne
     '*',
     'null',
     'https://*.example',
-    `${named}/`,
+    `${named}/app`,
     'app.example',
     Array(101).fill(named).join(),
   ])

@@ -9,7 +9,8 @@ import type { Observer } from '../ports/observer.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import { type PageRules, pageProblem } from './http-cors.ts';
 import { HttpRefusals } from './http-refusals.ts';
-import { type Access, openTokens, type TokenSource, type Tokens } from './http-tokens.ts';
+import { openTokens, type TokenSource, type Tokens } from './http-tokens.ts';
+import type { Access } from './token-lines.ts';
 
 /** Paths that need no credentials: supervisors and load balancers have none, and the dashboard asks for them. */
 const openPaths = /^\/(?:healthz|readyz|dashboard\/[^/]+)?$/;

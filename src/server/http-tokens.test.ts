@@ -7,7 +7,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { ObservedEvent } from '../ports/observer.ts';
 import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';
-import { openTokens, parseTokens, type Tokens, tokensMax } from './http-tokens.ts';
+import { openTokens, type Tokens } from './http-tokens.ts';
+import { parseTokens, tokensMax } from './token-lines.ts';
 
 const first = 'the-first-token-0';
 const second = 'another-token-1!';
@@ -43,7 +44,43 @@ test('a token is read-only if any of its lines says so, and a misspelt word give
   const { tokens } = fixture(t, `${first} \t read-only\r\n${first}\n${second}read-only`);
   assert.equal(tokens.accessOf(first), 'read-only');
   assert.equal(tokens.accessOf(second), undefined);
-  assert.throws(() => fixture(t, `${first} readonly`), /line 1 .* "read-only" or nothing/);
+  assert.throws(() => fixture(t, `${first} red-only`), /line 1 .* "read-only" or nothing/);
+});
+
+test('a comment may follow a token, and a # inside a token is a part of it', (t) => {
+  const { tokens, events } = fixture(t, `${first} # of Ann\r${second}#1\tReadOnly\t# read-write`);
+  assert.equal(tokens.accessOf(first), 'full');
+  assert.equal(tokens.accessOf(`${second}#1`), 'read-only');
+  assert.equal(tokens.accessOf(second), undefined);
+  assert.deepEqual(events, []);
+});
+
+test('a token in quotes or after a name is accepted with and without them, with a warning', (t) => {
+  const lines = [`"${first}"`, `'${first}',`, `TOKEN=${first}`, `KOMMANDER_HTTP_TOKEN="${first}"`];
+  for (const line of lines) {
+    const { tokens, events } = fixture(t, `${second}\n${line} read-only`);
+    assert.deepEqual([tokens.accessOf(line), tokens.accessOf(first)], ['read-only', 'read-only']);
+    assert.deepEqual(
+      events.map(({ level, name }) => [level, name]),
+      [['warn', 'http-token-doubtful']],
+    );
+    assert.match(String(events[0]?.fields.advice), /tokens, line 2: .* write the token alone$/);
+    assert.doesNotMatch(JSON.stringify(events), /first/);
+  }
+});
+
+test('a doubtful line neither changes the access of another, nor makes a short or partial token valid', (t) => {
+  const text = `${first}\n"${first}" read-only\nTOKEN=only-12-long\nuser=${second}\nabcdefgh12token==`;
+  const { tokens } = fixture(t, text);
+  assert.equal(tokens.accessOf(first), 'full');
+  for (const part of ['only-12-long', second, '=']) assert.equal(tokens.accessOf(part), undefined);
+});
+
+test('",read-only" stays a part of its token, with a warning: the rest would be a key to full access', (t) => {
+  const { tokens, events } = fixture(t, `${first},read-only`);
+  assert.equal(tokens.accessOf(`${first},read-only`), 'full');
+  assert.equal(tokens.accessOf(first), undefined);
+  assert.match(String(events[0]?.fields.advice), /line 1: .* does not limit it: put a space/);
 });
 
 test('a changed file is read again after a second: new tokens are accepted, removed ones are not', (t) => {
@@ -102,7 +139,7 @@ test('an invalid token is refused with the number of its line and without its te
       },
     );
   }
-  assert.equal(parseTokens(`${first}\n`.repeat(tokensMax), 'x').length, tokensMax);
+  assert.equal(parseTokens(`${first}\n`.repeat(tokensMax), 'x').grants.length, tokensMax);
 });
 
 test('a file that is missing or is none is refused at the start', () => {

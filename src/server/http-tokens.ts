@@ -4,30 +4,17 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { assert } from '../base/assert.ts';
-import { KommanderError } from '../base/errors.ts';
 import { writtenAscii } from '../base/written-text.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
+import { type Access, badTokens, type Grant, parseTokens } from './token-lines.ts';
 import { readWrittenBytes } from './written-file.ts';
 
-/** The form of a token, for messages. */
-const tokenRule =
-  '16 to 1024 printable ASCII characters without spaces, and after them "read-only" or nothing';
-/** Tokens in one file. Every request is compared with all of them. */
-export const tokensMax = 100;
 /** Milliseconds after which the file is read again. */
 const freshMs = 1_000;
 
 /** A file with one token per line, or a single token. */
 export type TokenSource = { readonly file: string } | { readonly token: string };
-
-/** What a caller may do. `read-only` shows the state of the cluster, but not its data. */
-export type Access = 'full' | 'read-only';
-
-interface Grant {
-  readonly token: string;
-  readonly access: Access;
-}
 
 /** The tokens that are accepted now. */
 export interface Tokens {
@@ -45,13 +32,25 @@ export function openTokens(
   source: TokenSource,
   { clock, observer }: { readonly clock: Clock; readonly observer: Observer },
 ): Tokens {
+  function digestsIn(text: string, origin: string): ReadonlyMap<Buffer, Access> {
+    const { grants, warnings } = parseTokens(text, origin);
+    // One event, because the log combines repeated warnings.
+    if (warnings.length > 0)
+      observer({
+        level: 'warn',
+        name: 'http-token-doubtful',
+        fields: { advice: warnings.join('; ') },
+      });
+    return digestsOf(grants);
+  }
+
   if ('token' in source) {
-    const digests = digestsOf(grantsIn(source.token, 'KOMMANDER_HTTP_TOKEN'));
+    const digests = digestsIn(source.token, 'KOMMANDER_HTTP_TOKEN');
     return { accessOf: (token) => accessAmong(digests, token) };
   }
   const { file } = source;
   let text = readTokenFile(file);
-  let digests = digestsOf(grantsIn(text, file));
+  let digests = digestsIn(text, file);
   let readMs = clock.monotonicMs();
   let isReadable = true;
 
@@ -61,7 +60,7 @@ export function openTokens(
     readMs = nowMs;
     try {
       const now = readTokenFile(file);
-      if (now !== text) digests = digestsOf(grantsIn(now, file));
+      if (now !== text) digests = digestsIn(now, file);
       if (now !== text) observer({ level: 'info', name: 'http-tokens-changed', fields: { file } });
       text = now;
       isReadable = true;
@@ -77,31 +76,6 @@ export function openTokens(
       return accessAmong(digests, token);
     },
   };
-}
-
-/**
- * The tokens in a text, one per line, each with `read-only` after it or not. Empty lines and lines that begin with `#` are ignored.
- *
- * @param origin what the text is called in the error
- * @throws INVALID_OPTION there are none or too many, or a line is not a token; the message has the number of the line, not its text
- */
-export function parseTokens(text: string, origin: string): readonly string[] {
-  return grantsIn(text, origin).map(({ token }) => token);
-}
-
-function grantsIn(text: string, origin: string): readonly Grant[] {
-  const tokens: Grant[] = [];
-  for (const [at, line] of text.split('\n').entries()) {
-    const whole = line.trim();
-    const token = whole.replace(/[ \t]read-only$/, '').trimEnd();
-    if (token === '' || token.startsWith('#')) continue;
-    if (!/^[\x21-\x7e]{16,1024}$/.test(token))
-      throw badTokens(origin, `line ${at + 1} is not a token: expected ${tokenRule}`);
-    tokens.push({ token, access: token === whole ? 'full' : 'read-only' });
-  }
-  if (tokens.length === 0) throw badTokens(origin, `it has no token: expected ${tokenRule}`);
-  if (tokens.length > tokensMax) throw badTokens(origin, `it has more than ${tokensMax} tokens`);
-  return tokens;
 }
 
 /**
@@ -138,12 +112,4 @@ function accessAmong(digests: ReadonlyMap<Buffer, Access>, token: string): Acces
   for (const [each, access] of digests)
     if (timingSafeEqual(each, digest) && found !== 'read-only') found = access;
   return found;
-}
-
-function badTokens(origin: string, problem: string, cause?: unknown): KommanderError {
-  return new KommanderError(`tokens of the HTTP API, ${origin}: ${problem}`, {
-    code: 'INVALID_OPTION',
-    details: { option: 'httpTokenFile' },
-    cause,
-  });
 }

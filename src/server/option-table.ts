@@ -76,14 +76,6 @@ function kebabCase(name: string): string {
   return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }
 
-/** The flags of a table, for messages. */
-function flagsOf(table: OptionTable): string {
-  return Object.entries(table)
-    .filter(([, { value }]) => !value.isSecret)
-    .map(([name]) => flagOf(name))
-    .join(', ');
-}
-
 /** The text of an option in `--help`. */
 export function helpOf(row: OptionRow): string {
   const { help, note, value } = row;
@@ -132,7 +124,7 @@ export function checkOptions<Table extends OptionTable>(
   const checked: Record<string, unknown> = {};
   for (const [name, row] of Object.entries(table)) {
     const option = given.get(name);
-    if (option === undefined && row.isRequired) {
+    if (row.isRequired && (option?.value ?? undefined) === undefined) {
       problems.push({ name, problem: `${flagOf(name)} is required` });
       continue;
     }
@@ -144,7 +136,9 @@ export function checkOptions<Table extends OptionTable>(
   }
   for (const [name, { origin }] of given) {
     if (Object.hasOwn(table, name)) continue;
-    const problem = `${origin}: there is no such option\nvalid options: ${flagsOf(table)}`;
+    // Unknown flags and variables were refused before, so this is a key of a file.
+    const keys = Object.keys(table).filter((key) => !table[key]?.value.isSecret);
+    const problem = `${origin}: there is no such option\nvalid options: ${keys.join(', ')}`;
     problems.push({ name, problem });
   }
   if (problems.length > 0) throw badOptions(problems, help);

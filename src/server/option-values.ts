@@ -12,22 +12,74 @@ import {
   withoutPassword,
 } from './discovery-option.ts';
 import type { OptionValue } from './option-table.ts';
+import {
+  booleanIn,
+  bytesIn,
+  endpointIn,
+  integerIn,
+  itemsIn,
+  millisecondsIn,
+  nameAmong,
+} from './spellings.ts';
 
 export function integer(placeholder: string, min: number, max: number): OptionValue<number> {
-  const expected = `expected an integer from ${min} to ${max}, in digits alone`;
-  const schema = v.pipe(
-    v.union([v.number(), v.pipe(v.string(), v.digits(), v.transform(Number))], expected),
-    v.integer(expected),
-    v.minValue(min, expected),
-    v.maxValue(max, expected),
-  );
+  const schema = amount({ min, max }, `expected an integer from ${min} to ${max}`);
   return { placeholder, range: `${min} to ${max}`, schema };
+}
+
+const unitsMs = { milliseconds: 1, seconds: 1_000 } as const;
+
+/** A whole number of `unit`, which may be written in other units. */
+export function duration(
+  unit: keyof typeof unitsMs,
+  min: number,
+  max: number,
+): OptionValue<number> {
+  const expected = `expected whole ${unit} from ${min} to ${max}, as a number or with a unit: ms, s, m, h, d`;
+  const withUnit = (text: string): number => (millisecondsIn(text) ?? Number.NaN) / unitsMs[unit];
+  return {
+    placeholder: unit === 'seconds' ? 'SECONDS' : 'MS',
+    range: `${min} to ${max}`,
+    schema: amount({ min, max, withUnit }, expected),
+  };
 }
 
 /** A number of bytes, which the help also shows in larger units. */
 export function byteCount(min: number, max: number): OptionValue<number> {
   const range = `${min} (${formatBytes(min)}) to ${max} (${formatBytes(max)})`;
-  return { ...integer('BYTES', min, max), range, format: formatBytes };
+  const expected = `expected bytes from ${range}, as a number or with a unit: kB, MB, GB, KiB, MiB, GiB`;
+  const schema = amount({ min, max, withUnit: bytesIn }, expected);
+  return { placeholder: 'BYTES', range, schema, format: formatBytes };
+}
+
+/** A number of MiB; a size with a unit is rounded up. */
+export function mebibytes(min: number, max: number): OptionValue<number> {
+  const expected = `expected MiB from ${min} to ${max}, as a number or with a unit: MB, GB, MiB, GiB`;
+  const withUnit = (text: string): number => Math.ceil((bytesIn(text) ?? Number.NaN) / 1_048_576);
+  return { ...integer('N', min, max), schema: amount({ min, max, withUnit }, expected) };
+}
+
+interface AmountRules {
+  readonly min: number;
+  readonly max: number;
+  /** The value of a text that is more than digits. */
+  readonly withUnit?: (text: string) => number | undefined;
+}
+
+function amount(
+  { min, max, withUnit }: AmountRules,
+  expected: string,
+): v.GenericSchema<unknown, number> {
+  return v.pipe(
+    v.unknown(),
+    v.transform((given) =>
+      typeof given === 'string' ? (integerIn(given) ?? withUnit?.(given)) : given,
+    ),
+    v.number(expected),
+    v.integer(expected),
+    v.minValue(min, expected),
+    v.maxValue(max, expected),
+  );
 }
 
 /** `65536` → `64 KiB`. */
@@ -36,18 +88,40 @@ function formatBytes(bytes: number): string {
   return `${bytes / 1_024 ** power} ${['bytes', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
 }
 
+/** @param synonyms other words for some choices */
 export function choice<const Choices extends readonly string[]>(
   placeholder: string,
   choices: Choices,
+  synonyms: Readonly<Record<string, Choices[number]>> = {},
 ): OptionValue<Choices[number]> {
-  const schema = v.picklist(choices, `expected one of ${choices.join(', ')}`);
+  const schema = v.pipe(
+    v.unknown(),
+    v.transform((given) => {
+      if (typeof given !== 'string') return given;
+      const name = nameAmong([...choices, ...Object.keys(synonyms)], given);
+      return name && (synonyms[name] ?? name);
+    }),
+    v.picklist(choices, `expected one of ${choices.join(', ')}`),
+  );
   return { placeholder, choices, schema };
 }
 
-export function endpoint(portMin: 0 | 1 = 1): OptionValue<Endpoint> {
+/** What `:PORT` means where an address is called. */
+const thisMachine = '127.0.0.1';
+
+/** An address that is called. */
+export const calledEndpoint: OptionValue<Endpoint> = endpoint(thisMachine, 1);
+
+/** An address to listen on. As in other servers, `:PORT` means all addresses of the machine. */
+export function listenEndpoint(portMin: 0 | 1): OptionValue<Endpoint> {
+  return endpoint('0.0.0.0', portMin);
+}
+
+function endpoint(usualHost: string, portMin: 0 | 1): OptionValue<Endpoint> {
   const expected = `expected host:port or [IPv6]:port${portMin === 0 ? '' : ' with a port above 0'}`;
   const schema = v.pipe(
     v.string(expected),
+    v.transform((text) => endpointIn(text, usualHost)),
     v.check(
       (text) => endpointProblem(text, portMin) === undefined,
       ({ input }) => `${expected}: ${endpointProblem(input, portMin)}`,
@@ -56,21 +130,22 @@ export function endpoint(portMin: 0 | 1 = 1): OptionValue<Endpoint> {
   return { placeholder: 'HOST:PORT', schema };
 }
 
-/** On when it is given; variables and files may also say `false`. */
+/** On when its flag stands alone. */
 export const switched: OptionValue<boolean> = {
-  schema: v.union(
-    [
-      v.boolean(),
-      v.pipe(
-        v.picklist(['true', 'false']),
-        v.transform((given) => given === 'true'),
-      ),
-    ],
-    'expected true or false',
+  schema: v.pipe(
+    v.unknown(),
+    v.transform(asBoolean),
+    v.boolean('expected true or false (also: yes, no, on, off, 1, 0)'),
   ),
 };
 
-/** A switch whose flag may also say `false`. */
+/** Anything else stays as it is. */
+function asBoolean(given: unknown): unknown {
+  const isWord = typeof given === 'string' || typeof given === 'number';
+  return isWord ? (booleanIn(String(given)) ?? given) : given;
+}
+
+/** A switch whose help shows that its flag may say `false`. */
 export const trueOrFalse: OptionValue<boolean> = {
   ...switched,
   placeholder: 'BOOLEAN',
@@ -111,29 +186,38 @@ export const replicationFactor: OptionValue<number> = integer('N', 0, 1_024);
 const labelsMax = 16;
 const labelsExpected = `expected up to ${labelsMax} labels, such as ssd,eu, each of ${nodeIdRule}`;
 
-export const labels: OptionValue<readonly string[]> = listOf(labelsMax, isNodeId, labelsExpected);
+export const labels: OptionValue<readonly string[]> = listOf(
+  labelsMax,
+  (text) => (isNodeId(text) ? text : undefined),
+  labelsExpected,
+);
 
 const originsMax = 100;
 
 export const origins: OptionValue<readonly string[]> = listOf(
   originsMax,
-  (text) => /^https?:[^*]*$/.test(text) && URL.parse(text)?.origin === text,
-  `expected up to ${originsMax} origins as browsers send them, such as https://app.example.com: in small letters, without *, a default port or a slash at the end`,
+  originIn,
+  `expected up to ${originsMax} origins such as https://app.example.com, without * or a path`,
 );
 
-/** Texts with commas between them, or an array in the file. */
+/** The origin as browsers send it: in small letters, without a default port or a slash. */
+function originIn(text: string): string | undefined {
+  const url = /^https?:\/\/[^*]*$/i.test(text) ? URL.parse(text) : null;
+  return url !== null && url.href === `${url.origin}/` ? url.origin : undefined;
+}
+
+/** Texts with commas between them, or an array in the file. `itemIn` returns undefined for a bad one. */
 function listOf(
   countMax: number,
-  isValid: (text: string) => boolean,
+  itemIn: (text: string) => string | undefined,
   expected: string,
 ): OptionValue<readonly string[]> {
-  const separated = v.pipe(
-    v.string(),
-    v.transform((text) => text.split(',').map((part) => part.trim())),
-  );
+  const separated = v.pipe(v.string(), v.transform(itemsIn), v.minLength(1, expected));
   const schema = v.pipe(
     v.union([separated, v.array(v.string())], expected),
-    v.check((list) => list.length <= countMax && list.every(isValid), expected),
+    v.maxLength(countMax, expected),
+    v.transform((list) => list.map(itemIn)),
+    v.array(v.string(expected)),
   );
   return { placeholder: 'LIST', schema };
 }
@@ -143,28 +227,32 @@ const discoveryExpected = `expected one of ${discoveryForms.join(', ')}`;
 export const discovery: OptionValue<string> = {
   placeholder: 'HOW',
   choices: discoveryForms,
-  schema: v.pipe(v.string(discoveryExpected), v.check(isDiscoveryOption, discoveryExpected)),
+  schema: v.pipe(
+    v.string(discoveryExpected),
+    v.transform((text) => text.replace(/^[a-z]+/i, (scheme) => scheme.toLowerCase())),
+    v.check(isDiscoveryOption, discoveryExpected),
+  ),
   redact: withoutPassword,
 };
 
 const joinExpected =
   'expected host:port,host:port,… (in the file also: ["host:port", …]), or true to use only --discovery';
 
-/** Endpoints, or `true` for those that discovery finds. */
-export const joinAddresses: OptionValue<readonly Endpoint[] | true> = {
+/** Endpoints, or `true` for those that discovery finds. `false` is the same as no option. */
+export const joinAddresses: OptionValue<readonly Endpoint[] | true | undefined> = {
   placeholder: 'LIST',
   isOptional: true,
   schema: v.pipe(
+    v.unknown(),
+    v.transform(asBoolean),
     v.union(
-      [
-        v.literal(true),
-        v.pipe(
-          v.string(),
-          v.transform((text) => text === 'true' || text.split(',').map((part) => part.trim())),
-        ),
-        v.array(v.string()),
-      ],
+      [v.boolean(), v.pipe(v.string(), v.transform(itemsIn)), v.array(v.string())],
       joinExpected,
+    ),
+    v.transform((list) =>
+      typeof list === 'boolean'
+        ? list || undefined
+        : list.map((each) => endpointIn(each, thisMachine)),
     ),
     v.check(
       (list) => joinProblem(list) === undefined,
@@ -173,8 +261,8 @@ export const joinAddresses: OptionValue<readonly Endpoint[] | true> = {
   ),
 };
 
-function joinProblem(list: readonly string[] | true): string | undefined {
-  if (list === true) return undefined;
+function joinProblem(list: readonly string[] | true | undefined): string | undefined {
+  if (list === true || list === undefined) return undefined;
   if (list.length === 0) return 'the list is empty';
   if (list.some((each) => each.includes('='))) return 'leave out the node ids';
   return list.map((each) => endpointProblem(each)).find((problem) => problem !== undefined);
@@ -189,12 +277,13 @@ export const members: OptionValue<MemberList> = {
   schema: v.pipe(
     v.union(
       [
-        v.pipe(v.string(), v.transform(parseMemberList)),
+        v.pipe(v.string(), v.transform(itemsIn)),
         v.array(v.string()),
         v.record(v.string(), v.string()),
       ],
       membersExpected,
     ),
+    v.transform((given): MemberList => memberListOf(given)),
     v.check(
       (list) => membersProblem(list) === undefined,
       ({ input }) => `${membersExpected}: ${membersProblem(input)}`,
@@ -202,13 +291,14 @@ export const members: OptionValue<MemberList> = {
   ),
 };
 
-function parseMemberList(text: string): MemberList {
-  if (!text.includes('=')) return text.split(',').map((part) => part.trim());
+/** @param given ids, items `id=host:port`, or endpoints by id */
+function memberListOf(given: MemberList): MemberList {
+  if (isIdList(given) && !given.some((item) => item.includes('='))) return given;
+  const pairs = isIdList(given) ? given.map((item) => item.split('=')) : Object.entries(given);
   const endpoints = new Map<string, string>();
-  for (const part of text.split(',')) {
-    const [id = '', ...rest] = part.trim().split('=');
-    if (endpoints.has(id)) return {};
-    endpoints.set(id, rest.join('='));
+  for (const [id = '', ...rest] of pairs) {
+    if (endpoints.has(id.trim())) return {};
+    endpoints.set(id.trim(), endpointIn(rest.join('=').trim(), thisMachine));
   }
   return Object.fromEntries(endpoints);
 }

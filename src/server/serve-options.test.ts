@@ -141,8 +141,8 @@ test('a bad value is refused with its name, the value, where it came from and wh
     [{ http: '7101' }, /--http: "7101" is not valid: expected host:port/],
     [{ http: '::1:7101' }, /--http: .* write it as host:port or \[IPv6 address\]:port/],
     [{ advertise: 'a.example.:1' }, /--advertise: .* remove the dot at the end of the name/],
-    [{ checkpointBytes: '64MiB' }, /--checkpoint-bytes: "64MiB" .*, in digits alone/],
-    [{ tickMs: '1e3' }, /--tick-ms: "1e3" .*, in digits alone/],
+    [{ checkpointBytes: '64ms' }, /--checkpoint-bytes: "64ms" .* or with a unit: kB, MB/],
+    [{ tickMs: '1e3' }, /--tick-ms: "1e3" .* or with a unit: ms, s/],
     [{ httpKeepAliveMs: '999' }, /--http-keep-alive-ms: "999" .* from 1000 to 86400000/],
     [{ listen: '127.0.0.1:0' }, /--listen: "127.0.0.1:0" is not valid: .* port above 0/],
     [{ nodeId: 'a b' }, /--node-id: "a b" is not valid: expected 1 to 64 characters/],
@@ -152,7 +152,7 @@ test('a bad value is refused with its name, the value, where it came from and wh
     [{ members: 'a,b,a' }, /--members: .* a node is there twice/],
     [{ members: 'a=h:1,b=H:1' }, /--members: .* H:1 is there twice/],
     [{ members: 'a=h:1,b=h:2=c' }, /--members: .* of b, write it as host:port/],
-    [{ members: 'a=h:1,' }, /--members: .* "" is not a node id/],
+    [{ members: 'a=h:1,=h:2' }, /--members: .* "" is not a node id/],
     [{ advertise: 'a:0' }, /--advertise: "a:0" is not valid: .* port above 0/],
     [
       { discovery: 'pigeon' },
@@ -160,7 +160,7 @@ test('a bad value is refused with its name, the value, where it came from and wh
     ],
     [{ discovery: 'redis://:secret@h:x' }, /--discovery: "redis:\/\/…@h:x" is not valid/],
     [{ members: '' }, /--members/],
-    [{ tickMs: '4' }, /--tick-ms: "4" is not valid: expected an integer from 5 to 10000/],
+    [{ tickMs: '4' }, /--tick-ms: "4" is not valid: expected whole milliseconds from 5 to 10000/],
     [{ electionTicks: '2' }, /--election-ticks: "2"/],
     [{ checkpointBytes: '1' }, /--checkpoint-bytes: "1"/],
     [{ snapshotsFrom: 'b' }, /--snapshots-from: "b" .* expected one of leader, followers/],
@@ -169,7 +169,7 @@ test('a bad value is refused with its name, the value, where it came from and wh
     [{ transport: 'pigeon' }, /--transport: "pigeon" .* expected one of grpc, rest/],
     [{ security: 'none' }, /--security: "none" .* expected one of mtls, shared-secret, tls/],
     [{ httpSecurity: 'x' }, /--http-security: "x" .* expected one of tls, mtls/],
-    [{ insecure: 'yes' }, /--insecure: "yes" .* expected true or false/],
+    [{ insecure: 'maybe' }, /--insecure: "maybe" .* expected true or false/],
     [{ tlsKey: '' }, /--tls-key: "" is not valid: expected the path of a file/],
   ];
   for (const [bad, expected] of cases) {
@@ -204,12 +204,15 @@ test('all problems are reported at once, each with its origin', () => {
   const error = refusal({
     flags: { config: 'k.json', wal: 'x' },
     environment: { KOMMANDER_TICK_MS: 'fast' },
-    readText: () => '{"partitions": -1, "nodeID": "a"}',
+    readText: () => '{"partitions": -1, "node": "a"}',
   });
   assert.match(error.message, /^--wal: "x" is not valid/m);
   assert.match(error.message, /^KOMMANDER_TICK_MS: "fast" is not valid/m);
   assert.match(error.message, /^"partitions" in k\.json: -1 is not valid/m);
-  assert.match(error.message, /^"nodeID" in k\.json: there is no such option$/m);
+  assert.match(
+    error.message,
+    /^"node" in k\.json: there is no such option\nvalid options: nodeId, .*$/m,
+  );
   assert.match(error.message, /^--node-id is required$/m);
 });
 
@@ -287,12 +290,20 @@ test('variables that Kubernetes and Docker set for a service called kommander ar
 
 test('common mistakes in the JSON of a config file are reported with their line, and so is a repeated name', () => {
   for (const [text, expected] of [
-    ['{\n  "wal": "memory" // fast\n}', /; line 2: JSON has no comments$/m],
-    ['{\n  "wal": "memory",\n}', /; line 2: JSON has no comma after the last value$/m],
-    ["{'wal': 'memory'}", /; line 1: JSON has only double quotes$/m],
+    ['{ // fast\n  "wal": "memory"\n  "zone": "a"\n}', /is not JSON: .*line 3/],
+    ['wal: memory\nlisten: [::1]:8001', /is not YAML: line 2: .* in quotes$/m],
+    ['members:\n\ta: h:1', /is not YAML: line 2: indent with spaces/],
+    ['wal: memory\n---\nzone: a', /is not YAML: line 2: a second document/],
+    ['wal: *none', /an alias \(\*name\) is unknown/],
+    ['wal: memory\n"wal": sqlite', /names "wal" twice/],
+    ['tickMs: 40\ntick-ms: 50', /"tick-ms" in k\.json: it is the same option as "tickMs"/],
+    ['node-id: ~\njoin: h:1', /--node-id is required/],
+    ['http-token-file:', /"" is not valid: expected the path of a file/],
+    ['http-token: hunter2', /a secret does not belong there/],
+    ["{'wal': 'memory'}", /; line 1: JSON has only straight double quotes$/m],
     ['{"tickMs": 40, "tickMs": 50}', /k\.json names "tickMs" twice in one object/],
     ['{"members": {"a": "h:1", "\\u0061": "h:2"}}', /names "a" twice/],
-    ['{\0"\0', /it looks like UTF-16 without a byte order mark: save it as UTF-8/],
+    ['{\0"\0', /looks like UTF-16 without a byte order mark: save it as UTF-8/],
   ] as const) {
     const readText = (): string => text;
     const sources = { flags: { config: 'k.json' }, environment: {}, readText };
@@ -309,7 +320,7 @@ test('common mistakes in the JSON of a config file are reported with their line,
 test('no content of an invalid config file is shown: it may be a secret', () => {
   const readText = (): string => 'hunter2-hunter2-hunter2\n';
   const error = refusal({ flags: { config: 'tokens' }, environment: {}, readText });
-  assert.match(error.message, /tokens is not JSON: Unexpected token 'h'$/m);
+  assert.match(error.message, /tokens must contain one JSON object, or lines of YAML/);
   assert.doesNotMatch(inspect(error), /hunter/);
 });
 

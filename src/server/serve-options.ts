@@ -22,14 +22,16 @@ import {
 } from './option-table.ts';
 import {
   byteCount,
+  calledEndpoint,
   choice,
   directory,
   discovery,
-  endpoint,
+  duration,
   file,
   integer,
   joinAddresses,
   labels,
+  listenEndpoint,
   members,
   nodeId,
   origins,
@@ -38,9 +40,12 @@ import {
   switched,
   trueOrFalse,
 } from './option-values.ts';
+import { addressProblem } from './serve-addresses.ts';
 import { clusterOptionsOf, clusterProblem, usualPartitionCount } from './serve-cluster.ts';
 import { checkVariables, plainText } from './serve-variables.ts';
-import { checkDirectory, parseWrittenObject, readWrittenText } from './written-file.ts';
+import { nameAmong } from './spellings.ts';
+import { checkDirectory, readWrittenText } from './written-file.ts';
+import { parseWrittenObject } from './written-object.ts';
 
 export const logLevels = ['debug', 'info', 'warn', 'error', 'silent'] as const;
 export type LogLevel = (typeof logLevels)[number];
@@ -71,12 +76,12 @@ export const serveOptionTable = {
     note: 'the same on every node',
   },
   listen: {
-    value: endpoint(),
+    value: listenEndpoint(1),
     help: 'address on which this node listens for other nodes',
     otherwise: 'its address in the member list, or 127.0.0.1:8001',
   },
   advertise: {
-    value: endpoint(),
+    value: calledEndpoint,
     help: 'address at which other nodes reach this one',
     otherwise: 'its address in the member list, or --listen',
   },
@@ -114,7 +119,7 @@ export const serveOptionTable = {
   },
   secret: { value: secret, help: 'instead of --secret-file: one secret' },
   http: {
-    value: endpoint(0),
+    value: listenEndpoint(0),
     help: 'address of the HTTP API; port 0 takes a free one',
     byDefault: '127.0.0.1:7101',
   },
@@ -135,7 +140,7 @@ export const serveOptionTable = {
     otherwise: 'none',
   },
   httpKeepAliveMs: {
-    value: integer('MS', 1_000, 86_400_000),
+    value: duration('milliseconds', 1_000, 86_400_000),
     help: 'milliseconds that an idle connection to the HTTP API stays open',
     note: 'longer than a load balancer keeps its own',
     byDefault: 60_000,
@@ -218,7 +223,7 @@ export const serveOptionTable = {
     otherwise: 'true',
   },
   sessionMs: {
-    value: integer('MS', sessionMsMin, 2_147_483_647),
+    value: duration('milliseconds', sessionMsMin, 2_147_483_647),
     help: 'milliseconds for which an Idempotency-Key is remembered after its write',
     note: 'the same on every node',
     byDefault: 300_000,
@@ -229,7 +234,11 @@ export const serveOptionTable = {
     note: 'the same on every node',
     byDefault: 100_000,
   },
-  tickMs: { value: integer('MS', 5, 10_000), help: 'milliseconds of a tick', byDefault: 50 },
+  tickMs: {
+    value: duration('milliseconds', 5, 10_000),
+    help: 'milliseconds of a tick',
+    byDefault: 50,
+  },
   electionTicks: {
     value: integer('N', 3, 10_000),
     help: 'ticks without a leader before an election',
@@ -269,7 +278,7 @@ export const serveOptionTable = {
     otherwise: 'none',
   },
   logLevel: {
-    value: choice('LEVEL', logLevels),
+    value: choice('LEVEL', logLevels, { warning: 'warn' }),
     help: 'least important events that are logged',
     byDefault: 'info',
   },
@@ -281,7 +290,7 @@ export const serveOptionTable = {
 } as const satisfies Readonly<Record<string, OptionRow>>;
 
 /** Where the others may be written. It is itself no key of that file. */
-export const configOption: OptionRow = { value: file, help: 'JSON file with options' };
+export const configOption: OptionRow = { value: file, help: 'file with options, in JSON or YAML' };
 const configName = 'config';
 
 export type ServeOptionName = keyof typeof serveOptionTable;
@@ -315,13 +324,9 @@ export function readServeOptions(sources: OptionSources): ServeOptions {
   const rows: readonly (readonly [string, OptionRow])[] = Object.entries(serveOptionTable);
   const variables = [...rows.map(([name]) => name), configName].map(variableOf);
   checkVariables(environment, [...variables, ...Object.values(clientVariables)]);
-  const given = new Map<string, GivenOption>();
   const configPath = flags[configName]?.toString() ?? environment[variableOf(configName)];
-  if (configPath !== undefined) {
-    for (const [name, value] of Object.entries(readConfig(configPath, readText))) {
-      given.set(name, { value, origin: `"${name}" in ${configPath}` });
-    }
-  }
+  const given =
+    configPath === undefined ? new Map<string, GivenOption>() : givenInFile(configPath, readText);
   for (const [name, { value: kind }] of rows) {
     const inFile = given.get(name);
     if (kind.isSecret && inFile !== undefined) throw secretInFile(name, inFile);
@@ -340,6 +345,23 @@ export function readServeOptions(sources: OptionSources): ServeOptions {
   return options;
 }
 
+/** A key may also be spelt as the flag or the variable. */
+function givenInFile(path: string, readText: (path: string) => string): Map<string, GivenOption> {
+  const names = Object.keys(serveOptionTable);
+  const given = new Map<string, GivenOption>();
+  for (const [key, value] of Object.entries(readConfig(path, readText))) {
+    const name = nameAmong(names, key.replace(/^KOMMANDER_/, '')) ?? key;
+    const origin = `"${key}" in ${path}`;
+    const earlier = given.get(name);
+    if (earlier !== undefined) {
+      const problem = `${origin}: it is the same option as ${earlier.origin}: leave one of them out`;
+      throw badOptions([{ name, problem }], help);
+    }
+    given.set(name, { value, origin });
+  }
+  return given;
+}
+
 function secretInFile(name: string, { origin }: GivenOption): KommanderError {
   const problem = `${origin}: a secret does not belong there: use a file of its own (${flagOf(name)}-file), or ${variableOf(name)}`;
   return badOptions([{ name, problem }], help);
@@ -354,6 +376,8 @@ function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOp
     return origin === flag ? flag : `${flag} (${origin})`;
   });
   if (contradiction !== undefined) throw badOptions([contradiction], help);
+  const misleading = addressProblem(options, given);
+  if (misleading !== undefined) throw badOptions([misleading], help);
   if (options.partitionsMin && !options.splitBytes && !options.splitWritesPerSecond) {
     const problem =
       '--partitions-min has no effect without --split-bytes or --split-writes-per-second';
@@ -389,7 +413,7 @@ function readConfig(
       cause,
     });
   try {
-    return parseWrittenObject(readText(path));
+    return parseWrittenObject(readText(path), path);
   } catch (error) {
     if (error instanceof SyntaxError) throw fail(error.message);
     throw fail(`cannot be read: ${error instanceof Error ? error.message : String(error)}`, error);

@@ -3,7 +3,7 @@
 
 import { isLoopbackHost, parseEndpoint } from '../base/endpoint.ts';
 import { KommanderError } from '../base/errors.ts';
-import { silentObserver } from '../ports/observer.ts';
+import { type Observer, silentObserver } from '../ports/observer.ts';
 import type { Transport } from '../ports/transport.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { grpcTransport } from '../transport/grpc.ts';
@@ -21,7 +21,8 @@ import { checkHttpListen } from './http-guard.ts';
 import { openTokens } from './http-tokens.ts';
 import { flagOf, variableOf } from './option-table.ts';
 import type { ServeOptionName, ServeOptions } from './serve-options.ts';
-import { parseWrittenObject, readWrittenText } from './written-file.ts';
+import { readWrittenText } from './written-file.ts';
+import { parseWrittenObject } from './written-object.ts';
 
 /**
  * The transport that the options name, not opened.
@@ -81,16 +82,20 @@ export function httpSecurityOf(
 /**
  * Checks the security options and their files as a start does, but opens no port.
  *
+ * @returns the warnings about tokens that a start would log
  * @throws INVALID_OPTION
  */
-export async function checkSecurity(options: ServeOptions): Promise<void> {
+export async function checkSecurity(options: ServeOptions): Promise<readonly string[]> {
   const { nodeId, http, insecure } = options;
   const context = { nodeId, clock: systemClock, observer: silentObserver };
   (await openSecurity(nodeSecurityOf(options), context)).close();
   const { tokens, tls } = httpSecurityOf(options);
   checkHttpListen(http, { isGuarded: tokens !== undefined || tls?.mode === 'mtls', insecure });
-  if (tokens !== undefined) openTokens(tokens, context);
+  const warnings: string[] = [];
+  const observer: Observer = ({ fields }) => void warnings.push(String(fields.advice));
+  if (tokens !== undefined) openTokens(tokens, { ...context, observer });
   if (tls !== undefined) await loadTlsContents(tls.files, systemClock.wallMs());
+  return warnings;
 }
 
 /** Where a server is reached. */
@@ -199,13 +204,13 @@ function secretOf({
 }
 
 /**
- * Fingerprints by name, from a JSON object. `checkedSecurity` checks their form.
+ * Fingerprints by name, from an object in JSON or YAML. `checkedSecurity` checks their form.
  *
  * @throws INVALID_OPTION
  */
 function readPinFile(file: string): Readonly<Record<string, string | readonly string[]>> {
   try {
-    return parseWrittenObject(readWrittenText(file)) as ReturnType<typeof readPinFile>;
+    return parseWrittenObject(readWrittenText(file), file) as ReturnType<typeof readPinFile>;
   } catch (cause) {
     const reason = cause instanceof Error ? cause.message : String(cause);
     const problem = cause instanceof SyntaxError ? reason : `cannot be read: ${reason}`;

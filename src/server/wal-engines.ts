@@ -30,7 +30,7 @@ const walEngines: readonly WalEngine[] = Object.entries(durableEngines).map(([na
 
 /** @throws INVALID_OPTION there is no such engine */
 export function engineNamed(name: string): WalEngine {
-  const engine = walEngines.find(({ format }) => format.engine === name);
+  const engine = walEngines.find(({ format }) => format.engine === name.toLowerCase());
   if (engine !== undefined) return engine;
   const names = walEngines.map(({ format }) => format.engine).join(', ');
   throw new KommanderError(`--engine: "${name}" is not valid: expected one of ${names}`, {

@@ -83,11 +83,11 @@ test('a mistake in a profile is named, and no secret is shown', () => {
     ['{"url":"a"}', /expected an object, as in/],
     ['{"p":{}}', /"url" must be the address/],
     ['{"p":{"url":[]}}', /it is empty/],
-    ['{"p":{"url":"a","token-file":"t"}}', /no key "token-file"; valid keys: url, tokenFile/],
+    ['{"p":{"url":"a","tokens":"t"}}', /no key "tokens"; valid keys: url, tokenFile/],
     ['{"p":{"url":"a","token":"SECRET"}}', /name its file in "tokenFile"/],
     ['{"p":{"url":"a","key":"-----BEGIN SECRET"}}', /must be the path of a file/],
     ['{"p":{"url":"http://me:SECRET,1@a"}}', /no name or password/],
-    ['{\n// SECRET\n}', /line 2: JSON has no comments/],
+    ['p: SECRET\n  url: a', /is not YAML: line 1/],
   ] as const) {
     assert.throws(
       () => parseProfiles(text, '/p.json'),

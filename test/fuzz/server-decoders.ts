@@ -15,11 +15,11 @@ import {
   parseKey,
   parseKeyed,
 } from '../../src/server/http-key-parameters.ts';
-import { parseTokens } from '../../src/server/http-tokens.ts';
 import { decodeCommand, encodeCommand } from '../../src/server/key-value-command.ts';
 import { decodeQuery } from '../../src/server/key-value-query.ts';
 import { readState } from '../../src/server/key-value-snapshot.ts';
 import { readServeOptions } from '../../src/server/serve-options.ts';
+import { parseTokens } from '../../src/server/token-lines.ts';
 import { parsePeerUrls } from '../../src/server/wal-peers.ts';
 import { firstRevision, formatRevision, parseRevision } from '../../src/server/watch/revision.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
@@ -237,7 +237,7 @@ export const serverDecoders: readonly Decoder[] = [
     name: 'serve-options',
     covers: [
       'server/serve-options.ts#readServeOptions',
-      'server/written-file.ts#parseWrittenObject',
+      'server/written-object.ts#parseWrittenObject',
     ],
     form: 'json',
     samples: [textSample(JSON.stringify(serveConfig))],
@@ -253,6 +253,23 @@ export const serverDecoders: readonly Decoder[] = [
     bytesPerByte: 200,
   }),
   decoderOf({
+    name: 'serve-options-as-written',
+    covers: [],
+    form: 'text',
+    samples: [
+      '# a\nnode-id: &id a\nmembers:\n  - a=http://h:1/\nzone: *id\nwal: Memory\ntick_ms: 1.5s\nhttp: :1\n',
+      '{ // a\n"node-id": "a", "join": ["h:1",], /* b */ "wal": "memory", "quotaBytes": "1.5 MiB", }',
+    ].map(textSample),
+    decode: (bytes) =>
+      void readServeOptions({
+        flags: { config: 'k' },
+        environment: {},
+        readText: () => textOf(bytes),
+      }),
+    throws: ['INVALID_OPTION'],
+    bytesPerByte: 2_000,
+  }),
+  decoderOf({
     name: 'demo-options',
     covers: ['server/demo/demo-options.ts#readDemoOptions'],
     form: 'text',
@@ -263,13 +280,13 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-tokens',
-    covers: ['server/http-tokens.ts#parseTokens'],
+    covers: ['server/token-lines.ts#parseTokens'],
     form: 'text',
-    samples: ['# of May\nthe-first-token-0\n\n another-token-1! \r\n', 'x'.repeat(1_024)].map(
-      textSample,
-    ),
-    decode: (bytes) => parseTokens(textOf(bytes), 'tokens'),
-    encode: (tokens) => textSample(tokens.join('\n')),
+    samples: [
+      '# of May\nthe-first-token-0\n\n another-token-1! # Ann\r\nTOKEN="a-third-token-222" read-only',
+      'x'.repeat(1_024),
+    ].map(textSample),
+    decode: (bytes) => void parseTokens(textOf(bytes), 'tokens'),
     throws: ['INVALID_OPTION'],
     bytesPerByte: 200,
   }),

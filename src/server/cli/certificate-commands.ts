@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import type { DirectoryCertificate } from '../certificates.ts';
+import { itemsIn, millisecondsIn } from '../spellings.ts';
 import { checkDirectory } from '../written-file.ts';
 import { addCommand } from './command.ts';
 import { show } from './output.ts';
@@ -42,18 +43,13 @@ export function addCertificateCommands(program: Command): void {
       const { writeCertificates } = await import('../certificates.ts');
       const certificates = await writeCertificates({
         directory: out,
-        nodes: listOf(nodes),
-        hosts: hosts === '' ? [] : listOf(hosts),
-        days: Number(days),
+        nodes: itemsIn(nodes),
+        hosts: itemsIn(hosts),
+        days: Number(days) || (millisecondsIn(days) ?? 0) / 86_400_000,
       });
       const directory = out.replace(/(?<=.)\/+$/, '');
       show(command, { directory, certificates }, () => summary(certificates, directory));
     });
-}
-
-/** `a, b` is `a,b`. */
-function listOf(text: string): readonly string[] {
-  return text.split(',').map((part) => part.trim());
 }
 
 function summary(certificates: readonly DirectoryCertificate[], directory: string): string {

@@ -3,6 +3,7 @@
 import * as v from 'valibot';
 import { KommanderError } from '../../base/errors.ts';
 import type { OptionValue } from '../option-table.ts';
+import { millisecondsIn } from '../spellings.ts';
 
 /** Of a cluster, with partition 0. */
 export const partitionCountMax = 65_536;
@@ -23,10 +24,11 @@ export function partitionIn(text: string, option = 'PARTITION'): number {
   });
 }
 
-/** The value of `--timeout`. @throws INVALID_OPTION */
-export function secondsIn(text: string): number {
-  if (/^[1-9]\d{0,5}$/.test(text)) return Number(text);
-  throw badOption('--timeout', text, 'expected seconds from 1 to 999999');
+/** The milliseconds of `--timeout`, where a number alone is seconds. @throws INVALID_OPTION */
+export function timeoutMsIn(text: string): number {
+  const timeoutMs = millisecondsIn(/^\d+$/.test(text) ? `${text}s` : text) ?? 0;
+  if (Number.isInteger(timeoutMs) && timeoutMs >= 1 && timeoutMs <= 999_999_000) return timeoutMs;
+  throw badOption('--timeout', text, 'expected seconds from 1 to 999999, or a time such as 10m');
 }
 
 export function badOption(option: string, value: string, expected: string): KommanderError {

@@ -1,7 +1,9 @@
 // How a command is declared: its help, its examples, and the options that name a cluster.
 
 import { type Command, Option } from 'commander';
+import { must } from '../../base/assert.ts';
 import { flagOf, helpOf, type OptionTable } from '../option-table.ts';
+import { booleanIn, nameAmong } from '../spellings.ts';
 import { defaultUrl } from './urls.ts';
 import { clientVariables, tokenVariable } from './variables.ts';
 
@@ -79,7 +81,11 @@ export function addOptions(
     if (isSecret) continue;
     const named = isOptional ? ` [${placeholder}]` : ` <${placeholder}>`;
     const value = placeholder === undefined ? '' : named;
-    command.addOption(suggesting(new Option(`${flagOf(name)}${value}`, helpOf(row)), choices));
+    const option = suggesting(new Option(`${flagOf(name)}${value}`, helpOf(row)), choices);
+    // `--insecure=false` overrides a variable or a file.
+    if (placeholder === undefined)
+      option.argParser((text) => booleanIn(text) ?? text).optional = true;
+    command.addOption(option);
   }
 }
 
@@ -87,6 +93,12 @@ export function addOptions(
 export function suggesting(option: Option, choices: readonly string[]): Option {
   tableChoices.set(option, choices);
   return option;
+}
+
+/** Limits an option to some words, which may be spelt with other capitals. */
+export function choosing(option: Option, choices: readonly string[]): Option {
+  const check = must(option.choices(choices).parseArg, 'choices() sets a parser');
+  return option.argParser((text) => check(nameAmong(choices, text) ?? text, undefined));
 }
 
 export function choicesOf(option: Option): readonly string[] {

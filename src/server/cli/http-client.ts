@@ -12,7 +12,8 @@ import { request as requestHttps } from 'node:https';
 import { createSecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
 import { writtenPem } from '../../base/written-text.ts';
-import { parseTokens, readTokenFile } from '../http-tokens.ts';
+import { readTokenFile } from '../http-tokens.ts';
+import { parseTokens } from '../token-lines.ts';
 import { readWrittenBytes } from '../written-file.ts';
 import { type Environment, tokenVariable } from './variables.ts';
 
@@ -30,6 +31,8 @@ export interface CredentialFlags {
 /** What authenticates the caller, and what the node's certificate is checked against. */
 export interface Credentials {
   readonly token?: string | undefined;
+  /** What is doubtful in the lines that the token comes from. */
+  readonly warnings?: readonly string[];
   /** PEM */
   readonly ca?: string | undefined;
   /** PEM */
@@ -49,7 +52,8 @@ export function credentialsOf(
 ): Credentials {
   const { tokenFile } = flags;
   const text = tokenFile === undefined ? environment[tokenVariable] : readTokenFile(tokenFile);
-  const [token] = text === undefined ? [] : parseTokens(text, tokenFile ?? tokenVariable);
+  const lines = text === undefined ? undefined : parseTokens(text, tokenFile ?? tokenVariable);
+  const token = lines?.grants[0]?.token;
   for (const [given, missing] of [
     ['certificate', 'key'],
     ['key', 'certificate'],
@@ -64,7 +68,7 @@ export function credentialsOf(
   } catch (cause) {
     throw badFlag('key', `--key is not the key of --certificate: ${messageOf(cause)}`, cause);
   }
-  return { token, ca, cert, key };
+  return { token, ca, cert, key, ...(lines?.warnings.length && { warnings: lines.warnings }) };
 }
 
 function certificateOf(flags: CredentialFlags, name: 'ca' | 'certificate'): string | undefined {

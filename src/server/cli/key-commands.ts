@@ -9,6 +9,7 @@ import { harmless } from '../../base/shown-json.ts';
 import { strangeAnswer } from '../../client/answers.ts';
 import { keyPath, pageKeys, queryOf } from '../../client/paths.ts';
 import { keyValueLimits } from '../key-value-command.ts';
+import { millisecondsIn } from '../spellings.ts';
 import { valueField } from '../watch/events.ts';
 import { addClusterCommand, jsonOption, suggesting } from './command.ts';
 import { endWithReader, isJson, jsonLine, print, show } from './output.ts';
@@ -112,7 +113,12 @@ export function addKeyCommands(program: Command): void {
 
 async function printValue(given: string, flags: GetFlags, command: Command): Promise<void> {
   const key = keyOf(given, flags);
-  const query = { consistency: flags.consistency, 'max-staleness-ms': flags.maxStalenessMs };
+  const { consistency, maxStalenessMs: staleness } = flags;
+  // The node checks both.
+  const query = {
+    consistency: consistency.toLowerCase(),
+    'max-staleness-ms': staleness && String(millisecondsIn(staleness) ?? staleness),
+  };
   const target = targetOf(command);
   const reply = await request(target, keyPath(key, query));
   const value = await bodyOf(target, reply);

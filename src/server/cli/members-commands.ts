@@ -7,8 +7,9 @@ import { isKommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import type { WantedRole } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import { itemsIn, nameAmong } from '../spellings.ts';
 import { addClusterCommand, addCommand, type CommandText, jsonOption } from './command.ts';
-import { badOption, partitionCountMax, secondsIn } from './command-arguments.ts';
+import { badOption, partitionCountMax, timeoutMsIn } from './command-arguments.ts';
 import {
   type Change,
   type Roles,
@@ -172,7 +173,7 @@ async function runChange(command: Command, make: (change: Change) => Promise<voi
       target: targetOf(command),
       partitions: flags.partitions === undefined ? undefined : idsIn(flags.partitions),
       isPlan: flags.plan === true,
-      deadlineMs: systemClock.monotonicMs() + 1_000 * secondsIn(flags.timeout),
+      deadlineMs: systemClock.monotonicMs() + timeoutMsIn(flags.timeout),
     }),
   );
 }
@@ -185,9 +186,11 @@ function oneNode(argument: string, text: string): string {
 
 /** Without `--only`, ids alone are refused: they would look like the whole cluster. */
 function rolesIn(text: string, isWhole: boolean): Roles {
-  const pairs = text.split(',').map((part): readonly [string, WantedRole] => {
-    const [node = '', given = isWhole ? 'voter' : '', ...others] = part.split('=');
-    const role = wantedRoles.find((each) => each === given);
+  const pairs = someItemsIn(text).map((part): readonly [string, WantedRole] => {
+    const [node = '', given = isWhole ? 'voter' : '', ...others] = part
+      .split('=')
+      .map((word) => word.trim());
+    const role = nameAmong(wantedRoles, given);
     if (isNodeId(node) && role !== undefined && others.length === 0) return [node, role];
     const expected = `expected NODE=ROLE,… with the roles ${wantedRoles.join(', ')}; or all nodes that stay: a,c,d=learner --only`;
     throw badOption('ROLES', part, expected);
@@ -197,8 +200,14 @@ function rolesIn(text: string, isWhole: boolean): Roles {
   throw badOption('ROLES', text, 'expected each node once');
 }
 
+/** A text without items is one bad item, so that it is refused. */
+function someItemsIn(text: string): string[] {
+  const items = itemsIn(text);
+  return items.length === 0 ? [text] : items;
+}
+
 function idsIn(text: string): number[] {
-  const ids = text.split(',').flatMap((part) => {
+  const ids = someItemsIn(text).flatMap((part) => {
     const [, first, last = first] = /^(\d{1,10})(?:-(\d{1,10}))?$/.exec(part) ?? [];
     const count = Number(last) - Number(first) + 1;
     if (count >= 1 && count <= partitionCountMax)

@@ -6,7 +6,7 @@ import { integer, labels, replicationFactor } from '../option-values.ts';
 import type { ChangeJson, PartitionsJson, PlacementJson } from '../partitions-json.ts';
 import { hashEnd } from '../partitions-json.ts';
 import { addClusterCommand, addCommand, type CommandText, jsonOption } from './command.ts';
-import { partitionIn, secondsIn, valueIn } from './command-arguments.ts';
+import { partitionIn, timeoutMsIn, valueIn } from './command-arguments.ts';
 import { show } from './output.ts';
 import { changeText, partitionsTable, placementText, rangeChangeLine } from './partitions-table.ts';
 import { withPolling, withProgress } from './progress.ts';
@@ -154,7 +154,7 @@ async function change<Json>(
   describe: (json: Json) => string,
 ): Promise<void> {
   const flags = command.optsWithGlobals<ChangeFlags>();
-  const timeoutMs = 1_000 * secondsIn(flags.timeout);
+  const timeoutMs = timeoutMsIn(flags.timeout);
   const target = targetOf(command);
   const changing = callRoute<Json>(target, `/v1/partitions${path}`, {
     body: { ...body, plan: flags.plan, timeoutMs },

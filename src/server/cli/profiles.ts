@@ -6,7 +6,9 @@ import { dirname, join, resolve } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
 import { plainText } from '../serve-variables.ts';
-import { parseWrittenObject, readWrittenText } from '../written-file.ts';
+import { nameAmong } from '../spellings.ts';
+import { readWrittenText } from '../written-file.ts';
+import { parseWrittenObject } from '../written-object.ts';
 import type { CredentialFlags } from './http-client.ts';
 import { nodeUrls } from './urls.ts';
 import { clientVariables, type Environment } from './variables.ts';
@@ -28,7 +30,12 @@ export function loadProfiles(environment: Environment): {
 } {
   const named = plainText(environment[clientVariables.profileFile] ?? '');
   const folder = environment.XDG_CONFIG_HOME || '~/.config';
-  const file = absolute(named || join(folder, 'kommander', 'profiles.json'), '.');
+  const usual = (ending: string): string =>
+    absolute(join(folder, 'kommander', `profiles.${ending}`), '.');
+  const file =
+    named === ''
+      ? (['json', 'yaml', 'yml'].map(usual).find((each) => existsSync(each)) ?? usual('json'))
+      : absolute(named, '.');
   if (named === '' && !existsSync(file)) return { file, profiles: [] };
   let text: string;
   try {
@@ -43,7 +50,7 @@ export function loadProfiles(environment: Environment): {
 /** @throws INVALID_OPTION */
 export function parseProfiles(text: string, file: string): Profile[] {
   try {
-    const named = Object.entries(text.trim() === '' ? {} : parseWrittenObject(text));
+    const named = Object.entries(text.trim() === '' ? {} : parseWrittenObject(text, file));
     return named.map(([name, fields]) => profileOf(name, fields, file));
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
@@ -56,7 +63,13 @@ function profileOf(name: string, fields: unknown, file: string): Profile {
   const bad = (problem: string): KommanderError => badProfile(`${origin}: ${problem}`);
   if (typeof fields !== 'object' || fields === null || Array.isArray(fields))
     throw bad(`expected an object, as in ${profileSample}`);
-  const { url, ...files } = fields as Readonly<Record<string, unknown>>;
+  const byKey = new Map<string, unknown>();
+  for (const [written, value] of Object.entries(fields)) {
+    const key = nameAmong(['url', 'token', ...fileKeys], written) ?? written;
+    if (byKey.has(key)) throw bad(`"${key}" is there in two spellings: leave one of them out`);
+    byKey.set(key, value);
+  }
+  const { url, ...files } = Object.fromEntries(byKey);
   const paths = Object.entries(files).map(([key, path]) => {
     if (key === 'token') throw bad('a secret does not belong there: name its file in "tokenFile"');
     if (!fileKeys.includes(key))

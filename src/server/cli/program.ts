@@ -11,7 +11,7 @@ import { addUpgradeCommand } from '../upgrade/command.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { addBalanceCommands } from './balance-commands.ts';
 import { addCertificateCommands } from './certificate-commands.ts';
-import { examplesText } from './command.ts';
+import { choosing, examplesText } from './command.ts';
 import { addCompletionCommand } from './completion-command.ts';
 import { configureHelp } from './help.ts';
 import { addKeyCommands } from './key-commands.ts';
@@ -79,7 +79,7 @@ function newProgram(): Command {
     )
     .version(releaseVersion, '-V, --version', 'print the version')
     .addOption(
-      new Option('--output <FORMAT>', 'format of results and errors').choices(['text', 'json']),
+      choosing(new Option('--output <FORMAT>', 'format of results and errors'), ['text', 'json']),
     )
     .helpOption('-h, --help', 'show this help')
     .helpCommand(false)

@@ -32,8 +32,8 @@ export function addServeCommand(program: Command): void {
     description:
       'Runs one node of a cluster with a replicated key-value store behind HTTP. On SIGTERM or SIGINT it completes ' +
       'pending requests, hands leadership over and exits with 0. On SIGHUP it reloads its settings.\n\n' +
-      'Every option is also an environment variable (KOMMANDER_NODE_ID) and a key of the JSON file (nodeId). ' +
-      'A flag wins over a variable, and a variable over the file.',
+      'Every option is also an environment variable (KOMMANDER_NODE_ID) and a key of the file (nodeId or node-id). ' +
+      'A flag wins over a variable, and a variable over the file. Times and sizes may have units: 5s, 64MiB.',
     examples: {
       'Start one of three first members':
         'kommander serve --node-id a --http 127.0.0.1:7101 --data ./data/a \\\n' +
@@ -51,7 +51,7 @@ export function addServeCommand(program: Command): void {
     const options = readServeOptions(sources);
     if (flags.check) {
       const { checkSecurity } = await import('../serve-security.ts');
-      await checkSecurity(options);
+      for (const warning of await checkSecurity(options)) note(command, `warning: ${warning}`);
       const verdict = { node: options.nodeId, valid: true };
       show(command, verdict, ({ node }) => `the settings of node ${node} are valid\n`);
       return;

@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
 import { plainText } from '../serve-variables.ts';
 import { type CredentialFlags, type Credentials, credentialsOf } from './http-client.ts';
+import { note } from './output.ts';
 import { badProfile, loadProfiles, type Profile } from './profiles.ts';
 import { defaultUrl, nodeUrls } from './urls.ts';
 import { clientVariables, type Environment } from './variables.ts';
@@ -28,7 +29,10 @@ interface ClusterFlags extends CredentialFlags {
 
 /** The cluster of a command from `addClusterCommand`. @throws INVALID_OPTION */
 export function targetOf(command: Command): Target {
-  return namedTargetOf(command) ?? targetAt(defaultUrl, credentialsOf(command.optsWithGlobals()));
+  const target =
+    namedTargetOf(command) ?? targetAt(defaultUrl, credentialsOf(command.optsWithGlobals()));
+  for (const warning of target.credentials.warnings ?? []) note(command, `warning: ${warning}`);
+  return target;
 }
 
 /** Undefined when no flag, variable or profile names a cluster. @throws INVALID_OPTION */

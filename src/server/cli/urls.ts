@@ -16,13 +16,14 @@ export function nodeUrls(list: string, option: string): string[] {
 }
 
 /**
- * The URL of a node without slashes at its end; `http://` may be left out.
+ * The URL of a node without slashes at its end; `http://` may be left out, and `:PORT` is on this machine.
  *
  * @param option where it comes from, for the error: `--url`
  * @throws INVALID_OPTION
  */
 export function nodeUrl(text: string, option: string): string {
-  const url = text.includes('://') ? text.trim() : `http://${text.trim()}`;
+  const whole = text.includes('://') ? text.trim() : `http://${text.trim()}`;
+  const url = whole.replace(/^(\w+:\/\/)(?=:\d)/, (scheme) => `${scheme}127.0.0.1`);
   // `URL` takes a bare port for an IPv4 address.
   if (!/^https?:\/\/(?!\d{2,5}$)/i.test(url) || !URL.canParse(url))
     throw badUrl(option, `"${text}" is not a URL such as ${defaultUrl}`);

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
 import type { ComparisonOutcome } from '../../index.ts';
 import { addClusterCommand, jsonOption } from '../cli/command.ts';
-import { badOption, partitionIn, secondsIn, valueIn } from '../cli/command-arguments.ts';
+import { badOption, partitionIn, timeoutMsIn, valueIn } from '../cli/command-arguments.ts';
 import { answerTo, canAsk } from '../cli/confirmation.ts';
 import { exitCodes } from '../cli/failure.ts';
 import { show } from '../cli/output.ts';
@@ -95,7 +95,7 @@ export function addRebuildCommand(program: Command): void {
 }
 
 function callOf(command: Command): Call {
-  const timeoutMs = 1_000 * secondsIn(command.opts<{ timeout: string }>().timeout);
+  const timeoutMs = timeoutMsIn(command.opts<{ timeout: string }>().timeout);
   return { command, target: targetOf(command), timeoutMs };
 }
 

@@ -26,7 +26,7 @@ test('without flags the demo runs until it is stopped, with a durable log and wi
 
 test('bad values are refused with their name, the value and the valid options', () => {
   const cases: [Record<string, unknown>, RegExp][] = [
-    [{ seconds: '0' }, /--seconds: "0" is not valid: expected an integer from 1 to 86400/],
+    [{ seconds: '0' }, /--seconds: "0" is not valid: expected whole seconds from 1 to 86400/],
     [{ seconds: 'ten' }, /--seconds: "ten"/],
     [{ seconds: '1.5' }, /--seconds: "1.5"/],
     [{ killLeaderEvery: '0' }, /--kill-leader-every: "0"/],

@@ -7,16 +7,20 @@ import {
   type OptionRow,
   type OptionsOf,
 } from '../option-table.ts';
-import { choice, directory, integer, switched } from '../option-values.ts';
+import { choice, directory, duration, integer, mebibytes, switched } from '../option-values.ts';
 import { walNames } from '../serve-options.ts';
 import { checkDirectory } from '../written-file.ts';
 
 /** In the order of the help. */
 export const demoOptionTable = {
-  seconds: { value: integer('N', 1, 86_400), help: 'seconds of load', otherwise: 'until Ctrl-C' },
+  seconds: {
+    value: duration('seconds', 1, 86_400),
+    help: 'seconds of load',
+    otherwise: 'until Ctrl-C',
+  },
   killLeaderEvery: {
-    value: integer('S', 1, 3_600),
-    help: 'kill -9 a node that leads a partition every S seconds, and restart it',
+    value: duration('seconds', 1, 3_600),
+    help: 'kill -9 a node that leads a partition at this interval, and restart it',
   },
   grow: {
     value: switched,
@@ -28,7 +32,7 @@ export const demoOptionTable = {
     help: 'split one partition on three nodes into --partitions on five, merge some, and end',
     byDefault: false,
   },
-  fillMib: { value: integer('N', 1, 1_024), help: 'MiB of data to write before the load' },
+  fillMib: { value: mebibytes(1, 1_024), help: 'MiB of data to write before the load' },
   json: { value: switched, help: 'print only the summary, as one line of JSON', byDefault: false },
   wal: {
     value: choice('ENGINE', walNames),
@@ -45,7 +49,7 @@ export const demoOptionTable = {
   data: { value: directory, help: 'where runs keep their data', byDefault: '.kommander' },
   clients: { value: integer('N', 1, 1_024), help: 'concurrent writers', byDefault: 64 },
   thinkMs: {
-    value: integer('MS', 1, 1_000),
+    value: duration('milliseconds', 1, 1_000),
     help: 'milliseconds that each writer waits between its writes',
     note: 'the measured gaps include them',
     otherwise: 'no wait',
@@ -67,8 +71,8 @@ export const demoOptionTable = {
     otherwise: 'no authentication',
   },
   rotateSecretEvery: {
-    value: integer('S', 1, 3_600),
-    help: 'with --security shared-secret: change the secret every S seconds while the nodes run',
+    value: duration('seconds', 1, 3_600),
+    help: 'with --security shared-secret: change the secret at this interval while the nodes run',
   },
 } as const satisfies Readonly<Record<string, OptionRow>>;
 

@@ -13,7 +13,15 @@ import type { ServeOptions } from '../serve-options.ts';
 import { checkSecurity } from '../serve-security.ts';
 import { askAt, givenPeers, type Reply } from './asking.ts';
 import { checkCertificates } from './certificates.ts';
-import { type Check, type Examination, failed, ok, problemOf, unchecked } from './check.ts';
+import {
+  type Check,
+  type Examination,
+  failed,
+  ok,
+  problemOf,
+  unchecked,
+  warning,
+} from './check.ts';
 import { judgeCluster } from './cluster.ts';
 import { checkDirectory } from './directory.ts';
 import { checkMemory } from './memory.ts';
@@ -25,7 +33,7 @@ import { judgeFiles } from './verdicts.ts';
 export async function examineLocally(options: ServeOptions): Promise<Examination> {
   const { nodeId } = options;
   const settings = await checkSettings(options);
-  const mayAsk = settings.verdict === 'ok';
+  const mayAsk = settings.verdict !== 'failed';
   const directory = await checkDirectory(options);
   const ports = await checkPorts(options);
   const isRunning =
@@ -73,7 +81,8 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
 
 async function checkSettings(options: ServeOptions): Promise<Check> {
   try {
-    await checkSecurity(options);
+    const doubts = await checkSecurity(options);
+    if (doubts.length > 0) return warning('settings', doubts.join('; '));
     return ok('settings', `valid; security between nodes: ${options.security ?? 'none'}`);
   } catch (error) {
     return failed('settings', problemOf(error));

@@ -1,7 +1,7 @@
 // `kommander recover`: the arguments and the help. The work is loaded when a command needs it.
 
 import { type Command, Option } from 'commander';
-import { addClusterCommand, addCommand } from '../cli/command.ts';
+import { addClusterCommand, addCommand, choosing } from '../cli/command.ts';
 import { walNames } from '../serve-options.ts';
 import type { ApplyFlags } from './applying.ts';
 import type { PlanFlags } from './planning.ts';
@@ -59,10 +59,13 @@ export function addRecoverCommands(program: Command): void {
     .requiredOption('--out <DIR>', 'where the directories are made, each named after its node')
     .option('--confirm <ID>', 'accept the losses of the plan with this id, without a question')
     .addOption(
-      new Option(
-        '--wal <ENGINE>',
-        'engine of the new logs (default: that of the first survivor)',
-      ).choices(engines),
+      choosing(
+        new Option(
+          '--wal <ENGINE>',
+          'engine of the new logs (default: that of the first survivor)',
+        ),
+        engines,
+      ),
     )
     .action(async (file: string, flags: ApplyFlags, command: Command) => {
       await (await import('./applying.ts')).runApply(command, file, flags);

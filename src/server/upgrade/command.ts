@@ -11,7 +11,7 @@ import { show } from '../cli/output.ts';
 import { type Progress, withProgress } from '../cli/progress.ts';
 import { askedUrl, jsonOf } from '../cli/requests.ts';
 import { type Target, targetOf } from '../cli/target.ts';
-import { integer } from '../option-values.ts';
+import { duration } from '../option-values.ts';
 import type { NodeJson, UpgradeJson } from './route.ts';
 import { restartText, upgradeText } from './text.ts';
 
@@ -46,7 +46,7 @@ async function showStatus(
     if (wait !== undefined) throw badArgument('--wait', '--wait needs --restart NODE');
     return show(command, await askUpgraded(target), upgradeText);
   }
-  const waitMs = 1_000 * valueIn('--wait', wait ?? '0', integer('SECONDS', 0, 86_400));
+  const waitMs = 1_000 * valueIn('--wait', wait ?? '0', duration('seconds', 0, 86_400));
   const node = await withProgress(command, `checking ${nodeId}`, (progress) =>
     awaitSafe(target, { nodeId, waitMs }, progress),
   );
