@@ -24,6 +24,24 @@ export interface PartitionMembers {
   readonly isJoint: boolean;
 }
 
+/** The members with which a plan begins. */
+export interface PresentMembers extends PartitionMembers {
+  /** The learners that were voters before their readmission. They get their votes back when they have caught up. */
+  readonly returning?: readonly NodeId[];
+}
+
+/** The members when all readmissions are complete. Whoever chooses voters must count with these. */
+export function lastingMembers({
+  voters,
+  learners,
+  returning = noNodes,
+}: Omit<PresentMembers, 'partitionId' | 'isJoint'>): Pick<PartitionMembers, 'voters' | 'learners'> {
+  return {
+    voters: [...voters, ...returning].sort(),
+    learners: learners.filter((nodeId) => !returning.includes(nodeId)),
+  };
+}
+
 /** One change of a partition's members. */
 export interface MemberStep {
   readonly partitionId: PartitionId;
@@ -54,7 +72,7 @@ const partitionStepsMax = 4;
  * @throws MEMBERSHIP_REFUSED a partition would have no voter, or no majority of its new voters is reachable
  */
 export function planMembers(
-  partitions: readonly PartitionMembers[],
+  partitions: readonly PresentMembers[],
   wishes: MemberWishes,
 ): MemberStep[] {
   const rank = ({ partitionId }: PartitionMembers): number => partitionId || Infinity;
@@ -63,14 +81,18 @@ export function planMembers(
     .flatMap((present) => stepsOf(present, wishes));
 }
 
-function stepsOf(present: PartitionMembers, wishes: MemberWishes): MemberStep[] {
+function stepsOf(present: PresentMembers, wishes: MemberWishes): MemberStep[] {
   const steps: MemberStep[] = [];
   let members = present;
   let step = nextMemberStep(members, wishes);
   while (step !== undefined) {
     assert(steps.length < partitionStepsMax, 'a plan comes to its end');
     steps.push(step);
-    members = { ...members, voters: step.voters, learners: step.learners };
+    const { voters, learners, changes } = step;
+    const returning = (members.returning ?? noNodes).filter((nodeId) =>
+      changes.every((each) => each.nodeId !== nodeId),
+    );
+    members = { ...members, voters, learners, returning };
     step = nextMemberStep(members, wishes);
   }
   const problem = steps.length === 0 ? undefined : missingMajority(members.voters, wishes);
@@ -85,10 +107,10 @@ function stepsOf(present: PartitionMembers, wishes: MemberWishes): MemberStep[] 
  * @throws MEMBERSHIP_REFUSED the partition would have no voter
  */
 export function nextMemberStep(
-  present: PartitionMembers,
+  present: PresentMembers,
   wishes: MemberWishes,
 ): MemberStep | undefined {
-  const { voters, learners } = present;
+  const { voters, learners, returning = noNodes } = present;
   const wanted = wantedMembers(present, wishes);
   const joining = wanted.voters.filter((nodeId) => !voters.includes(nodeId));
   const leaving = voters.filter((nodeId) => !wanted.voters.includes(nodeId));
@@ -97,19 +119,24 @@ export function nextMemberStep(
       .filter((nodeId) => !voters.includes(nodeId) && !learners.includes(nodeId))
       .map((nodeId) => change('addLearner', nodeId)),
     ...learners
+      .filter((nodeId) => !returning.includes(nodeId))
       .filter((nodeId) => !wanted.voters.includes(nodeId) && !wanted.learners.includes(nodeId))
       .map((nodeId) => change('remove', nodeId)),
   ];
   const leave = (nodeId: NodeId): MembershipChange =>
     change(wanted.learners.includes(nodeId) ? 'addLearner' : 'remove', nodeId);
-  if (joining.length === 0)
-    return stepOf(present, [...learnerChanges, ...leaving.map(leave)], noNodes);
+  if (joining.length === 0) {
+    // Like a voter, a returning one goes only when its substitute votes.
+    const dismissed = returning.filter((nodeId) => wishes.wanted.has(nodeId));
+    return stepOf(present, [...learnerChanges, ...[...leaving, ...dismissed].map(leave)], noNodes);
+  }
   if (learnerChanges.length > 0) return stepOf(present, learnerChanges, noNodes);
   const promoted = nextVoters(present, joining, wishes);
   // While others are missing, each new voter replaces one. Those that are not connected go first.
   const isLast = promoted.length === joining.length;
+  const newCount = promoted.filter((nodeId) => !returning.includes(nodeId)).length;
   // One voter always stays for a step, so that the leader has a successor before it loses its vote.
-  const replacedCount = Math.min(isLast ? leaving.length : promoted.length, voters.length - 1);
+  const replacedCount = Math.min(isLast ? leaving.length : newCount, voters.length - 1);
   const replaced = [
     ...leaving.filter((nodeId) => !wishes.isReachable(nodeId)),
     ...leaving.filter(wishes.isReachable),
@@ -138,15 +165,20 @@ function nextVoters(
 
 /** The partition's members when all wishes are fulfilled. @throws MEMBERSHIP_REFUSED */
 function wantedMembers(
-  { partitionId, voters, learners }: PartitionMembers,
-  { wanted }: MemberWishes,
+  { partitionId, voters, learners, returning = noNodes }: PresentMembers,
+  { wanted, isReachable }: MemberWishes,
 ): { readonly voters: readonly NodeId[]; readonly learners: readonly NodeId[] } {
   const having = (role: MemberRole, present: readonly NodeId[]): NodeId[] => {
     const kept = present.filter((nodeId) => !wanted.has(nodeId));
     return [...kept, ...[...wanted.keys()].filter((nodeId) => wanted.get(nodeId) === role)].sort();
   };
   const members = { voters: having('voter', voters), learners: having('learner', learners) };
-  if (members.voters.length > 0) return members;
+  const losesWorkingVoter =
+    members.voters.length < voters.length &&
+    voters.some((nodeId) => isReachable(nodeId) && !members.voters.includes(nodeId));
+  // The caller counts on those that return, so they get their votes first.
+  const awaited = losesWorkingVoter ? returning.filter((nodeId) => !wanted.has(nodeId)) : noNodes;
+  if (members.voters.length > 0) return lastingMembers({ ...members, returning: awaited });
   throw membersRefused(
     partitionId,
     `no voter would remain: its voters are ${voters.join(', ')}; make another node a voter in the same call`,

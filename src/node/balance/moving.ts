@@ -5,6 +5,7 @@ import { nothing, record, text, whole } from '../../base/codec.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Move } from '../../cluster/balance-layout.ts';
 import { partitionBusy } from '../../cluster/map-commands.ts';
+import { lastingMembers } from '../../cluster/member-plan.ts';
 import { changeOf } from '../../cluster/partition-map.ts';
 import { demandOf, roleIn } from '../../cluster/placement.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -71,8 +72,9 @@ function isStillWanted(host: Host, { partition, to }: Move): boolean {
 
 /** Whether nothing but this move has changed the members. */
 function hasExpectedMembers(host: Host, { partition, roles, to }: Move, found: Found): boolean {
+  const members = lastingMembers(found);
   return [...host.replicaIds.keys()].every((nodeId) => {
-    const role = roleIn(found, nodeId);
+    const role = roleIn(members, nodeId);
     if (nodeId === to && role === 'learner') return true;
     return role === roleIn(partition, nodeId) || role === roles.get(nodeId);
   });

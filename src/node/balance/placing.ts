@@ -2,7 +2,7 @@
 // goes. This does not need the balancer, so it also works while that is paused.
 
 import { partitionBusy, partitionRefused } from '../../cluster/map-commands.ts';
-import { membersRefused } from '../../cluster/member-plan.ts';
+import { lastingMembers, membersRefused } from '../../cluster/member-plan.ts';
 import { type FirstReplicas, isEverywhere, type Placement } from '../../cluster/partition-map.ts';
 import {
   addTo,
@@ -120,7 +120,7 @@ export async function addLatecomers(call: Call, partitionId: PartitionId): Promi
   )
     return;
   const partitions = [partitionOf(host, partitionId)];
-  const system = await findMembers(call, partitionOf(host, 0));
+  const system = lastingMembers(await findMembers(call, partitionOf(host, 0)));
   const first = nodesOf(host, [...origin.voters, ...origin.learners]);
   const roles = new Map(
     host.roster.members
@@ -155,18 +155,22 @@ export async function placedGoal(call: Call, goal: Goal): Promise<PlacedGoal> {
   // A choice stands while its facts do, so that the steps are those of the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
-  const rolesIn = ({ partitionId, voters, learners }: Found): Goal['roles'] => {
+  const rolesIn = (found: Found): Goal['roles'] => {
+    const { partitionId, returning } = found;
+    const { voters, learners } = lastingMembers(found);
     const placement = host.map.entries.get(partitionId)?.placement;
     if (placement === undefined || isEverywhere(host.map, partitionId)) return goal.roles;
     const present = nodes.map((node) =>
       asOfNow(host, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
     );
-    const facts = `${voters} ${learners} ${present.map(({ state, role }) => state + role)}`;
+    const facts = `${voters} ${learners} ${returning} ${present.map(({ state, role }) => state + role)}`;
     const before = choices.get(partitionId);
     if (before?.facts === facts) return before.roles;
     const partition = { ...demandOf(host.map.policy, placement), partitionId, voters, learners };
     const roles = placedRoles({ nodes: present, votes }, partition, goal.roles);
     checkVoterRemains(partition, roles);
+    // The call need not wait for the readmissions of other nodes.
+    for (const nodeId of returning) if (!goal.roles.has(nodeId)) roles.delete(nodeId);
     const isNew = (nodeId: NodeId): boolean =>
       roles.get(nodeId) === 'voter' && !voters.includes(nodeId);
     const added = [...roles.keys()].filter(isNew);

@@ -148,7 +148,7 @@ export function placedNodes(host: Host, reports: Reports, system: LeaderAnswer):
     const { zone, labels = [] } =
       report ?? host.map.sites.find((site) => site.nodeId === nodeId) ?? {};
     const isAboutToVote =
-      system.readmitting.includes(nodeId) || (phase === 'joiningAsVoter' && report !== undefined);
+      system.returning.includes(nodeId) || (phase === 'joiningAsVoter' && report !== undefined);
     const stayingRole = isAboutToVote ? 'voter' : roleIn(system, nodeId);
     const role = phase === 'leaving' ? 'none' : stayingRole;
     const state = stateOf(member, report, system);

@@ -10,6 +10,7 @@ import {
   nextHealth,
   nextHeats,
 } from '../../cluster/load.ts';
+import { lastingMembers } from '../../cluster/member-plan.ts';
 import { changeOf } from '../../cluster/partition-map.ts';
 import { demandOf, type PlacedNode } from '../../cluster/placement.ts';
 import type { NodeId } from '../../ports/transport.ts';
@@ -18,6 +19,7 @@ import type { ReplicaId } from '../../raft/types.ts';
 import type { Host } from '../host.ts';
 import { backgroundCall } from '../membership/leader-calls.ts';
 import { membersOf } from '../membership/members-answer.ts';
+import { returningNodes } from '../membership/readmission.ts';
 import { ledPartition } from '../peer-calls/calling.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, electionMs, nowElections, placedNodes, type Reports } from './reports.ts';
@@ -57,13 +59,9 @@ export async function survey(host: Host): Promise<Survey> {
   for (const id of watch.partitions.keys())
     if (!host.map.entries.has(id)) watch.partitions.delete(id);
   const ledIds = watchPartitions(watch, reports, askedAt);
-  const nodes = placedNodes(host, reports, membersOf(host, ledPartition(host, 0)));
-  return {
-    watch,
-    ledIds,
-    nodes: nodes.map((node) => judged(watch, node, askedAt)),
-    partitions: ledPartitions(host, watch, ledIds),
-  };
+  const placed = placedNodes(host, reports, membersOf(host, ledPartition(host, 0)));
+  const nodes = placed.map((node) => judged(watch, node, askedAt));
+  return { watch, ledIds, nodes, partitions: ledPartitions(host, { watch, ledIds, nodes }) };
 }
 
 function watchNodes(host: Host, watch: Watch, reports: Reports): void {
@@ -162,7 +160,12 @@ function sample(watched: WatchedPartition, now: number): void {
 }
 
 /** A partition without a leader counts where it was seen last. */
-function ledPartitions(host: Host, watch: Watch, ledIds: ReadonlySet<PartitionId>): LedPartition[] {
+function ledPartitions(
+  host: Host,
+  { watch, ledIds, nodes }: Omit<Survey, 'partitions'>,
+): LedPartition[] {
+  const isLost = (nodeId: NodeId): boolean =>
+    nodes.some((node) => node.nodeId === nodeId && node.isLost);
   const policy = policyOf(host);
   const namesOf = (replicas: readonly ReplicaId[]): NodeId[] =>
     replicas.map((id) => host.nodeIds.get(id)).filter((nodeId) => nodeId !== undefined);
@@ -171,11 +174,14 @@ function ledPartitions(host: Host, watch: Watch, ledIds: ReadonlySet<PartitionId
     const watched = watch.partitions.get(partitionId);
     if (watched === undefined) continue;
     const { report, leader, heat, left } = watched;
-    const voters = namesOf(report.voters);
-    const learners = namesOf(report.learners);
+    const named = { voters: namesOf(report.voters), learners: namesOf(report.learners) };
     // No node has the id of a replica from before a readmission.
-    const isReadmitting =
-      voters.length < report.voters.length || learners.length < report.learners.length;
+    const hasFormer =
+      named.voters.length < report.voters.length || named.learners.length < report.learners.length;
+    const returning = hasFormer ? returningNodes(host, report) : [];
+    // The readmission of a lost node never ends, so that node is replaced like any lost voter.
+    const isReadmitting = hasFormer && !returning.some(isLost);
+    const { voters, learners } = hasFormer ? lastingMembers({ ...named, returning }) : named;
     const isChanging = report.isJoint || changeOf(host.map, partitionId) !== undefined;
     const isFixed = isReadmitting || isChanging || !ledIds.has(partitionId);
     const { factor, labels } = demandOf(policy, placement);

@@ -29,6 +29,7 @@ import { askReplica } from '../ranges/range-calls.ts';
 import { checkSameMachine } from '../typed/same-machine.ts';
 import type { WaitLimits } from '../wait.ts';
 import { backOff } from './adoption.ts';
+import { alignment } from './aligning.ts';
 import type {
   PartitionChange,
   PartitionChangeOptions,
@@ -36,7 +37,6 @@ import type {
   PartitionMethods,
 } from './api.ts';
 import { checkNoEarlierMember, commitMap, refreshMap } from './committing.ts';
-import { alignment, missingNodes } from './driving.ts';
 
 /** Milliseconds for a change by default: a merge may have to move many gigabytes first. */
 const changeMsMax = 600_000;
@@ -121,7 +121,7 @@ async function change(
   if (command.kind === 'merge' && host.map.entries.has(command.sourceId))
     throw partitionBusy(
       partitionId,
-      'the merge was cancelled, because a node that it needs has failed',
+      'the merge was cancelled, because a node that it needs has failed or is leaving',
     );
   const partitions = ids.flatMap((id) => host.map.entries.get(id) ?? []).map(infoOf);
   return { kind: command.kind, partitionId, partitions, ...members };
@@ -169,12 +169,7 @@ async function plannedMembers(
   const voters = await ableVoters(call, command.targetId);
   await ableVoters(call, command.sourceId);
   const goal = await alignment(call, command);
-  const missing = await missingNodes(call, goal, command.sourceId);
-  if (missing.length > 0)
-    throw partitionBusy(
-      command.sourceId,
-      `it must move to ${missing.join(', ')}, which cannot be reached`,
-    );
+  if (goal.obstacle !== undefined) throw partitionBusy(command.sourceId, goal.obstacle);
   return { voters, steps: (await planPartitions(call, goal)).steps };
 }
 

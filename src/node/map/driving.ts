@@ -4,7 +4,6 @@
 import { isKommanderError } from '../../base/errors.ts';
 import { partitionBusy } from '../../cluster/map-commands.ts';
 import type { RangeStep } from '../../cluster/map-format.ts';
-import type { MemberRole } from '../../cluster/member-plan.ts';
 import { changeAt, type RangeChange } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -17,10 +16,11 @@ import {
   findMembers,
   roundTripLimits,
 } from '../membership/leader-calls.ts';
-import { changePartitions, type Goal } from '../membership/partition-steps.ts';
-import { callLeader, takesCalls } from '../peer-calls/calling.ts';
+import { changePartitions } from '../membership/partition-steps.ts';
+import { callLeader } from '../peer-calls/calling.ts';
 import { askReplica, stepPartitionId, stepTopic } from '../ranges/range-calls.ts';
 import { backOff } from './adoption.ts';
+import { alignment } from './aligning.ts';
 import { commitMap } from './committing.ts';
 
 /** Begins to drive the changes that this node does not drive yet. */
@@ -114,39 +114,12 @@ async function handOverTo(
     await askLeader(call, target, leader, { settles: false, successor: holders[0] });
 }
 
-/** @returns false if a node that needs a replica of the source is down */
+/** @returns false if the merge has met an obstacle, which may last */
 async function tryAlign(call: Call, change: RangeChange): Promise<boolean> {
   const goal = await alignment(call, change);
-  if ((await missingNodes(call, goal, change.sourceId)).length > 0) return false;
+  if (goal.obstacle !== undefined) return false;
   await changePartitions(call, goal);
   return true;
-}
-
-/** The goal of giving the source the members of the target. */
-export async function alignment(
-  call: Call,
-  { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
-): Promise<Goal> {
-  const { host } = call;
-  const { voters, learners } = await findMembers(call, partitionOf(host, targetId));
-  const roles = new Map<NodeId, MemberRole>();
-  for (const nodeId of host.replicaIds.keys()) roles.set(nodeId, 'none');
-  for (const nodeId of learners) roles.set(nodeId, 'learner');
-  for (const nodeId of voters) roles.set(nodeId, 'voter');
-  return { partitions: [partitionOf(host, sourceId)], roles, replicaIds: new Map(host.replicaIds) };
-}
-
-/** The nodes that would have to become voters of the source, and are not connected. */
-export async function missingNodes(
-  call: Call,
-  { roles }: Goal,
-  sourceId: PartitionId,
-): Promise<NodeId[]> {
-  const { host } = call;
-  const { voters } = await findMembers(call, partitionOf(host, sourceId));
-  return [...roles.keys()]
-    .filter((nodeId) => roles.get(nodeId) === 'voter' && !voters.includes(nodeId))
-    .filter((nodeId) => nodeId !== host.settings.nodeId && !takesCalls(host, nodeId));
 }
 
 function makeStep(call: Call, request: RangeStep): Promise<void> {

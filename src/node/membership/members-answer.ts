@@ -17,7 +17,7 @@ import { notLeader } from '../proposals/proposal-errors.ts';
 import { submitRead } from '../reads/reads.ts';
 import { guard, scheduleTurn } from '../turns.ts';
 import { Wait, type WaitLimits } from '../wait.ts';
-import { hasCaughtUp } from './readmission.ts';
+import { hasCaughtUp, returningNodes } from './readmission.ts';
 import { formerReplicas } from './readmission-step.ts';
 
 /** The members as their leader knows them. Node ids, ascending. */
@@ -29,6 +29,8 @@ export interface LeaderAnswer {
   readonly caughtUp: readonly NodeId[];
   /** Nodes whose replica from before a readmission is still a member. */
   readonly readmitting: readonly NodeId[];
+  /** Those of them that are learners now, and get their votes back. */
+  readonly returning: readonly NodeId[];
   /** These are the members at this index. */
   readonly index: LogIndex;
   /** No change is pending, and a quorum has stored that these members are committed. Only when it was asked for. */
@@ -113,15 +115,17 @@ export function membersOf(host: Host, partition: Partition): LeaderAnswer {
   const committedBefore = partition.membership.readmissionCommitIndex ?? log.commitIndex;
   const isReady = (replica: ReplicaId): boolean =>
     hasCaughtUp(host, partition, replica, committedBefore);
+  const learners = [...confState.learners, ...confState.learnersNext];
   return {
     voters: nodesOf(host, confState.voters),
-    learners: nodesOf(host, [...confState.learners, ...confState.learnersNext]),
+    learners: nodesOf(host, learners),
     isJoint: isJoint(confState),
     caughtUp: nodesOf(host, confState.learners.filter(isReady)),
     readmitting: nodesOf(
       host,
       [...host.replicaIds.values()].flatMap((id) => formerReplicas(confState, id)),
     ),
+    returning: returningNodes(host, { voters: confState.voters, learners }),
     index: Math.max(confIndex, log.appliedIndex),
     isSettled:
       pendingConfChangeIndex <= log.appliedIndex &&
@@ -162,6 +166,7 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
     learners,
     caughtUp,
     readmitting,
+    returning,
     isJoint: joint,
     index,
     isSettled,
@@ -169,11 +174,16 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
   } = refused?.details ?? {};
   if (!isNodeList(voters) || !isNodeList(learners) || !isNodeList(caughtUp)) return undefined;
   if (typeof index !== 'number' || typeof rosterVersion !== 'number') return undefined;
+  const readmitted = isNodeList(readmitting) ? readmitting : [];
   return {
     voters,
     learners,
     caughtUp,
-    readmitting: isNodeList(readmitting) ? readmitting : [],
+    readmitting: readmitted,
+    // Earlier releases do not tell. The readmission of a former learner is over after one step.
+    returning: isNodeList(returning)
+      ? returning
+      : readmitted.filter((nodeId) => learners.includes(nodeId) && !voters.includes(nodeId)),
     index,
     rosterVersion,
     isJoint: joint === true,

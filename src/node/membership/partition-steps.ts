@@ -11,7 +11,7 @@ import {
   type PartitionMembers,
   planMembers,
 } from '../../cluster/member-plan.ts';
-import { isRetired, partitionIdsOf } from '../../cluster/partition-map.ts';
+import { changeOf, isRetired, partitionIdsOf } from '../../cluster/partition-map.ts';
 import { isRemoved } from '../../cluster/roster.ts';
 import type { MembershipChange, MembershipResult } from '../../ports/calls.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
@@ -53,6 +53,8 @@ export interface Goal {
   readonly successors?: readonly NodeId[];
   /** The balancer follows the roles in partition 0, and would undo what is done before those have changed. */
   readonly isSystemFirst?: boolean;
+  /** The goal is that of a merge for its source. */
+  readonly isAlignment?: boolean;
   /** Which nodes the names mean. One that joins under the name of a removed node does not lose its replicas. */
   readonly replicaIds: ReadonlyMap<NodeId, ReplicaId>;
   /**
@@ -171,7 +173,7 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
   for (;;) {
     const found = await findMembers(run, partition, { missing: reason, settles });
     const wishes = wishesOf(run, found);
-    const step = nextMemberStep(withLastingLearners(wishes, found), wishes);
+    const step = nextMemberStep(found, wishes);
     if (tried !== undefined && isDone(tried, found)) {
       run.steps.push(tried);
       tried = undefined;
@@ -179,7 +181,7 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
     if (run.isFailed || (step === undefined && isFinal(run, found))) return found;
     // Callers that want different members could change them for ever.
     if (isOver(run)) throw timedOut(run, partition, reason ?? moreSteps);
-    reason = obstacle(found, step, wishes);
+    reason = obstacle(found, step, wishes) ?? mergeObstacle(run, found, step);
     if (step !== undefined && reason === undefined) {
       tried = step;
       reason =
@@ -188,13 +190,6 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
     }
     if (reason !== undefined) await pause(run, partition, reason);
   }
-}
-
-/** A readmitted voter is a learner only until it has caught up. To stay one, it must be added explicitly. */
-function withLastingLearners({ wanted }: MemberWishes, found: Found): PartitionMembers {
-  const isPassing = (nodeId: NodeId): boolean =>
-    wanted.get(nodeId) === 'learner' && found.readmitting.includes(nodeId);
-  return { ...found, learners: found.learners.filter((nodeId) => !isPassing(nodeId)) };
 }
 
 function isFinal({ leavingVersion }: Run, { isJoint, isSettled, rosterVersion }: Found): boolean {
@@ -216,6 +211,18 @@ function obstacle(
   const lost = waitsFor.filter((nodeId) => !wishes.isReachable(nodeId));
   const hint = lost.length === 0 ? '' : `, and ${lost.join(', ')} cannot be reached`;
   return `${waitsFor.join(', ')} must catch up first${hint}`;
+}
+
+/**
+ * A merge replaces voters of its source, which the caller may not have seen: what was meant as a move would only take a vote.
+ * A removal does not wait, because the merge may need its end.
+ */
+function mergeObstacle(run: Run, found: Found, step: MemberStep | undefined): string | undefined {
+  if (run.isAlignment || run.leavingVersion !== undefined) return undefined;
+  const change = changeOf(run.host.map, found.partitionId);
+  if (change?.kind !== 'merge' || change.sourceId !== found.partitionId) return undefined;
+  const losesVote = step !== undefined && step.voters.length < found.voters.length;
+  return losesVote ? `it is being merged into partition ${change.targetId}` : undefined;
 }
 
 function isDone(step: MemberStep, { voters, learners }: PartitionMembers): boolean {

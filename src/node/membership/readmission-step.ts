@@ -14,6 +14,16 @@ export function formerReplicas(conf: ConfState, present: ReplicaId): ReplicaId[]
   return membersOf(conf).filter((replica) => isFormerOf(present, replica));
 }
 
+/** Whether the member has lost its vote in a readmission, and is to get it back. Only then it has several learners. */
+export function isReturning(
+  { voters, learners }: Pick<ConfState, 'voters' | 'learners'>,
+  present: ReplicaId,
+): boolean {
+  const isOwn = (replica: ReplicaId): boolean =>
+    replica === present || isFormerOf(present, replica);
+  return !voters.some(isOwn) && learners.filter(isOwn).length > 1;
+}
+
 /**
  * The next change of the group; undefined if none is needed or possible now.
  *

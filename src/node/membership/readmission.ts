@@ -9,15 +9,20 @@ import { encodeReadmission, type Readmission } from '../../cluster/system-state.
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { confChangeRefusal, proposeConfChange } from '../../raft/raft.ts';
-import { type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
+import { type ConfState, type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
 import type { ReadmissionResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
 import { releaseRefusal } from '../features.ts';
-import type { Host } from '../host.ts';
+import { type Host, nodesOf } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { OutgoingPayload, typeBytes } from '../proposals/payload.ts';
 import { markDirty } from '../turns.ts';
-import { formerReplicas, leftoverRemoval, nextReadmissionStep } from './readmission-step.ts';
+import {
+  formerReplicas,
+  isReturning,
+  leftoverRemoval,
+  nextReadmissionStep,
+} from './readmission-step.ts';
 
 /**
  * The readmission to commit in partition 0; undefined if the member's current directory was already readmitted.
@@ -120,6 +125,12 @@ export function hasCaughtUp(
   // A voter that does not know the present members could not be elected, nor tell whose votes it needs.
   const neededIndex = Math.max(committedBefore, raft.confIndex);
   return progress.state === 'replicate' && progress.matchIndex >= neededIndex;
+}
+
+/** The nodes that are learners only until their readmission is complete. */
+export function returningNodes(host: Host, conf: Pick<ConfState, 'voters' | 'learners'>): NodeId[] {
+  const returning = [...host.replicaIds.values()].filter((replica) => isReturning(conf, replica));
+  return nodesOf(host, returning);
 }
 
 /**
