@@ -1,12 +1,20 @@
-// What the HTTP API offers to clients that retry, follow leaders or run in browsers.
+// What the HTTP API offers to clients that retry, follow leaders, share a server or run in browsers.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { test } from 'node:test';
 import { hashOfKey } from '../src/cluster/hash-ranges.ts';
 import { openHttpApi } from '../src/server/http-api.ts';
 import { readServeOptions } from '../src/server/serve-options.ts';
 import { fakeService } from './server-fake-node.ts';
-import { assertError } from './server-http-support.ts';
+import {
+  assertError,
+  openFixture,
+  type RawClient,
+  rawClient,
+  until,
+} from './server-http-support.ts';
 import { singleServer } from './server-in-process.ts';
 import { runCommand } from './support/command-line.ts';
 
@@ -136,4 +144,91 @@ test('only the named origins get answers, only for keys, and only a preflight ne
     Array(101).fill(named).join(),
   ])
     assert.throws(() => originsIn(bad), { code: 'INVALID_OPTION', message: /--http-origins/ });
+});
+
+test('at the bound of connections, the longest idle one makes room, and none that is in use', async (t) => {
+  const { api, service } = await openFixture(t, { connectionsMax: 3 });
+  const release = service.hold();
+  const healthy = async (): Promise<RawClient> => {
+    const client = await rawClient(t, api.endpoint);
+    client.socket.write('GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n');
+    await client.reads('HTTP/1.1 200 ');
+    return client;
+  };
+  const busy = await healthy();
+  busy.socket.write('DELETE /v1/kv/k HTTP/1.1\r\nhost: x\r\n\r\n');
+  await until(() => service.calls.length === 1);
+  const [older, newer] = [await healthy(), await healthy()];
+  await healthy();
+  await older.closed;
+  release();
+  await busy.reads('HTTP/1.1 404 ');
+  assert.equal(newer.socket.destroyed, false);
+});
+
+test('a refusal reaches a client that goes on sending, also if the connection is to be closed', async (t) => {
+  const { api } = await openFixture(t);
+  const [host = '', port = ''] = api.endpoint.split(':');
+  for (const [head, status, bytes] of [
+    ['PUT /v1/kv/k HTTP/1.1\r\nconnection: close', '413', 2_000_000],
+    ['PUT /v1/kv/k HTTP/1.1\r\nexpect: 100-continue', '413', 2_000_000],
+    ['PUT /v1/none HTTP/1.0', '404', 500_000],
+    [`PUT /v1/kv/k HTTP/1.1\r\ncookie: ${'x'.repeat(20_000)}`, '431', 500_000],
+  ] as const) {
+    const socket = connect({ host, port: Number(port), allowHalfOpen: true });
+    t.after(() => socket.destroy());
+    const closed = once(socket, 'close');
+    socket.write(`${head}\r\nhost: x\r\ncontent-length: ${bytes}\r\n\r\n`);
+    assert.equal(String(await once(socket, 'data')).slice(9, 12), status);
+    for (let piece = 0; piece < 4; piece++) {
+      await new Promise((resolve) => socket.write(Buffer.alloc(bytes / 4), resolve));
+      await fetch(`http://${api.endpoint}/healthz`);
+    }
+    socket.end();
+    assert.deepEqual(await closed, [false]);
+  }
+});
+
+test('a client that leaves before its stream begins is no error, and the stream is ended', async (t) => {
+  const { url, service, events } = await openFixture(t);
+  const leave = new AbortController();
+  const { promise: ended, resolve: end } = Promise.withResolvers<void>();
+  t.mock.method(service.watches, 'open', async ({ signal }: { signal: AbortSignal }) => {
+    leave.abort();
+    await once(signal, 'abort');
+    const pieces = {
+      next: () => new Promise(() => {}),
+      return: async () => ({ done: true, value: end() }),
+    };
+    return { [Symbol.asyncIterator]: () => pieces };
+  });
+  await assert.rejects(fetch(`${url}/v1/watch`, { signal: leave.signal }));
+  await ended;
+  await fetch(`${url}/healthz`);
+  assert.deepEqual(events, []);
+});
+
+test('an EventSource gets an error that may pass as an event, and keeps its place', async (t) => {
+  const api = await openHttpApi({ listen: '127.0.0.1:0' });
+  t.after(() => api.close());
+  const url = `http://${api.endpoint}/v1/watch`;
+  const headers = { accept: 'text/event-stream', 'last-event-id': 'place' };
+  const response = await fetch(url, { headers });
+  assert.deepEqual([response.status, response.headers.get('content-type')], [200, headers.accept]);
+  const event = /^retry: 1000\nevent: failure\ndata: \{"code":"SERVER_STARTING".*\nid: place\n\n$/;
+  assert.match(await response.text(), event);
+  await assertError(await fetch(url), 503, 'SERVER_STARTING');
+  api.attach(fakeService());
+  await assertError(await fetch(url, { headers }), 400, 'INVALID_ARGUMENT');
+});
+
+test('batches leave the last eighth of the requests to others', async (t) => {
+  const { url, service } = await openFixture(t, { requestsMax: 16 });
+  const release = service.hold();
+  const body = JSON.stringify(Array(16).fill({ op: 'put', key: 'k', value: '' }));
+  const batch = await fetch(`${url}/v1/kv`, { method: 'POST', body });
+  service.hold()();
+  assert.equal((await put(`${url}/v1/kv/other`)).status, 200);
+  release();
+  assert.equal((await batch.text()).match(/QUEUE_FULL/g)?.length, 3);
 });

@@ -1,11 +1,36 @@
-// What tests of the HTTP API share: the shape of its errors, and a client that sends bytes as they are.
+// What tests of the HTTP API share: a server, the shape of its errors, and a client that sends bytes as they are.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { type ErrorCode, errorCatalogue } from '../src/base/errors.ts';
+import type { ObservedEvent } from '../src/ports/observer.ts';
+import { type HttpApi, openHttpApi } from '../src/server/http-api.ts';
+import type { HttpLimits } from '../src/server/http-limits.ts';
+import { type FakeService, fakeService } from './server-fake-node.ts';
 import { until } from './support/until.ts';
+
+interface Fixture {
+  readonly url: string;
+  readonly api: HttpApi;
+  readonly service: FakeService;
+  readonly events: ObservedEvent[];
+}
+
+/** The API of a node without consensus, until the test ends. */
+export async function openFixture(
+  t: TestContext,
+  limits: Partial<HttpLimits> = {},
+): Promise<Fixture> {
+  const events: ObservedEvent[] = [];
+  const observer = (event: ObservedEvent): void => void events.push(event);
+  const api = await openHttpApi({ listen: '127.0.0.1:0', observer, limits });
+  t.after(() => api.close());
+  const service = fakeService();
+  api.attach(service);
+  return { url: `http://${api.endpoint}`, api, service, events };
+}
 
 export interface ErrorJson {
   readonly code: ErrorCode;

@@ -3,32 +3,13 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import type { ErrorCode } from '../src/base/errors.ts';
 import { httpStatusOf } from '../src/base/http-errors.ts';
-import type { ObservedEvent } from '../src/ports/observer.ts';
 import { decodeRun } from '../src/ports/run.ts';
-import { type HttpApi, openHttpApi } from '../src/server/http-api.ts';
-import type { HttpLimits } from '../src/server/http-limits.ts';
-import { type FakeService, fakeError, fakeService } from './server-fake-node.ts';
-import { assertError, rawClient, until } from './server-http-support.ts';
-
-interface Fixture {
-  readonly url: string;
-  readonly api: HttpApi;
-  readonly service: FakeService;
-  readonly events: ObservedEvent[];
-}
-
-async function openFixture(t: TestContext, limits: Partial<HttpLimits> = {}): Promise<Fixture> {
-  const events: ObservedEvent[] = [];
-  const observer = (event: ObservedEvent): void => void events.push(event);
-  const api = await openHttpApi({ listen: '127.0.0.1:0', observer, limits });
-  t.after(() => api.close());
-  const service = fakeService();
-  api.attach(service);
-  return { url: `http://${api.endpoint}`, api, service, events };
-}
+import { openHttpApi } from '../src/server/http-api.ts';
+import { fakeError } from './server-fake-node.ts';
+import { assertError, openFixture, rawClient, until } from './server-http-support.ts';
 
 function put(url: string, body: string | Uint8Array<ArrayBuffer>): Promise<Response> {
   return fetch(url, { method: 'PUT', body });

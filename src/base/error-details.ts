@@ -222,7 +222,7 @@ export const errorDetailNames = {
   STATE_FULL: ['reason'],
   NOT_OFFERED: ['partitionId', 'method'],
   REQUEST_REFUSED: ['reason'],
-  CONDITION_FAILED: ['partitionId', 'presentIndex'],
+  CONDITION_FAILED: ['partitionId?', 'presentIndex?'],
   KEY_NOT_FOUND: ['partitionId', 'key'],
   REVISION_GONE: ['reason?'],
   ROUTE_NOT_FOUND: ['path?'],

@@ -18,6 +18,7 @@ import { type RouteContext, RouteServer } from '../transport/http/route-server.t
 import { openRouter } from '../transport/http/router.ts';
 import { listenAt } from '../transport/inbound/listen-at.ts';
 import { openTlsMaterial, type TlsMaterial } from '../transport/security/tls-material.ts';
+import { HttpConnections } from './http-connections.ts';
 import { shareWithOrigins } from './http-cors.ts';
 import { challengeOf, checkHttpListen, HttpGuard } from './http-guard.ts';
 import { defaultHttpLimits, type HttpLimits } from './http-limits.ts';
@@ -123,22 +124,20 @@ async function openApi(
     errorHeaders: (error) =>
       error.code === 'NOT_AUTHENTICATED' ? { 'www-authenticate': challengeOf(error) } : {},
   });
+  const connections = new HttpConnections(limits.connectionsMax);
+  server.on('connection', (socket) => connections.admit(socket));
   server.on('request', (request, response) => {
+    connections.noteRequest(request, response);
     if (state.isClosing) response.setHeader('connection', 'close');
     if (origins !== undefined && shareWithOrigins(origins, request, response)) return;
     void routes.take(request, response);
   });
   server.on('checkContinue', (request, response) => {
+    connections.noteRequest(request, response);
     answerExpectation(state.guard, routes, request, response);
   });
   server.on('clientError', (error, socket) => {
     answerInvalidRequest(state, routes, error, socket as Socket);
-  });
-  // The server itself knows only those that have completed the TLS handshake.
-  const sockets = new Set<Socket>();
-  server.on('connection', (socket) => {
-    sockets.add(socket);
-    socket.once('close', () => sockets.delete(socket));
   });
   await listenAt(server, { endpoint: options.listen, option: 'http', observer });
   const { address, port } = server.address() as AddressInfo;
@@ -160,7 +159,7 @@ async function openApi(
     drain: (waitMs) => drain(state, routes, waitMs),
     async close() {
       await drain(state, routes, 0);
-      for (const socket of sockets) socket.destroy();
+      connections.close();
       tls?.close();
       state.guard.close();
     },
@@ -175,9 +174,7 @@ function newServer(limits: HttpLimits, tls: TlsMaterial | undefined): Server {
     connectionsCheckingInterval: Math.min(1_000, limits.headersTimeoutMs),
     noDelay: true,
   };
-  const server = tls === undefined ? createServer(options) : createTlsServer(tls, options);
-  server.maxConnections = limits.connectionsMax;
-  return server;
+  return tls === undefined ? createServer(options) : createTlsServer(tls, options);
 }
 
 async function drain(
@@ -265,6 +262,9 @@ function answerInvalidRequest(
   error: NodeJS.ErrnoException,
   socket: Socket,
 ): void {
+  // The parser fails at every piece of what follows, and a client that is still sending must get its answer too.
+  const isDiscarded = socket.writableEnded && error.code?.startsWith('HPE_');
+  if (isDiscarded && socket.bytesRead <= limits.unauthenticatedBytesDiscardedMax) return;
   // Browsers and load balancers open connections in advance, and would take an answer for that to their next request.
   const hasBegun = socket.bytesRead > 0;
   // A client that waits would take this for the answer to its earlier request, which may be a write.

@@ -4,14 +4,14 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
-import { statedBytes } from '../transport/http/request-body.ts';
+import { hasBody } from '../transport/http/request-body.ts';
 
 const sharedTargets = /^\/v1\/(?:kv|watch|status)(?:[/?]|$)/;
 
 const preflightHeaders = {
   'access-control-allow-methods': 'GET, PUT, DELETE',
   'access-control-allow-headers':
-    'authorization, content-type, idempotency-key, idempotency-sequence, last-event-id',
+    'authorization, content-type, idempotency-key, idempotency-sequence, if-match, if-none-match, last-event-id',
   'access-control-max-age': '600',
 };
 
@@ -21,15 +21,13 @@ export function shareWithOrigins(
   request: IncomingMessage,
   response: ServerResponse,
 ): boolean {
-  const { headers, method } = request;
   const origin = sharingOrigin(origins, request);
   if (origin === undefined) return false;
   response.setHeader('access-control-allow-origin', origin);
   response.setHeader('access-control-expose-headers', '*');
   response.setHeader('vary', 'origin');
   // What has a body takes the usual way, which bounds what is read from strangers.
-  const hasBody = statedBytes(request) > 0 || headers['transfer-encoding'] !== undefined;
-  if (method !== 'OPTIONS' || hasBody) return false;
+  if (request.method !== 'OPTIONS' || hasBody(request)) return false;
   response.writeHead(204, preflightHeaders).end();
   return true;
 }

@@ -9,9 +9,9 @@ import { parseInteger } from '../transport/http/request-target.ts';
 import type { RouteContext } from '../transport/http/route-server.ts';
 
 /** Milliseconds that the node tries, as long as it does without a key: then another node may do better. */
-const timeoutMs = 5_000;
+export const writeTimeoutMs = 5_000;
 /** The shortest session: half of it is for the client, and half for the way and the node's own attempts. */
-export const sessionMsMin = 4 * timeoutMs;
+export const sessionMsMin: number = 4 * writeTimeoutMs;
 
 const wholeNumbers = { min: 0, max: Number.MAX_SAFE_INTEGER };
 /** A string of RFC 8941 §3.3.3. */
@@ -56,7 +56,7 @@ export function onceOptions(
       { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
     );
   }
-  return { idempotencyKey, timeoutMs, sequence };
+  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence };
 }
 
 function keyIn(header: string): string {

@@ -10,7 +10,40 @@ import { commandEntryType, encodeCommand, type KeyValueCommand } from './key-val
 import { requestCodec, valueCodec } from './key-value-requests.ts';
 import type { StoredValue } from './stored-value.ts';
 
+/** For each held key, when its last holder is done. The promises never reject. */
+const heldKeysByNode = new WeakMap<KommanderNode, Map<string, Promise<unknown>>>();
+
 export function writeKey(
+  node: KommanderNode,
+  command: KeyValueCommand,
+  options: WriteOptions,
+): Promise<RoutedCommit> {
+  const released = heldKeysByNode.get(node)?.get(command.key);
+  if (released === undefined) return writeHeldKey(node, command, options);
+  return released.then(() => writeHeldKey(node, command, options));
+}
+
+/**
+ * Holds back this node's other writes of a key during `work`, so that a busy key does not starve a write of several steps.
+ * No result depends on it: other nodes write meanwhile.
+ */
+export async function withKeyHeld<Result>(
+  node: KommanderNode,
+  key: string,
+  work: () => Promise<Result>,
+): Promise<Result> {
+  const heldKeys = heldKeysByNode.get(node) ?? new Map<string, Promise<unknown>>();
+  heldKeysByNode.set(node, heldKeys);
+  const result = Promise.resolve(heldKeys.get(key)).then(work);
+  const released = Promise.allSettled([result]);
+  heldKeys.set(key, released);
+  await released;
+  if (heldKeys.get(key) === released) heldKeys.delete(key);
+  return await result;
+}
+
+/** As `writeKey`, for the holder of the key. */
+export function writeHeldKey(
   node: KommanderNode,
   command: KeyValueCommand,
   options: WriteOptions,
@@ -41,7 +74,11 @@ export function versionOf(key: string, commit: RoutedCommit): number | Kommander
   assert(result?.outcome !== undefined, 'the key-value machine returns a result for every command');
   if (result.outcome === 'applied') return result.index;
   if (result.outcome === 'notFound') return keyNotFound(key, partitionId);
-  const { presentIndex } = result;
+  return conditionFailed(partitionId, result.presentIndex);
+}
+
+/** @param presentIndex 0: there is no such key */
+export function conditionFailed(partitionId: PartitionId, presentIndex: number): KommanderError {
   const message =
     presentIndex === 0
       ? 'the condition failed: there is no such key'

@@ -2,10 +2,16 @@
 
 import type { WriteOptions } from '../index.ts';
 import { type Answer, errorAnswer, jsonAnswer } from '../transport/http/answers.ts';
+import {
+  falsePrecondition,
+  type Preconditions,
+  parsePreconditions,
+} from '../transport/http/preconditions.ts';
 import { parseInteger, parseQuery } from '../transport/http/request-target.ts';
 import type { RouteContext } from '../transport/http/route-server.ts';
+import { etagOf, writeConditionally } from './http-conditional-writes.ts';
 import { parseIdempotency } from './http-idempotency.ts';
-import { keyNotFound, queryKey, versionOf, writeKey } from './http-key-calls.ts';
+import { conditionFailed, keyNotFound, queryKey, versionOf, writeKey } from './http-key-calls.ts';
 import {
   consistencyNames,
   parseConsistency,
@@ -19,48 +25,61 @@ import type { KeyValueService } from './http-service.ts';
 import { listAllKeys } from './key-listing.ts';
 import { type KeyValueCommand, keyValueLimits } from './key-value-command.ts';
 
+/** What a request says of a write besides its command. */
+interface WriteTerms {
+  readonly preconditions: Preconditions | undefined;
+  readonly options: WriteOptions;
+}
+
 export async function putValue(service: KeyValueService, context: RouteContext): Promise<Answer> {
-  const { key, ifIndex, options } = writeOf(service, context);
+  const { key, ifIndex, terms } = writeOf(service, context);
   const value = await context.readBody(keyValueLimits.valueBytesMax);
-  return await writeCommand(service, { operation: 'put', key, value, ifIndex }, options);
+  return await writeCommand(service, { operation: 'put', key, value, ifIndex }, terms);
 }
 
 export async function deleteValue(
   service: KeyValueService,
   context: RouteContext,
 ): Promise<Answer> {
-  const { key, ifIndex, options } = writeOf(service, context);
-  return await writeCommand(service, { operation: 'delete', key, ifIndex }, options);
+  const { key, ifIndex, terms } = writeOf(service, context);
+  return await writeCommand(service, { operation: 'delete', key, ifIndex }, terms);
 }
 
 function writeOf(
   { sessionMs }: KeyValueService,
   context: RouteContext,
-): Pick<KeyValueCommand, 'key' | 'ifIndex'> & { readonly options: WriteOptions } {
+): Pick<KeyValueCommand, 'key' | 'ifIndex'> & { readonly terms: WriteTerms } {
   const { key, parameters } = parseKeyed(context, ['if-index', 'forward', 'idempotency-age-ms']);
   const options = {
     forward: parseForward(parameters.forward),
     signal: context.signal,
     ...parseIdempotency(context.headers, parameters['idempotency-age-ms'], sessionMs),
   };
-  return { key, ifIndex: parseIfIndex(parameters['if-index']), options };
+  const terms = { preconditions: parsePreconditions(context.headers), options };
+  return { key, ifIndex: parseIfIndex(parameters['if-index']), terms };
 }
 
 async function writeCommand(
   { node }: KeyValueService,
   command: KeyValueCommand,
-  options: WriteOptions,
+  { preconditions, options }: WriteTerms,
 ): Promise<Answer> {
-  const { key } = command;
-  const commit = await writeKey(node, command, options);
+  const { key, operation, ifIndex } = command;
+  const commit = await (preconditions === undefined
+    ? writeKey(node, command, options)
+    : writeConditionally(node, { command, preconditions, options }));
   const { partitionId: partition, term, timestamp, repeated } = commit;
   const hints = leaderHeaders(node, key);
   const headers = repeated ? { ...hints, 'idempotent-replayed': 'true' } : hints;
   const index = versionOf(key, commit);
-  if (typeof index !== 'number') return { ...errorAnswer(index), headers };
+  if (typeof index !== 'number') {
+    // The headers do not count where the answer without them is an error (RFC 9110 §13.2.1).
+    const isAbsent = operation === 'delete' && !ifIndex && index.details.presentIndex === 0;
+    return { ...errorAnswer(isAbsent ? keyNotFound(key, partition) : index), headers };
+  }
   return {
     status: 200,
-    headers,
+    headers: operation === 'put' ? { etag: etagOf(index), ...headers } : headers,
     body: `${JSON.stringify({ partition, index, term, timestamp })}\n`,
   };
 }
@@ -70,18 +89,24 @@ export async function getValue(service: KeyValueService, context: RouteContext):
   const consistency = parseConsistency(parameters, 'linearizable');
   const forward = parseForward(parameters.forward);
   const options = { forward, signal: context.signal, ...consistency };
+  const preconditions = parsePreconditions(context.headers);
   const { partitionId: partition, stored } = await queryKey(service.node, key, options);
   const headers = leaderHeaders(service.node, key);
   if (stored === undefined) return { ...errorAnswer(keyNotFound(key, partition)), headers };
+  const etag = etagOf(stored.index);
+  const failed = preconditions && falsePrecondition(preconditions, { etag });
+  if (failed === 'If-Match')
+    return { ...errorAnswer(conditionFailed(partition, stored.index)), headers };
   return {
-    status: 200,
+    status: failed ? 304 : 200,
     headers: {
+      etag,
       'kommander-partition': partition,
       'kommander-index': stored.index,
       'kommander-term': stored.term,
       ...headers,
     },
-    body: stored.value,
+    body: failed ? '' : stored.value,
   };
 }
 

@@ -5,7 +5,7 @@ import type { RequestLimits } from '../transport/http/route-server.ts';
 import { keyValueLimits } from './key-value-command.ts';
 
 export interface HttpLimits extends RequestLimits {
-  /** Open connections; further ones are accepted and closed at once. */
+  /** Open connections; a further one replaces the longest idle one, or else is closed at once. */
   readonly connectionsMax: number;
   /** Milliseconds until the headers of a request are complete, then 408. */
   readonly headersTimeoutMs: number;

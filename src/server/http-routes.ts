@@ -30,17 +30,17 @@ import type { HttpRoute } from './http-service.ts';
 import { getHealth, getReadiness, getStatus } from './http-status-routes.ts';
 import { metricsRoute } from './metrics/route.ts';
 import { getUpgrade } from './upgrade/route.ts';
-import { watchKeys } from './watch/route.ts';
+import { answerEventSource, watchKeys } from './watch/route.ts';
 
 const isForOperators = true;
 
 export const httpRoutes: RouteTable<HttpRoute> = {
-  'GET /v1/kv/{key}': { answer: getValue },
-  'PUT /v1/kv/{key}': { answer: putValue },
-  'DELETE /v1/kv/{key}': { answer: deleteValue },
+  'GET /v1/kv/{key}': { answer: getValue, hasTags: true },
+  'PUT /v1/kv/{key}': { answer: putValue, hasTags: true },
+  'DELETE /v1/kv/{key}': { answer: deleteValue, hasTags: true },
   'GET /v1/kv': { answer: listKeys },
   'POST /v1/kv': { answer: runBatch },
-  'GET /v1/watch': { answer: watchKeys },
+  'GET /v1/watch': { answer: watchKeys, answerError: answerEventSource },
   'POST /v1/watch': { answer: watchKeys },
   'GET /v1/status': { answer: getStatus, isForOperators },
   'GET /v1/explain': explainRoute,

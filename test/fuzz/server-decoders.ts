@@ -29,6 +29,7 @@ import {
   formatTimestamp,
   parseTimestamp,
 } from '../../src/time/timestamp.ts';
+import { parsePreconditions } from '../../src/transport/http/preconditions.ts';
 import { parseInteger, parseQuery, parseTarget } from '../../src/transport/http/request-target.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
 
@@ -190,6 +191,18 @@ export const serverDecoders: readonly Decoder[] = [
       parseIdempotency({ 'idempotency-key': key, 'idempotency-sequence': sequence }, age, 20_000);
     },
     throws: ['INVALID_ARGUMENT', 'SESSION_EXPIRED'],
+    bytesPerByte: 200,
+  }),
+  decoderOf({
+    name: 'http-preconditions',
+    covers: ['transport/http/preconditions.ts#parsePreconditions'],
+    form: 'text',
+    samples: ['"7", W/"a,b" ,, ""\n*', '*\nW/"8"'].map(textSample),
+    decode(bytes) {
+      const [ifMatch, ifNoneMatch] = textOf(bytes).split('\n');
+      parsePreconditions({ 'if-match': ifMatch, 'if-none-match': ifNoneMatch });
+    },
+    throws: ['INVALID_ARGUMENT'],
     bytesPerByte: 200,
   }),
   decoderOf({

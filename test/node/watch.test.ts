@@ -221,6 +221,20 @@ test('watchers are limited, share their queries, and leave nothing running', asy
   assert.equal(queries.mock.callCount(), 1);
 });
 
+test('at the limit, the address with the most watches loses its newest to another address', async () => {
+  await using cluster = await watchCluster({ nodes: 1 });
+  const readers = [];
+  while (readers.length < watchesMax) readers.push((await cluster.watch('a')).flow());
+  const other = { address: '10.0.0.2' };
+  for (let count = 0; count < watchesMax / 2; count++) (await cluster.watch('a', other)).flow();
+  await assert.rejects(cluster.watch('a', other), { code: 'QUEUE_FULL' });
+  await assert.rejects(cluster.watch('a'), { code: 'QUEUE_FULL' });
+  assert.deepEqual(
+    readers.map(({ events }) => events.at(-1)?.name === 'failure'),
+    readers.map((_, at) => at >= watchesMax / 2),
+  );
+});
+
 test('a long revision is sent only with the last change of a page', async () => {
   await using cluster = await watchCluster({ nodes: 1 });
   await cluster.writeAll(['key', 'key', 'key'], '1');

@@ -17,8 +17,8 @@ export function changeEvent({ key, version: index, value }: Change, id?: string)
 }
 
 /** Not called `error`: `EventSource` has that name for a broken connection. */
-export function failureEvent(error: KommanderError): string {
-  return eventText('failure', errorBody(error).trimEnd(), undefined);
+export function failureEvent(error: KommanderError, id?: string): string {
+  return eventText('failure', errorBody(error).trimEnd(), id);
 }
 
 /** Control characters would take six bytes each in JSON. */

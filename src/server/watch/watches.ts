@@ -17,6 +17,8 @@ export interface WatchRequest {
   readonly from: string | undefined;
   /** Begin with the present keys. Only without `from`. */
   readonly isListing: boolean;
+  /** Of the reader. At the limit, addresses get equal shares of the watches. */
+  readonly address?: string;
   /** Fires when the reader is gone. */
   readonly signal: AbortSignal;
   /** Throws if the reader may no longer read. Called at every keep-alive. */
@@ -27,7 +29,8 @@ export class Watches {
   readonly #node: KommanderNode;
   readonly #clock: Clock;
   readonly #watchesMax: number;
-  readonly #watchers = new Set<Watcher>();
+  /** With their addresses, the oldest first. */
+  readonly #watchers = new Map<Watcher, string>();
   #source: ChangeSource | undefined;
   #timer: Timer | undefined;
 
@@ -65,26 +68,34 @@ export class Watches {
     this.#endAll(new KommanderError(message, { code: 'SERVER_CLOSING' }));
   }
 
-  #add({ prefix, from }: WatchRequest): Watcher {
-    const streamsMax = this.#watchesMax;
-    if (this.#watchers.size >= streamsMax) {
-      throw new KommanderError(`${streamsMax} watches are open, the maximum; use another node`, {
-        code: 'QUEUE_FULL',
-        details: { streamsMax },
-      });
-    }
+  #add({ prefix, from, address = '' }: WatchRequest): Watcher {
     const issuer = this.#node.status({ limit: 0 });
     const revision = from === undefined ? firstRevision() : parseRevision(from, issuer);
     // Each span costs a query, and ends where a partition ends now or did before a merge.
     if (revision.length > 2 * this.#node.partitionIds().length + linksMax)
       throw revisionGone('too many partitions were merged since');
+    if (this.#watchers.size >= this.#watchesMax) this.#makeRoom(address);
     this.#source ??= this.#start();
     const watcher: Watcher = {
       ...{ source: this.#source, issuer, prefix, revision, due: new Map() },
       ...{ isReady: false, isProgressDue: false, ending: new AbortController(), wake() {} },
     };
-    this.#watchers.add(watcher);
+    this.#watchers.set(watcher, address);
     return watcher;
+  }
+
+  /** Ends the newest watch of the address with the most, unless that is about as many as `address` has. @throws QUEUE_FULL */
+  #makeRoom(address: string): void {
+    const streamsMax = this.#watchesMax;
+    const message = `${streamsMax} watches are open, the maximum; use another node`;
+    const full = new KommanderError(message, { code: 'QUEUE_FULL', details: { streamsMax } });
+    const byAddress = Map.groupBy(this.#watchers, ([, each]) => each);
+    const most = [...byAddress.values()].reduce((a, b) => (a.length >= b.length ? a : b));
+    const [newest] = most.at(-1) ?? [];
+    if (newest === undefined || most.length <= (byAddress.get(address)?.length ?? 0) + 1)
+      throw full;
+    end(newest, full);
+    this.#remove(newest);
   }
 
   #remove(watcher: Watcher): void {
@@ -100,7 +111,7 @@ export class Watches {
       node: this.#node,
       clock: this.#clock,
       onChange: (range) => {
-        for (const watcher of this.#watchers) {
+        for (const watcher of this.#watchers.keys()) {
           addRange(watcher.due, range);
           watcher.wake();
         }
@@ -110,7 +121,7 @@ export class Watches {
   }
 
   #keepAlive(): void {
-    for (const watcher of this.#watchers) {
+    for (const watcher of this.#watchers.keys()) {
       watcher.isProgressDue = true;
       watcher.wake();
     }
@@ -118,7 +129,7 @@ export class Watches {
   }
 
   #endAll(reason: unknown): void {
-    for (const watcher of this.#watchers) end(watcher, reason);
+    for (const watcher of this.#watchers.keys()) end(watcher, reason);
   }
 
   async *#streamOf(watcher: Watcher, request: WatchRequest): AsyncGenerator<Uint8Array> {

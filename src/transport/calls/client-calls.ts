@@ -21,6 +21,7 @@ import { Node } from '../generated/kommander/v1/client_pb.ts';
 import { Raft } from '../generated/kommander/v1/raft_pb.ts';
 import { grpcMessage } from '../grpc/grpc-framing.ts';
 import {
+  closesBeforeBody,
   type HeldBodies,
   type HttpRequest,
   type HttpResponse,
@@ -198,6 +199,9 @@ async function answerCall(state: CallsState, call: Call): Promise<void> {
   hangUpUnless(body, request, timeout);
   const answer = await answering;
   hangUpUnless(gone, request, timeout);
+  // A client that writes before it reads would get a reset instead of the answer.
+  if (closesBeforeBody(response) && request.listenerCount('data') > 0)
+    await Promise.race([gone, new Promise((resolve) => request.once('end', resolve))]);
   await universalResponseToNodeResponse(withPlainMessage(answer), response);
 }
 

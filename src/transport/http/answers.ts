@@ -6,7 +6,7 @@ import { pipeline } from 'node:stream/promises';
 import type { KommanderError } from '../../base/errors.ts';
 import { errorBody, httpStatusOf, retryAfterSeconds } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
-import { type HttpRequest, type HttpResponse, hangUp } from './request-body.ts';
+import { closesBeforeBody, type HttpRequest, type HttpResponse, hangUp } from './request-body.ts';
 
 export type AnswerHeaders = Readonly<Record<string, string | number>>;
 
@@ -26,8 +26,10 @@ export interface StreamedAnswer extends AnswerHead {
 
 export type Answer = WholeAnswer | StreamedAnswer;
 
-/** With which a stream of Node.js ends when the other side is gone. */
-const prematureClose = 'ERR_STREAM_PREMATURE_CLOSE';
+/** With which a pipeline of Node.js ends when the other side goes, or is gone already. */
+const goneCodes: readonly unknown[] = ['ERR_STREAM_PREMATURE_CLOSE', 'ERR_STREAM_UNABLE_TO_PIPE'];
+/** Milliseconds for which a connection that is to be closed waits for more of a refused body. */
+const lingerMs = 5_000;
 
 /** A JSON answer, newline included. `undefined` becomes `null`: a client sees every field. */
 export function jsonAnswer(status: number, body: unknown): WholeAnswer {
@@ -62,15 +64,37 @@ export async function sendAnswer(
       await pipeline(source, response);
     } catch (error) {
       response.destroy();
-      const isGone = error instanceof Error && 'code' in error && error.code === prematureClose;
+      source.destroy();
+      const isGone = error instanceof Error && 'code' in error && goneCodes.includes(error.code);
       if (!isGone) throw error;
     }
     return;
   }
   if (response.destroyed) return;
   writeHead(response, answer);
-  response.end(request.method === 'HEAD' ? '' : answer.body);
+  const body = request.method === 'HEAD' ? '' : answer.body;
+  if (closesBeforeBody(response)) {
+    endInStages(response as ServerResponse, body);
+    return;
+  }
+  response.end(body);
   if (!response.writableFinished) hangUpWhenStalled(request, response, stalledMs);
+}
+
+/**
+ * Closes only the sending half until the request has arrived (RFC 9112 §9.6). Node.js would close both, and a client that is
+ * still sending would get a reset instead of the answer.
+ */
+function endInStages(response: ServerResponse, body: string | Uint8Array): void {
+  const { req: request } = response;
+  const { socket } = request;
+  response.flushHeaders();
+  response.write(body, () => {
+    socket.end();
+    socket.setTimeout(lingerMs, () => socket.destroy());
+    if (request.complete) socket.destroySoon();
+    else request.once('end', () => socket.destroySoon());
+  });
 }
 
 function hangUpWhenStalled(request: HttpRequest, response: HttpResponse, stalledMs: number): void {
@@ -87,6 +111,8 @@ function writeHead(response: HttpResponse, answer: Answer): void {
 }
 
 function headersOf(answer: Answer): AnswerHeaders {
+  // A cache would take a type or a length for those of what it has stored.
+  if (answer.status === 304) return { 'cache-control': 'no-store', ...answer.headers };
   const body = 'body' in answer ? answer.body : undefined;
   const headers: Record<string, string | number> = {
     'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream',

@@ -91,6 +91,17 @@ export function statedBytes({ headers }: Pick<HttpRequest, 'headers'>): number {
   return Number(headers['content-length'] ?? 0);
 }
 
+/** Whether the headers of a request over HTTP/1.1 announce a body. */
+export function hasBody(request: Pick<HttpRequest, 'headers'>): boolean {
+  return statedBytes(request) > 0 || request.headers['transfer-encoding'] !== undefined;
+}
+
+/** Whether the end of this response would close a connection on which the body of its request is still arriving. */
+export function closesBeforeBody(response: HttpResponse): boolean {
+  if ('stream' in response || response.req.complete || !hasBody(response.req)) return false;
+  return !response.shouldKeepAlive || response.getHeader('connection') === 'close';
+}
+
 /** Reads and discards a body that nothing else reads. Closes the connection if it is longer than `bytesMax`. */
 export function discardBody(request: HttpRequest, bytesMax: number): void {
   let bytes = 0;

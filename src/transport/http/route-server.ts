@@ -2,11 +2,12 @@
 // bounds what they hold meanwhile, and ends the work for clients that are gone. What the routes do is in their tables.
 
 import type { Socket } from 'node:net';
-import { KommanderError } from '../../base/errors.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { clientError } from '../../base/http-errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import { type Answer, type AnswerHeaders, errorAnswer, sendAnswer } from './answers.ts';
+import { falsePrecondition, parsePreconditions, preconditionFailed } from './preconditions.ts';
 import {
   discardBody,
   type HeldBodies,
@@ -19,7 +20,7 @@ import { parseTarget } from './request-target.ts';
 import type { Router } from './router.ts';
 
 export interface RequestLimits {
-  /** Requests being worked on; one more is answered with QUEUE_FULL. */
+  /** Requests being worked on; one more is answered with QUEUE_FULL. The last eighth is not for the parts of requests. */
   readonly requestsMax: number;
   /** Bytes of request bodies held by requests being worked on; more is answered with QUEUE_FULL. */
   readonly bodyBytesHeldMax: number;
@@ -43,6 +44,8 @@ export interface RouteContext {
   readonly captured: string;
   readonly query: URLSearchParams | undefined;
   readonly headers: HttpRequest['headers'];
+  /** Of the client, or of its proxy. */
+  readonly address: () => string;
   /** @throws BODY_TOO_LARGE, QUEUE_FULL or ABORTED */
   readonly readBody: ReadBody;
   /** Fires when the client is gone. */
@@ -72,6 +75,10 @@ export interface RouteServerOptions<Route> {
 export interface BoundedRoute {
   /** Answered even when the server has too much to do: an operator must see why. */
   readonly isForOperators?: boolean;
+  /** It has entity tags, and evaluates `If-Match` and `If-None-Match` itself. */
+  readonly hasTags?: boolean;
+  /** The answer to an error before the first byte. Undefined: the usual one. */
+  readonly answerError?: (error: KommanderError, request: HttpRequest) => Answer | undefined;
 }
 
 export class RouteServer<Route extends BoundedRoute> {
@@ -85,7 +92,8 @@ export class RouteServer<Route extends BoundedRoute> {
   readonly #parts: RouteContext['parts'] = {
     begin: () => {
       this.#requestCount += 1;
-      this.#checkRoom();
+      // A few requests with many parts must leave room for other clients.
+      this.#checkRoom(Math.ceil((this.#options.limits.requestsMax * 7) / 8));
     },
     end: () => {
       this.#requestCount -= 1;
@@ -137,7 +145,7 @@ export class RouteServer<Route extends BoundedRoute> {
       const answer = await this.#answerOf(request, { readBody, signal: clientGone.signal });
       await this.#send(request, response, answer);
     } catch (error) {
-      await this.refuse(request, response, error);
+      if (!isEndedBy(clientGone.signal, error)) await this.refuse(request, response, error);
     } finally {
       this.#parts.end();
       body?.then(
@@ -169,26 +177,34 @@ export class RouteServer<Route extends BoundedRoute> {
     request: HttpRequest,
     { readBody, signal }: Pick<RouteContext, 'readBody' | 'signal'>,
   ): Promise<Answer> {
-    const { router, authorize, answer } = this.#options;
+    const { router, authorize, answer, limits } = this.#options;
     await authorize(request, readBody);
     const { path, query } = parseTarget(request.url);
     const { method = '', headers } = request;
     const { route, captured } = router(method, path);
-    if (!route.isForOperators) this.#checkRoom();
-    return await answer(route, {
+    const context: RouteContext = {
       method,
       captured,
       query,
       headers,
+      address: () => request.socket.remoteAddress ?? '',
       readBody,
       signal,
       parts: this.#parts,
       authorize: () => authorize(request, readBody),
-    });
+    };
+    try {
+      if (!route.isForOperators) this.#checkRoom(limits.requestsMax);
+      if (route.hasTags) return await answer(route, context);
+      return await withoutTags(context, () => answer(route, context));
+    } catch (error) {
+      const own = isKommanderError(error) ? route.answerError?.(error, request) : undefined;
+      if (own === undefined) throw error;
+      return own;
+    }
   }
 
-  #checkRoom(): void {
-    const { requestsMax } = this.#options.limits;
+  #checkRoom(requestsMax: number): void {
     if (this.#requestCount <= requestsMax) return;
     const message = `more than ${requestsMax} requests are being worked on; nothing was written`;
     throw new KommanderError(message, { code: 'QUEUE_FULL', details: { requestsMax } });
@@ -214,4 +230,30 @@ export class RouteServer<Route extends BoundedRoute> {
     }
     await sendAnswer(request, response, { answer, stalledMs: limits.stalledAnswerMs });
   }
+}
+
+/** Whether work has failed only because its client is gone, which is no error of the server. */
+function isEndedBy({ aborted, reason }: AbortSignal, thrown: unknown): boolean {
+  return aborted && (thrown === reason || (thrown instanceof Error && thrown.cause === reason));
+}
+
+/** Evaluates the preconditions of a request to a route without entity tags. @throws CONDITION_FAILED */
+async function withoutTags(
+  { method, headers }: RouteContext,
+  answer: () => Answer | Promise<Answer>,
+): Promise<Answer> {
+  const preconditions = parsePreconditions(headers);
+  if (preconditions === undefined) return await answer();
+  const isRead = method === 'GET' || method === 'HEAD';
+  // Whoever sends `*` with an action or a batch means something else than its path, so neither form passes.
+  const failed =
+    falsePrecondition(preconditions, { etag: undefined }) ??
+    (isRead ? undefined : falsePrecondition(preconditions, undefined));
+  if (failed === undefined) return await answer();
+  if (!isRead) throw preconditionFailed(failed);
+  // An error takes precedence (RFC 9110 §13.2.1), and a stream of events represents no state.
+  const usual = await answer();
+  if (usual.status >= 300 || 'stream' in usual) return usual;
+  if (failed === 'If-Match') throw preconditionFailed(failed);
+  return { status: 304, body: '' };
 }

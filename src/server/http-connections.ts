@@ -1,0 +1,49 @@
+// The connections of the HTTP API, and their limit. At the limit, an idle connection makes room for a new one: otherwise those
+// that one client keeps after a burst would lock out all others.
+
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+
+export class HttpConnections {
+  readonly #connectionsMax: number;
+  /** The server itself knows only those that have completed the TLS handshake. */
+  readonly #open: Set<Socket> = new Set();
+  /** The sockets whose last request is answered, the longest idle first. With TLS, they wrap those of `#open`. */
+  readonly #idle: Set<Socket> = new Set();
+  /** A client may send a request before the previous one is answered. */
+  readonly #lastResponses: WeakMap<Socket, ServerResponse> = new WeakMap();
+
+  constructor(connectionsMax: number) {
+    this.#connectionsMax = connectionsMax;
+  }
+
+  /** Keeps a new connection, or closes it. */
+  admit(socket: Socket): void {
+    if (this.#open.size >= this.#connectionsMax && !this.#tryCloseIdle()) {
+      socket.destroy();
+      return;
+    }
+    this.#open.add(socket);
+    socket.once('close', () => this.#open.delete(socket));
+  }
+
+  /** The connection of the request is in use until the response is sent. */
+  noteRequest({ socket }: IncomingMessage, response: ServerResponse): void {
+    if (!this.#lastResponses.has(socket)) socket.once('close', () => this.#idle.delete(socket));
+    this.#lastResponses.set(socket, response);
+    this.#idle.delete(socket);
+    response.on('finish', () => {
+      if (this.#lastResponses.get(socket) === response && !socket.destroyed) this.#idle.add(socket);
+    });
+  }
+
+  close(): void {
+    for (const socket of this.#open) socket.destroy();
+  }
+
+  #tryCloseIdle(): boolean {
+    const [oldest] = this.#idle;
+    oldest?.destroy();
+    return oldest !== undefined && this.#idle.delete(oldest);
+  }
+}
