@@ -130,6 +130,7 @@ export function fakeService(partitionCount = 2): FakeService {
         keptBy: { reason: 'slowestReplica', nodeId: undefined },
       },
       queuedProposals: 0,
+      lagging: false,
       stopped: partitionId === 1 ? service.stopped : undefined,
     };
   }
@@ -266,6 +267,7 @@ export function fakeService(partitionCount = 2): FakeService {
       failure: service.failure,
       memory: newMemoryWatch().status,
       diskFull: service.diskFull,
+      lagging: false,
       timerLatenessMsMax: 0,
     }),
     on() {},

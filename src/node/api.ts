@@ -140,6 +140,8 @@ export interface PartitionStatus {
   /** About the bytes of a snapshot of this replica's state; undefined while that is not known. */
   readonly stateBytes?: number | undefined;
   readonly queuedProposals: number;
+  /** The replica has not applied what a peer had applied an election timeout ago. */
+  readonly lagging: boolean;
   /** The error that stopped the replica; undefined while it runs. */
   readonly stopped: string | undefined;
 }
@@ -195,6 +197,8 @@ export interface NodeStatus {
    * The disk of the log store is full; until there is room, this node rejects everything that it would have to store.
    */
   readonly diskFull: boolean;
+  /** This node cannot store, or a replica is stuck or has lagged for long, while a peer has no such trouble. Send clients elsewhere. */
+  readonly lagging: boolean;
   readonly memory: MemoryStatus;
   /** Longest delay of the node's internal timer since it was opened, in milliseconds. */
   readonly timerLatenessMsMax: number;
@@ -260,7 +264,8 @@ export interface KommanderNode
     options: TicketOptions,
   ): Promise<TicketResult>;
   /**
-   * Replicates `data` in a partition and waits until it is committed and applied on this node. If no leader is known,
+   * Replicates `data` in a partition and waits until it is committed and applied on this node (or, for a write of a session at a
+   * replica that lags, on the leader). If no leader is known,
    * the write waits for one until the time-out.
    *
    * @param partitionId 0 … partition count; 0 is the system partition

@@ -20,7 +20,7 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
   return {
     entryBytesMax: host.settings.entryBytesMax,
     statusJson: () => JSON.stringify(node.status()),
-    isReady: () => host.state === 'running' && !isGettingReplicas(host),
+    isReady: () => isReady(host),
     async propose(call) {
       const { partitionId, type, data, signal } = call;
       checkAccepted(partitionOf(host, partitionId), call);
@@ -44,6 +44,11 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
     changeMembership: ({ partitionId, changes, signal }) =>
       node.changeMembership(partitionId, changes, signal === undefined ? {} : { signal }),
   };
+}
+
+function isReady(host: Host): boolean {
+  if (host.state !== 'running' || isGettingReplicas(host) || host.lag.isOutdone) return false;
+  return [...host.partitions.values()].every(({ stopped }) => stopped === undefined);
 }
 
 /** The calls of a node that listens before it has a cluster. @param joined undefined until it has one */

@@ -26,6 +26,7 @@ import type { Comparisons } from './comparison/state.ts';
 import type { History } from './diagnosis/state.ts';
 import type { EventHub } from './events.ts';
 import type { Genesis } from './formation/genesis-record.ts';
+import type { NodeLag } from './lag/state.ts';
 import type { LedgerWork } from './ledger/state.ts';
 import type { MapWork } from './map/state.ts';
 import type { MemoryWatch } from './memory/state.ts';
@@ -144,6 +145,7 @@ export interface Host {
   readonly checkpoints: CheckpointSchedule;
   readonly comparisons: Comparisons;
   readonly memory: MemoryWatch;
+  readonly lag: NodeLag;
 
   /** A timestamp above all of earlier starts. */
   readonly startedAt: Timestamp;

@@ -28,6 +28,7 @@ import {
 } from './formation/genesis-record.ts';
 import { encodeStarts, nextStart, storedStarts } from './formation/starts.ts';
 import { type Host, ownReplicaId } from './host.ts';
+import { newNodeLag } from './lag/state.ts';
 import { newLedgerWork } from './ledger/state.ts';
 import { runTurn } from './loop/ready-loop.ts';
 import { startTimer } from './loop/ticker.ts';
@@ -247,6 +248,7 @@ async function buildHost(
     balance: newBalanceWork(),
     history: newHistory(settings.clock.monotonicMs()),
     peerCalls: new Map(),
+    lag: newNodeLag(),
     ledgerWork: newLedgerWork(),
     releases,
     promises: storedPromises(settings.clock, contents.meta),

@@ -12,6 +12,7 @@ import { emptyConfState, emptyHardState, type ReplicaId, type Snapshot } from '.
 import type { LogPages } from './apply/log-pages.ts';
 import { type Applying, newApplying } from './apply/state.ts';
 import type { Feeding } from './feed/state.ts';
+import { type Lag, newLag } from './lag/state.ts';
 import type { Ledger } from './ledger/state.ts';
 import type { Leadership, Membership } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
@@ -51,6 +52,7 @@ export interface Partition {
   readonly retention: Retention;
   readonly ranging: Ranging;
   readonly quiet: Quiet;
+  readonly lag: Lag;
   /** The worklists that it is in, as bits. */
   listedIn: number;
   pace: Pace | undefined;
@@ -151,6 +153,7 @@ export function openPartition(options: {
     retention: newRetention(stored.compactedIndex),
     ranging: newRanging(range, base.index),
     quiet: newQuiet(),
+    lag: newLag(),
     ledger: undefined,
     feeding: undefined,
   };

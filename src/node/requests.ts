@@ -31,9 +31,9 @@ export interface RoutedRead extends Read {
 }
 
 /** Field by field: a spread would cost more than a whole read that needs no message. */
-export function routedRead(read: Read, rangeVersion: number): RoutedRead {
+export function routedRead(read: Read, rangeVersion: number, mayMove = false): RoutedRead {
   const { consistency, maxStalenessMs, mayForward, deadlineMs, signal } = read;
-  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, rangeVersion };
+  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, mayMove, rangeVersion };
 }
 
 /** @throws NO_REPLICA unless this node has a replica or is about to get one; what has stopped the replica */

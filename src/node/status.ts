@@ -8,6 +8,7 @@ import { badArgument } from './bad-argument.ts';
 import { clusterIdOf } from './formation/genesis-record.ts';
 import type { Host } from './host.ts';
 import { leaderNode, partitionOf } from './host.ts';
+import { isLagging } from './lag/state.ts';
 import { partsOf } from './membership/readmission.ts';
 import { stateBytesOf } from './memory/state-sizes.ts';
 import { hasReplica, type Partition } from './partition.ts';
@@ -54,6 +55,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
     mapVersion: host.map.version,
     wal: host.wal.stats(),
     diskFull: isDiskFull(host),
+    lagging: host.lag.isOutdone,
     memory: host.memory.status,
     timerLatenessMsMax: host.timerLatenessMsMax,
   };
@@ -92,6 +94,7 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
     },
     stateBytes: stateBytesOf(host, partition),
     queuedProposals: partition.proposals.entries,
+    lagging: isLagging(partition),
     stopped: partition.stopped?.message,
   };
 }

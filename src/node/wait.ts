@@ -9,6 +9,8 @@ export interface WaitLimits {
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
   readonly trace?: WriteTrace | undefined;
+  /** The caller can turn to the leader, so the wait fails early when the replica lags. */
+  readonly mayMove?: boolean | undefined;
 }
 
 export class Wait<Result> {
@@ -16,6 +18,7 @@ export class Wait<Result> {
   isSettled = false;
   /** Whether the request was submitted, so that it may take effect even if the caller gives up. */
   mayTakeEffect = false;
+  readonly mayMove: boolean;
   readonly trace: WriteTrace | undefined;
   readonly #probe: Probe | undefined;
   readonly #resolve: (result: Result) => void;
@@ -29,6 +32,7 @@ export class Wait<Result> {
     limits: WaitLimits,
     probe?: Probe,
   ) {
+    this.mayMove = limits.mayMove === true;
     this.trace = limits.trace;
     this.#probe = probe;
     this.#resolve = resolve;
@@ -111,6 +115,11 @@ export class Waits<Result, Wanted = undefined> {
       if (wait.deadlineMs <= nowMs) wait.fail(errorFor(wanted));
     }
     this.#callers = this.#callers.filter(({ wait }) => !wait.isSettled);
+  }
+
+  /** Fails the waits whose callers can turn to the leader. `expire` removes them. */
+  failMovable(errorOf: () => Error): void {
+    for (const { wait } of this.#callers) if (wait.mayMove) wait.fail(errorOf());
   }
 
   fail(error: Error): void {

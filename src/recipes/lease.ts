@@ -1,10 +1,12 @@
 // The holder's side of a lease. It counts from the moment at which it sent its last confirmed renewal, and gives up after two
 // thirds of `leaseMs`. The others count all of `leaseMs` from a later moment (`lease-table.ts`). The third between is for
 // the work to stop, and for clocks of different speed.
+// The monotonic clock stands still while a machine is suspended, so the wall clock counts too. That one may only have been set
+// forward: a lease that it alone declares over is renewed at once, and is lost only if that fails or the holder asks meanwhile.
 
-import { KommanderError, type Timer, type WaitOptions } from '../index.ts';
+import { type Clock, KommanderError, type Timer, type WaitOptions } from '../index.ts';
 import { aLeaseRequest, type LeaseRequest, release, renew } from './lease-table.ts';
-import { aborted, ignoreFailure, type Link, onAbort, send, sleep } from './link.ts';
+import { aborted, ignoreFailure, type Link, onAbort, pollMs, send, sleep } from './link.ts';
 import { anOption, optionsCheck } from './operation.ts';
 import { checkPatience } from './waiting.ts';
 
@@ -19,7 +21,7 @@ export interface Lease extends AsyncDisposable {
   readonly token: number;
   /** Aborted when the lease ends, for whatever reason. Stop the work then. */
   readonly signal: AbortSignal;
-  /** Asks the clock, so it is right even after a pause of the process, before `signal` has been aborted. */
+  /** Asks the clocks, so it is right even after a pause of the process or a suspend, before `signal` has been aborted. */
   isHeld(): boolean;
   /** Idempotent, and never rejects: if the cluster is not reached within `leaseMs`, the lease expires. */
   release(): Promise<void>;
@@ -31,6 +33,15 @@ export interface Holding<Grant> {
   readonly grant: Grant;
   readonly forget: () => void;
 }
+
+/** A reading of both clocks. */
+interface Moment {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
+}
+
+/** The most milliseconds for the renewal that tells a step of the wall clock from a suspend. */
+const doubtMsMax = 1_000;
 
 const checkRequest = optionsCheck(aLeaseRequest);
 const checkOptions = optionsCheck({ leaseMs: anOption });
@@ -56,16 +67,16 @@ export async function obtain<Grant extends { readonly token: number }>(
   checkPatience(options);
   const { signal, ...limits } = options;
   if (signal?.aborted) throw aborted(signal);
-  let sentMs = link.clock.monotonicMs();
+  let sent = momentOf(link.clock);
   const obtaining = write(limits).then(async (grant) => {
     if (grant === undefined) return undefined;
     // The write has waited, for a leader perhaps, and too little of the lease is certain.
-    if (link.clock.monotonicMs() - sentMs > leaseMs / 4) {
-      sentMs = link.clock.monotonicMs();
+    if (ageMs(link.clock, sent) > leaseMs / 4) {
+      sent = momentOf(link.clock);
       if (!(await send(link, renew, { token: grant.token }, { timeoutMs: leaseMs })))
         return undefined;
     }
-    return { grant, ...hold(link, { token: grant.token, leaseMs, sentMs }) };
+    return { grant, ...hold(link, { token: grant.token, leaseMs, sent }) };
   });
   const { promise: abortion, reject } = Promise.withResolvers<never>();
   const stopListening = onAbort(signal, () => reject(aborted(signal)));
@@ -81,38 +92,62 @@ export async function obtain<Grant extends { readonly token: number }>(
 
 function hold(
   link: Link,
-  { token, leaseMs, sentMs }: Readonly<Record<'token' | 'leaseMs' | 'sentMs', number>>,
+  {
+    token,
+    leaseMs,
+    sent,
+  }: { readonly token: number; readonly leaseMs: number; readonly sent: Moment },
 ): Omit<Holding<never>, 'grant'> {
   const { clock } = link;
   const ending = new AbortController();
   const { signal } = ending;
   const end = (why: string): void => ending.abort(leaseLost(token, why));
-  let confirmedMs = sentMs;
+  const heldMs = (leaseMs * 2) / 3;
+  let confirmed = sent;
+  /** When the wall clock was first seen to have passed the end, on the monotonic clock. */
+  let doubtedMs: number | undefined;
   let timer: Timer | undefined;
   let releasing: Promise<void> | undefined;
 
-  const restMs = (): number => confirmedMs + (leaseMs * 2) / 3 - clock.monotonicMs();
+  const isOver = (): boolean => ageMs(clock, confirmed) >= heldMs;
 
   function isHeld(): boolean {
-    if (!signal.aborted && restMs() <= 0) end('it could not be renewed in time');
+    if (!signal.aborted && isOver()) end('it could not be renewed in time');
     return !signal.aborted;
   }
 
+  /** Polls, because no timer fires when a machine resumes. */
   function watchTime(): void {
-    if (isHeld()) timer = clock.setTimer(Math.max(1, restMs()), watchTime);
+    const nowMs = clock.monotonicMs();
+    if (!isOver()) doubtedMs = undefined;
+    else if (doubtedMs === undefined) {
+      doubtedMs = nowMs;
+      if (nowMs < confirmed.monotonicMs + heldMs) void tryRenew();
+    }
+    const endMs = Math.min(
+      confirmed.monotonicMs + heldMs,
+      (doubtedMs ?? Infinity) + Math.min(doubtMsMax, leaseMs / 4),
+    );
+    if (nowMs >= endMs) end('it could not be renewed in time');
+    if (!signal.aborted)
+      timer = clock.setTimer(Math.max(1, Math.min(pollMs, endMs - nowMs)), watchTime);
+  }
+
+  /** @returns whether the cluster has answered */
+  async function tryRenew(): Promise<boolean> {
+    const asked = momentOf(clock);
+    const exists = await send(link, renew, { token }, { timeoutMs: leaseMs }).catch(ignoreFailure);
+    if (exists === false) end('it has expired');
+    if (exists === true && asked.monotonicMs >= confirmed.monotonicMs) confirmed = asked;
+    return exists !== undefined;
   }
 
   async function keepRenewing(): Promise<void> {
-    for (let dueMs = sentMs + leaseMs / 4; ; ) {
+    for (let dueMs = sent.monotonicMs + leaseMs / 4; ; ) {
       await sleep(clock, dueMs - clock.monotonicMs(), signal);
-      if (!isHeld()) return;
       const askedMs = clock.monotonicMs();
-      const exists = await send(link, renew, { token }, { timeoutMs: leaseMs }).catch(
-        ignoreFailure,
-      );
-      if (exists === false) end('it has expired');
-      if (exists === true) confirmedMs = askedMs;
-      dueMs = askedMs + leaseMs / (exists === undefined ? 16 : 4);
+      if (signal.aborted || (askedMs >= confirmed.monotonicMs + heldMs && !isHeld())) return;
+      dueMs = askedMs + leaseMs / ((await tryRenew()) ? 4 : 16);
     }
   }
 
@@ -136,6 +171,15 @@ function hold(
       end('its work is over');
     },
   };
+}
+
+function momentOf(clock: Clock): Moment {
+  return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
+}
+
+/** By the clock that has counted more. */
+function ageMs(clock: Clock, { monotonicMs, wallMs }: Moment): number {
+  return Math.max(clock.monotonicMs() - monotonicMs, clock.wallMs() - wallMs);
 }
 
 export function leaseLost(token: number, why: string): KommanderError {

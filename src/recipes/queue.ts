@@ -104,6 +104,7 @@ export function queueOf<Value>(
 ): Queue<Value> {
   const request = leaseRequest(link, name, leaseOptions);
   const { takingCounts } = link;
+  let isInDoubt = false;
 
   function countTaking(change: number): void {
     const count = (takingCounts.get(name) ?? 0) + change;
@@ -121,12 +122,18 @@ export function queueOf<Value>(
     signal: AbortSignal,
     stepAside: () => void,
   ): Promise<Job<Value> | undefined> {
-    const { ready } = await ask(link, size, { name }, { consistency: 'local', signal });
+    // A state that lacks the take whose answer was lost would lead to one take after the other, and each costs an item an attempt.
+    const consistency = isInDoubt ? 'linearizable' : 'local';
+    const { ready } = await ask(link, size, { name }, { consistency, signal });
+    if (consistency === 'linearizable') isInDoubt = false;
     if (ready <= (takingCounts.get(name) ?? 0)) return undefined;
     countTaking(1);
     stepAside();
     try {
       return await tryTake({ signal });
+    } catch (error) {
+      isInDoubt = true;
+      throw error;
     } finally {
       countTaking(-1);
     }

@@ -1,6 +1,6 @@
 // Whether the replicas of a server have caught up since its start. Knowing a leader is not enough for a rolling update: if the
-// next node stops while this one lags, writes wait for it. One linearizable read per replica is the proof. Later lag does not
-// count, or a load balancer would take the nodes of a busy cluster out of service.
+// next node stops while this one lags, writes wait for it. One linearizable read per replica is the proof. Later lag is
+// judged by the node, which compares itself with its peers (`NodeStatus.lagging`).
 
 import { isKommanderError } from '../base/errors.ts';
 import type { KommanderNode } from '../index.ts';

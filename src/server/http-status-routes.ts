@@ -48,11 +48,13 @@ export function getStatus(service: KeyValueService, context: RouteContext): Answ
       queuedProposals: each.queuedProposals,
       keys: each.hasReplica ? service.machines.get(each.partitionId)?.keyCount : undefined,
       stateBytes: each.stateBytes,
+      lagging: each.lagging,
       stopped: each.stopped,
       hasReplica: each.hasReplica,
     })),
     wal: rest.wal,
     diskFull: rest.diskFull,
+    lagging: rest.lagging,
     memory: rest.memory,
     timerLatenessMsMax: rest.timerLatenessMsMax,
     partitionCount: rest.partitionCount,
@@ -67,7 +69,7 @@ export function getHealth(service: KeyValueService): Answer {
   return jsonAnswer(state === 'failed' ? 503 : 200, { status: state });
 }
 
-/** Ready: restored, a member with its replicas, and each of them knows its leader and has caught up since the start. */
+/** Ready: restored, a member with its replicas, and each of them knows its leader and has caught up since the start; and the node keeps up. */
 export async function getReadiness(service: KeyValueService): Promise<Answer> {
   const { hasReplicas, reasons } = await replicaProblems(service);
   const status = service.node.status({ limit: 0 });
@@ -75,6 +77,8 @@ export async function getReadiness(service: KeyValueService): Promise<Answer> {
   const absence = state === 'running' ? absenceOf(status, hasReplicas) : undefined;
   if (absence !== undefined) return jsonAnswer(503, { ready: false, reasons: [absence] });
   if (state !== 'running') reasons.unshift(`the node is ${state}`);
+  if (reasons.length === 0 && status.lagging)
+    reasons.push(status.diskFull ? 'the disk is full' : 'the node does not keep up with its peers');
   if (reasons.length === 0 && service.catchUp?.isFound === false)
     reasons.push('a member has not found this node yet');
   return jsonAnswer(reasons.length === 0 ? 200 : 503, { ready: reasons.length === 0, reasons });

@@ -9,6 +9,7 @@ import { compareTopic } from '../../src/node/comparison/verifying.ts';
 import { stateTopic } from '../../src/node/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/diagnosis/topics.ts';
 import { pageTopic } from '../../src/node/feed/serving.ts';
+import { progressTopic } from '../../src/node/lag/surveys.ts';
 import { shortageTopic } from '../../src/node/memory/measuring.ts';
 import { newMemoryWatch } from '../../src/node/memory/state.ts';
 import { noticesCodec } from '../../src/node/quiet/pulses.ts';
@@ -94,6 +95,9 @@ export const mapDecoders: readonly Decoder[] = [
   described('sample', sampleTopic.response, [
     { kind: 'taken', bytes: new Uint8Array(4), agreedIndex: 7 },
     { kind: 'refused', reason: 'r' },
+  ]),
+  described('progress', progressTopic.response, [
+    { appliedIndexes: [0, 7], canStore: true, hasLastingLag: false },
   ]),
   described('shortage', shortageTopic.request, [
     { limit: 'heap', limitBytes: 9, partitionIds: [1, 2] },

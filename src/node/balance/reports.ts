@@ -79,7 +79,8 @@ export const reportTopic: Topic<ReportRequest, NodeReport> = {
       labels,
       electionPriority,
       isDiskFull: isDiskFull(host),
-      slowElections: electionsUntil(host, balance.slowUntil),
+      // A replica that lags would give every leadership back.
+      slowElections: Math.max(electionsUntil(host, balance.slowUntil), host.lag.isOutdone ? 1 : 0),
       voteCount: partitions.filter(({ raft }) => raft.confState.voters.includes(raft.id)).length,
       meters: {
         startId,

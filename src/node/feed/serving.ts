@@ -17,9 +17,10 @@ import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../..
 import { within } from '../apply/log-pages.ts';
 import { checkOpen } from '../arguments.ts';
 import { type Host, nowMs } from '../host.ts';
+import { isFollowing } from '../lag/lagging.ts';
 import type { Partition } from '../partition.ts';
 import type { Topic } from '../peer-calls/calling.ts';
-import { isLed, isLogDropped } from '../ranges/releasing.ts';
+import { isLogDropped } from '../ranges/releasing.ts';
 import { waited } from '../wait.ts';
 import type { Feeding } from './state.ts';
 
@@ -47,7 +48,7 @@ export type PageAnswer =
 
 interface Waiting {
   readonly signal: AbortSignal | undefined;
-  /** Waits on for as long as the replica has a leader, which keeps idle feeds cheap. A peer must get its answer in time. */
+  /** Waits on for as long as the replica follows a leader, which keeps idle feeds cheap. A peer must get its answer in time. */
   readonly isPatient: boolean;
 }
 
@@ -90,7 +91,7 @@ export async function servePage(
   const missing = { kind: 'missing', firstIndex: log.compactedIndex + 1 } as const;
   if (fromIndex <= log.compactedIndex) return missing;
   if (fromIndex > partition.applying.lastApplied) {
-    if (partition.stopped !== undefined || !isLed(host, partition)) return missing;
+    if (partition.stopped !== undefined || !isFollowing(host, partition)) return missing;
     await untilApplied(host, partition, { ...waiting, waitMs });
   }
   feedingOf(host, partition);
@@ -123,7 +124,7 @@ export async function untilApplied(
   }
   let wake = (): void => {};
   const look = (): void => {
-    if (isPatient && isLed(host, partition)) timer = clock.setTimer(waitMs, look);
+    if (isPatient && isFollowing(host, partition)) timer = clock.setTimer(waitMs, look);
     else wake();
   };
   let timer = clock.setTimer(waitMs, look);

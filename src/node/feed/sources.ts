@@ -10,6 +10,8 @@ import { checkOpen, limitsOf } from '../arguments.ts';
 import type { WaitOptions } from '../call-types.ts';
 import { obstaclesOf, peerHas } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
+import { noteShown } from '../lag/lagging.ts';
+import { isLagging } from '../lag/state.ts';
 import { backOff } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer } from '../peer-calls/calling.ts';
@@ -55,7 +57,10 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
       return own.entries;
     }
     const answer = await askPeers(host, cursor, request, own);
-    if (answer.kind === 'page') return answer.entries;
+    if (answer.kind === 'page') {
+      noteServed(host, partitionId, answer.entries);
+      return answer.entries;
+    }
     checkPartition(host, partitionId);
     const isPatient = nowMs(host) < patientUntilMs || isHeldHere(host, request);
     checkComing(host, request, firstIndexOf(answer, fromIndex, isPatient));
@@ -66,6 +71,13 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
     else if (!isServed(partition, fromIndex))
       await untilApplied(host, partition, { waitMs, signal, isPatient: false });
   }
+}
+
+/** The consumer may answer an entry with a local read. */
+function noteServed(host: Host, partitionId: PartitionId, entries: readonly Entry[]): void {
+  const partition = host.partitions.get(partitionId);
+  if (partition !== undefined && isLagging(partition))
+    noteShown(host, partition, entries.at(-1)?.index ?? 0);
 }
 
 function checkPartition(host: Host, partitionId: PartitionId): void {

@@ -1,9 +1,10 @@
-// One attempt of a request: through this node's replica or, without one, by a call to the leader.
+// One attempt of a request: through this node's replica or, if that is missing or lags, by a call to the leader.
 
 import { block, flag, optional, record, whole } from '../../base/codec.ts';
 import { checkOpen, limitsOf } from '../arguments.ts';
 import type { CommitResult } from '../call-types.ts';
 import type { Host } from '../host.ts';
+import { noteShown } from '../lag/lagging.ts';
 import type { Partition } from '../partition.ts';
 import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { checkForwardedSizes } from '../proposals/forwarded.ts';
@@ -47,7 +48,7 @@ export async function askHere(
   return result as Outcome;
 }
 
-export function askThere(
+export async function askThere(
   host: Host,
   partition: Partition,
   { payload, rangeVersion, limits }: Attempt,
@@ -58,7 +59,10 @@ export function askThere(
     timeoutMs: restMs(host, limits),
     bytes: payload.data,
   };
-  return callLeader(host, partition, { topic: ledgerTopic, request, limits });
+  const outcome = await callLeader(host, partition, { topic: ledgerTopic, request, limits });
+  const place = outcome.receipt?.place;
+  if (place?.partitionId === partition.id) noteShown(host, partition, place.index);
+  return outcome;
 }
 
 type RemoteRequest = Addressed & { readonly bytes: Uint8Array };
@@ -75,7 +79,7 @@ export const ledgerTopic: Topic<RemoteRequest, Outcome> = {
     const partition = ledPartition(host, partitionId);
     const request = decodeLedgerRequest(bytes);
     checkForwardedSizes(host, request.commands);
-    const limits = limitsOf(host, { timeoutMs });
+    const limits = { ...limitsOf(host, { timeoutMs }), mayMove: true };
     return askHere(host, partition, {
       request,
       payload: ledgerPayload(request),

@@ -12,7 +12,7 @@ import { noLeader } from '../proposals/proposal-errors.ts';
 import { partitionMoved, routedVersion } from '../ranges/fence.ts';
 import { unpackResults } from '../results.ts';
 import type { RoutedCommit } from '../routing/api.ts';
-import { isServedHere } from '../routing/remote.ts';
+import { isWrittenHere, mayWriteThere } from '../routing/remote.ts';
 import type { WaitLimits } from '../wait.ts';
 import { askHere, askThere } from './asking.ts';
 import { type LedgerRequest, ledgerPayload } from './entries.ts';
@@ -66,13 +66,14 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
       if (request.kind !== 'decide') checkUnderstood(host, partition);
       const rangeVersion =
         to.hash === undefined ? errand.rangeVersion : routedVersion(host, partition.id);
-      const ask = !mayForward || isServedHere(host, partition) ? askHere : askThere;
+      const ask = !mayForward || isWrittenHere(host, partition) ? askHere : askThere;
+      const mayMove = mayForward && mayWriteThere(partition);
       const attempt = {
         request,
         payload,
         rangeVersion,
         mayForward,
-        limits: { deadlineMs, signal: limits.signal, trace: limits.trace },
+        limits: { deadlineMs, signal: limits.signal, trace: limits.trace, mayMove },
       };
       return { outcome: await ask(host, partition, attempt), partition, wasUncertain };
     } catch (error) {

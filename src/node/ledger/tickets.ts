@@ -11,7 +11,7 @@ import type { Partition } from '../partition.ts';
 import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { routedVersion } from '../ranges/fence.ts';
 import { readAndUse } from '../requests.ts';
-import { type Addressed, addressed, isServedHere, restMs } from '../routing/remote.ts';
+import { type Addressed, addressed, isReadHere, restMs } from '../routing/remote.ts';
 import { checkOptionNames } from '../unknown-options.ts';
 import type { WaitLimits } from '../wait.ts';
 import type { OpenTicket, TicketMethods } from './api.ts';
@@ -68,7 +68,7 @@ async function listTickets(
 ): Promise<readonly OpenTicket[]> {
   const partition = partitionOf(host, partitionId);
   const rangeVersion = routedVersion(host, partitionId);
-  if (isServedHere(host, partition)) return listHere(host, partition, { ...limits, rangeVersion });
+  if (isReadHere(host, partition)) return listHere(host, partition, { ...limits, rangeVersion });
   const request = { partitionId, rangeVersion, timeoutMs: restMs(host, limits) };
   return callLeader(host, partition, { topic: ticketsTopic, request, limits }).catch(
     (error: unknown) => {

@@ -11,6 +11,7 @@ import { handleGenesis } from '../formation/genesis.ts';
 import { isUnheard, sendGenesis } from '../formation/genesis-message.ts';
 import type { Host } from '../host.ts';
 import { observeTimestamp } from '../host.ts';
+import { noteLeaderPosition } from '../lag/lagging.ts';
 import { noteDenial } from '../membership/denials.ts';
 import type { Partition } from '../partition.ts';
 import { handleCall } from '../peer-calls/answering.ts';
@@ -124,6 +125,7 @@ function receiveMessage(
     message.to === partition.raft.id && message.from === host.replicaIds.get(from);
   // A peer may send messages only for its own replica.
   if (!isAddressed) return;
+  noteLeaderPosition(host, partition, message);
   if (!canTake(host, partition, message)) return;
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
   if (isVote && isUnheard(host, from)) return;

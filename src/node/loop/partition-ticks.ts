@@ -1,10 +1,11 @@
 // What a tick does for the partitions. It visits only the watched ones: whatever touches a partition makes it watched, and
 // it stays so while its core needs ticks or a caller has a deadline.
 
-import { hasReady, isCampaignDue, shrink, tick } from '../../raft/raft.ts';
-import { Role } from '../../raft/types.ts';
+import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../raft/raft.ts';
 import { noteUnwatched } from '../diagnosis/history.ts';
 import { type Host, hearsLeader, isCrowded, nowMs } from '../host.ts';
+import { needsSurvey } from '../lag/lagging.ts';
+import { isLagging } from '../lag/state.ts';
 import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
 import { hasReplica, type Partition } from '../partition.ts';
@@ -23,13 +24,15 @@ export function tickPartitions(host: Host): void {
   for (const partition of host.watched) {
     reviewSleep(host, partition);
     if (!takesTick(host, partition)) continue;
-    if (partition.id === 0 || !isCampaignDue(partition.raft)) tickCore(host, partition);
+    if (!isCampaignDue(partition.raft)) tickCore(host, partition);
+    else if (!canVote(host, partition)) giveUpLeader(host, partition);
+    else if (partition.id === 0) tickCore(host, partition);
     else if (hasCallers(partition)) wanted.push(partition);
     else queueCampaign(host, partition);
   }
   for (const partition of nextCampaigns(host, wanted)) {
     watch(host, partition);
-    if (takesTick(host, partition)) tickCore(host, partition);
+    if (takesTick(host, partition) && canVote(host, partition)) tickCore(host, partition);
   }
   if (host.tickCount % host.settings.electionTicks !== 0) return;
   for (const partition of host.watched) {
@@ -57,10 +60,19 @@ export function sweepPartitions(host: Host): void {
 
 function takesTick(host: Host, partition: Partition): boolean {
   if (partition.quiet.sleep !== undefined || partition.stopped !== undefined) return false;
-  if (awaitsPromise(host, partition)) return false;
-  // A campaign starts with a durable vote for the own replica, so there is none while the disk cannot store it.
-  const canVote = !isDiskFull(host) && !isQueueFull(host, partition);
-  return partition.raft.role === Role.leader || canVote;
+  return !awaitsPromise(host, partition);
+}
+
+/** A campaign starts with a durable vote for the own replica, so there is none while the disk cannot store it. */
+function canVote(host: Host, partition: Partition): boolean {
+  return !isDiskFull(host) && !isQueueFull(host, partition);
+}
+
+/** A replica that cannot campaign must not look led either. */
+function giveUpLeader(host: Host, partition: Partition): void {
+  if (partition.raft.leader === undefined) return;
+  guard(host, partition, () => forgetLeader(partition.raft));
+  markDirty(host, partition);
 }
 
 function tickCore(host: Host, partition: Partition): void {
@@ -80,6 +92,7 @@ function needsTimer(host: Host, partition: Partition): boolean {
   const { raft, quiet, machine, ranging } = partition;
   // Its partners have yet to be told.
   if (partition.stopped !== undefined) return quiet.sleep !== undefined;
+  if (hasReplica(partition) ? needsSurvey(partition) : isLagging(partition)) return true;
   const isWaiting = quiet.sleep !== undefined || (quiet.isQueued && isCampaignDue(raft));
   if (!isWaiting && hasReplica(partition)) return true;
   if (host.dirty.has(partition) || !partition.pages.isEmpty()) return true;

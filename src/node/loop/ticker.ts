@@ -10,6 +10,7 @@ import { tickComparisons } from '../comparison/schedule.ts';
 import { tickHistory } from '../diagnosis/history.ts';
 import { repeatGenesis, tellSynced } from '../formation/genesis-message.ts';
 import { type Host, nowMs } from '../host.ts';
+import { tickSurveys } from '../lag/surveys.ts';
 import { tickLedgers } from '../ledger/expiry.ts';
 import { tickMap } from '../map/upkeep.ts';
 import { observeMassEvent, sumUpMassEvents } from '../mass-events.ts';
@@ -93,6 +94,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   if (host.state === 'running' || host.state === 'closing') {
     reviewLinks(host);
     releaseOverdue(host);
+    tickSurveys(host);
     tickPartitions(host);
     sendPulses(host);
     if (host.tickCount % host.settings.electionTicks === 0) {

@@ -3,9 +3,10 @@
 
 import { sendGenesis } from '../formation/genesis-message.ts';
 import { type Host, partitionOf } from '../host.ts';
+import { isFollowing } from '../lag/lagging.ts';
 import { repeatCampaigns } from '../ranges/first-leader.ts';
 import { stopStrandedLenders } from '../ranges/loans.ts';
-import { dropRetired, isLed, releaseStrays } from '../ranges/releasing.ts';
+import { dropRetired, releaseStrays } from '../ranges/releasing.ts';
 import { storeRanges } from '../ranges/storing.ts';
 import { fetchMap } from './committing.ts';
 import { driveChanges } from './driving.ts';
@@ -27,9 +28,9 @@ export function tickMap(host: Host): void {
   if (host.map.version > 0 || host.map.policy.isBalancing === true) releaseStrays(host);
 }
 
-/** Fetches a newer map. A replica of partition 0 that has a leader gets the same from its log, in far fewer bytes. */
+/** Fetches a newer map. A replica of partition 0 that follows a leader gets the same from its log, in far fewer bytes. */
 export function followMap(host: Host): void {
-  if (host.state === 'running' && !isLed(host, partitionOf(host, 0))) void fetchMap(host);
+  if (host.state === 'running' && !isFollowing(host, partitionOf(host, 0))) void fetchMap(host);
 }
 
 function repeatVersion(host: Host): void {

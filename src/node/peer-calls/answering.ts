@@ -12,6 +12,7 @@ import { compareTopic } from '../comparison/verifying.ts';
 import { diagnosisTopics } from '../diagnosis/topics.ts';
 import { pageTopic } from '../feed/serving.ts';
 import type { Host } from '../host.ts';
+import { progressTopic } from '../lag/surveys.ts';
 import { ledgerTopic } from '../ledger/asking.ts';
 import { ticketsTopic } from '../ledger/tickets.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from '../map/committing.ts';
@@ -34,6 +35,7 @@ const topics: readonly Topic<unknown, unknown>[] = [
   ...[promiseTopic, leaseIndexTopic, timedQueryTopic],
   ...[sampleTopic, verdictTopic, compareTopic, rebuildTopic],
   shortageTopic,
+  progressTopic,
   upgradeTopic,
   ...balanceTopics,
   ...diagnosisTopics,

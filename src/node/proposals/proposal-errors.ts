@@ -5,6 +5,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { membersOf } from '../../raft/membership.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { type Host, leaderNode, nodesOf } from '../host.ts';
+import { isLagging } from '../lag/state.ts';
 import type { Partition } from '../partition.ts';
 
 export function notLeader(host: Host, partition: Partition): KommanderError {
@@ -85,10 +86,13 @@ export function lost(partition: Partition, index: LogIndex): KommanderError {
 }
 
 export function timedOut(partition: Partition): KommanderError {
-  return new KommanderError(
-    `no quorum of partition ${partition.id} answered in time; the write may still commit`,
-    { code: 'PROPOSAL_TIMEOUT', details: { partitionId: partition.id } },
-  );
+  const reason = isLagging(partition)
+    ? `this node's replica of partition ${partition.id} lags, and did not apply the write in time`
+    : `no quorum of partition ${partition.id} answered in time`;
+  return new KommanderError(`${reason}; the write may still commit`, {
+    code: 'PROPOSAL_TIMEOUT',
+    details: { partitionId: partition.id },
+  });
 }
 
 /**

@@ -10,6 +10,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import { type Entry, type LogIndex, Role, type Term } from '../../raft/types.ts';
 import type { CommitResult } from '../api.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
+import { defersToLeader } from '../lag/lagging.ts';
 import type { Partition } from '../partition.ts';
 import { partitionMoved } from '../ranges/fence.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
@@ -196,13 +197,17 @@ export function settleSkipped(partition: Partition, index: LogIndex): void {
   }
 }
 
-/** Fails writes whose time is over. */
+/** Fails writes whose time is over, and those that their callers had better repeat at the leader. */
 export function expireProposals(host: Host, partition: Partition): void {
   const { proposals } = partition;
   if (proposals.entries === 0) return;
   const now = nowMs(host);
+  const isDeferring = defersToLeader(host, partition);
   const isOver = ({ origin }: Proposal): boolean =>
-    origin.kind !== 'peer' && (origin.wait.isSettled || origin.wait.deadlineMs <= now);
+    origin.kind !== 'peer' &&
+    (origin.wait.isSettled ||
+      origin.wait.deadlineMs <= now ||
+      (isDeferring && origin.wait.mayMove));
   if (proposals.queue.some(isOver)) {
     for (const proposal of proposals.queue.filter(isOver))
       fail(partition, proposal, neverTaken(host, partition));

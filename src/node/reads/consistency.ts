@@ -6,6 +6,7 @@ import { type Consistency, consistencies } from '../../ports/calls.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { badArgument } from '../bad-argument.ts';
 import { type Host, nowMs } from '../host.ts';
+import { readFloor } from '../lag/lagging.ts';
 import type { Partition } from '../partition.ts';
 import { Wait } from '../wait.ts';
 import { tryLease } from './lease.ts';
@@ -44,7 +45,7 @@ export function checkFreshness(consistency: Consistency, maxStalenessMs: number 
 export function knownIndex(
   host: Host,
   partition: Partition,
-  { consistency, maxStalenessMs = 0 }: Freshness,
+  { consistency, maxStalenessMs = 0, mayForward }: Freshness & { readonly mayForward: boolean },
 ): LogIndex | undefined {
   switch (consistency) {
     case 'linearizable':
@@ -52,11 +53,9 @@ export function knownIndex(
     case 'lease':
       return tryLease(host, partition) ? partition.raft.log.commitIndex : undefined;
     case 'bounded':
-      return tryWithin(host, partition, maxStalenessMs)
-        ? partition.applying.lastApplied
-        : undefined;
+      return tryWithin(host, partition, maxStalenessMs) ? readFloor(partition) : undefined;
     case 'local':
-      return partition.applying.lastApplied;
+      return mayForward ? readFloor(partition) : partition.applying.lastApplied;
     default:
       return unreachable(consistency);
   }

@@ -11,11 +11,12 @@ import { type LogIndex, Role } from '../../raft/types.ts';
 import type { ReadResult } from '../api.ts';
 import { peerHas } from '../features.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
+import { defersToLeader } from '../lag/lagging.ts';
 import { deliveredIndex } from '../ledger/state.ts';
 import { releaseNotices } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
 import { callPeer, ledPartition, type Topic } from '../peer-calls/calling.ts';
-import { noLeader } from '../proposals/proposal-errors.ts';
+import { noLeader, notLeader } from '../proposals/proposal-errors.ts';
 import { guard, markDirty, watch } from '../turns.ts';
 import { type Wait, type WaitLimits, Waits, waited } from '../wait.ts';
 import { tryLease } from './lease.ts';
@@ -196,6 +197,10 @@ export function sweepReads(host: Host, partition: Partition): void {
     reads.needsQuorum = true;
   }
   reads.rounds = rounds.filter((round) => !isOverdue(round));
+  if (defersToLeader(host, partition)) {
+    for (const waits of [queued, ...reads.rounds.map((round) => round.reads)])
+      waits.failMovable(() => notLeader(host, partition));
+  }
   const now = nowMs(host);
   const isLed = leaderNode(host, partition) !== undefined;
   const unanswered = (): KommanderError => (isLed ? readTimeout(partition) : noLeader(partition));
@@ -225,7 +230,7 @@ function readTimeout(partition: Partition): KommanderError {
 /** The leader has responded, or was not needed: this node is the slow one. */
 function notApplied(partition: Partition): KommanderError {
   return new KommanderError(
-    `this node did not apply the required entries of partition ${partition.id} in time: its state machine is slow, or is restoring a snapshot; try again, or read on another node`,
+    `this node did not apply the required entries of partition ${partition.id} in time: its disk is full or slow, or its state machine is slow or restoring a snapshot; try again, or read on another node`,
     { code: 'READ_TIMEOUT', details: { partitionId: partition.id } },
   );
 }

@@ -1,5 +1,5 @@
-// Writes, queries and transfers of leadership of a node without a replica. It cannot apply an entry itself, so the leader does all of the work and
-// sends the result.
+// Writes, queries and transfers of leadership of a node whose replica is missing or lags. It cannot apply an entry itself, so
+// the leader does all of the work and sends the result.
 
 import { utf8Text } from '../../base/bytes.ts';
 import {
@@ -22,6 +22,7 @@ import { checkedRead, checkedWrite, limitsOf, type Write } from '../arguments.ts
 import type { CommitResult, ProposalInput } from '../call-types.ts';
 import { peerLacks } from '../features.ts';
 import { type Host, nowMs } from '../host.ts';
+import { cannotStore, defersToLeader, mayAskLeader, noteShown } from '../lag/lagging.ts';
 import { earlierMember } from '../map/committing.ts';
 import { submitTransfer } from '../membership/leadership.ts';
 import type { Partition } from '../partition.ts';
@@ -62,6 +63,28 @@ export function isServedHere(host: Host, partition: Partition): boolean {
   return isComing || earlierMember(host) !== undefined;
 }
 
+/** Whether a query should go to this node's replica. */
+export function isReadHere(host: Host, partition: Partition): boolean {
+  return (
+    isServedHere(host, partition) &&
+    !defersToLeader(host, awaitedParent(host, partition) ?? partition)
+  );
+}
+
+/**
+ * Whether the leader may make a write for a replica that is here. The state of a machine without `query` can be read only in
+ * place, so its callers rely on finding their writes there.
+ */
+export function mayWriteThere({ machine }: Partition): boolean {
+  return machine?.query !== undefined;
+}
+
+/** Whether a write should go through this node's replica, which must store and apply it before the caller has its result. */
+export function isWrittenHere(host: Host, partition: Partition): boolean {
+  if (!mayWriteThere(partition)) return isServedHere(host, partition);
+  return isReadHere(host, partition) && !(cannotStore(host) && mayAskLeader(host, partition));
+}
+
 export async function writeThere(
   host: Host,
   partition: Partition,
@@ -76,6 +99,7 @@ export async function writeThere(
     entries,
   };
   const commit = await callLeader(host, partition, { topic: writeTopic, request, limits: write });
+  noteShown(host, partition, commit.index);
   const results = unpackResults(partition.machine, commit.result, { ...request, ...commit });
   return { ...commit, result: write.isBatch ? results : results[0] };
 }
@@ -119,12 +143,18 @@ export async function queryThere(
   };
   const isTimed = consistency !== 'linearizable' && consistency !== 'local';
   try {
-    return await callLeader<RemoteQuery | TimedQuery, ReadAnswer>(host, partition, (leader) => ({
-      // A leader of an earlier release makes a linearizable read instead.
-      topic: isTimed && !peerLacks(host, leader, 'leases') ? timedQueryTopic : queryTopic,
-      request,
-      limits: read,
-    }));
+    const answer = await callLeader<RemoteQuery | TimedQuery, ReadAnswer>(
+      host,
+      partition,
+      (leader) => ({
+        // A leader of an earlier release makes a linearizable read instead.
+        topic: isTimed && !peerLacks(host, leader, 'leases') ? timedQueryTopic : queryTopic,
+        request,
+        limits: read,
+      }),
+    );
+    noteShown(host, partition, answer.index);
+    return answer;
   } catch (error) {
     throw isKommanderError(error) ? withoutEffect(error) : error;
   }
@@ -159,7 +189,7 @@ function answerQuery(
   host: Host,
   { partitionId, rangeVersion, query, ...options }: TimedQuery,
 ): Promise<ReadAnswer> {
-  const read = { ...checkedRead(host, options), rangeVersion };
+  const read = { ...checkedRead(host, options), rangeVersion, mayMove: true };
   return queryHere(host, ledPartition(host, partitionId), read, query);
 }
 

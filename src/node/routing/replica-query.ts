@@ -43,7 +43,7 @@ export const replicaQueryTopic: Topic<ReplicaQuery, ReadAnswer> = {
   response: queryTopic.response,
   isReadOnly: true,
   answer(host, { partitionId, rangeVersion, query }) {
-    const read = { ...checkedRead(host, { consistency: 'local' }), rangeVersion };
+    const read = { ...checkedRead(host, { consistency: 'local', forward: false }), rangeVersion };
     return queryHere(host, partitionOf(host, partitionId), read, query);
   },
 };

@@ -20,7 +20,7 @@ import { routedVersion } from '../ranges/fence.ts';
 import { queryHere, readAndUse, routedRead, writeHere } from '../requests.ts';
 import { probed, writeProbe } from '../telemetry/probes.ts';
 import type { Route, RoutedAnswer, RoutedCommit } from './api.ts';
-import { isServedHere, queryThere, writeThere } from './remote.ts';
+import { isReadHere, isWrittenHere, queryThere, writeThere } from './remote.ts';
 
 export { hashOfKey };
 
@@ -85,7 +85,7 @@ async function replicate(host: Host, hash: number, given: WriteArguments): Promi
   const attempt = async (): Promise<RoutedCommit> => {
     const partition = partitionOf(host, owner());
     write.trace?.routed(partition.id);
-    const submit = !write.mayForward || isServedHere(host, partition) ? writeHere : writeThere;
+    const submit = !write.mayForward || isWrittenHere(host, partition) ? writeHere : writeThere;
     const { index, term, timestamp, result } = await submit(
       host,
       partition,
@@ -112,12 +112,12 @@ export async function query(
   const request = new Uint8Array(given);
   const attempt = async (): Promise<RoutedAnswer> => {
     const partition = partitionOf(host, owner());
-    const submit = !read.mayForward || isServedHere(host, partition) ? queryHere : queryThere;
+    const submit = !read.mayForward || isReadHere(host, partition) ? queryHere : queryThere;
     const rangeVersion = routedVersion(host, partition.id);
     const { index, term, answer } = await submit(
       host,
       partition,
-      routedRead(read, rangeVersion),
+      routedRead(read, rangeVersion, read.mayForward),
       request,
     );
     return { partitionId: partition.id, index, term, answer };
