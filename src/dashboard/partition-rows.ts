@@ -32,6 +32,7 @@ const keepers: Readonly<Record<string, string>> = {
   noSnapshot: 'no snapshots',
   noCheckpoint: 'no checkpoint yet',
   snapshotTransfer: 'snapshot transfer',
+  catchUp: 'follower catching up',
   trailingEntries: 'trailing entries',
   nextCheckpoint: 'next checkpoint',
 };

@@ -79,6 +79,8 @@ export type LogKeeper =
    * There is no state machine, and this member still lacks entries. Only the leader knows its id.
    */
   | { readonly reason: 'slowestReplica'; readonly nodeId: NodeId | undefined }
+  /** This follower is working off the log. */
+  | { readonly reason: 'catchUp'; readonly nodeId: NodeId | undefined }
   /**
    * `noSnapshot`: the state machine has no `snapshot()`, so a restart needs the whole log. `noCheckpoint`: there has
    * been no checkpoint yet. `snapshotTransfer`: a replica that is receiving a snapshot will need the entries after

@@ -2,7 +2,7 @@
 // this folder hold functions over it; `opening.ts` builds it, and `node.ts` is its public interface.
 
 import { must } from '../base/assert.ts';
-import { isKommanderError, type KommanderError } from '../base/errors.ts';
+import type { KommanderError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
 import { unknownPartition } from '../cluster/map-commands.ts';
 import { isRetired, type PartitionMap } from '../cluster/partition-map.ts';
@@ -41,6 +41,7 @@ import type { RosterWork } from './roster/state.ts';
 import type { CheckpointSchedule, NodeSnapshots } from './snapshots/transfers.ts';
 import type { StorageWriter } from './storage/requests.ts';
 import type { Meters, Telemetry } from './telemetry/state.ts';
+import type { Timekeeping } from './timekeeping/state.ts';
 import type { Releases } from './upgrade/state.ts';
 import type { Worklist } from './worklist.ts';
 
@@ -65,7 +66,9 @@ export interface Loop {
 
 export interface Host {
   readonly settings: NodeSettings;
+  /** That of `time`. */
   readonly hybridClock: HybridClock;
+  readonly time: Timekeeping;
   readonly random: Random;
   readonly wal: Wal;
   readonly transport: Transport;
@@ -147,9 +150,9 @@ export interface Host {
   readonly memory: MemoryWatch;
   readonly lag: NodeLag;
 
-  /** A timestamp above all of earlier starts. */
+  /** A mark above all of earlier starts (`timekeeping/marks.ts`). */
   readonly startedAt: Timestamp;
-  /** Starts at a timestamp, so that the numbers of earlier starts are not used again. */
+  /** Starts at `startedAt`, so that the numbers of earlier starts are not used again. */
   nextRequestId: number;
   tickCount: number;
   /** Crash reports written since the start. */
@@ -230,14 +233,4 @@ const retryElectionTimeouts = 10;
 export function retryAtMs(host: Host): number {
   const { tickMs, electionTicks } = host.settings;
   return nowMs(host) + retryElectionTimeouts * tickMs * electionTicks;
-}
-
-/** Merges a peer's timestamp into this node's clock, unless it is too far ahead. */
-export function observeTimestamp(host: Host, from: NodeId, timestamp: Timestamp): void {
-  try {
-    host.hybridClock.observe(timestamp);
-  } catch (error) {
-    if (!isKommanderError(error)) throw error;
-    host.observe({ level: 'warn', name: 'clock-drift', fields: { from, error } });
-  }
 }

@@ -26,8 +26,10 @@ export const metaKeys = {
   clusterLevel: 'cluster-level',
   /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
   inheritedEndpoint: 'inherited-endpoint',
-  /** Not below any timestamp that this node has assigned to a stored entry. */
+  /** The mark of the last write: not below any timestamp that this node has assigned (`timekeeping/marks.ts`). */
   clockFloor: 'clock-floor',
+  /** The timestamp of the last write; present only while it is below the mark. */
+  clockSetBack: 'clock-set-back',
   /** Milliseconds of the longest promise for a lease; absent until one is asked for (`reads/promises.ts`). */
   promiseMs: 'lease-promise-ms',
 } as const;

@@ -9,7 +9,6 @@ import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
-import { hybridClock } from '../time/hybrid-clock.ts';
 import { guardedTransport, guardedWal } from './adapters.ts';
 import type { KommanderNode, NodeListeners } from './api.ts';
 import { newBackups } from './backup/state.ts';
@@ -56,12 +55,11 @@ import { newStorageWriter } from './storage/requests.ts';
 import { partitionWrite } from './storage/storage-queue.ts';
 import { followProviders } from './telemetry/open-telemetry.ts';
 import { newTelemetry } from './telemetry/probes.ts';
+import { storedTime, writeMark } from './timekeeping/marks.ts';
+import { newTimekeeping } from './timekeeping/state.ts';
 import { releasesMetadata, storedReleases } from './upgrade/releases.ts';
 import { findStarts } from './upgrade/untimed-starts.ts';
 import { Worklist } from './worklist.ts';
-
-/** Largest lead of a peer's clock whose timestamps are still accepted. */
-const driftMsMax = 60_000;
 
 export type { CoreTrace };
 
@@ -179,13 +177,10 @@ async function buildHost(
   const replicaIds = replicaIdsOf(genesis, roster);
   const incarnation = decodeNumber(contents.meta.get(metaKeys.incarnation)) + 1;
   const stored = storedPartitions(genesis, map, contents);
-  const clock = hybridClock({
-    clock: settings.clock,
-    driftMsMax,
-    floor: clockFloorOf(contents),
-  });
+  const time = newTimekeeping(settings.clock, storedTime(contents.meta, snapshotsFloor(contents)));
+  const markMeta = new Map<string, Uint8Array | undefined>();
   // Request ids start above those of earlier starts, whose responses may still arrive.
-  const firstRequestId = clock.now();
+  const firstRequestId = writeMark(time, markMeta);
   const { startId } = presence.identity;
   const starts = findStarts(contents.meta);
   const ownStart = nextStart(starts.own, contents.meta, {
@@ -213,7 +208,7 @@ async function buildHost(
       [metaKeys.incarnation, encodeNumber(incarnation)],
       ...starts.changes,
       [starts.keys.own, encodeStarts([ownStart])],
-      [metaKeys.clockFloor, encodeNumber(firstRequestId)],
+      ...markMeta,
     ]),
     sync: true,
   });
@@ -222,7 +217,8 @@ async function buildHost(
   attach(events, settings.listeners);
   const host: Host = {
     settings,
-    hybridClock: clock,
+    hybridClock: time.hybrid,
+    time,
     random,
     wal,
     transport,
@@ -280,7 +276,7 @@ async function buildHost(
     },
     outbox: new Outbox({
       transport,
-      clock,
+      clock: time.hybrid,
       notSent: (peer, items) => {
         failUnsent(host, peer, items);
         failUnsentCalls(host, items);
@@ -307,11 +303,9 @@ async function buildHost(
   return host;
 }
 
-/**
- * The highest timestamp that may already be in use, in log entries or snapshots. New ones must be higher.
- */
-function clockFloorOf({ meta, partitions }: WalContents): Timestamp {
-  let floor = decodeNumber(meta.get(metaKeys.clockFloor));
+/** The highest timestamp in the stored snapshots. */
+function snapshotsFloor({ partitions }: WalContents): Timestamp {
+  let floor = 0;
   for (const { partitionId, base } of partitions) {
     floor = Math.max(floor, baseDescriptor(partitionId, base)?.clock ?? 0);
   }

@@ -1,5 +1,5 @@
 // The time of a node. Only `time/system-clock.ts` reads the real time; the simulator has its own clock. Timeouts use the
-// monotonic clock; only the hybrid logical clock looks at the wall clock.
+// monotonic clock; timestamps come from the wall clock.
 
 /** A running timer. */
 export interface Timer {

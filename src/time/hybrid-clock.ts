@@ -8,8 +8,8 @@ import type { Clock, HybridClock, Timestamp } from '../ports/clock.ts';
 import { isTimestamp, timestampEpochMs, timestampsPerMs, timestampWallMs } from './timestamp.ts';
 
 export interface HybridClockOptions {
-  /** Only its wall clock is used. A time before 2020 counts as 2020. */
-  readonly clock: Clock;
+  /** A time before 2020 counts as 2020. */
+  readonly clock: Pick<Clock, 'wallMs'>;
   /** How far a peer's timestamp may be ahead of our wall clock, in milliseconds; 0 or more. */
   readonly driftMsMax: number;
   /**
@@ -19,12 +19,17 @@ export interface HybridClockOptions {
   readonly floor?: Timestamp;
 }
 
+export interface NodeHybridClock extends HybridClock {
+  /** Abandons the timestamps above `floor`, which came from a wrong wall clock. */
+  setBack(floor: Timestamp): void;
+}
+
 /** Creates the clock of one node. */
-export function hybridClock(options: HybridClockOptions): HybridClock {
+export function hybridClock(options: HybridClockOptions): NodeHybridClock {
   const { clock, driftMsMax, floor = 0 } = options;
   assert(driftMsMax >= 0, 'a drift bound is not negative');
   assert(isTimestamp(floor), 'a floor is a timestamp');
-  /** The highest timestamp created or accepted. Invariant: never decreases. */
+  /** The highest timestamp created or accepted. Only `setBack` decreases it. */
   let highest = floor;
 
   return {
@@ -52,10 +57,14 @@ export function hybridClock(options: HybridClockOptions): HybridClock {
       if (aheadMs > driftMsMax) throw driftError(aheadMs, driftMsMax);
       highest = remote;
     },
+
+    setBack(to) {
+      highest = to;
+    },
   };
 }
 
-function driftError(aheadMs: number, driftMsMax: number): KommanderError {
+export function driftError(aheadMs: number, driftMsMax: number): KommanderError {
   return new KommanderError(
     `a peer's clock is ${aheadMs} ms ahead of ours, more than ${driftMsMax} ms: check time synchronisation on both`,
     { code: 'CLOCK_DRIFT', details: { aheadMs, driftMsMax } },

@@ -87,6 +87,7 @@ export const mapDecoders: readonly Decoder[] = [
       differences: [sampleVerdict],
       digestFailures: [{ partitionId: 1, message: 'm' }],
       bugs: [{ partitionId: 1, count: 2, index: 3, message: 'm', agoMs: 4 }],
+      clockJump: { byMs: 5_000, isForward: true, agoMs: 6 },
     },
   ]),
   described('comparison', compareTopic.response, [

@@ -263,7 +263,7 @@ test('a node that stands still inside its log store has a slow disk', async () =
   await assertFound(cluster, 'ac', ['disk-slow c']);
 });
 
-test('the node whose clock is off is blamed by all, until it is corrected; of two nodes, neither', async () => {
+test('the node whose clock is off is blamed by all, until it is corrected; of two nodes, the one whose clock has jumped', async () => {
   await using cluster = await running();
   const jump = (ms: number): void => cluster.seat('c').clock?.jumpWall(ms);
   for (const [ms, words] of [
@@ -276,12 +276,13 @@ test('the node whose clock is off is blamed by all, until it is corrected; of tw
     assert.deepEqual(named(cluster.node('a').report().findings), ['clock-off c']);
     assert.match(await assertFound(cluster, 'ac', ['clock-off c']), words);
     jump(-ms);
-    await assertClears(cluster);
+    await cluster.run(6 * electionMs);
+    assert.match(await assertFound(cluster, 'abc', ['clock-jumped c']), /jumped (back|forward) by/);
   }
   jump(10_000);
   await cluster.crash('b');
   await cluster.run(3 * electionMs);
-  await assertFound(cluster, 'ac', ['node-unreachable b', 'clock-off']);
+  await assertFound(cluster, 'ac', ['node-unreachable b', 'clock-off', 'clock-jumped c']);
 });
 
 test('an emptied directory is named on both sides until the readmission', async () => {

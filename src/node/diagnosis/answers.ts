@@ -111,6 +111,8 @@ function keeperText({ keptBy, keeper, isLong }: ReplicaReport['log']): string {
       return 'the state machine has no snapshot(), so a restart needs them all';
     case 'snapshotTransfer':
       return 'a replica that is receiving a snapshot will need them';
+    case 'catchUp':
+      return `${keeper ?? 'a follower'} is catching up, and still lacks them`;
     default:
       return isLong ? 'a checkpoint is overdue' : 'nothing keeps checkpoints from compacting it';
   }
@@ -126,6 +128,7 @@ export function logStep({ partitionId, log: { keptBy, keeper } }: ReplicaReport)
     case 'noSnapshot':
       return 'Give the state machine the methods `snapshot` and `restore`.';
     case 'snapshotTransfer':
+    case 'catchUp':
       return `Wait: \`kommander explain ${partitionId}\` shows when the replica has caught up.`;
     default:
       return `Look for checkpoint-failed in the log of the leader. If automatic checkpoints are off, call \`node.checkpoint(${partitionId})\`.`;

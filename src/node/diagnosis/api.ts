@@ -122,6 +122,10 @@ export interface StateReport {
     readonly message: string;
   }[];
   readonly bugs: readonly BugReport[];
+  /** The last jump of the node's wall clock, if that was recently. */
+  readonly clockJump:
+    | { readonly byMs: number; readonly isForward: boolean; readonly agoMs: number }
+    | undefined;
 }
 
 /** The last bug of a typed machine's `apply` in one replica, if that was recently. */

@@ -38,6 +38,7 @@ export const findingCauses = [
   'memory-nearly-full',
   'certificate-expiring',
   'log-long',
+  'clock-jumped',
   'node-removed',
   'no-report',
 ] as const;

@@ -1,27 +1,17 @@
 // Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held up; a peer that misses
 // one call is asked no more.
 
-import { isKommanderError } from '../../base/errors.ts';
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { peerHas, peerLacks } from '../features.ts';
-import { type Host, nowMs } from '../host.ts';
-import { callPeer, type PeerCall, takesCalls } from '../peer-calls/calling.ts';
+import type { Host } from '../host.ts';
+import { inquiryObstacle, tryInquire } from '../peer-calls/inquiries.ts';
+import { readPeerClocks } from '../timekeeping/peer-clocks.ts';
 import type { NodeReport, ReplicaReport, StateReport } from './api.ts';
-import type { Absence, Facts } from './facts.ts';
+import type { Facts } from './facts.ts';
 import { nodeReport } from './node-report.ts';
 import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
-import {
-  clockTopic,
-  nodeTopic,
-  pagePartitionsMax,
-  replicaReports,
-  replicasTopic,
-} from './topics.ts';
-
-/** The report of a slow node is the one that matters. */
-const callTimeoutMs = 3_000;
+import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
 
 /** @param partitionId undefined: all partitions */
 export async function collectFacts(host: Host, partitionId?: PartitionId): Promise<Facts> {
@@ -36,12 +26,12 @@ export async function collectFacts(host: Host, partitionId?: PartitionId): Promi
   };
   const askReport = async (peer: NodeId): Promise<void> => {
     const [report, states] = await Promise.all([
-      tryAsk(host, peer, { topic: nodeTopic, request: undefined }),
-      tryAsk(host, peer, { topic: stateTopic, request: undefined }),
+      tryInquire(host, peer, { topic: nodeTopic, request: undefined }),
+      tryInquire(host, peer, { topic: stateTopic, request: undefined }),
     ]);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
-  await Promise.all([compareClocks(host), ...peers.map(askReport)]);
+  await Promise.all([readPeerClocks(host), ...peers.map(askReport)]);
   const ids = partitionId === undefined ? partitionIdsOf(host.map) : [partitionId];
   const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
   const add = (replicas: readonly ReplicaReport[]): void => {
@@ -52,7 +42,7 @@ export async function collectFacts(host: Host, partitionId?: PartitionId): Promi
     const reporters = partitionId === undefined ? [host.settings.nodeId, ...reports.keys()] : [];
     const askPage = async (peer: NodeId): Promise<void> => {
       const request = { partitionIds, leaders: reporters.filter((other) => other !== peer) };
-      const replicas = await tryAsk(host, peer, { topic: replicasTopic, request });
+      const replicas = await tryInquire(host, peer, { topic: replicasTopic, request });
       if (replicas === undefined) reports.delete(peer);
       else add(replicas);
     };
@@ -65,7 +55,7 @@ export async function collectFacts(host: Host, partitionId?: PartitionId): Promi
   return {
     own,
     reports: [own, ...peers.flatMap((peer) => reports.get(peer) ?? [])],
-    absences: new Map(absent.map((peer) => [peer, obstacle(host, peer) ?? 'no-answer'])),
+    absences: new Map(absent.map((peer) => [peer, inquiryObstacle(host, peer) ?? 'no-answer'])),
     partitions,
     stateSizes,
   };
@@ -78,47 +68,4 @@ export function ownFacts(host: Host): Facts {
   const replicas = replicaReports(host, { partitionIds: partitionIdsOf(host.map), leaders });
   const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));
   return { own, reports: [own], absences: new Map(), partitions };
-}
-
-/**
- * Asks the peers for their time, each once at a time. The timestamps of frames would not do: hybrid clocks follow the fastest
- * one, and stay ahead after it was corrected.
- */
-export async function compareClocks(host: Host): Promise<void> {
-  const askings = [...host.history.peers].map(([peer, known]) => {
-    const askedAtMs = nowMs(host);
-    known.asking ??= tryAsk(host, peer, { topic: clockTopic, request: undefined }).then(
-      (wallMs) => {
-        const errorMs = Math.ceil((nowMs(host) - askedAtMs) / 2);
-        known.clock =
-          wallMs === undefined ? undefined : { originMs: wallMs - askedAtMs - errorMs, errorMs };
-        known.asking = undefined;
-      },
-    );
-    return known.asking;
-  });
-  await Promise.all(askings);
-}
-
-function obstacle(host: Host, peer: NodeId): Absence | undefined {
-  const isOpen = host.state === 'running' && host.reachable.has(peer);
-  if (isOpen && peerLacks(host, peer, 'reports')) return 'earlier-release';
-  return isOpen && peerHas(host, peer, 'reports') && takesCalls(host, peer)
-    ? undefined
-    : 'not-connected';
-}
-
-async function tryAsk<Request, Response>(
-  host: Host,
-  peer: NodeId,
-  call: Omit<PeerCall<Request, Response>, 'limits'>,
-): Promise<Response | undefined> {
-  if (obstacle(host, peer) !== undefined) return undefined;
-  const limits = { deadlineMs: nowMs(host) + callTimeoutMs, signal: undefined };
-  try {
-    return await callPeer(host, peer, { ...call, limits });
-  } catch (error) {
-    if (isKommanderError(error)) return undefined;
-    throw error;
-  }
 }

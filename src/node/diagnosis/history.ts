@@ -76,12 +76,7 @@ function notePeers(host: Host): void {
   const { peers, removedAtMs } = host.history;
   for (const peer of host.replicaIds.keys()) {
     if (peer === host.settings.nodeId || peers.has(peer)) continue;
-    peers.set(peer, {
-      silentTicks: 0,
-      heardAtTick: host.tickCount,
-      clock: undefined,
-      asking: undefined,
-    });
+    peers.set(peer, { silentTicks: 0, heardAtTick: host.tickCount });
   }
   for (const [peer, known] of peers) {
     if (!host.replicaIds.has(peer)) {
@@ -91,7 +86,6 @@ function notePeers(host: Host): void {
       known.silentTicks = 0;
     } else {
       known.silentTicks += 1;
-      if (!host.reachable.has(peer)) known.clock = undefined;
     }
   }
   for (const [peer, atMs] of removedAtMs)

@@ -8,6 +8,7 @@ import { badArgument } from '../bad-argument.ts';
 import { clusterIdOf } from '../formation/genesis-record.ts';
 import { type Host, partitionOf } from '../host.ts';
 import { shownMember } from '../status.ts';
+import { readPeerClocks } from '../timekeeping/peer-clocks.ts';
 import { explainPartition } from './answers.ts';
 import type {
   DiagnosisMethods,
@@ -17,7 +18,7 @@ import type {
   PartitionOverview,
   ReplicaReport,
 } from './api.ts';
-import { collectFacts, compareClocks, ownFacts } from './collecting.ts';
+import { collectFacts, ownFacts } from './collecting.ts';
 import { bestReplica, type Facts, leaderAmong } from './facts.ts';
 import { findingsAbout, findingsOf } from './rules.ts';
 
@@ -61,7 +62,7 @@ export function diagnosisMethods(host: Host): DiagnosisMethods {
 }
 
 export function ownReport(host: Host): ReturnType<DiagnosisMethods['report']> {
-  void compareClocks(host);
+  void readPeerClocks(host);
   const facts = ownFacts(host);
   return { ...facts.own, findings: findingsOf(facts) };
 }

@@ -77,7 +77,8 @@ function busyMs(host: Host): number {
 
 function connectionReport(host: Host, peer: NodeId): ConnectionReport {
   const { settings } = host;
-  const { silentTicks = 0, clock } = host.history.peers.get(peer) ?? {};
+  const { silentTicks = 0 } = host.history.peers.get(peer) ?? {};
+  const clock = host.time.peerClocks.get(peer);
   const isConnected = host.reachable.has(peer);
   const unknown = host.genesis.unknownDirectories.get(peer);
   return {

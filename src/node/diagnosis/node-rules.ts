@@ -8,7 +8,6 @@ import {
   durationText,
   emptiedFinding,
   expiredFinding,
-  few,
   listed,
   otherDirectoryFinding,
   sizeText,
@@ -153,38 +152,4 @@ function formingFinding({ nodeId, state, connections }: NodeReport): Finding | u
     ],
     nextStep: 'Start all of them with the same list: `kommander serve --members LIST`.',
   };
-}
-
-/** A clock is blamed only if more than half of the known ones agree with each other, and not with it. */
-export function clockFindings(own: NodeReport): Finding[] {
-  const self = { nodeId: own.nodeId, aheadMs: 0, errorMs: 0 };
-  type Reading = typeof self;
-  const clocks = [
-    self,
-    ...own.connections.flatMap(({ peer, clock }) => (clock ? { nodeId: peer, ...clock } : [])),
-  ];
-  const agree = (one: Reading, other: Reading): boolean =>
-    Math.abs(one.aheadMs - other.aheadMs) <= thresholds.clockOffMs + one.errorMs + other.errorMs;
-  const median = clocks.toSorted((a, b) => a.aheadMs - b.aheadMs)[clocks.length >> 1] ?? self;
-  const agreeing = clocks.filter((clock) => agree(clock, median));
-  const shown = ({ nodeId, aheadMs }: Reading): string =>
-    `the clock of ${nodeId} shows ${timeText(own.wallMs + aheadMs)}`;
-  const finding = {
-    cause: 'clock-off',
-    severity: 'warning',
-    nextStep:
-      'Synchronise the time (`timedatectl status`). Elections do not depend on it; timestamps, certificates and signed calls do.',
-  } as const;
-  if (2 * agreeing.length <= clocks.length) {
-    const summary = `the clocks of ${listed(clocks.map(({ nodeId }) => nodeId))} differ, and no majority tells which is right`;
-    return [{ ...finding, summary, evidence: few(clocks.map(shown)) }];
-  }
-  const others = listed(agreeing.map(({ nodeId }) => nodeId).sort());
-  return clocks
-    .filter((clock) => !agreeing.includes(clock))
-    .map((clock) => {
-      const offMs = clock.aheadMs - median.aheadMs;
-      const summary = `the clock of node ${clock.nodeId} is ${durationText(Math.abs(offMs))} ${offMs > 0 ? 'ahead of' : 'behind'} those of ${others}`;
-      return { ...finding, nodeId: clock.nodeId, summary, evidence: [clock, median].map(shown) };
-    });
 }

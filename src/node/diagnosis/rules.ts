@@ -4,9 +4,10 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Finding, NodeReport } from './api.ts';
 import { findingCauses } from './causes.ts';
+import { clockFindings } from './clock-rules.ts';
 import { contactFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
-import { clockFindings, failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
+import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { stateFindings } from './state-rules.ts';
 import { thresholds } from './thresholds.ts';
@@ -18,7 +19,7 @@ export function findingsOf(facts: Facts): Finding[] {
   // Such a node hears nothing of the cluster, so all else that it knows is out of date.
   if (failure !== undefined) return [failure];
   const contacts = contactFindings(facts);
-  const roots = ordered([...contacts, ...reports.flatMap(nodeFindings), ...clockFindings(own)]);
+  const roots = ordered([...contacts, ...reports.flatMap(nodeFindings), ...clockFindings(facts)]);
   if (own.state !== 'running') return roots;
   const isExplained = (peer: NodeId): boolean =>
     contacts.some(({ nodeId }) => nodeId === peer || nodeId === own.nodeId);

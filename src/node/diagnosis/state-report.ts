@@ -1,5 +1,5 @@
-// The facts about the states that a node holds: its memory, their sizes, and what is wrong with them. They travel in a call of
-// their own, because the format of the other facts is that of a release.
+// The facts about the states that a node holds: its memory, their sizes, what is wrong with them, and its clock. They travel in
+// a call of their own, because the format of the other facts is that of a release.
 
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../base/codec.ts';
 import type { MemoryReading } from '../../ports/memory-gauge.ts';
@@ -31,7 +31,17 @@ export function stateReport(host: Host, sizesMax: number = reportedPartitionsMax
     differences: few(troubled.flatMap(([, { difference }]) => difference ?? [])),
     digestFailures: few(failures),
     bugs: few(bugs),
+    clockJump: recentJump(host),
   };
+}
+
+function recentJump(host: Host): StateReport['clockJump'] {
+  const { jump } = host.time;
+  if (jump === undefined) return undefined;
+  const agoMs = Math.round(nowMs(host) - jump.atMs);
+  const byMs = Math.abs(jump.byMs);
+  if (agoMs >= thresholds.clockJumpMs || byMs <= thresholds.clockOffMs) return undefined;
+  return { byMs, isForward: jump.byMs > 0, agoMs };
 }
 
 function few<Item>(items: readonly Item[]): readonly Item[] {
@@ -77,6 +87,7 @@ export const stateTopic: Topic<void, StateReport> = {
       }),
       reportedPartitionsMax,
     ),
+    clockJump: optional(record({ byMs: whole, isForward: flag, agoMs: whole })),
   }),
   isReadOnly: true,
   answer: (host) => stateReport(host, Number.POSITIVE_INFINITY),

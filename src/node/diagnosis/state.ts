@@ -20,10 +20,6 @@ export interface PeerHistory {
   /** Counted in ticks, so that a node that stood still accuses nobody. */
   silentTicks: number;
   heardAtTick: number;
-  /** The peer's wall clock minus this node's monotonic one, which stays true when the wall clock here jumps. */
-  clock: { readonly originMs: number; readonly errorMs: number } | undefined;
-  /** The question for its time that is under way. */
-  asking: Promise<void> | undefined;
 }
 
 export interface ChangeHistory {

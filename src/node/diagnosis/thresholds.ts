@@ -6,6 +6,8 @@ export const thresholds = {
   slowSyncMs: 100,
   /** Beyond the error of the comparison. */
   clockOffMs: 2_000,
+  /** For how long a jump of a wall clock is told. */
+  clockJumpMs: 3_600_000,
   /** 14 days. */
   certificateRestMs: 1_209_600_000,
   /** Election timeouts for which a peer may be silent. */

@@ -111,14 +111,6 @@ const replica = record<ReplicaReport>({
   stopped: failure,
 });
 
-export const clockTopic: Topic<void, number> = {
-  name: 'diagnosis.clock',
-  request: nothing,
-  response: whole,
-  isReadOnly: true,
-  answer: (host) => host.settings.clock.wallMs(),
-};
-
 export const nodeTopic: Topic<void, NodeReport> = {
   name: 'diagnosis.node',
   request: nothing,
@@ -158,7 +150,6 @@ export const replicasTopic: Topic<ReplicasRequest, readonly ReplicaReport[]> = {
 };
 
 export const diagnosisTopics: readonly Topic<unknown, unknown>[] = [
-  clockTopic,
   nodeTopic,
   replicasTopic,
   stateTopic,

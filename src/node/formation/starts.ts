@@ -45,7 +45,7 @@ export function nextStart(
   const { earlier, incarnation, startId } = last;
   // The first one that a peer does not know is what gives an older copy away: it must stay, so the newest one goes.
   const kept = earlier.slice(0, earlierMax - 1);
-  // Every write stores its time as the floor of the clock.
+  // Every write stores its mark.
   const syncedAt = decodeNumber(meta.get(metaKeys.clockFloor));
   return { ...start, earlier: [...kept, { incarnation, startId, syncedAt }] };
 }

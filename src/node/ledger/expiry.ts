@@ -6,7 +6,8 @@ import { limitsOf } from '../arguments.ts';
 import { type Host, isLeading, nowMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { askHere } from './asking.ts';
-import { type Expiry, ledgerPayload } from './entries.ts';
+import { isOverdue, sightingOf } from './deadlines.ts';
+import { type Expiry, type LedgerRequest, ledgerPayload, noCommands } from './entries.ts';
 import type { Ledger } from './state.ts';
 
 /** Ticks between two looks. */
@@ -38,15 +39,35 @@ function isEmpty({ writes, decided, open }: Ledger): boolean {
 
 function review(host: Host, partition: Partition, ledger: Ledger): void {
   const expiry = dueExpiry(host, ledger);
+  for (const ticket of ledger.open.values()) sightingOf(host, ticket);
   if (ledger.isExpiring || !isLeading(host, partition)) return;
-  const now = host.hybridClock.now();
-  const hasAged =
-    expiry.throughIndex > ledger.expiredIndex && ledger.writes.size + ledger.decided.size > 0;
-  if (!hasAged && ![...ledger.open.values()].some(({ deadline }) => deadline <= now)) return;
+  const requests = dueRequests(host, ledger, expiry);
+  if (requests.length === 0) return;
   ledger.isExpiring = true;
-  void proposeExpiry(host, partition, expiry).then(() => {
+  void Promise.all(requests.map((request) => proposeExpiry(host, partition, request))).then(() => {
     ledger.isExpiring = false;
   });
+}
+
+/**
+ * An expiry also ends every ticket whose deadline is before its timestamp. After a correction of the time these may be the
+ * wrong ones: tickets then end one by one, and receipts wait.
+ */
+function dueRequests(host: Host, ledger: Ledger, expiry: Expiry): (Expiry | LedgerRequest)[] {
+  const now = host.hybridClock.now();
+  const open = [...ledger.open.values()];
+  const overdue = open.filter((ticket) => isOverdue(host, ticket, now));
+  const passed = open.filter(({ deadline }) => deadline <= now);
+  const hasAged =
+    expiry.throughIndex > ledger.expiredIndex && ledger.writes.size + ledger.decided.size > 0;
+  const isHarmless = passed.every((ticket) => isOverdue(host, ticket, now));
+  if (isHarmless && (hasAged || passed.length > 0)) return [expiry];
+  return overdue.map(({ ticket }) => ({
+    kind: 'decide',
+    ticket,
+    decision: 'rolledBack',
+    ...noCommands,
+  }));
 }
 
 /** Forgets what was `sessionMs` old when the grace began. */
@@ -63,7 +84,11 @@ function dueExpiry(host: Host, { marks, index }: Ledger): Expiry {
 }
 
 /** Never rejects: the next look tries again. */
-async function proposeExpiry(host: Host, partition: Partition, request: Expiry): Promise<void> {
+async function proposeExpiry(
+  host: Host,
+  partition: Partition,
+  request: Expiry | LedgerRequest,
+): Promise<void> {
   try {
     await askHere(host, partition, {
       request,

@@ -3,6 +3,7 @@
 
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
+import { isOverdue } from './deadlines.ts';
 import {
   bytesOfCommands,
   type Expiry,
@@ -83,7 +84,7 @@ function judgeDecision(
   const open = ledger.open.get(ticket);
   // Through the log, because a leader that was deposed may not have heard of the ticket.
   if (open === undefined) return { kind: 'recallDecision', ticket };
-  if (open.deadline <= host.hybridClock.now())
+  if (isOverdue(host, open, host.hybridClock.now()))
     return { kind, ticket, decision: 'expired', ...noCommands };
   const { commands, isBatch } = decision === 'committed' ? open : noCommands;
   return { kind, ticket, decision, commands, isBatch };

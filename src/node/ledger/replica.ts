@@ -14,6 +14,7 @@ import { storedData } from '../snapshots/snapshot-stream.ts';
 import { damagedBase } from '../snapshots/stored-snapshots.ts';
 import { nextTurn } from '../turns.ts';
 import { absorb, enter, halfOf } from './bookkeeping.ts';
+import { sightingOf } from './deadlines.ts';
 import type { LedgerEntry } from './entries.ts';
 import { ledgerOf, releaseClaim } from './judging.ts';
 import { decodeLedger, encodeLedger } from './ledger-format.ts';
@@ -37,6 +38,8 @@ export function applyToLedger(
   const results = packed?.every((each) => each !== undefined) ? packed : undefined;
   const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
   releaseClaim(ledger, content);
+  const opened = content.kind === 'prepare' ? ledger.open.get(receipt?.ticket ?? '') : undefined;
+  if (opened !== undefined) sightingOf(host, opened);
   host.releases.hasLedger = true;
   host.ledgerWork.expiring.add(partition.id);
   const isRecalled = content.kind === 'recallWrite' || content.kind === 'recallDecision';

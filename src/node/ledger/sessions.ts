@@ -65,12 +65,14 @@ interface Routed {
 
 async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise<RoutedCommit> {
   const { write, to } = routed;
-  const work = host.ledgerWork;
+  // Stamps from a wrong clock may have raised the horizon above the time.
+  let knownHorizon = host.partitions.get(to.partitionId)?.ledger?.horizon ?? 0;
   const rangeVersion = routedVersion(host, to.partitionId);
   const errand = { to, rangeVersion, mayForward: write.mayForward, limits: write };
   const begunMs = nowMs(host);
   for (;;) {
-    const request = stampedRequest(host, session, routed);
+    const stamp = Math.max(knownHorizon + 1, host.hybridClock.now());
+    const request = stampedRequest(host, { ...session, stamp }, routed);
     const answer = await insist(host, request, errand);
     const { receipt, horizon } = answer.outcome;
     const { id: partitionId } = answer.partition;
@@ -86,18 +88,16 @@ async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise
     if (answer.wasUncertain || isLate)
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
     // The stamp was below the horizon, but no attempt can have had an effect: the write may begin anew.
-    work.lastStamp = Math.max(work.lastStamp, horizon);
+    knownHorizon = Math.max(stamp, horizon);
     if (nowMs(host) >= write.deadlineMs) throw dropped(answer.partition);
   }
 }
 
 function stampedRequest(
   host: Host,
-  { session, sequence }: OwnSession,
+  { session, sequence, stamp }: Omit<WriteId, 'fingerprint'>,
   { write: { payloads, isBatch, once }, to }: Routed,
 ): LedgerRequest & { readonly id: WriteId } {
-  const work = host.ledgerWork;
-  work.lastStamp = Math.max(work.lastStamp + 1, host.hybridClock.now());
   const commands = payloads.map(({ type, data }) => ({
     type: typeText(type, 0, type.byteLength),
     data,
@@ -106,7 +106,7 @@ function stampedRequest(
   const shape = (isBatch ? 1 : 0) + (ticketMs === undefined ? 0 : 2);
   const fingerprint =
     once?.idempotencyKey === undefined ? 0 : crc32(encodeShared(commandsCodec, commands), shape);
-  const id = { session, sequence, stamp: work.lastStamp, fingerprint };
+  const id = { session, sequence, stamp, fingerprint };
   if (ticketMs === undefined) return { kind: 'write', id, isBatch, commands };
   const hash = to.hash ?? host.map.entries.get(to.partitionId)?.range?.fromHash;
   return { kind: 'prepare', id, ticketMs, hash, isKeyed: to.hash !== undefined, isBatch, commands };

@@ -39,6 +39,12 @@ export interface Ticket extends Commands, Omit<TicketTerms, 'ticketMs'> {
   readonly bytes: number;
 }
 
+/** When a node first saw an open ticket: its monotonic clock, and how often its time had been corrected. */
+export interface TicketSighting {
+  readonly atMs: number;
+  readonly stepCount: number;
+}
+
 /** What applying an entry tells the node that has asked for it. */
 export interface Outcome {
   readonly receipt: Receipt | undefined;
@@ -129,9 +135,14 @@ export interface LedgerWork {
   /** By partition: as many as it has had writes at a time. */
   readonly idleSessions: WeakMap<object, OwnSession[]>;
   sessionCount: number;
-  lastStamp: number;
+  readonly sightings: WeakMap<Ticket, TicketSighting>;
 }
 
 export function newLedgerWork(): LedgerWork {
-  return { expiring: new Set(), idleSessions: new WeakMap(), sessionCount: 0, lastStamp: 0 };
+  return {
+    expiring: new Set(),
+    idleSessions: new WeakMap(),
+    sessionCount: 0,
+    sightings: new WeakMap(),
+  };
 }

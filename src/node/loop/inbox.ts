@@ -10,7 +10,6 @@ import { noteHeard } from '../diagnosis/history.ts';
 import { handleGenesis } from '../formation/genesis.ts';
 import { isUnheard, sendGenesis } from '../formation/genesis-message.ts';
 import type { Host } from '../host.ts';
-import { observeTimestamp } from '../host.ts';
 import { noteLeaderPosition } from '../lag/lagging.ts';
 import { noteDenial } from '../membership/denials.ts';
 import type { Partition } from '../partition.ts';
@@ -31,13 +30,14 @@ import {
 import { handleSnapshotProgress } from '../snapshots/snapshot-sending.ts';
 import { handleSnapshotPieceRequest } from '../snapshots/snapshot-serving.ts';
 import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
+import { noteFrameTime } from '../timekeeping/frames.ts';
 import { markIfWorking, stepPartition } from '../turns.ts';
 import { tryOutbid } from './campaigns.ts';
 
 /** Processes a frame. */
 export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
   if (host.state === 'closed' || host.state === 'failed') return;
-  observeTimestamp(host, from, frame.timestamp);
+  noteFrameTime(host, from, frame);
   noteHeard(host, from);
   for (const item of frame.items) {
     try {

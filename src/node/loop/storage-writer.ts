@@ -11,7 +11,6 @@ import type { HardState, Message } from '../../raft/types.ts';
 import { trimCache } from '../apply/tail-cache.ts';
 import { type Host, nowMs } from '../host.ts';
 import { handOverAll } from '../membership/leadership.ts';
-import { encodeNumber, metaKeys } from '../meta.ts';
 import type { Partition } from '../partition.ts';
 import { noteRangeStored } from '../ranges/screening.ts';
 import { endLoan } from '../ranges/splitting.ts';
@@ -27,6 +26,7 @@ import {
   partitionWrite,
 } from '../storage/storage-queue.ts';
 import { noteDuration } from '../telemetry/probes.ts';
+import { writeMark } from '../timekeeping/marks.ts';
 import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
 
 /** Ticks between two attempts to write to a full disk. */
@@ -232,15 +232,14 @@ export async function writerIdle(host: Host): Promise<void> {
 
 async function write(host: Host, writes: readonly PartitionWrite[], sync: boolean): Promise<void> {
   const { writer } = host;
-  const now = host.hybridClock.now();
-  const meta = new Map<string, Uint8Array>();
+  const meta = new Map<string, Uint8Array | undefined>();
   const required = writer.meta.size > 0 ? [...writer.meta] : [];
   if (required.length > 0 || writer.lazyMeta.size > 0) {
     for (const [key, value] of [...writer.lazyMeta, ...required]) meta.set(key, value);
     writer.lazyMeta.clear();
     writer.meta.clear();
   }
-  meta.set(metaKeys.clockFloor, encodeNumber(now));
+  const mark = writeMark(host.time, meta);
   try {
     await host.wal.write({ writes, meta, sync });
   } catch (error) {
@@ -249,7 +248,7 @@ async function write(host: Host, writes: readonly PartitionWrite[], sync: boolea
   }
   // Metadata alone does not count: peers would store each other's times for ever.
   if (!sync || writes.length === 0) return;
-  writer.syncedAt = now;
+  writer.syncedAt = mark;
   writer.isSyncTold = false;
 }
 

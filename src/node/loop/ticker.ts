@@ -21,11 +21,13 @@ import { expireCalls } from '../peer-calls/calling.ts';
 import { reviewLinks, sendPulses } from '../quiet/pulses.ts';
 import { tickRoster } from '../roster/upkeep.ts';
 import { proposeDueCheckpoints } from '../snapshots/checkpoints.ts';
+import { compactBehindFollowers } from '../snapshots/retention.ts';
 import { tickSnapshotReceives } from '../snapshots/snapshot-receiving.ts';
 import { tickSnapshotSends } from '../snapshots/snapshot-sending.ts';
 import { tickSnapshotServes } from '../snapshots/snapshot-serving.ts';
 import { followProviders } from '../telemetry/open-telemetry.ts';
 import { noteDuration, renewSamplers } from '../telemetry/probes.ts';
+import { tickTime } from '../timekeeping/agreement.ts';
 import { guard, markDirty } from '../turns.ts';
 import { sweepPartitions, tickPartitions } from './partition-ticks.ts';
 import { flushLazyHardStates, retryWrite } from './storage-writer.ts';
@@ -83,6 +85,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   noteDuration(host, 'timerDelay', latenessMs);
   renewSamplers(host);
   followProviders(host);
+  tickTime(host);
   repeatGenesis(host);
   tickRoster(host);
   tickMap(host);
@@ -100,6 +103,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
     if (host.tickCount % host.settings.electionTicks === 0) {
       tellSynced(host);
       sumUpMassEvents(host);
+      compactBehindFollowers(host);
     }
     tickSnapshotSends(host);
     tickSnapshotServes(host);

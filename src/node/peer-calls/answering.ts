@@ -23,6 +23,7 @@ import { promiseTopic } from '../reads/promises.ts';
 import { leaseIndexTopic } from '../reads/reads.ts';
 import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from '../routing/remote.ts';
 import { replicaQueryTopic } from '../routing/replica-query.ts';
+import { clockTopic } from '../timekeeping/peer-clocks.ts';
 import { scheduleTurn } from '../turns.ts';
 import { upgradeTopic } from '../upgrade/report.ts';
 import { type Topic, unavailable, unknownCallReason } from './calling.ts';
@@ -34,6 +35,7 @@ const topics: readonly Topic<unknown, unknown>[] = [
   ...[pageTopic, replicaQueryTopic],
   ...[promiseTopic, leaseIndexTopic, timedQueryTopic],
   ...[sampleTopic, verdictTopic, compareTopic, rebuildTopic],
+  clockTopic,
   shortageTopic,
   progressTopic,
   upgradeTopic,

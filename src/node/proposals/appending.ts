@@ -16,6 +16,7 @@ import type { Partition } from '../partition.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
 import { stampedCheckpoint } from '../snapshots/retention.ts';
 import { isDiskFull } from '../storage/storage-queue.ts';
+import { mayStamp } from '../timekeeping/agreement.ts';
 import { answerAppended } from './forwarding.ts';
 import { OutgoingPayload } from './payload.ts';
 import type { Proposal } from './proposal.ts';
@@ -47,6 +48,7 @@ export function drainProposals(host: Host, partition: Partition): void {
       refuse(host, partition, proposal, diskFull(host, partition));
     return;
   }
+  if (!mayStamp(host)) return;
   while (proposals.queue.length > 0 && !isFenced(partition)) {
     const batch = firstBatch(host, partition);
     if (batch.fates.length === 0) return;

@@ -29,6 +29,7 @@ import {
   partOf,
 } from '../snapshots/snapshot-descriptor.ts';
 import { storedData } from '../snapshots/snapshot-stream.ts';
+import { storedTime } from '../timekeeping/marks.ts';
 import { findStarts } from '../upgrade/untimed-starts.ts';
 import { addItem, endReplica, newReplica, type Replica } from './replicas.ts';
 
@@ -123,7 +124,8 @@ async function survivorIn(store: OldStore): Promise<Survivor> {
 }
 
 function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): Identity {
-  const { nodeId = '', incarnation, clockFloor } = describeFacts(meta);
+  const { nodeId = '', incarnation } = describeFacts(meta);
+  const { floor: clockFloor } = storedTime(meta);
   const record = meta.get(metaKeys.genesis);
   const genesis = record && decodeGenesis(record);
   const admission = genesis?.admissions.get(nodeId);

@@ -1,5 +1,5 @@
-// Log retention. A checkpoint allows compaction up to an index; holds taken in this process can keep more. A
-// partition without a state machine has only its log, so there a checkpoint compacts no entry that a member still
+// Log retention. A checkpoint allows compaction up to an index; holds taken in this process, and followers that
+// catch up, can keep more. A partition without a state machine has only its log, so there a checkpoint compacts no entry that a member still
 // lacks. The leader writes the index that all members have stored into the checkpoint entry, and every replica
 // respects it.
 
@@ -16,6 +16,7 @@ import type { Partition } from '../partition.ts';
 import { decodePayload, OutgoingPayload } from '../proposals/payload.ts';
 import { enqueueBase, isQueueFull } from '../storage/storage-queue.ts';
 import { guard } from '../turns.ts';
+import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
 import type { Hold, Mark } from './state.ts';
 
 /** Holds that one partition can have at a time. */
@@ -97,16 +98,32 @@ export function allowCompaction(
   } else {
     retention.limitedBy = trailingEntries > 0 ? 'trailingEntries' : undefined;
   }
+  markCheckpoint(partition, checkpoint.index);
+  reviewCatchUps(host, partition);
   compactAsAllowed(host, partition);
 }
 
-/** Removes the entries that neither the last checkpoint nor a hold retains. */
+/** Removes what the followers that catch up no longer need. Called once per election timeout. */
+export function compactBehindFollowers(host: Host): void {
+  const { catchingUp } = host.checkpoints;
+  for (const partition of catchingUp) {
+    if (partition.stopped !== undefined || host.partitions.get(partition.id) !== partition) {
+      catchingUp.delete(partition);
+    } else if (!isQueueFull(host, partition)) {
+      reviewCatchUps(host, partition);
+      compactBetweenTurns(host, partition);
+    }
+  }
+}
+
+/** Removes the entries that are retained neither by the last checkpoint, nor by a hold, nor for a follower. */
 function compactAsAllowed(host: Host, partition: Partition): void {
   const { retention, raft } = partition;
   const allowedIndex = Math.min(
     retention.allowedIndex,
     raft.log.appliedIndex,
     transferIndex(partition),
+    lowestCatchUp(partition)?.index ?? Number.POSITIVE_INFINITY,
   );
   const hold = lowestHold(partition);
   const throughIndex = Math.min(
@@ -234,6 +251,9 @@ export function logKeeper(host: Host, partition: Partition): LogKeeper {
   }
   if (checkpoints.index === 0) return { reason: 'noCheckpoint' };
   if (transferIndex(partition) < retention.allowedIndex) return { reason: 'snapshotTransfer' };
+  const catchUp = lowestCatchUp(partition);
+  if (catchUp !== undefined && catchUp.index < retention.allowedIndex)
+    return { reason: 'catchUp', nodeId: host.nodeIds.get(catchUp.replicaId) };
   switch (retention.limitedBy) {
     case 'slowestReplica':
       return { reason: 'slowestReplica', nodeId: slowestReplica(host, partition) };

@@ -10,9 +10,10 @@ import type { SnapshotFacts, SnapshotReader, SnapshotWriter } from '../../ports/
 import { Lane, type NodeId, type SnapshotPieceItem } from '../../ports/transport.ts';
 import { refuseSnapshot } from '../../raft/raft.ts';
 import type { InstallSnapshot } from '../../raft/types.ts';
-import { type Host, nowMs, observeTimestamp, retryAtMs } from '../host.ts';
+import { type Host, nowMs, retryAtMs } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { isLending } from '../ranges/loans.ts';
+import { mergeTimestamp } from '../timekeeping/frames.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { peerWindowBytes, pieceBytesMax } from './piece-buffers.ts';
 import {
@@ -331,7 +332,7 @@ function install(
     );
     return;
   }
-  observeTimestamp(host, from, descriptor.clock);
+  mergeTimestamp(host, from, descriptor.clock);
   const data = encodeDescriptor({ ...descriptor, stored: { name, byteLength, checksum } });
   if (!isLending(host, partition))
     stepPartition(host, partition, { ...message, snapshot: { ...message.snapshot, data } });

@@ -3,7 +3,7 @@
 import { LazySet } from '../../base/lazy-collections.ts';
 import type { SnapshotWriter } from '../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../ports/transport.ts';
-import type { InstallSnapshot, LogIndex, Snapshot, Term } from '../../raft/types.ts';
+import type { InstallSnapshot, LogIndex, ReplicaId, Snapshot, Term } from '../../raft/types.ts';
 import type { Wait } from '../wait.ts';
 import type { SnapshotDescriptor } from './snapshot-descriptor.ts';
 
@@ -131,6 +131,13 @@ export interface Mark {
   readonly bytes: number;
 }
 
+/** A follower that is working off the log. */
+export interface CatchUp {
+  readonly heardAtTick: number;
+  /** The log that had gathered by the end of its snapshot transfer; 0 without one. */
+  readonly backlogBytes: number;
+}
+
 /** How much of the log is kept, and why. */
 export interface Retention {
   readonly holds: LazySet<Hold>;
@@ -140,6 +147,10 @@ export interface Retention {
    * Ascending. Covers at least the last `trailingBytes` of applied entries, or everything since the start.
    */
   readonly marks: Mark[];
+  /** Ascending: the checkpoints since the start, from the last one that is compacted. */
+  readonly checkpointMarks: Mark[];
+  /** The followers for which this leader keeps its log (`catch-up.ts`). */
+  catchUps: ReadonlyMap<ReplicaId, CatchUp> | undefined;
   /** Checkpoints allow compaction up to this index, inclusive. Holds may keep more. */
   allowedIndex: LogIndex;
   /** The reason why the last checkpoint did not allow more. */
@@ -151,6 +162,8 @@ export function newRetention(compactedIndex: LogIndex): Retention {
     holds: new LazySet(),
     appliedBytes: 0,
     marks: [{ index: compactedIndex, bytes: 0 }],
+    checkpointMarks: [],
+    catchUps: undefined,
     allowedIndex: compactedIndex,
     limitedBy: undefined,
   };

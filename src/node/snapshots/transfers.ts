@@ -67,6 +67,8 @@ export interface CheckpointSchedule {
   readonly due: Set<Partition>;
   /** Partitions whose checkpoint this node has proposed or is taking. */
   readonly underWay: Set<Partition>;
+  /** Partitions whose last checkpoint has left entries for a follower. */
+  readonly catchingUp: Set<Partition>;
 }
 
 export interface NodeSnapshots {
@@ -97,5 +99,5 @@ export function newNodeSnapshots(nowMs: number): NodeSnapshots {
 }
 
 export function newCheckpointSchedule(): CheckpointSchedule {
-  return { due: new Set(), underWay: new Set() };
+  return { due: new Set(), underWay: new Set(), catchingUp: new Set() };
 }

@@ -183,6 +183,23 @@ test('a call cannot be repeated when the wall clock of the node goes back', () =
   assert.deepEqual(node.refusal(request), ['SERVER_STARTING', 'time']);
 });
 
+test('a clock that was ahead, at the start or later, locks no caller out once it is corrected', () => {
+  const aheadMs = 8 * 3_600_000;
+  const node = startNode(undefined, virtualClock({ wallMs: startMs + aheadMs }));
+  const next = (): ReceivedRequest => received(call({ timeMs: node.clock.wallMs() }));
+  const answered: ReceivedRequest[] = [];
+  for (const jumpMs of [0, -aheadMs, aheadMs, -aheadMs]) {
+    node.clock.jumpWall(jumpMs);
+    for (let count = 0; count < 5; count++) {
+      node.clock.advance(2 * requestWindowMs);
+      answered.push(next());
+      assert.equal(node.refusal(answered.at(-1) as ReceivedRequest), undefined);
+    }
+  }
+  node.clock.jumpWall(startMs + aheadMs + 2 * requestWindowMs - node.clock.wallMs());
+  assert.deepEqual(node.refusal(answered[0] as ReceivedRequest), ['SERVER_STARTING', 'time']);
+});
+
 test('a node that cannot remember more calls refuses them until older ones are out of the time window', () => {
   const node = startNode(3);
   const requests = [0, 1, 2].map((second) => received(call({ timeMs: startMs + second * 1_000 })));

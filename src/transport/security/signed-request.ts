@@ -13,6 +13,8 @@ import type { Secret, SecretRing } from './secret-ring.ts';
 export const requestWindowMs = 60_000;
 /** Nonces remembered by a node: enough for 4,300 calls per second, in at most 20 MB. */
 const noncesMaxDefault = 262_144;
+/** Beyond this number, the two spans of forgotten calls that are nearest to each other become one. */
+const forgottenSpansMax = 4;
 
 export interface RequestFacts {
   readonly method: string;
@@ -68,11 +70,13 @@ export class RequestChecker {
   /** Nonces by the second of their signature, which is signed too. */
   readonly #nonces: Map<number, Set<string>> = new Map();
   #nonceCount = 0;
+  /** Calls that were signed earlier may have been answered by a previous process. */
+  readonly #started: { readonly wallMs: number; readonly monotonicMs: number };
   /**
-   * Calls that were signed earlier may have been answered without being remembered: by a previous process, or before the
-   * clock was set back. Milliseconds since 1970; it never decreases.
+   * When the calls were signed that were answered and forgotten, which matters if the clock is set back. Ascending. One span would
+   * not do: after a clock was ahead, it would cover the present.
    */
-  #rememberedFromMs: number;
+  readonly #forgotten: { readonly fromMs: number; endMs: number }[] = [];
 
   constructor(
     ring: Pick<SecretRing, 'current'>,
@@ -84,7 +88,7 @@ export class RequestChecker {
     this.#clock = clock;
     this.#nodeId = nodeId;
     this.#noncesMax = noncesMax;
-    this.#rememberedFromMs = clock.wallMs();
+    this.#started = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
   }
 
   /**
@@ -130,12 +134,35 @@ export class RequestChecker {
       if (endMs + requestWindowMs > nowMs) continue;
       this.#nonces.delete(second);
       this.#nonceCount -= nonces.size;
-      this.#rememberedFromMs = Math.max(this.#rememberedFromMs, endMs);
+      this.#noteForgotten({ fromMs: second * 1_000, endMs });
     }
   }
 
+  #noteForgotten(span: { readonly fromMs: number; endMs: number }): void {
+    const spans = this.#forgotten;
+    spans.push(span);
+    spans.sort((a, b) => a.fromMs - b.fromMs);
+    if (spans.length <= forgottenSpansMax) return;
+    const gaps = spans.slice(1).map(({ fromMs }, at) => fromMs - (spans[at]?.endMs ?? fromMs));
+    const at = gaps.indexOf(Math.min(...gaps));
+    const [earlier, later] = spans.slice(at, at + 2);
+    if (earlier && later) earlier.endMs = Math.max(earlier.endMs, later.endMs);
+    spans.splice(at + 1, 1);
+  }
+
+  #mayBeForgotten(timeMs: number): boolean {
+    const { wallMs, monotonicMs } = this.#started;
+    // The start as the clock would show it now, for the case that it was wrong then.
+    const correctedMs = this.#clock.wallMs() - (this.#clock.monotonicMs() - monotonicMs);
+    const startMs = wallMs - correctedMs > requestWindowMs ? correctedMs : wallMs;
+    return (
+      timeMs < startMs ||
+      this.#forgotten.some(({ fromMs, endMs }) => timeMs >= fromMs && timeMs < endMs)
+    );
+  }
+
   #remember(timeMs: number, nonce: string): KommanderError | undefined {
-    if (timeMs < this.#rememberedFromMs) {
+    if (this.#mayBeForgotten(timeMs)) {
       return new KommanderError(
         `the call was signed before node ${this.#nodeId} began to remember calls: sign it again, and check both clocks if that does not help`,
         { code: 'SERVER_STARTING', details: { reason: 'time' } },

@@ -1,0 +1,31 @@
+// What several wall clocks say about the time. Their median is between right clocks as long as fewer than half are wrong.
+
+import { clockToleranceMs } from './steady-clock.ts';
+
+/** What a clock shows, give or take `errorMs`. */
+export interface ClockReading {
+  readonly wallMs: number;
+  readonly errorMs: number;
+}
+
+/**
+ * The time to which `timeMs` must move to agree with the median of the readings; `timeMs` itself if it does. Of an even number
+ * of readings, every time between the two in the middle is a median, so one of two clocks moves nothing by itself.
+ */
+export function nearestMedianMs(readings: readonly ClockReading[], timeMs: number): number {
+  const sorted = readings.toSorted((a, b) => a.wallMs - b.wallMs);
+  const earlier = sorted[(sorted.length - 1) >> 1];
+  const later = sorted[sorted.length >> 1];
+  if (earlier && timeMs < earlier.wallMs - earlier.errorMs - clockToleranceMs)
+    return earlier.wallMs;
+  if (later && timeMs > later.wallMs + later.errorMs + clockToleranceMs) return later.wallMs;
+  return timeMs;
+}
+
+/** Whether more than half of the readings, and at least two, agree with the time. */
+export function hasMajority(readings: readonly ClockReading[], timeMs: number): boolean {
+  const agreeing = readings.filter(
+    ({ wallMs, errorMs }) => Math.abs(wallMs - timeMs) <= errorMs + clockToleranceMs,
+  );
+  return agreeing.length >= 2 && 2 * agreeing.length > readings.length;
+}

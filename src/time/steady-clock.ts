@@ -1,0 +1,73 @@
+// A wall clock that does not jump. It follows the machine's wall clock as long as that keeps pace with the monotonic clock,
+// and goes on from where it was when the wall clock jumps. Whether a jump was a correction is for its owner to decide.
+
+import type { Clock } from '../ports/clock.ts';
+import { timestampEpochMs } from './timestamp.ts';
+
+/** Clocks that differ by no more than this many milliseconds agree, and a smaller jump is followed. */
+export const clockToleranceMs = 1_000;
+
+/** Timestamps end in 2089. A node that has started with a later clock must still have enough of them for its life. */
+const plausibleMsMax = Date.UTC(2080, 0, 1);
+
+export interface SteadyClock {
+  /** Milliseconds since 1970. */
+  wallMs(): number;
+  /** What `wallMs` returned last. */
+  readonly lastMs: number;
+  /** How far it is ahead of the machine's wall clock: 0, or more than `clockToleranceMs` in either direction. */
+  readonly leadMs: number;
+  /** Moves it to a time, or to the machine's wall clock if that agrees with the time. */
+  set(wallMs: number): void;
+}
+
+interface SteadyClockOptions {
+  readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
+  /** It starts here if the machine's wall clock is earlier, or cannot be right. */
+  readonly floorMs: number;
+  /** Must not read this clock. */
+  readonly onJump: (byMs: number) => void;
+}
+
+export function steadyClock({ clock, floorMs, onJump }: SteadyClockOptions): SteadyClock {
+  let machineMs = clock.wallMs();
+  let originMs = machineMs - clock.monotonicMs();
+
+  function readMachine(): number {
+    machineMs = clock.wallMs();
+    return machineMs - clock.monotonicMs() - originMs;
+  }
+
+  const steady = {
+    lastMs: 0,
+    leadMs: 0,
+    wallMs(): number {
+      let gainMs = readMachine();
+      // The process may have stood still between the two readings.
+      if (Math.abs(gainMs) > clockToleranceMs) gainMs = readMachine();
+      originMs += gainMs;
+      if (Math.abs(gainMs) > clockToleranceMs) {
+        steady.leadMs = significant(steady.leadMs - Math.round(gainMs));
+        onJump(Math.round(gainMs));
+      }
+      steady.lastMs = machineMs + steady.leadMs;
+      return steady.lastMs;
+    },
+    set(wallMs: number): void {
+      steady.wallMs();
+      steady.leadMs = significant(Math.round(wallMs) - machineMs);
+      steady.lastMs = machineMs + steady.leadMs;
+    },
+  };
+  steady.set(Math.max(isPlausible(machineMs) ? machineMs : timestampEpochMs, floorMs));
+  return steady;
+}
+
+/** Whether a wall clock that shows this time can be right. */
+export function isPlausible(wallMs: number): boolean {
+  return wallMs >= timestampEpochMs && wallMs < plausibleMsMax;
+}
+
+function significant(differenceMs: number): number {
+  return Math.abs(differenceMs) > clockToleranceMs ? differenceMs : 0;
+}
