@@ -8,6 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { parseProfiles } from '../../src/server/cli/profiles.ts';
 import { nodeUrls } from '../../src/server/cli/urls.ts';
 import { readServeOptions } from '../../src/server/serve-options.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { jsonLines, newFolder, scriptedNode } from './support.ts';
@@ -131,6 +132,23 @@ test('nodes that are down, frozen or starting are passed over', async (t) => {
     (await run('put k v', 3)).stderr,
     /no node answers:\n(.*no server listens.*\n){2}.*within 3000 ms/,
   );
+});
+
+test('a read leaves a node that freezes after its probe', async (t) => {
+  const timers = t.mock.method(systemClock, 'setTimer');
+  let timeout = new AbortController();
+  t.mock.method(AbortSignal, 'timeout', () => {
+    timeout = new AbortController();
+    return timeout.signal;
+  });
+  let isFrozen = false;
+  const freezing = await scriptedNode(t, ({ url }, response) => {
+    if (url === '/healthz') return isFrozen ? timeout.abort() : response.end();
+    isFrozen = true;
+    return timers.mock.calls.at(-1)?.arguments[1]();
+  });
+  const env = { KOMMANDER_URL: `${freezing},${await echoingNode(t, 'b')}` };
+  assert.equal((await runCommand(['get', 'k'], env)).stdout, '"b -"');
 });
 
 test('a read without an answer goes to the next node, and a write never does', async (t) => {

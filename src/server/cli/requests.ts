@@ -10,6 +10,7 @@ import {
 } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
 import { errorIn, strangeAnswer } from '../../client/answers.ts';
+import { systemClock } from '../../time/system-clock.ts';
 import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';
 import type { Target } from './target.ts';
 
@@ -88,13 +89,46 @@ function mayTryNext(
   return !mayHaveCommitted && (method === 'POST' ? unbegunCodes.includes(code) : isUnavailable);
 }
 
+/** Probes a node while it works on a read, so that one that freezes leaves time for the next. @throws as `send` and `probe` */
+async function whileAlive(
+  target: Target,
+  url: string,
+  read: (frozen: AbortSignal) => Promise<HttpReply>,
+): Promise<HttpReply> {
+  const [frozen, answered] = [new AbortController(), new AbortController()];
+  const check = (): void => {
+    timer = systemClock.setTimer(probeMsMax, check);
+    probe(target, url, answered.signal).catch((error: unknown) => {
+      if (!answered.signal.aborted) frozen.abort(error);
+    });
+  };
+  let timer = systemClock.setTimer(probeMsMax, check);
+  try {
+    return await read(frozen.signal);
+  } catch (error) {
+    frozen.signal.throwIfAborted();
+    throw error;
+  } finally {
+    timer.cancel();
+    answered.abort();
+  }
+}
+
 async function requestAt(
-  { credentials, profile }: Target,
+  target: Target,
   url: string,
   { path, ...init }: RequestInput & { readonly path: string },
 ): Promise<HttpReply> {
   const signal = init.signal ?? AbortSignal.timeout(requestMsMax);
-  const reply = await send(url + path, { ...init, signal, credentials });
+  const { credentials, profile, urls } = target;
+  const ask = (frozen?: AbortSignal): Promise<HttpReply> =>
+    send(url + path, {
+      ...init,
+      signal: frozen ? AbortSignal.any([signal, frozen]) : signal,
+      credentials,
+    });
+  const mayMove = urls.length > 1 && (init.method ?? 'GET') === 'GET';
+  const reply = await (mayMove ? whileAlive(target, url, ask) : ask());
   if (reply.status >= 200 && reply.status < 300) return reply;
   const error = await failureOf(url, reply);
   if (error.code !== 'NOT_AUTHENTICATED') throw error;
