@@ -51,6 +51,11 @@ export function noAnswer(url: string, cause: unknown): KommanderError {
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }
 
+export function aborted(signal: AbortSignal, mayHaveCommitted: boolean): KommanderError {
+  const cause: unknown = signal.reason;
+  return new KommanderError('the call was aborted', { code: 'ABORTED', cause, mayHaveCommitted });
+}
+
 /** Why a request is given up. */
 export function timePassed(limitMs: number): Error {
   return new Error(`${limitMs} ms have passed`);

@@ -7,7 +7,7 @@ export interface ClientOptions {
   readonly token?: string | (() => string) | undefined;
   /** Milliseconds for a call with all its attempts, 1 … 2^31 - 1. Default: 30,000. */
   readonly timeoutMs?: number | undefined;
-  /** Milliseconds after which a silent server is given up for the next one. Default: 6,000. */
+  /** Milliseconds after which an attempt is given up. If its server is silent, the next one is asked sooner. Default: 6,000. */
   readonly attemptMs?: number | undefined;
   /** Instead of the global `fetch`: for certificates, proxies and tracing. It must obey `init.signal`. */
   readonly fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;

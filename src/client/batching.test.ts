@@ -78,7 +78,7 @@ test('only calls without a final outcome are repeated, as the same writes and wi
   assert.deepEqual([(await found)?.text(), (await refused)?.index], ['🦊', 2]);
   await finish(Promise.all([unanswered, other]));
   const [first, , again] = sent.map(operationsOf);
-  assert.deepEqual(again?.[0], { ...first?.[1], valueBase64: '/w==', ifIndex: 3, ageMs: 6_000 });
+  assert.deepEqual(again?.[0], { ...first?.[1], valueBase64: '/w==', ifIndex: 3, ageMs: 2_000 });
   assert.equal(shapes(sent), 'a4 b b2');
 });
 

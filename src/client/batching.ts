@@ -39,7 +39,7 @@ export interface Batcher extends Pick<ClientOptions, 'fetch'> {
   readonly gathering: Map<Server, Batch> | undefined;
 }
 
-export interface Attempt {
+interface Attempt {
   readonly operation: Operation;
   readonly credentials: Readonly<Record<string, string>>;
   readonly limitMs: number;
@@ -68,17 +68,22 @@ export function takesBatches({ gathering }: Batcher, { batchRefusalAgeMs }: Serv
   return gathering !== undefined && (batchRefusalAgeMs?.() ?? unbatchedMs) >= unbatchedMs;
 }
 
-/** Makes an attempt together with others. Never rejects. */
-export function joinBatch(batcher: Batcher, server: Server, attempt: Attempt): Promise<Result> {
+/** Makes an attempt together with others. Its `result` never rejects, and `leave` gives it up. */
+export function joinBatch(
+  batcher: Batcher,
+  server: Server,
+  attempt: Attempt,
+): { readonly result: Promise<Result>; readonly leave: () => void } {
   const { operation, limitMs, signal } = attempt;
   const batch = batchFor(batcher, server, attempt);
-  return new Promise((resolve) => {
-    const member: Member = { operation, resolve, cancelAlarm: undefined };
-    batch.members.push(member);
-    // Most attempts need only the alarm of their batch.
-    if (signal !== undefined || limitMs < batcher.attemptMs)
-      member.cancelAlarm = alarm(limitMs, signal, () => giveUp(batch, member, limitMs));
-  });
+  const { promise: result, resolve } = Promise.withResolvers<Result>();
+  const member: Member = { operation, resolve, cancelAlarm: undefined };
+  const leave = (): void => giveUp(batch, member, limitMs);
+  batch.members.push(member);
+  // Most attempts need only the alarm of their batch.
+  if (signal !== undefined || limitMs < batcher.attemptMs)
+    member.cancelAlarm = alarm(limitMs, signal, leave);
+  return { result, leave };
 }
 
 function batchFor(batcher: Batcher, server: Server, { operation, credentials }: Attempt): Batch {

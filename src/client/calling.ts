@@ -1,49 +1,34 @@
 // One call of the client: its attempts at one server after the other, the pauses between the rounds, and the error with which
-// it ends. An error says `mayHaveCommitted` if any attempt may have, not only the last one.
+// it ends. An attempt that takes long goes on beside the next one, so a silent server costs little time and a slow one can still
+// answer. An error says `mayHaveCommitted` if any attempt may have, not only the last one.
 
+import { must } from '../base/assert.ts';
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
 import { httpStatusOf } from '../base/http-errors.ts';
-import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from './answers.ts';
-import type { CallOptions, ClientOptions } from './api.ts';
+import { aborted } from './answers.ts';
+import type { CallOptions } from './api.ts';
 import { checkedToken } from './arguments.ts';
-import type { Operation } from './batch-format.ts';
-import { type Batcher, joinBatch, takesBatches } from './batching.ts';
-import { alarm, pause, stopwatch } from './runtime.ts';
-import { type Reply, send } from './sending.ts';
-import { noteFailure, noteHeaders, ranked, type Server } from './servers.ts';
+import { type Attempt, type Attempts, type Caller, outcomeOf, type Request } from './attempts.ts';
+import { alarm, jittered, stopwatch } from './runtime.ts';
+import { noteFailure, ranked, type Server } from './servers.ts';
 
-/** What the calls of a client share. */
-export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
-  readonly timeoutMs: number;
+interface Call<Result> extends Attempts<Result> {
+  /** The result, or an error that no running attempt can change. */
+  final: Result | KommanderError | undefined;
+  /** The most telling error so far. */
+  reason: KommanderError | undefined;
+  /** `reason` forbids further attempts. */
+  isRefused: boolean;
+  /** An error of this round may pass. */
+  hasHope: boolean;
+  /** Called when an attempt has ended. */
+  onEnd: (() => void) | undefined;
 }
 
-export interface Request<Result> {
-  readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
-  /** @param ageMs since the first attempt that may have taken effect; otherwise 0 */
-  readonly path: (ageMs: number) => string;
-  readonly headers?: () => Readonly<Record<string, string>>;
-  readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
-  /** What to ask, without `headers`, where an earlier release refuses `path`. Such a write is not safe to repeat. */
-  readonly earlierPath?: (() => string) | undefined;
-  /** The leader of this key is asked first. */
-  readonly key?: string | undefined;
-  /** Reads a 2xx answer. @returns undefined if it is not that of a node */
-  readonly take: (reply: Reply, server: Server) => Promise<Result | undefined>;
-  /** The same as `path` and `take`, for a request that can be a part of a batch. */
-  readonly operation?: ((ageMs: number) => Operation) | undefined;
-  readonly takeOutcome?: (outcome: Fields) => Result | undefined;
-}
-
-interface Call<Result> {
-  readonly caller: Caller;
-  readonly request: Request<Result>;
-  readonly credentials: Readonly<Record<string, string>>;
-  readonly signal: AbortSignal | undefined;
-  readonly restMs: () => number;
-  /** Of the first attempt that may have written. Undefined: none has. */
-  ageMs: (() => number) | undefined;
-}
-
+/** Milliseconds without any answer from a server after which the next one is asked too. */
+export const patienceMs = 1_000;
+/** A larger body may need all of a slow line, so its attempt is not doubled so soon. */
+const smallBodyLengthMax = 65_536;
 /** An attempt that is aborted sooner says nothing about its server. */
 const hangMsMin = 50;
 
@@ -54,26 +39,31 @@ export async function callServers<Result>(
   { signal, timeoutMs = caller.timeoutMs }: CallOptions,
 ): Promise<Result> {
   const elapsedMs = stopwatch();
-  const restMs = (): number => timeoutMs - elapsedMs();
-  const credentials = caller.token ? { authorization: `Bearer ${checkedToken(caller.token)}` } : {};
-  const call: Call<Result> = { caller, request, credentials, signal, restMs, ageMs: undefined };
-  let reason: KommanderError | undefined;
-  for (let round = 0; ; round++) {
-    let hasHope = false;
-    for (const server of ranked(caller.servers, request.key)) {
-      if (signal?.aborted) throw aborted(signal, call.ageMs !== undefined);
-      if (reason && restMs() <= 0) throw ending(call, reason);
-      const outcome = await attempt(call, server);
-      if (!isKommanderError(outcome)) return outcome;
-      // What a node has said explains more than the silence of another.
-      if (!reason || isSilence(reason) || !isSilence(outcome)) reason = outcome;
-      hasHope ||= isPassing(outcome);
-    }
-    const pauseMs = pauseMsOf(round);
-    // An attempt that the time-out cuts off would make the outcome of a write unknown.
-    if (reason && (!hasHope || restMs() < 2 * pauseMs)) throw ending(call, reason);
-    await pause(pauseMs, signal);
+  const call: Call<Result> = {
+    caller,
+    request,
+    isWrite: request.method === 'PUT' || request.method === 'DELETE',
+    credentials: caller.token ? { authorization: `Bearer ${checkedToken(caller.token)}` } : {},
+    signal,
+    restMs: () => timeoutMs - elapsedMs(),
+    open: [],
+    final: undefined,
+    reason: undefined,
+    isRefused: false,
+    hasHope: false,
+    onEnd: undefined,
+  };
+  await makeAttempts(call);
+  while (call.final === undefined && call.open.some(isRunning)) await nextEnd(call);
+  for (const attempt of call.open.filter(isRunning)) {
+    attempt.isRunning = false;
+    attempt.hangUp?.();
   }
+  if (isKommanderError(call.final)) throw call.final;
+  if (call.final !== undefined) return call.final;
+  const mayHaveCommitted = call.isWrite && call.open.length > 0;
+  if (signal?.aborted) throw aborted(signal, mayHaveCommitted);
+  throw ending(must(call.reason, 'an attempt has failed'), mayHaveCommitted);
 }
 
 /** Milliseconds after a round in which all servers have failed. @param round from 0 */
@@ -81,94 +71,113 @@ export function pauseMsOf(round: number): number {
   return Math.min(25 * 2 ** round, 1_000);
 }
 
-export function aborted(signal: AbortSignal, mayHaveCommitted: boolean): KommanderError {
-  const cause: unknown = signal.reason;
-  return new KommanderError('the call was aborted', { code: 'ABORTED', cause, mayHaveCommitted });
+/** Resolves when no further attempt is to begin. */
+async function makeAttempts<Result>(call: Call<Result>): Promise<void> {
+  const { open, restMs } = call;
+  for (let round = 0; ; round++) {
+    call.hasHope = false;
+    for (const server of ranked(call.caller.servers, call.request.key)) {
+      while (open.some((each) => each.isRunning && each.isUnsafe)) await nextEnd(call);
+      if (isOver(call) || ((call.reason || open.length > 0) && restMs() <= 0)) return;
+      if (open.some((each) => each.isRunning && each.server === server)) continue;
+      await waitFor(call, begin(call, server));
+      if (isOver(call)) return;
+    }
+    const pauseMs = pauseMsOf(round);
+    // An attempt that the time-out cuts off would make the outcome of a write unknown.
+    if (!(call.hasHope || open.some(isRunning)) || restMs() < 2 * pauseMs) return;
+    await nextEnd(call, jittered(pauseMs));
+  }
 }
 
-/** @returns the result, or why the next server should be asked. @throws what ends the call */
-async function attempt<Result>(
-  call: Call<Result>,
-  server: Server,
-): Promise<Result | KommanderError> {
-  const { caller, request, credentials, signal } = call;
-  const ageMs = stopwatch();
-  let outcome: Result | KommanderError | undefined;
-  if (request.operation && takesBatches(caller, server)) {
-    const operation = request.operation(call.ageMs?.() ?? 0);
-    const joined = await joinBatch(caller, server, {
-      operation,
-      credentials,
-      limitMs: limitMsOf(call),
-      signal,
-    });
-    if (joined instanceof KommanderError) outcome = joined;
-    else if (joined) outcome = request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200);
+function isOver<Result>({ final, isRefused, signal }: Call<Result>): boolean {
+  return final !== undefined || isRefused || signal?.aborted === true;
+}
+
+function isRunning(attempt: Attempt): boolean {
+  return attempt.isRunning;
+}
+
+function begin<Result>(call: Call<Result>, server: Server): Attempt {
+  const attempt: Attempt = {
+    server,
+    ageMs: stopwatch(),
+    isRunning: true,
+    isUnsafe: false,
+    isTransferring: (call.request.body?.length ?? 0) > smallBodyLengthMax,
+    hangUp: undefined,
+  };
+  call.open.push(attempt);
+  void outcomeOf(call, attempt).then((outcome) => {
+    // The stream of a watch that comes second must not stay open.
+    if (call.final !== undefined) attempt.hangUp?.();
+    else takeOutcome(call, attempt, outcome);
+    attempt.isRunning = false;
+    call.onEnd?.();
+  });
+  return attempt;
+}
+
+/** Resolves when the attempt has ended, its server is silent, or it has had its share of the call's time. */
+async function waitFor<Result>(call: Call<Result>, attempt: Attempt): Promise<void> {
+  const { server } = attempt;
+  const serverCount = call.caller.servers.all.length;
+  if (serverCount === 1) {
+    await nextEnd(call);
+    return;
   }
-  outcome ??= await exchange(call, server, request.path(call.ageMs?.() ?? 0), request.headers?.());
-  const earlierPath =
-    !call.ageMs && isKommanderError(outcome, 'UPGRADE_NEEDED') && request.earlierPath;
-  if (earlierPath) outcome = await exchange(call, server, earlierPath());
+  const shareMs = Math.ceil(call.restMs() / serverCount);
+  for (let restMs = shareMs; restMs > 0; restMs = shareMs - attempt.ageMs()) {
+    const { heardCount } = server;
+    const hasEnded = await nextEnd(call, Math.min(patienceMs, restMs));
+    if (!attempt.isRunning || isOver(call)) return;
+    if (hasEnded || attempt.isTransferring || server.heardCount !== heardCount) continue;
+    if (attempt.ageMs() >= hangMsMin) noteFailure(server);
+    return;
+  }
+}
+
+/** @returns true when an attempt has ended; false after `limitMs`, and until then also with the signal */
+function nextEnd<Result>(call: Call<Result>, limitMs?: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const wake = (hasEnded: boolean): void => {
+      cancel?.();
+      resolve(hasEnded);
+    };
+    const cancel =
+      limitMs === undefined ? undefined : alarm(limitMs, call.signal, () => wake(false));
+    call.onEnd = () => wake(true);
+  });
+}
+
+function takeOutcome<Result>(
+  call: Call<Result>,
+  attempt: Attempt,
+  outcome: Result | KommanderError,
+): void {
+  const { server } = attempt;
   if (!isKommanderError(outcome) || isVerdict(outcome)) {
     server.failure = undefined;
-    if (isKommanderError(outcome)) throw outcome;
-    return outcome;
+    call.final = outcome;
+    return;
   }
-  const isWrite = request.method === 'PUT' || request.method === 'DELETE';
-  if (isWrite && outcome.mayHaveCommitted) call.ageMs ??= ageMs;
-  if (signal?.aborted) {
+  const mayHaveWritten = call.isWrite && outcome.mayHaveCommitted;
+  if (!mayHaveWritten) call.open.splice(call.open.indexOf(attempt), 1);
+  if (call.signal?.aborted) {
     // A caller with a short time-out of its own must get past a server that hangs.
-    if (ageMs() >= hangMsMin) noteFailure(server);
-    throw aborted(signal, call.ageMs !== undefined);
+    if (attempt.ageMs() >= hangMsMin) noteFailure(server);
+    return;
   }
-  if (isPassing(outcome) || isSilence(outcome)) noteFailure(server, isSilence(outcome));
-  else if (outcome.code !== 'UPGRADE_NEEDED') throw ending(call, outcome);
-  if (earlierPath && call.ageMs) throw ending(call, outcome);
-  return outcome;
-}
-
-function limitMsOf<Result>({ caller, restMs }: Call<Result>): number {
-  return Math.max(1, Math.min(caller.attemptMs, restMs()));
-}
-
-async function exchange<Result>(
-  call: Call<Result>,
-  server: Server,
-  path: string,
-  ownHeaders?: Readonly<Record<string, string>>,
-): Promise<Result | KommanderError> {
-  const { caller, request, credentials, signal } = call;
-  const { url } = server;
-  const { method, body, key } = request;
-  const limitMs = limitMsOf(call);
-  const headers = { ...ownHeaders, ...credentials };
-  const sending = send(caller.fetch, server, { method, path, headers, body });
-  const cancel = alarm(limitMs, signal, () => sending.abort(timePassed(limitMs)));
-  try {
-    const reply = await sending.reply;
-    if (key !== undefined && (reply.ok || reply.headers.get('kommander-node') !== null))
-      noteHeaders(caller.servers, server, reply.headers);
-    if (reply.ok) return (await request.take(reply, server)) ?? strangeAnswer(url, reply.status);
-    const error = errorIn(url, reply.status, await reply.text());
-    if (!isOfEarlierRelease(error)) return error;
-    const message = `${url} runs an earlier release, which cannot do this: upgrade it`;
-    return new KommanderError(message, {
-      code: 'UPGRADE_NEEDED',
-      details: { peer: url },
-      cause: error,
-    });
-  } catch (error) {
-    return noAnswer(url, error);
-  } finally {
-    cancel();
-  }
-}
-
-/** Every release refuses the parameters that it does not know. Their values were checked here. */
-function isOfEarlierRelease({ code, details: { argument, path } }: KommanderError): boolean {
-  if (code === 'ROUTE_NOT_FOUND') return path === '/v1/watch';
-  const newer: readonly unknown[] = ['idempotency-age-ms', 'consistency', 'max-staleness-ms'];
-  return code === 'INVALID_ARGUMENT' && newer.includes(argument);
+  const isOfServer = isPassing(outcome) || isSilence(outcome);
+  if (isOfServer) noteFailure(server, isSilence(outcome));
+  if (call.isRefused) return;
+  call.hasHope ||= isPassing(outcome);
+  call.isRefused =
+    (!isOfServer && outcome.code !== 'UPGRADE_NEEDED') || (attempt.isUnsafe && mayHaveWritten);
+  // What a node has said explains more than the silence of another.
+  if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
+    call.reason = outcome;
+  if (call.isRefused && !call.isWrite) call.final = ending(outcome, false);
 }
 
 /** Whether the state machine has answered so, which settles all attempts. */
@@ -189,8 +198,8 @@ function isPassing({ code, details: { status }, retryable }: KommanderError): bo
   return code !== 'UPGRADE_NEEDED' && (retryable || httpStatusOf[code] === 503);
 }
 
-function ending<Result>({ ageMs }: Call<Result>, cause: KommanderError): KommanderError {
-  if (ageMs === undefined) {
+function ending(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {
+  if (!mayHaveCommitted) {
     if (cause.code !== 'OUTCOME_UNKNOWN') return withoutEffect(cause);
     return new KommanderError(cause.message, { code: 'TRANSPORT_FAILED', cause: cause.cause });
   }

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { getEventListeners, once } from 'node:events';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import {
   broken,
   failing,
@@ -13,9 +14,11 @@ import {
   virtualTime,
 } from '../../test/support/scripted-client.ts';
 import { hashOfKey } from '../cluster/hash-ranges.ts';
+import { periodCallsMax, periodMs } from './admission.ts';
+import type { Client } from './api.ts';
+import { patienceMs } from './calling.ts';
 import { createClient } from './client.ts';
 import { avoidedMsMax } from './servers.ts';
-import { idleSessionsMax } from './writing.ts';
 
 const written: Step = () => Response.json({ partition: 1, index: 2, term: 1, timestamp: 9 });
 const refused = broken('ECONNREFUSED');
@@ -185,7 +188,7 @@ test('a listing asks for each page when it is needed', async () => {
   );
 });
 
-test('writes share a key one after the other, never at once, and a bounded number of keys is kept', async (t) => {
+test('writes share a key one after the other, never at once, and bursts need no new ones', async (t) => {
   virtualTime(t);
   const answer = { ok: true, headers: new Headers(), text: async () => '{"index":2}' } as Response;
   const { client, sent } = scripted([() => answer]);
@@ -195,9 +198,105 @@ test('writes share a key one after the other, never at once, and a bounded numbe
     [keysOf(sent), ...sent.map(({ headers }) => headers['idempotency-sequence'])],
     [1, '1', '2'],
   );
-  for (const count of [idleSessionsMax + 1, idleSessionsMax + 2]) {
-    await Promise.all(Array.from({ length: idleSessionsMax + 1 }, () => client.delete('k')));
-    assert.equal(keysOf(sent), count);
+  for (let round = 0; round < 2; round++) {
+    await Promise.all(Array.from({ length: periodCallsMax + 5 }, () => client.delete('k')));
+    assert.equal(keysOf(sent), periodCallsMax);
+  }
+});
+
+test('calls beyond a burst wait within their limits, but not for calls that hang', async (t) => {
+  virtualTime(t);
+  const { promise: hanging, resolve } = Promise.withResolvers<Response>();
+  const { client, sent } = scripted([() => hanging], { urls: ['http://a.invalid'] });
+  const end = new AbortController();
+  const calls = Array.from({ length: periodCallsMax + 1 }, () => client.delete('k'));
+  const refusals = [
+    assert.rejects(client.get('k', { timeoutMs: 10 }), { code: 'QUEUE_FULL' }),
+    assert.rejects(client.delete('k', { signal: end.signal }), {
+      code: 'ABORTED',
+      mayHaveCommitted: false,
+    }),
+  ];
+  end.abort();
+  for (const passedMs of [periodMs - 1, 1]) {
+    t.mock.timers.tick(passedMs);
+    await nextTurn();
+    assert.equal(sent.length, periodCallsMax + (passedMs === 1 ? 1 : 0));
+  }
+  resolve({ ok: true, headers: new Headers(), text: async () => '{"index":2}' } as Response);
+  await Promise.all([...calls, ...refusals]);
+});
+
+test('a silent server has a second or its share of the time, for every kind of call', async (t) => {
+  const finish = virtualTime(t);
+  const calls: ((client: Client) => Promise<unknown>)[] = [
+    (client) => client.get('k'),
+    (client) => client.put('k', ''),
+    (client) => Promise.all([client.delete('k'), client.get('l')]),
+    (client) => client.status(),
+    (client) => client.list().next(),
+    (client) => client.watch().next(),
+  ];
+  for (const [timeoutMs, waitMs] of [
+    [900, 300],
+    [30_000, patienceMs],
+  ] as const) {
+    for (const call of calls) {
+      const { client, sent } = scripted([silent, silent], { timeoutMs, batch: true });
+      const failed = assert.rejects(call(client));
+      for (const [passedMs, servers] of [
+        [0, 'a'],
+        [waitMs - 1, 'a'],
+        [1, 'ab'],
+      ] as const) {
+        t.mock.timers.tick(passedMs);
+        // A batch gathers for a turn.
+        for (let turn = 0; turn < 3; turn++) await nextTurn();
+        assert.equal(serversOf(sent), servers);
+      }
+      await finish(failed);
+    }
+  }
+});
+
+test('attempts run side by side as the same write, and the first answer ends the others', async (t) => {
+  virtualTime(t);
+  const { promise: slow, resolve } = Promise.withResolvers<Response>();
+  const { client, sent } = scripted([() => slow, silent, noLeader, noLeader]);
+  const call = client.put('k', '');
+  for (const passedMs of [patienceMs, patienceMs, 25]) {
+    t.mock.timers.tick(passedMs);
+    await nextTurn();
+  }
+  resolve(Response.json({ index: 7 }));
+  assert.equal((await call).index, 7);
+  assert.deepEqual(
+    [serversOf(sent), keysOf(sent), sent[1]?.init.signal?.aborted],
+    ['abcc', 1, true],
+  );
+  assert.deepEqual(
+    sent.map(({ query }) => Number(query['idempotency-age-ms'])),
+    [0, 1_000, 2_000, 2_025],
+  );
+});
+
+test('a write without a key has no attempt beside it', async (t) => {
+  virtualTime(t);
+  const full = failing('TOO_MANY_SESSIONS');
+  for (const steps of [
+    [full, silent],
+    [silent, full],
+  ]) {
+    const { client, sent } = scripted(steps, { timeoutMs: 3_000 });
+    const failed = assert.rejects(client.put('k', ''), { code: 'OUTCOME_UNKNOWN' });
+    for (let second = 0; second < 3; second++) {
+      await nextTurn();
+      t.mock.timers.tick(1_000);
+    }
+    await failed;
+    const hasKey = sent.map(({ headers }) => 'idempotency-key' in headers);
+    if (steps[0] === full) assert.deepEqual(hasKey, [true, false]);
+    else assert.ok(hasKey.length > 1 && hasKey.every(Boolean));
   }
 });
 

@@ -1,6 +1,7 @@
 // Puts a client together from its options. Nothing is sent before its first call, and nothing between calls.
 
 import { isKommanderError } from '../base/errors.ts';
+import { newAdmission } from './admission.ts';
 import type { Client, ClientOptions } from './api.ts';
 import { checkedUrls, checkedValue, checkOptions, clientRules } from './arguments.ts';
 import { getStatus, getValue, listKeys } from './reading.ts';
@@ -22,6 +23,7 @@ export function createClient(clientOptions: ClientOptions): Client {
     timeoutMs,
     attemptMs,
     gathering,
+    admission: newAdmission(),
     idleSessions: [],
   };
   return {

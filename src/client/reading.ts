@@ -1,6 +1,7 @@
 // Reads of the client: a key, a listing, the status. They may be repeated at will.
 
 import { invalidOption } from '../base/errors.ts';
+import { whenAdmitted } from './admission.ts';
 import { bytesIn, type Fields, fieldsIn, withText } from './answers.ts';
 import type {
   CallOptions,
@@ -11,7 +12,8 @@ import type {
   ServerStatus,
 } from './api.ts';
 import { callRules, checkKey, checkOptions, getRules, listRules } from './arguments.ts';
-import { type Caller, callServers, type Request } from './calling.ts';
+import type { Caller, Request } from './attempts.ts';
+import { callServers } from './calling.ts';
 import { keyPath, pageKeys, type Query, queryOf } from './paths.ts';
 import type { Reply } from './sending.ts';
 
@@ -26,13 +28,13 @@ export async function getValue(caller: Caller, key: string, options: GetOptions)
     method: 'GET',
     path: () => keyPath(key, query),
     // A linearizable read keeps the promises of all others.
-    earlierPath: () => keyPath(key, {}),
+    plainPath: () => keyPath(key, {}),
     key: needsLeader ? key : undefined,
     take: foundIn,
     operation: () => ({ op: 'get', key, consistency, maxStalenessMs }),
     takeOutcome: foundOf,
   };
-  return await callServers(caller, request, options);
+  return await whenAdmitted(caller, options, (limits) => callServers(caller, request, limits));
 }
 
 async function foundIn(response: Reply): Promise<Found | undefined> {
@@ -69,7 +71,7 @@ export async function* listKeys(
     const request: Request<Page> = {
       method: 'GET',
       path: () => `/v1/kv${queryOf({ ...selection, ...freshness })}`,
-      earlierPath: mayBeLocal ? () => `/v1/kv${queryOf(selection)}` : undefined,
+      plainPath: mayBeLocal ? () => `/v1/kv${queryOf(selection)}` : undefined,
       take: jsonWith('keys'),
     };
     const page = await callServers(caller, request, options);

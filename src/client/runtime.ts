@@ -21,10 +21,15 @@ export function alarm(
   };
 }
 
-/** Resolves after half to all of `delayMs`, so that clients do not return in step; or with `signal`. */
+/** Half to all of `delayMs`, so that clients do not return in step. */
+export function jittered(delayMs: number): number {
+  return (delayMs * (1 + Math.random())) / 2;
+}
+
+/** Resolves after `jittered(delayMs)`, or with `signal`. */
 export function pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
-    const cancel = alarm((delayMs * (1 + Math.random())) / 2, signal, () => {
+    const cancel = alarm(jittered(delayMs), signal, () => {
       cancel();
       resolve();
     });

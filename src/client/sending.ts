@@ -48,13 +48,15 @@ export function send(ownFetch: ClientOptions['fetch'], server: Server, message: 
       redirect: 'manual',
       signal: end.signal,
     });
+    server.heardCount += 1;
     if (onPiece && response.ok) await response.body?.pipeTo(new WritableStream({ write: onPiece }));
     return response;
   };
   return { reply: fetchReply(), abort: (reason) => end.abort(reason) };
 }
 
-function dispatch(dispatcher: Dispatcher, { url, origin }: Server, message: Message): Sending {
+function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sending {
+  const { url, origin } = server;
   const { method, body, onPiece } = message;
   // As `fetch` sends it: some firewalls require one.
   const headers = { 'user-agent': 'node', ...message.headers };
@@ -73,6 +75,7 @@ function dispatch(dispatcher: Dispatcher, { url, origin }: Server, message: Mess
       return true;
     },
     onData(piece: Uint8Array) {
+      server.heardCount += 1;
       if (onPiece && answer.ok) onPiece(piece);
       else answer.pieces.push(piece);
       return true;

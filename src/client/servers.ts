@@ -14,6 +14,8 @@ const slotCount = 16_384;
 export interface Server {
   readonly url: string;
   readonly origin: string;
+  /** Grows whenever a part of an answer comes from it. */
+  heardCount: number;
   /** Since it has refused a batch. */
   batchRefusalAgeMs?: () => number;
   /** Resolves when the next batch may be sent. */
@@ -37,7 +39,7 @@ export interface Servers {
 export function serversAt(urls: readonly string[]): Servers {
   const leaders = Array<string | undefined>(slotCount);
   return {
-    all: urls.map((url) => ({ url, origin: new URL(url).origin })),
+    all: urls.map((url) => ({ url, origin: new URL(url).origin, heardCount: 0 })),
     leaders,
     hints: new Map(),
     keyRouting: 'key',

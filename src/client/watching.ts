@@ -2,10 +2,11 @@
 // includes it, and continues from there on any node: so none is missed or repeated.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
-import { bytesIn, errorIn, fieldsIn, withText } from './answers.ts';
+import { aborted, bytesIn, errorIn, fieldsIn, withText } from './answers.ts';
 import type { WatchEvent, WatchOptions } from './api.ts';
 import { checkOptions, watchRules } from './arguments.ts';
-import { aborted, type Caller, callServers, pauseMsOf } from './calling.ts';
+import type { Caller } from './attempts.ts';
+import { callServers, pauseMsOf } from './calling.ts';
 import { heldCharsMax, malformedWatch, type SentEvent, sentEvents } from './event-stream.ts';
 import { queryOf } from './paths.ts';
 import { pause, stopwatch } from './runtime.ts';

@@ -1,20 +1,23 @@
 // Writes that take effect once (thesis 6.3). Each borrows a session, an idempotency key with a rising sequence: so a partition
 // remembers as many keys of a client as that has writes under way at once, and not one for each write.
 
+import { clientKeyPrefix } from '../base/client-keys.ts';
+import { whenAdmitted } from './admission.ts';
 import { type Fields, fieldsIn } from './answers.ts';
-import type { WriteOptions, Written } from './api.ts';
+import type { CallOptions, WriteOptions, Written } from './api.ts';
 import { checkKey, checkOptions, writeRules } from './arguments.ts';
+import type { Caller, Request } from './attempts.ts';
 import { batchLimits, type Operation } from './batch-format.ts';
-import { type Caller, callServers, type Request } from './calling.ts';
+import { callServers } from './calling.ts';
 import { keyPath } from './paths.ts';
 import { randomId } from './runtime.ts';
 import type { Reply } from './sending.ts';
 
-/** Sessions that are kept for later writes. */
-export const idleSessionsMax = 1_024;
-
 export interface Writer extends Caller {
-  /** The last one is used first, so that those of a burst expire. */
+  /**
+   * As many as there were writes under way at once. A dropped one would still take its place in the partitions. The last one is
+   * used first, so that those of a burst expire.
+   */
   readonly idleSessions: { readonly id: string; sequence: number }[];
 }
 
@@ -32,15 +35,25 @@ export async function writeOnce(
   checkKey(write.key);
   checkOptions(options, writeRules);
   const { ifIndex, idempotencyKey } = options;
-  if (idempotencyKey !== undefined)
-    return await callServers(writer, requestOf(write, { ifIndex, idempotencyKey }), options);
-  const session = writer.idleSessions.pop() ?? { id: randomId(), sequence: 0 };
+  return await whenAdmitted(writer, options, (limits) =>
+    idempotencyKey === undefined
+      ? writeInSession(writer, write, { ifIndex, limits })
+      : callServers(writer, requestOf(write, { ifIndex, idempotencyKey }), limits),
+  );
+}
+
+async function writeInSession(
+  writer: Writer,
+  write: Write,
+  { ifIndex, limits }: { readonly ifIndex: number | undefined; readonly limits: CallOptions },
+): Promise<Written> {
+  const session = writer.idleSessions.pop() ?? { id: clientKeyPrefix + randomId(), sequence: 0 };
   session.sequence += 1;
   try {
     const terms = { ifIndex, idempotencyKey: session.id, sequence: session.sequence };
-    return await callServers(writer, requestOf(write, terms), options);
+    return await callServers(writer, requestOf(write, terms), limits);
   } finally {
-    if (writer.idleSessions.length < idleSessionsMax) writer.idleSessions.push(session);
+    writer.idleSessions.push(session);
   }
 }
 
@@ -70,7 +83,7 @@ function requestOf(
       'idempotency-key': JSON.stringify(idempotencyKey),
       ...(sequence === undefined ? {} : { 'idempotency-sequence': `${sequence}` }),
     }),
-    earlierPath: sequence === undefined ? undefined : () => keyPath(key, { 'if-index': ifIndex }),
+    plainPath: sequence === undefined ? undefined : () => keyPath(key, { 'if-index': ifIndex }),
     take: writtenIn,
     operation: bytesMost <= batchLimits.valueBytesMax ? operation : undefined,
     takeOutcome: writtenOf,

@@ -1,0 +1,117 @@
+// Paces the calls of a client, so that a burst takes neither all requests and connections of a node nor all sessions of a
+// partition. Calls count only for a second: those that wait for a sick partition must not hold up the others.
+
+import { must } from '../base/assert.ts';
+import { KommanderError } from '../base/errors.ts';
+import { aborted } from './answers.ts';
+import type { CallOptions } from './api.ts';
+import { alarm, stopwatch } from './runtime.ts';
+
+/** Calls of one period that may be under way. Further ones wait, each for at most its time-out. */
+export const periodCallsMax = 1_024;
+export const periodMs = 1_000;
+
+interface Period {
+  readonly ageMs: () => number;
+  /** Of the calls that have begun in it and not ended. */
+  callCount: number;
+}
+
+export interface Admission {
+  period: Period;
+  readonly waiting: Set<(period: Period) => void>;
+  /** Yields the one that has waited longest. A new iterator would first pass over all deleted ones. */
+  readonly oldest: Iterator<(period: Period) => void, undefined>;
+  /** Set while calls wait for the next period. */
+  cancelAlarm: (() => void) | undefined;
+}
+
+export function newAdmission(): Admission {
+  const waiting: Admission['waiting'] = new Set();
+  return { period: newPeriod(), waiting, oldest: waiting.values(), cancelAlarm: undefined };
+}
+
+/** Makes a call as soon as there is room, with the rest of its time. @throws QUEUE_FULL, ABORTED */
+export async function whenAdmitted<Result>(
+  { admission, timeoutMs: usualMs }: { readonly admission: Admission; readonly timeoutMs: number },
+  { signal, timeoutMs = usualMs }: CallOptions,
+  call: (limits: CallOptions) => Promise<Result>,
+): Promise<Result> {
+  let period = admission.waiting.size === 0 ? tryEnter(admission) : undefined;
+  let waitedMs = 0;
+  if (period === undefined) {
+    const elapsedMs = stopwatch();
+    period = await waitForRoom(admission, timeoutMs, signal);
+    waitedMs = elapsedMs();
+  }
+  try {
+    // An attempt that the time-out cuts off would make the outcome of a write unknown.
+    if (waitedMs >= timeoutMs) throw crowdedOut();
+    return await call({ signal, timeoutMs: timeoutMs - waitedMs });
+  } finally {
+    period.callCount -= 1;
+    admitWaiting(admission);
+  }
+}
+
+function newPeriod(): Period {
+  return { ageMs: stopwatch(), callCount: 0 };
+}
+
+function tryEnter(admission: Admission): Period | undefined {
+  if (admission.period.callCount >= periodCallsMax) {
+    if (admission.period.ageMs() < periodMs) return undefined;
+    admission.period = newPeriod();
+  }
+  // After a quiet time, a burst would otherwise get two periods at once.
+  if (admission.period.callCount === 0) admission.period = newPeriod();
+  admission.period.callCount += 1;
+  return admission.period;
+}
+
+function waitForRoom(
+  admission: Admission,
+  timeoutMs: number,
+  signal: AbortSignal | undefined,
+): Promise<Period> {
+  return new Promise((resolve, reject) => {
+    const admit = (period: Period): void => {
+      cancel();
+      resolve(period);
+    };
+    const cancel = alarm(timeoutMs, signal, () => {
+      cancel();
+      admission.waiting.delete(admit);
+      admitWaiting(admission);
+      reject(signal?.aborted ? aborted(signal, false) : crowdedOut());
+    });
+    admission.waiting.add(admit);
+    admitWaiting(admission);
+  });
+}
+
+function admitWaiting(admission: Admission): void {
+  const { waiting, oldest } = admission;
+  while (waiting.size > 0) {
+    const period = tryEnter(admission);
+    if (period === undefined) {
+      admission.cancelAlarm ??= alarm(periodMs - admission.period.ageMs(), undefined, () => {
+        admission.cancelAlarm = undefined;
+        admitWaiting(admission);
+      });
+      return;
+    }
+    const admit = must(oldest.next().value, 'the iterator ends only if nobody waits');
+    waiting.delete(admit);
+    admit(period);
+  }
+  admission.cancelAlarm?.();
+  admission.cancelAlarm = undefined;
+}
+
+function crowdedOut(): KommanderError {
+  return new KommanderError(
+    'the time of the call has passed while earlier calls of this client were under way; nothing was sent: begin fewer at once, or raise timeoutMs',
+    { code: 'QUEUE_FULL' },
+  );
+}

@@ -1,0 +1,152 @@
+// One attempt of a call at one server: in a batch or in a request of its own, and without its idempotency key where the
+// cluster cannot take one. When to make which attempt is decided in calling.ts.
+
+import { isKommanderError, KommanderError } from '../base/errors.ts';
+import type { Admission } from './admission.ts';
+import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from './answers.ts';
+import type { ClientOptions } from './api.ts';
+import type { Operation } from './batch-format.ts';
+import { type Batcher, joinBatch, takesBatches } from './batching.ts';
+import { alarm } from './runtime.ts';
+import { type Reply, send } from './sending.ts';
+import { noteHeaders, type Server } from './servers.ts';
+
+/** What the calls of a client share. */
+export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
+  readonly timeoutMs: number;
+  readonly admission: Admission;
+}
+
+export interface Request<Result> {
+  readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
+  /** @param ageMs since the first attempt that may have taken effect; otherwise 0 */
+  readonly path: (ageMs: number) => string;
+  readonly headers?: () => Readonly<Record<string, string>>;
+  readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
+  /** What to ask, without `headers`, where an earlier release refuses `path`, or a partition has no session left. Such a write is not safe to repeat. */
+  readonly plainPath?: (() => string) | undefined;
+  /** The leader of this key is asked first. */
+  readonly key?: string | undefined;
+  /** Reads a 2xx answer. @returns undefined if it is not that of a node */
+  readonly take: (reply: Reply, server: Server) => Promise<Result | undefined>;
+  /** The same as `path` and `take`, for a request that can be a part of a batch. */
+  readonly operation?: ((ageMs: number) => Operation) | undefined;
+  readonly takeOutcome?: (outcome: Fields) => Result | undefined;
+}
+
+/** What the attempts of a call share. */
+export interface Attempts<Result> {
+  readonly caller: Caller;
+  readonly request: Request<Result>;
+  readonly isWrite: boolean;
+  readonly credentials: Readonly<Record<string, string>>;
+  readonly signal: AbortSignal | undefined;
+  readonly restMs: () => number;
+  /** The attempts that are running or may have written, the oldest first. */
+  readonly open: Attempt[];
+}
+
+export interface Attempt {
+  readonly server: Server;
+  readonly ageMs: () => number;
+  /** Until it has its outcome, or its call has ended. */
+  isRunning: boolean;
+  /** It writes without an idempotency key, so no other attempt may be made unless it fails without effect. */
+  isUnsafe: boolean;
+  /** Its request is large, or the body of its answer is being read. */
+  isTransferring: boolean;
+  /** Ends its present request. */
+  hangUp: (() => void) | undefined;
+}
+
+/** Never rejects. */
+export async function outcomeOf<Result>(
+  call: Attempts<Result>,
+  attempt: Attempt,
+): Promise<Result | KommanderError> {
+  const { caller, request, credentials, signal } = call;
+  const { server } = attempt;
+  let outcome: Result | KommanderError | undefined;
+  if (request.operation && takesBatches(caller, server)) {
+    const operation = request.operation(doubtAgeMs(call, attempt));
+    const limitMs = limitMsOf(call);
+    const { result, leave } = joinBatch(caller, server, {
+      operation,
+      credentials,
+      limitMs,
+      signal,
+    });
+    attempt.hangUp = leave;
+    const joined = await result;
+    if (joined instanceof KommanderError) outcome = joined;
+    else if (joined) outcome = request.takeOutcome?.(joined) ?? strangeAnswer(server.url, 200);
+  }
+  outcome ??= await exchange(
+    call,
+    attempt,
+    request.path(doubtAgeMs(call, attempt)),
+    request.headers?.(),
+  );
+  const isAlone = call.open.length === 1;
+  if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isAlone)) return outcome;
+  attempt.isUnsafe = call.isWrite;
+  return await exchange(call, attempt, request.plainPath());
+}
+
+/** Since the first other attempt that may have written; 0 if there is none. */
+function doubtAgeMs<Result>({ open: [first] }: Attempts<Result>, attempt: Attempt): number {
+  return first === undefined || first === attempt ? 0 : first.ageMs();
+}
+
+function limitMsOf<Result>({ caller, restMs }: Attempts<Result>): number {
+  return Math.max(1, Math.min(caller.attemptMs, restMs()));
+}
+
+function needsPlainPath(outcome: unknown): boolean {
+  if (!isKommanderError(outcome) || outcome.mayHaveCommitted) return false;
+  return outcome.code === 'UPGRADE_NEEDED' || outcome.code === 'TOO_MANY_SESSIONS';
+}
+
+async function exchange<Result>(
+  call: Attempts<Result>,
+  attempt: Attempt,
+  path: string,
+  ownHeaders?: Readonly<Record<string, string>>,
+): Promise<Result | KommanderError> {
+  const { caller, request, credentials, signal } = call;
+  const { server } = attempt;
+  const { url } = server;
+  if (!attempt.isRunning) return noAnswer(url, 'the call has ended');
+  const { method, body, key } = request;
+  const limitMs = limitMsOf(call);
+  const headers = { ...ownHeaders, ...credentials };
+  const sending = send(caller.fetch, server, { method, path, headers, body });
+  attempt.hangUp = () => sending.abort(timePassed(limitMs));
+  const cancel = alarm(limitMs, signal, attempt.hangUp);
+  try {
+    const reply = await sending.reply;
+    attempt.isTransferring = true;
+    if (key !== undefined && (reply.ok || reply.headers.get('kommander-node') !== null))
+      noteHeaders(caller.servers, server, reply.headers);
+    if (reply.ok) return (await request.take(reply, server)) ?? strangeAnswer(url, reply.status);
+    const error = errorIn(url, reply.status, await reply.text());
+    if (!isOfEarlierRelease(error)) return error;
+    const message = `${url} runs an earlier release, which cannot do this: upgrade it`;
+    return new KommanderError(message, {
+      code: 'UPGRADE_NEEDED',
+      details: { peer: url },
+      cause: error,
+    });
+  } catch (error) {
+    return noAnswer(url, error);
+  } finally {
+    cancel();
+  }
+}
+
+/** Every release refuses the parameters that it does not know. Their values were checked here. */
+function isOfEarlierRelease({ code, details: { argument, path } }: KommanderError): boolean {
+  if (code === 'ROUTE_NOT_FOUND') return path === '/v1/watch';
+  const newer: readonly unknown[] = ['idempotency-age-ms', 'consistency', 'max-staleness-ms'];
+  return code === 'INVALID_ARGUMENT' && newer.includes(argument);
+}
