@@ -94,7 +94,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   IDEMPOTENCY_KEY_REUSED: entry(
     false,
     false,
-    'The idempotency key was used for a write with other data. Nothing was written; use a new key or a higher sequence.',
+    'A write with this idempotency key and other data has taken effect, and this one has not. If it was meant as a repetition, do not write it again. Only another write needs a new key or a higher sequence.',
   ),
   TOO_MANY_SESSIONS: entry(
     true,

@@ -4,4 +4,4 @@
 export const releaseVersion = '0.1.0';
 
 /** Counts the releases that have brought features. Raise it with a new row in `node/features.ts`. */
-export const ownGeneration = 5;
+export const ownGeneration = 6;

@@ -10,7 +10,7 @@ interface Feature {
   readonly generation: number;
   /** For people. */
   readonly title: string;
-  /** Present if earlier releases stop at what it writes. Its first use then needs all members; other features need two. */
+  /** Present if earlier releases stop at what it writes, or misread it. Its first use then needs all members; other features need two. */
   readonly stored?: {
     /** Absent if what it writes does not last. */
     readonly isUsed?: (host: Host) => boolean;
@@ -55,6 +55,11 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     generation: 5,
     title: 'splits and merges in memory',
     stored: { isRemembered: ({ releases }) => releases.clusterLevel >= 2 },
+  },
+  fingerprints: {
+    generation: 6,
+    title: 'repeated writes with their properties in another order',
+    stored: { isRemembered: ({ releases }) => releases.clusterLevel >= 3 },
   },
 };
 

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
+import { clientKeyPrefix } from '../../src/base/client-keys.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
 import type { CommitResult, WriteOptions } from '../../src/node/call-types.ts';
 import { commandsMax } from '../../src/node/ledger/entries.ts';
@@ -157,12 +158,67 @@ test('a full table refuses new keys until old ones have had their time, and stil
   const other = { idempotencyKey: 'order-2' };
   await cluster.drive(put(cluster, 'a', keyed));
   assert.equal(await codeOfFailure(cluster, put(cluster, 'b', other)), 'TOO_MANY_SESSIONS');
-  for (const nodeId of ['a', 'a', 'a', 'b', 'b']) await cluster.drive(put(cluster, nodeId, retry));
-  assert.equal(await codeOfFailure(cluster, put(cluster, 'c', retry)), 'TOO_MANY_SESSIONS');
+  for (const nodeId of ['a', 'a', 'a', 'b', 'b', 'c'])
+    await cluster.drive(put(cluster, nodeId, retry));
   await cluster.run(900);
   assert.equal((await cluster.drive(put(cluster, 'c', keyed))).repeated, true);
   await cluster.run(800);
   assert.equal((await cluster.drive(put(cluster, 'b', other))).repeated, false);
+});
+
+test('clients get half of the keys, and bursts of a node take neither keys nor new sessions', async () => {
+  await using cluster = await ledCluster({ sessionsMax: 4, queuedEntriesMax: 4 });
+  const codesOf = (writes: Promise<unknown>[]): Promise<unknown[]> =>
+    cluster.drive(
+      Promise.all(
+        writes.map((write) =>
+          write.then(
+            () => 'ok',
+            (error: unknown) => isKommanderError(error) && error.code,
+          ),
+        ),
+      ),
+    );
+  const withKeys = (...names: string[]): Promise<unknown[]> =>
+    codesOf(names.map((idempotencyKey) => put(cluster, 'a', { idempotencyKey })));
+  const full = 'TOO_MANY_SESSIONS';
+  for (let round = 0; round < 5; round++) {
+    const codes = await codesOf(Array.from({ length: 12 }, () => put(cluster, 'a', retry)));
+    assert.deepEqual(new Set(codes), new Set(['ok', 'QUEUE_FULL']));
+  }
+  assert.deepEqual(await withKeys(...['1', '2', '3'].map((id) => clientKeyPrefix + id)), [
+    'ok',
+    'ok',
+    full,
+  ]);
+  assert.deepEqual(await withKeys('1', '2', '3'), ['ok', 'ok', full]);
+  // The table is full, and each start of a node needs new sessions.
+  const codes = [];
+  for (let start = 0; start < 3; start++) {
+    await cluster.crash('b');
+    await cluster.drive(cluster.begin('b'));
+    await cluster.run(100);
+    codes.push(...(await codesOf([put(cluster, 'b', retry), put(cluster, 'b', retry)])));
+  }
+  assert.deepEqual(codes, ['ok', 'ok', 'ok', 'ok', full, full]);
+});
+
+test('JSON in another order repeats a write once all members can tell, and the same bytes always do', async () => {
+  const [first, reordered] = ['{"a":1,"b":[2]}', '{"b":[2],"a":1}'];
+  await using cluster = await ledCluster({ holdGeneration: 5 });
+  await cluster.drive(put(cluster, 'a', keyed, first));
+  const refusal = await codeOfFailure(cluster, put(cluster, 'b', keyed, reordered));
+  assert.equal(refusal, 'IDEMPOTENCY_KEY_REUSED');
+  const later = { idempotencyKey: 'order-2' };
+  for (const nodeId of ['c', 'b', 'a']) {
+    await cluster.crash(nodeId);
+    await cluster.drive(cluster.begin(nodeId, { holdGeneration: 6 }));
+    await cluster.run(300);
+    assert.equal((await cluster.drive(put(cluster, nodeId, keyed, first))).repeated, true);
+  }
+  await cluster.drive(put(cluster, 'a', later, first));
+  assert.equal((await cluster.drive(put(cluster, 'b', later, reordered))).repeated, true);
+  assert.deepEqual(textsOf(cluster, 'b'), [first, first]);
 });
 
 test('a write that is retried after its session has expired is not applied again', async () => {

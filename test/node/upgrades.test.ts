@@ -81,6 +81,7 @@ test('the status names the generation of each node, and who holds each feature b
       'feeds cde',
       'reports bcde',
       'loans bcde',
+      'fingerprints bcde',
     ],
   );
 });
@@ -154,6 +155,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'map c:hold',
     'sessions c:hold',
     'loans c:hold',
+    'fingerprints c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -163,7 +165,7 @@ test('the hold of one node refuses every feature that would end the way back, un
   // It comes too late now.
   await cluster.restart('c', { holdGeneration: 1 });
   await joinAll(cluster, 'd');
-  assert.deepEqual(heldIn(await statusAt(cluster)), ['loans c:hold']);
+  assert.deepEqual(heldIn(await statusAt(cluster)), ['loans c:hold', 'fingerprints c:hold']);
 });
 
 test('a move from before the upgrade is not committed, and a later one is', async () => {

@@ -12,7 +12,14 @@ import {
   type LedgerRequest,
   type WriteId,
 } from './entries.ts';
-import { type EntryPlace, keyPrefix, type Ledger, newLedger, type Receipt } from './state.ts';
+import {
+  countSession,
+  type EntryPlace,
+  keyPrefix,
+  type Ledger,
+  newLedger,
+  type Receipt,
+} from './state.ts';
 import { ticketName } from './ticket-names.ts';
 
 /** Decisions that a ledger remembers. To forget one early is safe: a ticket that is not open cannot be decided. */
@@ -149,6 +156,7 @@ export function halfOf(
     resultBytes,
     marks: [...ledger.marks],
   };
+  for (const session of part.writes.keys()) countSession(part, session, 1);
   for (const [ticket, open] of ledger.open) {
     const { isKeyed, hash = 0 } = open;
     const owner = hash >= range.fromHash && hash < range.endHash ? 'target' : 'source';
@@ -181,6 +189,7 @@ export function keep(ledger: Ledger, given: Receipt): void {
   const former = table.get(nameOf(given));
   const receipt = former === undefined ? given : successor(former, given);
   table.set(nameOf(given), receipt);
+  if (former === undefined && given.id !== undefined) countSession(ledger, given.id.session, 1);
   ledger.resultBytes += resultBytesOf(receipt) - resultBytesOf(former);
   if (ledger.resultBytes > resultBytesMax) dropResults(ledger);
   if (ledger.decided.size <= decidedMax) return;
@@ -199,6 +208,7 @@ function successor(former: Receipt, given: Receipt): Receipt {
 
 function forget(ledger: Ledger, receipt: Receipt): void {
   tableOf(ledger, receipt).delete(nameOf(receipt));
+  if (receipt.id !== undefined) countSession(ledger, receipt.id.session, -1);
   ledger.resultBytes -= resultBytesOf(receipt);
   ledger.horizon = Math.max(ledger.horizon, receipt.id?.stamp ?? 0);
 }

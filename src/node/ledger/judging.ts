@@ -14,10 +14,21 @@ import {
 } from './entries.ts';
 import { checkSessionsAvailable } from './first-use.ts';
 import { tooManySessions, tooManyTickets } from './ledger-errors.ts';
-import { isInUse, keyPrefix, type Ledger, newLedger } from './state.ts';
+import {
+  clientPrefix,
+  countSession,
+  isInUse,
+  keyPrefix,
+  type Ledger,
+  newLedger,
+  ownerOf,
+} from './state.ts';
 
 /** Open tickets of a partition, and the bytes of their commands. */
 export const ticketLimits = { ticketsMax: 1_024, bytesMax: 33_554_432 } as const;
+
+/** Sessions that each node may have in a full table, unless `queuedEntriesMax` is lower. */
+const nodeSessionsMin = 1_024;
 
 /** An expiry may decide any ticket. */
 const allTickets = '*';
@@ -30,6 +41,8 @@ export function mustWait(partition: Partition, request: LedgerRequest | Expiry):
     ledger.fenceTerm = raft.currentTerm;
     ledger.fenceIndex = raft.log.lastIndex;
     ledger.claimed.clear();
+    for (const session of ledger.arriving) countSession(ledger, session, -1);
+    ledger.arriving.clear();
     ledger.opening.clear();
   }
   if (applying.lastApplied < ledger.fenceIndex) return true;
@@ -91,12 +104,20 @@ function judgeDecision(
 }
 
 function checkSessionRoom(host: Host, partition: Partition, { session }: WriteId): void {
-  const { writes, claimed } = ledgerOf(partition);
-  const { sessionsMax, queuedEntriesMax } = host.settings;
-  // Clients that fill the table with keys must not stop the writes of the nodes themselves.
-  const reserve = session.startsWith(keyPrefix) ? 0 : queuedEntriesMax;
-  if (writes.size + claimed.size >= sessionsMax + reserve)
-    throw tooManySessions(partition.id, sessionsMax);
+  if (!hasSessionRoom(host, ledgerOf(partition), ownerOf(session)))
+    throw tooManySessions(partition.id, host.settings.sessionsMax);
+}
+
+/** Neither clients, nor keys, nor one node can take the room that the others need. */
+function hasSessionRoom({ settings }: Host, ledger: Ledger, owner: string): boolean {
+  const { sessionsMax, queuedEntriesMax } = settings;
+  const countOf = (each: string): number => ledger.sessionCounts.get(each) ?? 0;
+  if (owner === clientPrefix && countOf(owner) >= sessionsMax / 2) return false;
+  if (owner.startsWith(keyPrefix)) return countOf(keyPrefix) + countOf(clientPrefix) < sessionsMax;
+  return (
+    ledger.writes.size + ledger.arriving.size < sessionsMax + queuedEntriesMax ||
+    countOf(owner) < Math.min(nodeSessionsMin, queuedEntriesMax)
+  );
 }
 
 function checkTicketRoom(partition: Partition, addedBytes: number): void {
@@ -112,12 +133,18 @@ function checkTicketRoom(partition: Partition, addedBytes: number): void {
 export function claim(ledger: Ledger, entry: LedgerEntry): void {
   if (isChange(entry)) ledger.claimed.add(subjectOf(entry));
   if (entry.kind === 'prepare') ledger.opening.set(entry.id.session, bytesOfCommands(entry));
+  if ('id' in entry && !ledger.writes.has(entry.id.session)) {
+    ledger.arriving.add(entry.id.session);
+    countSession(ledger, entry.id.session, 1);
+  }
 }
 
 /** Notes that the entry is applied. */
 export function releaseClaim(ledger: Ledger, entry: LedgerEntry): void {
   if (isChange(entry)) ledger.claimed.delete(subjectOf(entry));
   if (entry.kind === 'prepare') ledger.opening.delete(entry.id.session);
+  if ('id' in entry && ledger.arriving.delete(entry.id.session))
+    countSession(ledger, entry.id.session, -1);
 }
 
 /** Entries that were claimed have not been appended. The leader starts over, as in a new term. */

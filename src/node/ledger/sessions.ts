@@ -1,9 +1,8 @@
 // Writes that take effect once (dissertation 6.3). A session has one write at a time, so the ledger keeps only its last one.
 // A caller names its session by an idempotency key; otherwise the node lends it one for the time of the call.
 
-import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
-import { encodeShared } from '../../base/codec.ts';
+import { isKommanderError } from '../../base/errors.ts';
 import type { Write } from '../arguments.ts';
 import { type Host, nowMs, ownReplicaId, partitionOf } from '../host.ts';
 import { typeText } from '../proposals/payload.ts';
@@ -12,8 +11,9 @@ import { routedVersion } from '../ranges/fence.ts';
 import type { RoutedCommit } from '../routing/api.ts';
 import { probed } from '../telemetry/probes.ts';
 import type { Probe } from '../telemetry/state.ts';
-import { commandsCodec, type LedgerRequest, type WriteId } from './entries.ts';
+import type { LedgerRequest, WriteId } from './entries.ts';
 import { graceMs } from './expiry.ts';
+import { fingerprintOf, hasFingerprint } from './fingerprint.ts';
 import { keyReused, sessionExpired } from './ledger-errors.ts';
 import { commitOf, type Destination, insist } from './retrying.ts';
 import { keyPrefix, type OwnSession } from './state.ts';
@@ -34,11 +34,17 @@ export async function writeOnce(
   const idle = idleSessions(host, to);
   const own = idle.pop() ?? newSession(host);
   own.sequence += 1;
+  let mayHaveReceipt = true;
   try {
     return await probed(probe, writeIn(host, own, { write, to }));
+  } catch (error) {
+    // Kept, the unused sessions of a refused burst would displace those that have their places in the ledger.
+    if (isKommanderError(error) && !error.mayHaveCommitted) mayHaveReceipt = own.sequence > 1;
+    throw error;
   } finally {
+    const { sessionsMax, queuedEntriesMax } = host.settings;
     // If an attempt is still under way, it takes effect before the session's next write or never.
-    if (idle.length < host.settings.queuedEntriesMax) idle.push(own);
+    if (mayHaveReceipt && idle.length < sessionsMax + queuedEntriesMax) idle.push(own);
   }
 }
 
@@ -77,7 +83,7 @@ async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise
     const { receipt, horizon } = answer.outcome;
     const { id: partitionId } = answer.partition;
     if (receipt?.id?.sequence === session.sequence) {
-      if (receipt.id.fingerprint !== request.id.fingerprint) throw keyReused(partitionId);
+      if (!hasFingerprint(request, receipt.id.fingerprint)) throw keyReused(partitionId);
       return commitOf(answer, receipt);
     }
     if ((receipt?.id?.sequence ?? 0) > session.sequence)
@@ -97,15 +103,14 @@ function stampedRequest(
   host: Host,
   { session, sequence, stamp }: Omit<WriteId, 'fingerprint'>,
   { write: { payloads, isBatch, once }, to }: Routed,
-): LedgerRequest & { readonly id: WriteId } {
+): Extract<LedgerRequest, { readonly id: WriteId }> {
   const commands = payloads.map(({ type, data }) => ({
     type: typeText(type, 0, type.byteLength),
     data,
   }));
   const ticketMs = once?.ticketMs;
-  const shape = (isBatch ? 1 : 0) + (ticketMs === undefined ? 0 : 2);
-  const fingerprint =
-    once?.idempotencyKey === undefined ? 0 : crc32(encodeShared(commandsCodec, commands), shape);
+  const kind = ticketMs === undefined ? 'write' : 'prepare';
+  const fingerprint = fingerprintOf(host, session, { kind, isBatch, commands });
   const id = { session, sequence, stamp, fingerprint };
   if (ticketMs === undefined) return { kind: 'write', id, isBatch, commands };
   const hash = to.hash ?? host.map.entries.get(to.partitionId)?.range?.fromHash;

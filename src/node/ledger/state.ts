@@ -1,6 +1,7 @@
 // The ledger: the state that the library replicates beside a partition's state machine. It has the last write of every
 // session (dissertation 6.3) and the tickets. A partition gets one when it first needs it.
 
+import { clientKeyPrefix } from '../../base/client-keys.ts';
 import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
 import type { Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -71,11 +72,15 @@ export interface Ledger {
   // The rest is not replicated.
   /** Of the results in all receipts. */
   resultBytes: number;
+  /** Sessions by `ownerOf`: those in `writes`, and those in `arriving`. */
+  readonly sessionCounts: LazyMap<string, number>;
   /** As the leader of `fenceTerm`, this replica judges nothing until it has applied `fenceIndex`. */
   fenceTerm: Term;
   fenceIndex: LogIndex;
   /** The sessions and tickets for which that leader has appended an entry that is not applied yet. */
   readonly claimed: LazySet<string>;
+  /** The sessions among them that had no receipt. */
+  readonly arriving: LazySet<string>;
   /** The bytes of the tickets that those entries open, by session. */
   readonly opening: LazyMap<string, number>;
   /** When this replica had reached which index, on its monotonic clock; oldest first, at most 20. */
@@ -94,9 +99,11 @@ export function newLedger(): Ledger {
     decided: new LazyMap(),
     open: new LazyMap(),
     resultBytes: 0,
+    sessionCounts: new LazyMap(),
     fenceTerm: 0,
     fenceIndex: 0,
     claimed: new LazySet(),
+    arriving: new LazySet(),
     opening: new LazyMap(),
     marks: [],
     expiredIndex: 0,
@@ -121,6 +128,22 @@ export function deliveredIndex(partition: {
 
 /** Sessions that a caller has named begin with this. Those of nodes begin with a digit, and tickets with "t". */
 export const keyPrefix = 'k';
+
+/** The sessions of `kommander/client` begin with this. */
+export const clientPrefix: string = keyPrefix + clientKeyPrefix;
+
+/** Whose share a session counts against: `clientPrefix`, `keyPrefix` for other keys, or the replica id of a node. */
+export function ownerOf(session: string): string {
+  if (session.startsWith(clientPrefix)) return clientPrefix;
+  return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));
+}
+
+export function countSession({ sessionCounts }: Ledger, session: string, change: 1 | -1): void {
+  const owner = ownerOf(session);
+  const count = (sessionCounts.get(owner) ?? 0) + change;
+  if (count === 0) sessionCounts.delete(owner);
+  else sessionCounts.set(owner, count);
+}
 
 /** One of the sessions that a node lends to writes with `retry`. */
 export interface OwnSession {

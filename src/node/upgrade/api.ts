@@ -13,7 +13,8 @@ export type FeatureName =
   | 'leases'
   | 'feeds'
   | 'reports'
-  | 'loans';
+  | 'loans'
+  | 'fingerprints';
 
 /** A member that is in the way of a feature. */
 export interface FeatureObstacle {
