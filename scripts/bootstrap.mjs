@@ -3,7 +3,7 @@
 // belongs to the command.
 
 import { spawn, spawnSync } from 'node:child_process';
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
@@ -16,24 +16,35 @@ const orphanPollMs = 500;
 
 const isWindows = process.platform === 'win32';
 
-/** Installs the locked packages when they are missing, lack the tools or are older than the lock file. */
+/** Installs the locked packages, with those of the workspace `tools`, unless they are all there. */
 export function install() {
-  const installed = modifiedMs('node_modules/.package-lock.json');
-  const wanted = modifiedMs('package-lock.json');
-  if (installed !== undefined && wanted !== undefined && installed >= wanted && hasTools()) return;
+  if (isInstalled()) return;
   note('installing packages (npm ci)');
   // The tools are development dependencies: they are wanted whatever NODE_ENV says, and by `npm pack --dry-run` too.
-  const flags = ['--include=dev', '--no-dry-run', '--no-audit', '--no-fund', '--loglevel=error'];
-  quietly('npm', ['ci', ...flags], { shell: isWindows });
+  const wanted = ['--workspaces', '--include-workspace-root', '--include=dev', '--no-dry-run'];
+  quietly('npm', ['ci', ...wanted, '--no-audit', '--no-fund', '--loglevel=error'], {
+    shell: isWindows,
+  });
 }
 
-/** Whether the development packages are there: an installation for production leaves out those that nothing else needs. */
-export function hasTools() {
-  const { devDependencies } = /** @type {{ devDependencies: Record<string, string> }} */ (
-    JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8'))
-  );
-  return Object.keys(devDependencies).every((name) =>
-    existsSync(path.join(root, 'node_modules', name, 'package.json')),
+/** Whether an installation has run to its end, and has left every package in its locked version. */
+function isInstalled() {
+  if (!existsSync(path.join(root, 'node_modules/.package-lock.json'))) return false;
+  const { packages } =
+    /** @type {{ packages: Record<string, { version?: string, optional?: boolean }> }} */ (
+      JSON.parse(readFileSync(path.join(root, 'package-lock.json'), 'utf8'))
+    );
+  return Object.entries(packages).every(([folder, { version, optional }]) => {
+    if (!folder.includes('node_modules/') || version === undefined) return true;
+    const found = manifestIn(folder);
+    return found === undefined ? optional === true : found.version === version;
+  });
+}
+
+/** Whether the packages that `compile` needs are there: an installation for production leaves them out. */
+export function hasCompiler() {
+  return Object.keys(manifestIn('.')?.devDependencies ?? {}).every(
+    (name) => manifestIn(`node_modules/${name}`) !== undefined,
   );
 }
 
@@ -85,14 +96,12 @@ export function nodePath() {
  * @returns {string}
  */
 export function tool(packageName, command) {
-  const folder = path.join(root, 'node_modules', packageName);
-  const { bin } = /** @type {{ bin: string | Record<string, string> }} */ (
-    JSON.parse(readFileSync(path.join(folder, 'package.json'), 'utf8'))
-  );
-  const file = typeof bin === 'string' ? bin : bin[command];
+  const folder = path.join('node_modules', packageName);
+  const bin = manifestIn(folder)?.bin;
+  const file = typeof bin === 'string' ? bin : bin?.[command];
   return file === undefined
     ? fail(`package ${packageName} has no command ${command}`)
-    : path.join(folder, file);
+    : path.join(root, folder, file);
 }
 
 /**
@@ -166,7 +175,12 @@ function quietly(command, args, options = {}) {
   if (status !== 0) process.exit(status ?? 1);
 }
 
-/** @param {string} file */
-function modifiedMs(file) {
-  return statSync(path.join(root, file), { throwIfNoEntry: false })?.mtimeMs;
+/**
+ * @param {string} folder from the project's root
+ * @returns {{ version?: string, bin?: string | Record<string, string>, devDependencies?: Record<string, string> } | undefined}
+ */
+function manifestIn(folder) {
+  const file = path.join(root, folder, 'package.json');
+  if (!existsSync(file)) return undefined;
+  return /** @type {object} */ (JSON.parse(readFileSync(file, 'utf8')));
 }

@@ -1,7 +1,9 @@
 // What npm runs after an installation in this folder, and before it packs it: also in the temporary clone of whoever
-// installs the package from Git. It installs nothing, so that `npm ci` does not call itself.
+// installs the package from Git. Only `prepack` may install, so that `npm ci` does not call itself.
 
-import { compile, hasTools, note } from './bootstrap.mjs';
+import process from 'node:process';
+import { build, compile, hasCompiler, note } from './bootstrap.mjs';
 
-if (hasTools()) compile();
+if (hasCompiler()) compile();
+else if (process.env.npm_lifecycle_event === 'prepack') build();
 else note('not built, because the development packages were left out: "npm run build" does both');

@@ -223,7 +223,13 @@ test('everything that the package exports has a source', () => {
 
 test('versions of packages are exact', () => {
   const { dependencies, devDependencies, optionalDependencies } = manifest;
-  const versions = { ...dependencies, ...devDependencies, ...optionalDependencies };
+  const tools = JSON.parse(readFileSync(path.join(root, 'tools/package.json'), 'utf8')) as Manifest;
+  const versions = {
+    ...dependencies,
+    ...devDependencies,
+    ...optionalDependencies,
+    ...tools.devDependencies,
+  };
   expectNone(
     Object.entries(versions)
       .filter(([, version]) => !/^(?:npm:[\w@/.-]+@)?\d+\.\d+\.\d+(?:-[\w.]+)?$/.test(version))
@@ -233,7 +239,7 @@ test('versions of packages are exact', () => {
 
 test('the lock file names no download host', () => {
   const lock = readFileSync(path.join(root, 'package-lock.json'), 'utf8');
-  expectNone(lock.match(/"resolved": .*/g) ?? []);
+  expectNone(lock.match(/"resolved": (?!"tools",).*/g) ?? []);
 });
 
 function sourceFiles(folder: string): SourceFile[] {

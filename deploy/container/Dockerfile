@@ -5,7 +5,7 @@
 FROM node:24-bookworm-slim AS build
 WORKDIR /image/usr/local/lib/kommander
 COPY package*.json ./
-RUN npm pkg delete devDependencies scripts \
+RUN npm pkg delete devDependencies scripts workspaces \
  && npm install --omit=dev --ignore-scripts --no-audit --no-fund \
  && rocksdb=node_modules/@nxtedition/rocksdb \
  && rm -rf "$rocksdb/deps" "$rocksdb/prebuilds.zip" "$rocksdb"/prebuilds/darwin-*

@@ -30,7 +30,7 @@ async function load(): Promise<Sqlite> {
   } catch (cause) {
     throw new KommanderError(
       `this Node.js (${process.version}) has no SQLite, which the segment and the SQLite log store need, for their lock at ` +
-        'least: use Node.js 22.18 or newer, but not 23.0 to 23.3, and without --no-experimental-sqlite',
+        'least: use Node.js 22.18 or newer (not 23 or 25), without --no-experimental-sqlite',
       { code: 'MISSING_DEPENDENCY', details: { reason: 'node:sqlite is missing' }, cause },
     );
   } finally {
