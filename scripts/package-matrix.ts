@@ -1,65 +1,106 @@
-// `npm run test:package [-- NODE_VERSION …]`: npm installs the package as users do, from a packed file, with its optional
-// packages and without, and from Git; there the README's cluster runs on the oldest version of Node.js that `engines`
-// admits and on the newest of each line since. These versions are packages too, and stay in `.kommander/`.
+// `npm run test:package [-- NODE_VERSION | esbuild | tsx | bun | deno …]`: npm installs the package as users do, from a packed
+// file, with its optional packages and without, and from Git. There the README's cluster runs on the oldest version of Node.js
+// that `engines` admits and on the newest of each line since, and a larger program with each toolchain. Node.js and the
+// toolchains are packages too, and stay in `.kommander/`.
 
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { pathToFileURL } from 'node:url';
 import { readmeOutput, readmeProgram } from '../test/support/packed-package.ts';
 import { root } from '../test/support/pages.ts';
+import { problemsWith, toolchains, toolVersions } from '../test/support/toolchains.ts';
+
+/** What an installation from Git may download: packed files, and the registry's lists of versions. */
+const downloadBytesMax = 100_000_000;
+const quiet = ['--no-audit', '--no-fund', '--loglevel=error'];
 
 const given = process.argv.slice(2);
-const versions = given.length > 0 ? given : ['22.18.0', '22', '24', '26'];
+const chosen =
+  given.length > 0 ? given : ['22.18.0', '22', '24', '26', ...Object.keys(toolVersions)];
+const nodes = chosen
+  .filter((word) => !Object.hasOwn(toolVersions, word))
+  .map((version) => installedCommand('node', version));
 
 const scratch = mkdtempSync(path.join(tmpdir(), 'kommander-matrix-'));
-let failureCount = 0;
 try {
-  const nodes = versions.map(installedNode);
   run('npm', ['pack', '--silent', '--pack-destination', scratch], root);
   const [archive = ''] = readdirSync(scratch).filter((file) => file.endsWith('.tgz'));
   const packed = path.join(scratch, archive);
-  const committed = `git+${pathToFileURL(root).href}#${run('git', ['rev-parse', 'HEAD'], root).trim()}`;
-  const installations = [
-    { name: 'packed', flags: [packed] },
-    { name: 'packed, without optional packages', flags: [packed, '--omit=optional'] },
-    { name: 'from Git', flags: [committed] },
-  ];
-  for (const [at, { name, flags }] of installations.entries()) {
-    const project = path.join(scratch, `user ${at}`);
-    mkdirSync(project);
-    writeFileSync(path.join(project, 'package.json'), '{ "private": true, "type": "module" }');
-    run('npm', ['install', '--no-audit', '--no-fund', '--loglevel=error', ...flags], project);
-    for (const node of nodes) {
-      writeFileSync(path.join(project, 'cluster.js'), await readmeProgram());
-      const limits = { encoding: 'utf8', timeout: 60_000 } as const;
-      const { stdout, stderr } = spawnSync(node, ['cluster.js'], { cwd: project, ...limits });
-      const isGood = readmeOutput.test(stdout);
-      if (!isGood) failureCount++;
-      const version = run(node, ['--version'], project).trim();
-      console.log(`${isGood ? 'ok   ' : 'FAILS'} ${version} ${name}${isGood ? '' : `\n${stderr}`}`);
-      rmSync(path.join(project, 'data'), { recursive: true, force: true });
-    }
+  const project = await tryInstallation('packed', [packed]);
+  for (const toolchain of toolchains.filter(({ tool }) => chosen.includes(tool))) {
+    const { name, tool } = toolchain;
+    const command = installedCommand(tool, toolVersions[tool]);
+    report(`${name} (${toolVersions[tool]})`, await problemsWith(toolchain, { command, project }));
+  }
+  if (nodes.length > 0) {
+    await tryInstallation('packed, without optional packages', [packed, '--omit=optional']);
+    await tryGit();
   }
 } finally {
   rmSync(scratch, { recursive: true, force: true });
 }
-process.exitCode = failureCount === 0 ? 0 : 1;
 
-/** The program of a version of Node.js, installed when it is missing. */
-function installedNode(version: string): string {
-  const place = path.join(root, '.kommander/node', version);
-  const program = path.join(place, 'node_modules/node/bin/node');
-  if (existsSync(program)) return program;
+/** @returns the folder of the project */
+async function tryInstallation(name: string, flags: readonly string[]): Promise<string> {
+  const project = mkdtempSync(path.join(scratch, 'user '));
+  writeFileSync(path.join(project, 'package.json'), '{ "private": true, "type": "module" }');
+  run('npm', ['install', ...quiet, ...flags], project);
+  for (const node of nodes) {
+    writeFileSync(path.join(project, 'cluster.js'), await readmeProgram());
+    const limits = { encoding: 'utf8', timeout: 60_000 } as const;
+    const { stdout, stderr } = spawnSync(node, ['cluster.js'], { cwd: project, ...limits });
+    const version = run(node, ['--version'], project).trim();
+    report(`${version} ${name}`, readmeOutput.test(stdout) ? undefined : stderr);
+    rmSync(path.join(project, 'data'), { recursive: true, force: true });
+  }
+  return project;
+}
+
+/** With an empty cache, which then holds all that was downloaded. */
+async function tryGit(): Promise<void> {
+  const commit = run('git', ['rev-parse', 'HEAD'], root).trim();
+  const cache = path.join(scratch, 'cache');
+  await tryInstallation('from Git', [
+    `git+${pathToFileURL(root).href}#${commit}`,
+    '--cache',
+    cache,
+  ]);
+  const bytes = readdirSync(cache, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .reduce((sum, entry) => sum + statSync(path.join(entry.parentPath, entry.name)).size, 0);
+  report(
+    `the installation from Git downloads ${Math.round(bytes / 1e6)} MB`,
+    bytes <= downloadBytesMax ? undefined : `the limit is ${downloadBytesMax / 1e6} MB`,
+  );
+}
+
+function report(what: string, problem: string | undefined): void {
+  console.log(problem === undefined ? `ok    ${what}` : `FAILS ${what}\n${problem}`);
+  if (problem !== undefined) process.exitCode = 1;
+}
+
+/** The command of a package of the same name, installed when it is missing. */
+function installedCommand(name: string, version: string): string {
+  const place = path.join(root, '.kommander', name, version);
+  const command = path.join(place, 'node_modules/.bin', name);
+  if (existsSync(command)) return command;
   mkdirSync(place, { recursive: true });
-  // A script of the package fetches the program from the registry.
-  const manifest = { private: true, allowScripts: { node: true } };
+  // A script of the package puts the program for this machine in its place.
+  const manifest = { private: true, allowScripts: { [name]: true } };
   writeFileSync(path.join(place, 'package.json'), JSON.stringify(manifest));
-  const flags = ['install', '--ignore-scripts=false', '--no-audit', '--no-fund'];
-  run('npm', [...flags, '--loglevel=error', `node@${version}`], place);
-  return program;
+  run('npm', ['install', '--ignore-scripts=false', ...quiet, `${name}@${version}`], place);
+  return command;
 }
 
 function run(command: string, parameters: readonly string[], cwd: string): string {

@@ -1,10 +1,13 @@
 // Assertions check the invariants of this program, in production too. A failed one is a bug of this program, never bad
 // input: that gets a typed `KommanderError` (errors.ts).
 
+import { recogniseCopies } from './copies.ts';
+
 /** Thrown when an invariant is broken. The replica stops instead of diverging from the others. */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }
+recogniseCopies(AssertionError, 'AssertionError');
 
 /**
  * Checks a rule.

@@ -2,11 +2,13 @@
 // UTF-8 text. Every read is checked against the end of the buffer.
 
 import { assert } from './assert.ts';
+import { recogniseCopies } from './copies.ts';
 
 /** Thrown by `ByteReader` when the bytes do not have the expected format. Callers turn it into a typed error. */
 export class MalformedBytesError extends Error {
   override readonly name = 'MalformedBytesError';
 }
+recogniseCopies(MalformedBytesError, 'MalformedBytesError');
 
 /** Small, because one array that is kept keeps its whole slab. */
 const slabBytes = 1_024;

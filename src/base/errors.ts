@@ -2,6 +2,7 @@
 // from it and from `error-details.ts`. `retryable` says whether trying again can help, and `mayHaveCommitted`
 // whether the failed write may still take effect.
 
+import { recogniseCopies } from './copies.ts';
 import type { ErrorDetailsOf, errorDetailNames } from './error-details.ts';
 
 /** Every error code. The catalogue says what each one means. */
@@ -334,7 +335,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   MISSING_DEPENDENCY: entry(
     false,
     false,
-    'An optional package is missing or does not work on this machine. The message says what to install or to use instead.',
+    'An optional package is missing or does not work on this machine, or a bundle lacks the file of a thread. The message says what to install or to use instead.',
   ),
   MALFORMED_MESSAGE: entry(
     false,
@@ -503,6 +504,7 @@ export class KommanderError extends Error {
     return errorCatalogue[this.code].retryable;
   }
 }
+recogniseCopies(KommanderError, 'KommanderError');
 
 /**
  * The same class without typed details, for errors from outside this library: those of peers and servers, and those of

@@ -1,5 +1,7 @@
 // Lets another thread make an adapter again: objects with methods cannot be sent there.
 
+import { sharedTable } from '../base/copies.ts';
+
 /** The call that makes an adapter: `(await import(module))[factory](options)`. */
 export interface Blueprint {
   /** A URL, usually `import.meta.url`. */
@@ -11,7 +13,7 @@ export interface Blueprint {
 }
 
 /** Not a property: a wrapper `{ ...adapter, write }` would inherit it, and the thread would run without the wrapper. */
-const blueprints = new WeakMap<object, Blueprint>();
+const blueprints = sharedTable<Blueprint>('blueprints');
 
 /** Makes a log store or transport usable with the option `worker`. @returns `adapter` */
 export function portable<Adapter extends object>(adapter: Adapter, blueprint: Blueprint): Adapter {

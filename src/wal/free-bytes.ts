@@ -3,7 +3,7 @@
 // 256 times as large.
 
 import { statfsSync } from 'node:fs';
-import { uptime } from 'node:process';
+import process from 'node:process';
 import type { DiskSpace } from '../ports/wal.ts';
 
 export interface DiskFigures {
@@ -44,8 +44,9 @@ export function freeBytesGauge(path: string): () => number {
   let freeBytes = 0;
   let askedSeconds = 0;
   return () => {
-    if (freeBytes > plentyBytes && uptime() - askedSeconds < plentySeconds) return freeBytes;
-    askedSeconds = uptime();
+    if (freeBytes > plentyBytes && process.uptime() - askedSeconds < plentySeconds)
+      return freeBytes;
+    askedSeconds = process.uptime();
     ({ freeBytes } = diskSpaceAt(path));
     return freeBytes;
   };

@@ -18,6 +18,21 @@ export function importSqlite(): Promise<Sqlite> {
   return loading;
 }
 
+/** Deno's `exec` gives only SQLite's text for a result. These are the ones that the stores tell apart. */
+const codesOfTexts: ReadonlyMap<string, number> = new Map([
+  ['database is locked', 5],
+  ['database disk image is malformed', 11],
+  ['database or disk is full', 13],
+  ['file is not a database', 26],
+]);
+
+/** The extended result code in an error of SQLite; undefined for any other value. */
+export function sqliteCodeOf(cause: unknown): number | undefined {
+  if (!(cause instanceof Error)) return undefined;
+  const { errcode } = cause as { readonly errcode?: unknown };
+  return typeof errcode === 'number' ? errcode : codesOfTexts.get(cause.message);
+}
+
 async function load(): Promise<Sqlite> {
   const warn = process.emitWarning.bind(process);
   const quiet = (warning: string | Error, ...rest: unknown[]): void => {

@@ -4,7 +4,7 @@
 
 import { type BigIntStats, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { hrtime } from 'node:process';
+import process from 'node:process';
 
 const intervalNs = 1_000_000_000n;
 
@@ -14,9 +14,9 @@ export function removalCheck(path: string): () => void {
   const find = (): BigIntStats | undefined =>
     statSync(file, { bigint: true, throwIfNoEntry: false });
   const opened = find();
-  let checkedNs = hrtime.bigint();
+  let checkedNs = process.hrtime.bigint();
   return () => {
-    const nowNs = hrtime.bigint();
+    const nowNs = process.hrtime.bigint();
     if (nowNs - checkedNs < intervalNs) return;
     checkedNs = nowNs;
     if (find()?.ino === opened?.ino) return;

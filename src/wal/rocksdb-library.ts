@@ -1,7 +1,7 @@
 // The few operations that the RocksDB engine needs, implemented with `@nxtedition/rocksdb`. That package is optional:
 // it is loaded when a store is opened. This file also has the options that tune RocksDB for a log.
 
-import { hrtime } from 'node:process';
+import process from 'node:process';
 import { setImmediate } from 'node:timers/promises';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import type { RocksBinding, RocksIterator, RocksLevel } from './rocksdb-binding.ts';
@@ -129,9 +129,9 @@ async function openHandle(store: RocksLevel): Promise<RocksDbHandle> {
         else batch.put(key, value);
       }
       try {
-        const startNs = hrtime.bigint();
+        const startNs = process.hrtime.bigint();
         await batch.write(options);
-        blockedMs += Number(hrtime.bigint() - startNs) / 1e6;
+        blockedMs += Number(process.hrtime.bigint() - startNs) / 1e6;
       } catch (error) {
         throw isWithoutRoom(error) ? storeError(error) : error;
       }

@@ -149,7 +149,9 @@ function cpuFeatures(): ReadonlySet<string> | undefined {
 function packageBuild(): Machine['packageBuild'] {
   let directory: string;
   try {
-    directory = dirname(createRequire(import.meta.url).resolve(packageName));
+    // A bundle in the format CommonJS has no `import.meta.url`.
+    const here = (import.meta.url as string | undefined) ?? __filename;
+    directory = dirname(createRequire(here).resolve(packageName));
   } catch {
     return 'missing';
   }

@@ -11,7 +11,7 @@ import { KommanderError } from '../base/errors.ts';
 import { decodeRun, encodeRuns, readRunHeader, runHeaderBytes } from '../ports/run.ts';
 import { corrupt, decoded } from './damage.ts';
 import { isOutOfSpace } from './files.ts';
-import { importSqlite } from './node-sqlite.ts';
+import { importSqlite, sqliteCodeOf } from './node-sqlite.ts';
 import { encodeBatchMark } from './record.ts';
 import { OperationKind, type SqliteOperation } from './sqlite-operations.ts';
 
@@ -215,8 +215,7 @@ const probeBytes = 65_536;
  * with that code.
  */
 function isOverQuota(path: string, cause: unknown): boolean {
-  if (!(cause instanceof Error && 'errcode' in cause && cause.errcode === writeErrorCode))
-    return false;
+  if (sqliteCodeOf(cause) !== writeErrorCode) return false;
   const probe = join(path, `${databaseName}.probe`);
   try {
     const file = openSync(probe, 'w', 0o600);
@@ -298,8 +297,8 @@ export function isDamagedDatabase(cause: unknown): boolean {
 }
 
 function resultCodeOf(cause: unknown): number | undefined {
-  if (!(cause instanceof Error) || !('errcode' in cause)) return undefined;
-  return typeof cause.errcode === 'number' ? cause.errcode & 0xff : undefined;
+  const code = sqliteCodeOf(cause);
+  return code === undefined ? undefined : code & 0xff;
 }
 
 /** SQLite takes an empty database for a new one and removes its journal. A really new one has no journal. */

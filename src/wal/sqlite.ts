@@ -8,6 +8,7 @@ import { assert, must } from '../base/assert.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { portable } from '../ports/portable.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../ports/run.ts';
+import { threadProgram } from '../ports/thread-program.ts';
 import type {
   PartitionId,
   PartitionWrite,
@@ -55,11 +56,6 @@ export interface SqliteWalOptions {
 
 /** The content of the file `KOMMANDER`. */
 export const sqliteFormat: StoreFormat = { engine: 'sqlite', version: schemaVersion };
-/** Next to this file, in the sources and in the published package. */
-const workerProgram: URL = new URL(
-  import.meta.url.endsWith('.ts') ? 'sqlite-worker.ts' : 'sqlite-worker.js',
-  import.meta.url,
-);
 
 /**
  * Maximum number of reads that the worker has at a time. A write may have to wait for them. Further reads wait here.
@@ -98,7 +94,7 @@ interface OpenStore {
  * nothing is written. After any other failed write the store is WAL_FAILED: create a new one on the same directory to
  * continue.
  *
- * @throws MISSING_DEPENDENCY (from `open`, before anything is written) this Node.js has no SQLite
+ * @throws MISSING_DEPENDENCY (from `open`, before anything is written) this Node.js has no SQLite, or the package is bundled
  */
 export function sqliteWal(options: SqliteWalOptions): Wal {
   const path = storePath(options);
@@ -154,6 +150,13 @@ async function openStore(
   path: string,
   events: StoreEvents,
 ): Promise<{ store: OpenStore; contents: WalContents }> {
+  const workerProgram = threadProgram({
+    callerUrl: import.meta.url,
+    caller: 'wal/sqlite',
+    program: 'wal/sqlite-worker',
+    feature: 'the SQLite log store',
+    alternative: 'use segment files, to which `kommander wal convert` copies an existing store',
+  });
   await importSqlite();
   await claimStoreDirectory(path, sqliteFormat);
   // SQLite locks its database as well, but the tools could not share that lock without changing files.

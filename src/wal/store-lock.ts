@@ -4,7 +4,7 @@
 import { access } from 'node:fs/promises';
 import { join } from 'node:path';
 import { KommanderError } from '../base/errors.ts';
-import { importSqlite } from './node-sqlite.ts';
+import { importSqlite, sqliteCodeOf } from './node-sqlite.ts';
 
 const lockName = 'LOCK';
 /** SQLITE_BUSY: the lock is taken. */
@@ -89,16 +89,12 @@ async function isThere(file: string): Promise<boolean> {
 }
 
 function isBusy(cause: unknown): boolean {
-  return codeOf(cause) === busyCode;
-}
-
-function codeOf(cause: unknown): unknown {
-  return cause instanceof Error && 'errcode' in cause ? cause.errcode : undefined;
+  return sqliteCodeOf(cause) === busyCode;
 }
 
 function notLocked(path: string, cause: unknown): KommanderError {
   return new KommanderError(`the log store ${path} cannot be locked: ${String(cause)}`, {
-    code: codeOf(cause) === fullCode ? 'DISK_FULL' : 'WAL_FAILED',
+    code: sqliteCodeOf(cause) === fullCode ? 'DISK_FULL' : 'WAL_FAILED',
     details: { path },
     cause,
   });

@@ -2,7 +2,7 @@
 // identifies the replica, and the second has the core's state before the recorded inputs. Then follow one line per
 // input, the state after them, and a checksum, which reveals truncated or changed files.
 
-import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../base/errors.ts';
@@ -187,18 +187,4 @@ function removeOldest(directory: string, newName: string): void {
   for (const name of others.slice(0, Math.max(0, others.length + 1 - filesMax))) {
     rmSync(join(directory, name));
   }
-}
-
-let knownVersion: string | undefined;
-
-/** The version in package.json; undefined if a bundler left that file out. */
-export function libraryVersion(): string | undefined {
-  if (knownVersion !== undefined) return knownVersion;
-  try {
-    const text = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
-    knownVersion = (JSON.parse(text) as { readonly version?: string }).version;
-  } catch {
-    // The report then has no version.
-  }
-  return knownVersion;
 }

@@ -3,6 +3,7 @@
 // application's data. The number of files is limited, and an error while writing one is only logged.
 
 import { must } from '../../base/assert.ts';
+import { releaseVersion } from '../../base/release.ts';
 import { recordOf } from '../../raft/recording-reader.ts';
 import { clusterIdOf } from '../formation/genesis-record.ts';
 import type { Host } from '../host.ts';
@@ -10,7 +11,6 @@ import type { Partition } from '../partition.ts';
 import {
   type CrashReport,
   type CrashReportFailure,
-  libraryVersion,
   writeCrashReport,
 } from './crash-report-file.ts';
 
@@ -25,7 +25,7 @@ const filesPerStartMax = 16;
  */
 export function crashReportOf(host: Host, partition: Partition, failure?: unknown): CrashReport {
   return {
-    libraryVersion: libraryVersion(),
+    libraryVersion: releaseVersion,
     clusterId: clusterIdOf(host.genesis),
     nodeId: host.settings.nodeId,
     incarnation: host.incarnation,

@@ -3,12 +3,12 @@
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
-import { getHeapSpaceStatistics, getHeapStatistics } from 'node:v8';
+import { getHeapSpaceStatistics } from 'node:v8';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { collectNow, collectSoon, tolerateFullHeap } from './collections.ts';
 import { exhaustedLimit, fullnessOf, memoryShares } from './limits.ts';
-import { fileBackedBytes, ownHeapLimit, residentLimit } from './process-limits.ts';
+import { fileBackedBytes, heapUse, ownHeapLimit, residentLimit } from './process-limits.ts';
 
 /** Up to this size a heap is collected at once, which takes a few ticks at most. */
 const smallHeapBytes = 134_217_728;
@@ -99,7 +99,7 @@ class ProcessGauge implements MemoryGauge {
   }
 
   #reading(needs: MemoryNeeds | undefined): MemoryReading {
-    const { used_heap_size: usedBytes, total_physical_size: pagesBytes } = getHeapStatistics();
+    const { usedBytes, pagesBytes } = heapUse();
     const rssBytes = process.memoryUsage.rss();
     const readAtMs = systemClock.monotonicMs();
     if (readAtMs - this.#system.readAtMs >= systemPauseMs) {
@@ -211,5 +211,5 @@ function withGaps(reading: MemoryReading): MemoryReading {
 }
 
 function usedHeap(): number {
-  return getHeapStatistics().used_heap_size;
+  return heapUse().usedBytes;
 }

@@ -21,8 +21,22 @@ export interface HeapFacts {
   readonly youngMib: number | undefined;
 }
 
+/** Bun has no V8. Its heap has no limit; it makes one up for `getHeapStatistics`, and walks the whole heap in each call. */
+const hasV8 = process.versions.bun === undefined;
+
+/** The bytes of this thread's objects, with garbage, and of the pages that hold them. */
+export function heapUse(): { readonly usedBytes: number; readonly pagesBytes: number } {
+  if (!hasV8) {
+    const { heapUsed } = process.memoryUsage();
+    return { usedBytes: heapUsed, pagesBytes: heapUsed };
+  }
+  const { used_heap_size: usedBytes, total_physical_size: pagesBytes } = getHeapStatistics();
+  return { usedBytes, pagesBytes };
+}
+
 /** The limit at which V8 aborts this thread. */
 export function ownHeapLimit(): number {
+  if (!hasV8) return containerBytes();
   return oldGenerationLimit({
     totalLimitBytes: getHeapStatistics().heap_size_limit,
     flags: [process.env.NODE_OPTIONS, ...process.execArgv].join(' '),

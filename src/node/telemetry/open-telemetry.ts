@@ -1,19 +1,23 @@
 // Connects a node to the providers that the application has registered with OpenTelemetry, before or after the node was opened.
-// Until there is one, the package is not even loaded.
+// They are taken from where all copies of its API share them. So the package is never loaded, and may be anywhere, also in a bundle.
 
-import { createRequire } from 'node:module';
-import type * as Api from '@opentelemetry/api';
+import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemetry/api';
 import { releaseVersion } from '../../base/release.ts';
 import type { Host } from '../host.ts';
 import type { Metric } from './api.ts';
 import { metricsOf } from './collecting.ts';
 import { openInstruments } from './instruments.ts';
-import type { Providers } from './state.ts';
 import { type Observed, writeTracer } from './write-spans.ts';
 
 /** Where all copies of version 1 of the API share what is registered. */
 const registryKey = Symbol.for('opentelemetry.js.api.1');
-const noProviders: Providers = {};
+const noProviders: Registry = {};
+
+interface Registry {
+  readonly metrics?: MeterProvider;
+  readonly trace?: TracerProvider;
+  readonly context?: ContextManager;
+}
 
 /** Called at the start and at every tick. */
 export function followProviders(host: Host): void {
@@ -22,8 +26,11 @@ export function followProviders(host: Host): void {
 
 /** The same for a node whose host is in another thread. */
 export function followProvidersWith(host: Observed, collect: () => Metric[]): void {
-  const registered = (globalThis as { [registryKey]?: Providers })[registryKey];
-  useProviders(host, registered ?? noProviders, collect);
+  useProviders(host, registered() ?? noProviders, collect);
+}
+
+function registered(): Registry | undefined {
+  return (globalThis as { [registryKey]?: Registry })[registryKey];
 }
 
 /** Otherwise a meter provider would keep the closed node in memory. */
@@ -31,11 +38,7 @@ export function leaveProviders(host: Observed): void {
   useProviders(host, noProviders, () => []);
 }
 
-function useProviders(
-  host: Observed,
-  { metrics, trace }: Providers,
-  collect: () => Metric[],
-): void {
+function useProviders(host: Observed, { metrics, trace }: Registry, collect: () => Metric[]): void {
   const { telemetry } = host;
   const { providers, instruments } = telemetry;
   if (metrics === providers.metrics && trace === providers.trace) return;
@@ -44,15 +47,14 @@ function useProviders(
   telemetry.traceWrite = undefined;
   try {
     instruments?.close();
-    if (metrics === undefined && trace === undefined) return;
-    const api = createRequire(import.meta.url)('@opentelemetry/api') as typeof Api;
     if (metrics !== undefined)
       telemetry.instruments = openInstruments(
         host.settings.nodeId,
-        api.metrics.getMeter('kommander', releaseVersion),
+        metrics.getMeter('kommander', releaseVersion),
         collect,
       );
-    if (trace !== undefined) telemetry.traceWrite = writeTracer(host, api);
+    if (trace !== undefined)
+      telemetry.traceWrite = writeTracer(host, trace, () => registered()?.context?.active());
   } catch (error) {
     host.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
   }

@@ -15,14 +15,22 @@ export type Observed = Pick<Host, 'settings' | 'observe' | 'telemetry' | 'tickCo
 /** For writes outside of any trace. Under load, a span costs more than its write. */
 export const rootSpansPerSecondMax = 32;
 
+/** Constants of the API, which all its copies share: the key of a context's span, `TraceFlags.SAMPLED`, `SpanStatusCode.ERROR`. */
+const spanKey = Symbol.for('OpenTelemetry Context Key SPAN');
+const sampledFlag = 1;
+const errorStatus = 2;
+
 /** Within a trace, a write gets a span if the trace is sampled. */
-export function writeTracer(host: Observed, api: typeof Api): Telemetry['traceWrite'] {
-  const { context, trace, ROOT_CONTEXT, TraceFlags } = api;
-  const tracer = trace.getTracer('kommander', releaseVersion);
+export function writeTracer(
+  host: Observed,
+  provider: Api.TracerProvider,
+  activeContext: () => Api.Context | undefined,
+): Telemetry['traceWrite'] {
+  const tracer = provider.getTracer('kommander', releaseVersion);
   const start = (): WriteTrace | undefined => {
     const attributes = { 'node.id': host.settings.nodeId };
     const span = tracer.startSpan('kommander.write', { attributes });
-    return span.isRecording() ? traceOf(host, api, span) : undefined;
+    return span.isRecording() ? traceOf(host, span) : undefined;
   };
   const roots = { count: 0, untilTick: 0 };
   const tryTakeRoot = (): boolean => {
@@ -33,14 +41,13 @@ export function writeTracer(host: Observed, api: typeof Api): Telemetry['traceWr
     return ++roots.count <= rootSpansPerSecondMax;
   };
   return () => {
-    const active = context.active();
-    const parent = active === ROOT_CONTEXT ? undefined : trace.getSpanContext(active);
-    const isWanted = parent === undefined ? tryTakeRoot() : parent.traceFlags & TraceFlags.SAMPLED;
+    const parent = (activeContext()?.getValue(spanKey) as Api.Span | undefined)?.spanContext();
+    const isWanted = parent === undefined ? tryTakeRoot() : parent.traceFlags & sampledFlag;
     return isWanted ? guarded(host, start) : undefined;
   };
 }
 
-function traceOf(host: Observed, api: typeof Api, span: Api.Span): WriteTrace {
+function traceOf(host: Observed, span: Api.Span): WriteTrace {
   const end = (attributes: Api.Attributes): void =>
     guarded(host, () => span.setAttributes(attributes).end());
   return {
@@ -53,7 +60,7 @@ function traceOf(host: Observed, api: typeof Api, span: Api.Span): WriteTrace {
     attemptFailed: (error) => span.addEvent('attempt_failed', failureOf(error)),
     succeed: (result) => end(placeOf(result as CommitResult)),
     fail(error) {
-      span.setStatus({ code: api.SpanStatusCode.ERROR });
+      span.setStatus({ code: errorStatus });
       end(failureOf(error));
     },
   };

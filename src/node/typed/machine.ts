@@ -32,8 +32,8 @@ export interface RestorableInstance<State> extends Instance<State> {
   restoring?: Promise<void> | undefined;
 }
 
-/** A property rather than a table beside the machines, so that it survives `{ ...machine }`. */
-export const instanceKey: unique symbol = Symbol('kommander.instance');
+/** A property rather than a table beside the machines, so that it survives `{ ...machine }`. All copies of the package know it. */
+export const instanceKey: unique symbol = Symbol.for('kommander.instance');
 const commandType = 'command';
 /**
  * A new state is encoded on trial after 1, 2, 4, … commands up to this number. So one that cannot be stored fails in the

@@ -2,6 +2,7 @@
 // repetitions and sent to other nodes like any other. Only the typed handle turns it into a rejection.
 
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import { recogniseCopies } from '../../base/copies.ts';
 import {
   type ErrorCode,
   type ErrorDetails,
@@ -49,6 +50,7 @@ export class Failure {
     );
   }
 }
+recogniseCopies(Failure, 'Failure');
 
 /**
  * A `KommanderError` keeps its code; anything else becomes COMMAND_FAILED. It never throws.

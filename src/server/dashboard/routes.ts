@@ -2,7 +2,7 @@
 // credentials. They are read at the first request, and then found by name: no path of a request reaches the disk.
 
 import { readdir, readFile } from 'node:fs/promises';
-import { stripTypeScriptTypes } from 'node:module';
+import nodeModule from 'node:module';
 import { basename, extname } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 import { type Answer, jsonAnswer } from '../../transport/http/answers.ts';
@@ -82,7 +82,8 @@ async function loadFiles(): Promise<ReadonlyMap<string, string>> {
   for (const name of await readdir(folder)) {
     if (!name.endsWith(ending)) continue;
     const source = await textAt(name);
-    const code = ending === '.ts' ? stripTypeScriptTypes(source) : source;
+    // Not imported by its name: Bun lacks the function, and only the sources need it.
+    const code = ending === '.ts' ? nodeModule.stripTypeScriptTypes(source) : source;
     found.set(name.replace(ending, '.js'), withFlatImports(code));
   }
   return found;

@@ -49,6 +49,12 @@ function sentBlueprint(link: LinkToThread, name: AdapterName, adapter: object): 
       name,
       `cannot be made again in a worker thread: it is in memory, wrapped, or your own; use ${builtIn[name]}, pass your own through portable(), or omit the option worker`,
     );
+  // `import.meta.url` is undefined in CommonJS that a compiler or bundler has made.
+  if (typeof blueprint.module !== 'string')
+    throw invalidOption(
+      name,
+      'was given to portable() without the URL of its module; keep that module out of your bundle, or omit the option worker',
+    );
   const { logger, ...options } = blueprint.options as { readonly logger?: Observer };
   for (const [field, value] of Object.entries(options)) {
     if (!isPlain(value, 0))

@@ -9,16 +9,12 @@ import {
 } from '../../base/errors.ts';
 import type { WaitOptions } from '../../node/api.ts';
 import type { NodeOptions } from '../../node/option-types.ts';
+import { threadProgram } from '../../ports/thread-program.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type Lent, Link, linkEnds, sharedCounters } from '../link.ts';
 import type { LinkToThread, Methods, ThreadHandlers, ThreadStart, TraceStep } from '../protocol.ts';
 import { sentOptions } from './options.ts';
 
-/** In the sources and in the published package. */
-const program = new URL(
-  `../thread/main.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`,
-  import.meta.url,
-);
 /** Of calls that the thread has not taken yet. From then on, the limits of the node count. */
 const unreadBytesMax = 67_108_864;
 /** A blocked caller does not hear that the thread has run out of memory. */
@@ -34,8 +30,15 @@ export class Thread {
   readonly #worker: Worker;
   #lastSignalId = 0;
 
-  /** @throws INVALID_OPTION, THREAD_FAILED */
+  /** @throws INVALID_OPTION, MISSING_DEPENDENCY, THREAD_FAILED */
   constructor(given: NodeOptions) {
+    const program = threadProgram({
+      callerUrl: import.meta.url,
+      caller: 'worker/application/thread',
+      program: 'worker/thread/main',
+      feature: 'the option worker',
+      alternative: 'omit the option',
+    });
     const [own, end] = linkEnds();
     this.link = new Link(own, (flush) => systemClock.defer(flush));
     try {

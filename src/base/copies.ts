@@ -1,0 +1,28 @@
+// A process may hold several copies of this package: tsx gives `require` one and `import()` another, and a bundle or a dependency
+// may bring its own. What passes from one copy to another is recognised by the keys of the global symbol registry that are made
+// here. All releases share them, so a key needs a new name if the shape of what it stands for changes.
+
+/**
+ * Makes `instanceof` of a class true also for instances of the same class in other copies. Subclasses are not affected.
+ *
+ * @param name stated, because a minifier renames classes
+ */
+export function recogniseCopies(type: { readonly prototype: object }, name: string): void {
+  const brand = Symbol.for(`kommander.${name}`);
+  Object.defineProperty(type.prototype, brand, { value: true });
+  Object.defineProperty(type, Symbol.hasInstance, {
+    value(this: unknown, value: unknown): boolean {
+      if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value);
+      if (typeof value !== 'object' || value === null) return false;
+      const prototype = Reflect.getPrototypeOf(value);
+      return prototype !== null && brand in prototype;
+    },
+  });
+}
+
+/** One table for all copies in this thread. */
+export function sharedTable<Value>(name: string): WeakMap<object, Value> {
+  const key = Symbol.for(`kommander.${name}`);
+  if (!(key in globalThis)) Object.defineProperty(globalThis, key, { value: new WeakMap() });
+  return Reflect.get(globalThis, key) as WeakMap<object, Value>;
+}

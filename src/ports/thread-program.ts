@@ -1,0 +1,27 @@
+// Finds the files that threads run. They are there in the sources and in the installed package, but not in a bundle.
+
+import { KommanderError } from '../base/errors.ts';
+
+export interface ThreadProgram {
+  /** The caller's `import.meta.url`, which a bundle in the format CommonJS lacks. */
+  readonly callerUrl: string | undefined;
+  /** The caller and the program, as paths from the folder `src` without their endings. */
+  readonly caller: string;
+  readonly program: string;
+  /** What needs the thread, and what a user can do without it; both for the message. */
+  readonly feature: string;
+  readonly alternative: string;
+}
+
+/** @throws MISSING_DEPENDENCY the caller is not in its own file: a file of that name near a bundle would be somebody else's */
+export function threadProgram(wanted: ThreadProgram): URL {
+  const { callerUrl = '', caller, program, feature, alternative } = wanted;
+  const [, folder, ending] =
+    new RegExp(`^(.*)/${caller}(\\.[jt]s)(?:[?#].*)?$`).exec(callerUrl) ?? [];
+  if (folder !== undefined) return new URL(`${folder}/${program}${ending}`);
+  throw new KommanderError(
+    `${feature} starts a thread from files of the package, which a bundle does not have: keep kommander out of the bundle ` +
+      `(esbuild: --external:kommander), or ${alternative}`,
+    { code: 'MISSING_DEPENDENCY', details: { reason: 'kommander is bundled' } },
+  );
+}
