@@ -32,6 +32,7 @@ export interface FakeService extends KeyValueService {
   leader: string | undefined;
   failure: string | undefined;
   diskFull: boolean;
+  lagging: boolean;
   /** Why the replica of partition 1 stopped. */
   stopped: string | undefined;
   /** What a backup gives. */
@@ -267,7 +268,7 @@ export function fakeService(partitionCount = 2): FakeService {
       failure: service.failure,
       memory: newMemoryWatch().status,
       diskFull: service.diskFull,
-      lagging: false,
+      lagging: service.lagging,
       timerLatenessMsMax: 0,
     }),
     on() {},
@@ -296,6 +297,7 @@ export function fakeService(partitionCount = 2): FakeService {
     leader: 'a',
     failure: undefined,
     diskFull: false,
+    lagging: false,
     stopped: undefined,
     backupPieces: [],
     fail(error) {

@@ -231,6 +231,7 @@ test('status tells node, cluster, roster and every partition, absent values as n
     queuedProposals: 0,
     keys: 1,
     stateBytes: null,
+    lagging: false,
     stopped: null,
     hasReplica: true,
   });
@@ -259,7 +260,7 @@ test('a transfer is 200 when the other node leads, and says why when it does not
   await assertError(await transfer(1, '{"to":"c"}'), 504, 'TRANSFER_TIMEOUT');
 });
 
-test('healthz is live while the node has not failed; readyz needs a leader in every partition', async (t) => {
+test('healthz is live while the node has not failed; readyz needs leaders, and a node that keeps up', async (t) => {
   const { url, service } = await openFixture(t);
   const statusesOf = async (): Promise<number[]> => [
     (await fetch(`${url}/healthz`)).status,
@@ -274,6 +275,9 @@ test('healthz is live while the node has not failed; readyz needs a leader in ev
     'partition 2 has no known leader',
   ]);
   service.leader = 'a';
+  service.lagging = true;
+  assert.deepEqual(await statusesOf(), [200, 503]);
+  service.lagging = false;
   service.state = 'forming';
   assert.deepEqual(await statusesOf(), [200, 503]);
   service.state = 'failed';

@@ -8,12 +8,14 @@ import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
 import type { KommanderNode } from './api.ts';
 import { checkedRead } from './arguments.ts';
 import { type Host, isGettingReplicas, leaderNode, partitionOf } from './host.ts';
+import { defersToLeader } from './lag/lagging.ts';
 import type { NodeSettings } from './options.ts';
 import type { Partition } from './partition.ts';
 import { noLeader } from './proposals/proposal-errors.ts';
 import { routedVersion } from './ranges/fence.ts';
 import { notOffered, queryHere, refused } from './requests.ts';
 import { jsonOf } from './results.ts';
+import { queryThere } from './routing/remote.ts';
 
 /** @param node the public interface of `host` */
 export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
@@ -32,7 +34,9 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
     async read({ partitionId, query, consistency, maxStalenessMs, signal }) {
       const read = checkedRead(host, { consistency, maxStalenessMs, ...(signal && { signal }) });
       const rangeVersion = routedVersion(host, partitionId);
-      return queryHere(host, partitionOf(host, partitionId), { ...read, rangeVersion }, query);
+      const partition = partitionOf(host, partitionId);
+      const ask = defersToLeader(host, partition) ? queryThere : queryHere;
+      return ask(host, partition, { ...read, rangeVersion }, query);
     },
     members: () => node.status().roster,
     leaderOf(partitionId) {

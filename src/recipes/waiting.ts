@@ -75,6 +75,8 @@ export async function waitFor<Result>(
         ending.signal.throwIfAborted();
         if (!isKommanderError(error) || !(error.retryable || lostAnswers.has(error.code)))
           throw error;
+        // A write may find room later, but a replica that had none for its snapshot stays stopped.
+        if (error.code === 'MEMORY_FULL' && hasStopped(link)) throw error;
         lastError = error;
         // A refused command is an entry too, which would wake this call at once.
         await sleep(link.clock, pollMs, ending.signal);
@@ -91,6 +93,11 @@ export async function waitFor<Result>(
 /** Lets the first call of every line look again. */
 export function wakeAll(link: Link): void {
   for (const [first] of link.lines.values()) wake(first);
+}
+
+function hasStopped({ node, partition: { partitionId } }: Link): boolean {
+  const [status] = node.status({ fromPartition: partitionId, limit: 1 }).partitions;
+  return status?.stopped !== undefined;
 }
 
 function enter({ lines }: Link, waiter: Waiter): void {

@@ -4,10 +4,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { utf8Text } from '../../src/base/bytes.ts';
+import { FreeKommanderError } from '../../src/base/errors.ts';
 import type { ReadOptions } from '../../src/node/call-types.ts';
+import { nodeCalls } from '../../src/node/calls.ts';
 import { lagLimits } from '../../src/node/lag/surveys.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
+import type { Link } from '../../src/recipes/link.ts';
+import { queueOf } from '../../src/recipes/queue.ts';
+import { waitFor } from '../../src/recipes/waiting.ts';
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { journal } from '../support/journal.ts';
 import {
   codeOf,
@@ -123,7 +129,7 @@ for (const [trouble, begin] of Object.entries(troubles)) {
       const plain = await cluster.driveFailure(
         node.replicate(1, 't', text('three'), { timeoutMs: 20 }),
       );
-      assert.match(plain.message, /replica of partition 1 lags.*may still commit/);
+      assert.match(plain.message, /took the write lags.*may still commit/);
 
       cure();
       await cluster.until(
@@ -143,6 +149,30 @@ for (const [trouble, begin] of Object.entries(troubles)) {
     });
   }
 }
+
+test('a leader whose apply hangs does not keep a node without a replica waiting', async () => {
+  await using cluster = await ward();
+  await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
+  await cluster.run(electionMs);
+  cluster.hang('a');
+  const writing = cluster.node('c').route('k').replicate('t', text('one'));
+  assert.equal((await cluster.driveFailure(writing, 4 * electionMs)).code, 'PROPOSAL_TIMEOUT');
+  assert.equal(await lastOf(cluster, 'c'), 'one');
+});
+
+test('the health of gRPC needs a node that keeps up and has no stopped replica', () => {
+  const isReady = (isOutdone: boolean, stopped?: Error): boolean => {
+    const host = {
+      ...{ state: 'running', settings: {}, roster: { members: [] } },
+      ...{ lag: { isOutdone }, partitions: new Map([[1, { stopped }]]) },
+    };
+    return nodeCalls(host as never, undefined as never).isReady();
+  };
+  assert.deepEqual(
+    [isReady(false), isReady(true), isReady(false, new Error('x'))],
+    [true, false, false],
+  );
+});
 
 test('a replica whose restore takes long lags, and its queries go to the leader', async () => {
   await using cluster = await ward();
@@ -218,6 +248,56 @@ test('a follower with a full disk notices that it has lost its leader', async ()
   assert.equal(cluster.node('c').leaderOf(1), undefined);
   const feed = cluster.node('c').entries(1, { timeoutMs: electionMs });
   assert.equal((await cluster.driveFailure(feed.next())).code, 'NO_LEADER');
+});
+
+test('a feed whose own disk does not answer reads uses a peer, and waits for the disk without one', async () => {
+  await using cluster = await ward();
+  await cluster.write('one');
+  await cluster.run(3 * electionMs);
+  const node = await cluster.restart('c');
+  await cluster.converge();
+  cluster.seat('c').disk.holdReads();
+  const first = (timeoutMs: number) => node.entries(1, { timeoutMs }).next();
+  assert.equal((await cluster.drive(first(1_000), 2 * electionMs)).value?.type, 't');
+  cluster.isolate(['c'], 'cut');
+  await cluster.run(electionMs);
+  assert.equal((await cluster.driveFailure(first(electionMs))).code, 'NO_LEADER');
+  const patient = first(1_000);
+  await cluster.run(3 * electionMs);
+  cluster.seat('c').disk.release();
+  assert.equal((await cluster.drive(patient)).value?.type, 't');
+});
+
+test('a wait of the recipes ends when its replica stops for want of memory', async () => {
+  const error = new FreeKommanderError('no room', { code: 'MEMORY_FULL' });
+  const node = { status: () => ({ partitions: [{ stopped: error.message }] }) };
+  const link = { node, partition: {}, lines: new Map(), waiterCount: 0 } as unknown as Link;
+  await assert.rejects(
+    waitFor(link, {}, () => Promise.reject(error)),
+    error,
+  );
+});
+
+test('after a take whose answer is lost, the next one waits for a current state', async () => {
+  const asked: unknown[] = [];
+  const answers = [
+    new FreeKommanderError('late', { code: 'PROPOSAL_TIMEOUT' }),
+    new FreeKommanderError('the end', { code: 'NODE_CLOSED' }),
+  ];
+  const partition = {
+    async query(_name: string, _call: unknown, { consistency }: ReadOptions) {
+      asked.push(consistency);
+      return { ready: 1 };
+    },
+    replicate: () => Promise.reject(must(answers.shift(), 'an answer is left')),
+  };
+  const clock = virtualClock();
+  const link = {
+    ...{ node: { nodeId: 'a' }, partition, clock, closed: new AbortController().signal },
+    ...{ lines: new Map(), takingCounts: new Map(), waiterCount: 0, writeCount: 0 },
+  } as unknown as Link;
+  await Promise.all([assert.rejects(queueOf(link, 'q').take(), /the end/), clock.run(200)]);
+  assert.deepEqual(asked, ['local', 'linearizable']);
 });
 
 for (const [trouble, begin] of Object.entries(diskTroubles).slice(0, sized(1, 2))) {

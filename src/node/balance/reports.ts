@@ -74,13 +74,14 @@ export const reportTopic: Topic<ReportRequest, NodeReport> = {
     const { zone, labels, electionPriority } = host.settings;
     if (slowElections > 0) balance.slowUntil = nowElections(host) + slowElections;
     const partitions = [...host.partitions.values()].filter(({ id }) => host.map.entries.has(id));
+    // A replica that lags would give every leadership back.
+    const isSlow = host.lag.isOutdone && !host.lag.isApplicationSilent;
     return {
       zone,
       labels,
       electionPriority,
       isDiskFull: isDiskFull(host),
-      // A replica that lags would give every leadership back.
-      slowElections: Math.max(electionsUntil(host, balance.slowUntil), host.lag.isOutdone ? 1 : 0),
+      slowElections: Math.max(electionsUntil(host, balance.slowUntil), isSlow ? 1 : 0),
       voteCount: partitions.filter(({ raft }) => raft.confState.voters.includes(raft.id)).length,
       meters: {
         startId,

@@ -43,7 +43,7 @@ export interface PageRequest {
 export type PageAnswer =
   /** Consecutive from `fromIndex`; empty if none came in time. */
   | { readonly kind: 'page'; readonly entries: readonly Entry[] }
-  /** This node lacks the entry and does not expect it. `firstIndex`: where its log begins, if it has one. */
+  /** This node lacks the entry and does not expect it, or its disk does not answer. `firstIndex`: where its log begins, if it has one. */
   | { readonly kind: 'missing'; readonly firstIndex: LogIndex | undefined };
 
 interface Waiting {
@@ -94,8 +94,49 @@ export async function servePage(
     if (partition.stopped !== undefined || !isFollowing(host, partition)) return missing;
     await untilApplied(host, partition, { ...waiting, waitMs });
   }
-  feedingOf(host, partition);
-  return { kind: 'page', entries: await appliedEntries(host, partition, fromIndex) };
+  const { overdueCount } = feedingOf(host, partition);
+  const isStored = fromIndex < log.tailFirstIndex;
+  if (isStored && overdueCount > 0) return missing;
+  const { tickMs, electionTicks } = host.settings;
+  const limits = { waitMs: tickMs * electionTicks, signal: waiting.signal };
+  const entries = await (isStored
+    ? storedPage(host, partition, fromIndex, limits)
+    : appliedEntries(host, partition, fromIndex));
+  return entries === undefined ? missing : { kind: 'page', entries };
+}
+
+/** Applied entries from a disk that may hang; undefined if they have not come after `waitMs`. @throws ABORTED, WAL_CORRUPT */
+export async function storedPage(
+  host: Host,
+  partition: Partition,
+  fromIndex: LogIndex,
+  { waitMs, signal }: { readonly waitMs: number; readonly signal: AbortSignal | undefined },
+): Promise<readonly Entry[] | undefined> {
+  const feeding = feedingOf(host, partition);
+  return await waited({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+    let isOverdue = false;
+    const giveUp = (): void => {
+      isOverdue = true;
+      feeding.overdueCount += 1;
+      wait.succeed(undefined);
+    };
+    const timer = host.settings.clock.setTimer(waitMs, giveUp);
+    // The end of the replica or the node must end the wait too.
+    const look = (): void => {
+      if (partition.stopped !== undefined || host.state !== 'running') wait.succeed(undefined);
+    };
+    feeding.sleepers.add(look);
+    appliedEntries(host, partition, fromIndex)
+      .finally(() => {
+        timer.cancel();
+        feeding.sleepers.delete(look);
+        if (isOverdue) feeding.overdueCount -= 1;
+      })
+      .then(
+        (entries) => wait.succeed(entries),
+        (error: unknown) => wait.fail(error as Error),
+      );
+  });
 }
 
 /** The partition, if this node has a log of it. */
@@ -142,7 +183,7 @@ export async function untilApplied(
 /** Notes that a feed reads the partition now. */
 function feedingOf(host: Host, partition: Partition): Feeding {
   const { tickMs, electionTicks } = host.settings;
-  partition.feeding ??= { sleepers: new Set(), keptUntilMs: 0 };
+  partition.feeding ??= { sleepers: new Set(), keptUntilMs: 0, overdueCount: 0 };
   partition.feeding.keptUntilMs = nowMs(host) + feedLimits.keptElections * tickMs * electionTicks;
   return partition.feeding;
 }

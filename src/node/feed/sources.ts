@@ -22,6 +22,7 @@ import {
   type PageRequest,
   pageTopic,
   servePage,
+  storedPage,
   untilApplied,
   withLog,
 } from './serving.ts';
@@ -70,6 +71,13 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
     if (partition === undefined) await backOff(host, { signal, deadlineMs }, attempt);
     else if (!isServed(partition, fromIndex))
       await untilApplied(host, partition, { waitMs, signal, isPatient: false });
+    else {
+      // This node's disk is slow, but no peer has the entry. Each read gets twice the time, so few are left hanging.
+      const restMs = deadlineMs - nowMs(host);
+      const limits = { waitMs: Math.max(0, Math.min(electionMs * 2 ** attempt, restMs)), signal };
+      const entries = await storedPage(host, partition, fromIndex, limits);
+      if (entries !== undefined) return entries;
+    }
   }
 }
 

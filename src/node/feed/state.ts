@@ -5,6 +5,8 @@ export interface Feeding {
   readonly sleepers: Set<() => void>;
   /** If the partition is merged into another, its log stays until then, on the monotonic clock. */
   keptUntilMs: number;
+  /** Reads of the log store that are overdue. No further one begins meanwhile, unless no peer has the entry. */
+  overdueCount: number;
 }
 
 /** Lets the waiting feeds look at the replica again, after the present turn. */

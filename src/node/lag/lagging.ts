@@ -24,7 +24,8 @@ export function cannotStore(host: Host): boolean {
 
 /** Whether the leader would answer sooner than this replica. */
 export function defersToLeader(host: Host, partition: Partition): boolean {
-  return isLagging(partition) && mayAskLeader(host, partition);
+  // The verdict outlasts the lag by a survey or two.
+  return isLagging(partition) && isBehind(partition) && mayAskLeader(host, partition);
 }
 
 /** Whether another node leads, or is yet to be found, and could be called. A stopped replica reports its failure instead. */
@@ -36,12 +37,16 @@ export function mayAskLeader(host: Host, partition: Partition): boolean {
 
 /** The last entry that this node knows to be committed. */
 export function committedIndex({ raft, lag }: Partition): LogIndex {
-  return Math.max(raft.log.commitIndex, lag.heardIndex, lag.shownIndex);
+  return Math.max(raft.log.commitIndex, lag.heardIndex, lag.shownIndex, lag.missedIndex ?? 0);
+}
+
+function isBehind(partition: Partition): boolean {
+  return partition.applying.lastApplied < committedIndex(partition);
 }
 
 /** Whether the timer must visit the replica, even if it sleeps. */
 export function needsSurvey(partition: Partition): boolean {
-  return isLagging(partition) || partition.applying.lastApplied < committedIndex(partition);
+  return isLagging(partition) || isBehind(partition);
 }
 
 /** Notes how far the leader is. Heartbeats do not tell: they name only what the follower has acknowledged. */

@@ -159,7 +159,7 @@ function judge(host: Host, { positions, wasTroubled, hasSoundPeer }: Survey): vo
       continue;
     }
     convict(host, partition, missedIndex);
-    offerLeadership(host, partition, peers);
+    if (!host.lag.isApplicationSilent) offerLeadership(host, partition, peers);
     const isStuck = applying.lastApplied === lag.surveyedIndex;
     hasLastingLag ||= isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
   }

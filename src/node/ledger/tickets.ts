@@ -68,7 +68,8 @@ async function listTickets(
 ): Promise<readonly OpenTicket[]> {
   const partition = partitionOf(host, partitionId);
   const rangeVersion = routedVersion(host, partitionId);
-  if (isReadHere(host, partition)) return listHere(host, partition, { ...limits, rangeVersion });
+  if (isReadHere(host, partition))
+    return listHere(host, partition, { ...limits, rangeVersion, mayMove: true });
   const request = { partitionId, rangeVersion, timeoutMs: restMs(host, limits) };
   return callLeader(host, partition, { topic: ticketsTopic, request, limits }).catch(
     (error: unknown) => {

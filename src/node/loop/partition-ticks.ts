@@ -4,7 +4,7 @@
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../raft/raft.ts';
 import { noteUnwatched } from '../diagnosis/history.ts';
 import { type Host, hearsLeader, isCrowded, nowMs } from '../host.ts';
-import { needsSurvey } from '../lag/lagging.ts';
+import { cannotStore, needsSurvey } from '../lag/lagging.ts';
 import { isLagging } from '../lag/state.ts';
 import { expireLeaderWaits, repeatHandOver } from '../membership/leadership.ts';
 import { advanceReadmissions } from '../membership/readmission.ts';
@@ -14,7 +14,7 @@ import { expireProposals } from '../proposals/proposals.ts';
 import { reviewSleep } from '../quiet/sleeping.ts';
 import { awaitsPromise } from '../reads/promises.ts';
 import { sweepReads } from '../reads/reads.ts';
-import { isDiskFull, isQueueFull } from '../storage/storage-queue.ts';
+import { isQueueFull } from '../storage/storage-queue.ts';
 import { guard, markDirty, watch } from '../turns.ts';
 import { nextCampaigns, queueCampaign } from './campaigns.ts';
 
@@ -65,7 +65,7 @@ function takesTick(host: Host, partition: Partition): boolean {
 
 /** A campaign starts with a durable vote for the own replica, so there is none while the disk cannot store it. */
 function canVote(host: Host, partition: Partition): boolean {
-  return !isDiskFull(host) && !isQueueFull(host, partition);
+  return !cannotStore(host) && !isQueueFull(host, partition);
 }
 
 /** A replica that cannot campaign must not look led either. */

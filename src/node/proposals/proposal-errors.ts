@@ -87,7 +87,7 @@ export function lost(partition: Partition, index: LogIndex): KommanderError {
 
 export function timedOut(partition: Partition): KommanderError {
   const reason = isLagging(partition)
-    ? `this node's replica of partition ${partition.id} lags, and did not apply the write in time`
+    ? `the replica of partition ${partition.id} that took the write lags, and did not apply it in time`
     : `no quorum of partition ${partition.id} answered in time`;
   return new KommanderError(`${reason}; the write may still commit`, {
     code: 'PROPOSAL_TIMEOUT',

@@ -119,7 +119,9 @@ export const writeTopic: Topic<RemoteWrite, RemoteCommit> = {
   async answer(host, { partitionId, rangeVersion, timeoutMs, entries }) {
     const partition = ledPartition(host, partitionId);
     const write = checkedWrite(host, entries, { timeoutMs, forward: false });
-    const commit = await writeHere(host, partition, write, rangeVersion);
+    // If this replica falls behind, the caller learns at once that the outcome is unknown.
+    const movable = { ...write, mayMove: true };
+    const commit = await writeHere(host, partition, movable, rangeVersion);
     const results = commit.result as readonly unknown[];
     return { ...commit, result: results.map((each) => packResult(partition.machine, each) ?? '') };
   },

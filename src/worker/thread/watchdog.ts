@@ -13,10 +13,13 @@ const blockedElectionsMax = 10;
 export async function watchApplication(link: LinkToApplication, host: Host): Promise<void> {
   let silentCount = 0;
   while (host.closing === undefined) {
-    if (silentCount++ === 0)
+    if (silentCount++ === 0) {
+      host.lag.isApplicationSilent = true;
       void link.call('ping').then(() => {
         silentCount = 0;
+        host.lag.isApplicationSilent = false;
       });
+    }
     await new Promise<void>((resolve) => host.settings.clock.setTimer(electionMs(host), resolve));
     if (silentCount === 0 || silentCount % blockedElectionsMax !== 0 || host.state !== 'running')
       continue;
