@@ -134,7 +134,11 @@ test('a change that takes long is continued by further requests, and the user he
   const url = await urlOf(server);
   const outcome = await runCommand(['members', 'promote', 'b', '--http', url]);
   assert.equal(lines(outcome).at(-1), 'done');
-  assert.equal(outcome.stderr, 'partition 1: b must catch up first\n');
+  assert.equal(
+    outcome.stderr,
+    'warning: after this change, partition 1 has two voters, which survive no failure: writes and reads stop when either node does\n' +
+      'partition 1: b must catch up first\n',
+  );
   assert.equal(requests, 4);
 });
 

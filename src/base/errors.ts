@@ -4,6 +4,7 @@
 
 import { recogniseCopies } from './copies.ts';
 import type { ErrorDetailsOf, errorDetailNames } from './error-details.ts';
+import { errorJson } from './error-json.ts';
 
 /** Every error code. The catalogue says what each one means. */
 export type ErrorCode = keyof typeof errorDetailNames;
@@ -55,12 +56,12 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   NO_LEADER: entry(
     true,
     false,
-    'The partition has no known leader now. Nothing was written; try again.',
+    'The partition has no known leader now, or the cluster has not formed yet. The call had no effect; try again.',
   ),
   QUEUE_FULL: entry(
     true,
     false,
-    'Too many calls of this kind are waiting. Nothing was written; try again after a pause.',
+    'Too many calls of this kind are waiting. The call had no effect; try again after a pause.',
   ),
   TOO_MANY_HOLDS: entry(
     true,
@@ -160,7 +161,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   PARTITION_MOVED: entry(
     true,
     false,
-    'The request was routed by an old partition map, or its range is being handed over. Nothing was written; ask `partitionOf` again, or use `route`.',
+    'The request was routed by an old partition map, or its range is being handed over. The call had no effect; ask `partitionOf` again, or use `route`.',
   ),
   ENTRIES_COMPACTED: entry(
     false,
@@ -426,12 +427,12 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   SERVER_STARTING: entry(
     true,
     false,
-    'The server is restoring its data, or waits to join a cluster. Nothing was written; try again soon or ask another node.',
+    'The server is restoring its data, or waits to join a cluster. The call had no effect; try again soon or ask another node.',
   ),
   SERVER_CLOSING: entry(
     true,
     false,
-    'The server is shutting down and no longer accepts requests. Nothing was written; ask another node.',
+    'The server is shutting down and no longer accepts requests. The call had no effect; ask another node.',
   ),
   INTERNAL_ERROR: entry(
     false,
@@ -502,6 +503,11 @@ export class KommanderError extends Error {
   /** Whether trying the same call again can succeed. */
   get retryable(): boolean {
     return errorCatalogue[this.code].retryable;
+  }
+
+  /** For `JSON.stringify`: the fields with the message and the causes, without the stack. */
+  toJSON(): Record<string, unknown> {
+    return errorJson(this);
   }
 }
 recogniseCopies(KommanderError, 'KommanderError');

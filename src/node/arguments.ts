@@ -167,7 +167,7 @@ export function checkedOptions<Options extends ReplicateOptions>(
 export function checkOpen(host: Host): void {
   if (host.failure !== undefined) throw withoutEffect(host.failure);
   if (host.state === 'forming' || host.state === 'running') return;
-  throw new KommanderError('this node is closing or closed; nothing was written', {
+  throw new KommanderError('this node is closing or closed; the call had no effect', {
     code: 'NODE_CLOSED',
     details: { nodeId: host.settings.nodeId },
     mayHaveCommitted: false,

@@ -42,7 +42,7 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
     leaderOf(partitionId) {
       const partition = partitionOf(host, partitionId);
       const leader = leaderNode(host, partition);
-      if (leader === undefined) throw noLeader(partition);
+      if (leader === undefined) throw noLeader(host, partition);
       return leader;
     },
     changeMembership: ({ partitionId, changes, signal }) =>

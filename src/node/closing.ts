@@ -58,7 +58,12 @@ async function close(host: Host): Promise<void> {
     code: 'NODE_CLOSED',
     details: { nodeId: host.settings.nodeId },
   });
-  for (const partition of partitions()) failCallers(host, partition, closed);
+  const unwritten = new KommanderError('the node was closed; the call had no effect', {
+    code: 'NODE_CLOSED',
+    details: { nodeId: host.settings.nodeId },
+    mayHaveCommitted: false,
+  });
+  for (const partition of partitions()) failCallers(host, partition, closed, unwritten);
   failCalls(host);
   for (const wake of host.mapWork.sleepers) wake();
   host.state = 'closed';

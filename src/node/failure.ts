@@ -85,13 +85,20 @@ export function refuseNode(host: Host, error: KommanderError): void {
   for (const partition of host.partitions.values()) failCallers(host, partition, error);
 }
 
-/** Fails everything that callers wait for in this partition. */
-export function failCallers(host: Host, partition: Partition, error: KommanderError): void {
+/**
+ * Fails everything that callers wait for in this partition.
+ *
+ * @param unwritten for the calls that write nothing
+ */
+export function failCallers(
+  host: Host,
+  partition: Partition,
+  error: KommanderError,
+  unwritten: KommanderError = withoutEffect(error),
+): void {
   failProposals(host, partition, error);
-  // A membership change may have taken effect. The other calls have written nothing, whatever `error` says about
-  // writes.
+  // A membership change may have taken effect.
   partition.membership.waits.fail(error);
-  const unwritten = withoutEffect(error);
   failReads(partition, unwritten);
   wakeFeeds(partition);
   partition.leadership.waits.fail(unwritten);

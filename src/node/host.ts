@@ -29,6 +29,7 @@ import type { Genesis } from './formation/genesis-record.ts';
 import type { NodeLag } from './lag/state.ts';
 import type { LedgerWork } from './ledger/state.ts';
 import type { MapWork } from './map/state.ts';
+import type { VoterCheck } from './membership/state.ts';
 import type { MemoryWatch } from './memory/state.ts';
 import type { NodeSettings } from './options.ts';
 import type { Outbox } from './outbox.ts';
@@ -96,6 +97,7 @@ export interface Host {
   /** The newest committed roster that this node knows. Invariant: its version is at least that of `system`. */
   roster: Roster;
   readonly rosterWork: RosterWork;
+  readonly voterCheck: VoterCheck;
   /** The newest committed partition map that this node knows. Invariant: its version is at least that in `system`. */
   map: PartitionMap;
   readonly mapWork: MapWork;

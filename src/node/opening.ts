@@ -249,6 +249,7 @@ async function buildHost(
     releases,
     promises: storedPromises(settings.clock, contents.meta),
     state: 'forming',
+    voterCheck: { dueTick: 0, hasWarned: false },
     isDrained: false,
     isReplaying: false,
     failure: undefined,

@@ -6,6 +6,7 @@ import type { FirstReplicas } from '../cluster/partition-map.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { LogBase, PartitionId, StoredPartition } from '../ports/wal.ts';
 import type { LogStorage } from '../raft/log.ts';
+import { lastTerm } from '../raft/log.ts';
 import { openRaft, type Raft } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
 import { emptyConfState, emptyHardState, type ReplicaId, type Snapshot } from '../raft/types.ts';
@@ -14,7 +15,7 @@ import { type Applying, newApplying } from './apply/state.ts';
 import type { Feeding } from './feed/state.ts';
 import { type Lag, newLag } from './lag/state.ts';
 import type { Ledger } from './ledger/state.ts';
-import type { Leadership, Membership } from './membership/state.ts';
+import type { Leadership, Membership, MissedRemoval } from './membership/state.ts';
 import { newLeadership, newMembership } from './membership/state.ts';
 import type { NodeSettings } from './options.ts';
 import type { Pace } from './pacing/state.ts';
@@ -181,8 +182,21 @@ export function newStoredPartition(
 }
 
 /** Whether this node has a replica of the partition, as far as it knows. */
-export function hasReplica({ raft }: Partition): boolean {
-  return raft.progress.has(raft.id);
+export function hasReplica(partition: Partition): boolean {
+  const { raft } = partition;
+  return raft.progress.has(raft.id) && missedRemovalOf(partition) === undefined;
+}
+
+/** Defined while the replica is known to be removed, although its own log still names it as a member. */
+export function missedRemovalOf({
+  raft: { log },
+  membership,
+}: Partition): MissedRemoval | undefined {
+  const missed = membership.missedRemoval;
+  if (missed === undefined) return undefined;
+  return missed.lastIndex === log.lastIndex && missed.lastTerm === lastTerm(log)
+    ? missed
+    : undefined;
 }
 
 /** Size limit of one partition's recorded inputs. */

@@ -69,7 +69,7 @@ export class Wait<Result> {
 }
 
 export function aborted(signal: AbortSignal, mayHaveCommitted: boolean): KommanderError {
-  const outcome = mayHaveCommitted ? 'the write may still take effect' : 'nothing was written';
+  const outcome = mayHaveCommitted ? 'the write may still take effect' : 'the call had no effect';
   return new KommanderError(`the caller aborted the wait; ${outcome}`, {
     code: 'ABORTED',
     cause: signal.reason,

@@ -227,7 +227,7 @@ function answer(
 }
 
 function refusal(code: 'SERVER_STARTING' | 'SERVER_CLOSING', reason: string): KommanderError {
-  return new KommanderError(`${reason}; nothing was written`, { code });
+  return new KommanderError(`${reason}; the call had no effect`, { code });
 }
 
 /** `Expect: 100-continue`: the client is not asked for a body that would be refused. */

@@ -17,6 +17,7 @@ import { failCallersOfRemoved } from '../failure.ts';
 import { wakeFeeds } from '../feed/state.ts';
 import type { Host } from '../host.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
+import { noteVotersChanged } from '../membership/two-voters.ts';
 import { replayCountMax } from '../memory/fitting.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { payloadType } from '../proposals/payload.ts';
@@ -182,6 +183,7 @@ function applyMembership(host: Host, partition: Partition, entry: Entry): void {
   const confState = applyConfChange(partition.raft, change, entry.index);
   finish(host, partition, [entry], undefined);
   if (hadReplica && !hasReplica(partition)) failCallersOfRemoved(host, partition);
+  noteVotersChanged(host);
   host.events.emit('membershipChanged', { partitionId: partition.id, confState });
 }
 
@@ -238,6 +240,7 @@ export async function restoreApplied(
   settleSkipped(partition, snapshot.index);
   noteApplied(host, partition, snapshot.index);
   noteCheckpoint(host, partition, snapshot.index);
+  noteVotersChanged(host);
   host.events.emit('membershipChanged', {
     partitionId: partition.id,
     confState: snapshot.confState,

@@ -21,6 +21,22 @@ export function listed(names: readonly (string | number)[]): string {
   return names.length < 2 ? names.join() : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 }
 
+/** The warning of two voters. @param subject with its verb: "partition 1 has" */
+export function twoVotersText(subject: string): string {
+  return `${subject} two voters, which survive no failure: writes and reads stop when either node does`;
+}
+
+export const twoVotersAdvice = 'Add a third voter; a replication factor needs to be 3 or more.';
+
+/** The same for some partitions; undefined for none. */
+export function twoVotersIn(partitionIds: readonly number[]): string | undefined {
+  if (partitionIds.length === 0) return undefined;
+  const ids = listed(partitionIds);
+  return twoVotersText(
+    partitionIds.length === 1 ? `partition ${ids} has` : `partitions ${ids} have`,
+  );
+}
+
 /** The first few of the different lines. */
 export function few(lines: readonly string[]): string[] {
   return [...new Set(lines)].slice(0, listedMax);

@@ -9,6 +9,7 @@ import type { Entry, LogIndex } from '../../raft/types.ts';
 import { checkOpen, limitsOf } from '../arguments.ts';
 import type { WaitOptions } from '../call-types.ts';
 import { obstaclesOf, peerHas } from '../features.ts';
+import { formingReason } from '../formation/waiting.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { noteShown } from '../lag/lagging.ts';
 import { isLagging } from '../lag/state.ts';
@@ -66,7 +67,7 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
     const isPatient = nowMs(host) < patientUntilMs || isHeldHere(host, request);
     checkComing(host, request, firstIndexOf(answer, fromIndex, isPatient));
     const waitMs = Math.min(electionMs, deadlineMs - nowMs(host));
-    if (waitMs <= 0) throw noSource(partitionId);
+    if (waitMs <= 0) throw noSource(host, partitionId);
     const partition = withLog(host, partitionId);
     if (partition === undefined) await backOff(host, { signal, deadlineMs }, attempt);
     else if (!isServed(partition, fromIndex))
@@ -174,9 +175,10 @@ function isServed({ raft, applying }: Partition, index: LogIndex): boolean {
   return raft.log.compactedIndex < index && index <= applying.lastApplied;
 }
 
-function noSource(partitionId: PartitionId): KommanderError {
+function noSource(host: Host, partitionId: PartitionId): KommanderError {
   return new KommanderError(
-    `this node reaches no replica of partition ${partitionId} that has a leader; continue later, or on another node`,
+    formingReason(host) ??
+      `this node reaches no replica of partition ${partitionId} that has a leader; continue later, or on another node`,
     { code: 'NO_LEADER', details: { partitionId } },
   );
 }

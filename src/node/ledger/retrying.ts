@@ -8,7 +8,7 @@ import { peerHas } from '../features.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { pauseAfter } from '../map/adoption.ts';
 import type { Partition } from '../partition.ts';
-import { noLeader } from '../proposals/proposal-errors.ts';
+import { unledWrite } from '../proposals/proposal-errors.ts';
 import { partitionMoved, routedVersion } from '../ranges/fence.ts';
 import { unpackResults } from '../results.ts';
 import type { RoutedCommit } from '../routing/api.ts';
@@ -99,7 +99,7 @@ function readyPartition(host: Host, { partitionId, hash }: Destination): Partiti
   const id = hash === undefined ? partitionId : partitionOfHash(ranges, hash);
   if (!entries.has(id) && mergedIds.includes(id)) throw partitionMoved(id);
   const partition = partitionOf(host, id);
-  if (host.state === 'forming') throw noLeader(partition);
+  if (host.state === 'forming') throw unledWrite(host, partition);
   return partition;
 }
 

@@ -14,6 +14,7 @@ import { tickSurveys } from '../lag/surveys.ts';
 import { tickLedgers } from '../ledger/expiry.ts';
 import { tickMap } from '../map/upkeep.ts';
 import { observeMassEvent, sumUpMassEvents } from '../mass-events.ts';
+import { checkVoters } from '../membership/two-voters.ts';
 import { tickMemory } from '../memory/measuring.ts';
 import { releaseOverdue } from '../pacing/pacing.ts';
 import type { Partition } from '../partition.ts';
@@ -89,6 +90,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   repeatGenesis(host);
   tickRoster(host);
   tickMap(host);
+  checkVoters(host);
   tickBalance(host, latenessMs);
   tickLedgers(host);
   tickMemory(host);

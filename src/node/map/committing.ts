@@ -11,6 +11,7 @@ import type { CommitResult, ReadResult } from '../api.ts';
 import { systemTypes } from '../apply/system-types.ts';
 import { checkOpen, limitsOf } from '../arguments.ts';
 import { holdRefusal, obstaclesOf, peerLacks } from '../features.ts';
+import { formingReason } from '../formation/waiting.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { roundTripLimits, writeLimits } from '../membership/leader-calls.ts';
 import {
@@ -97,17 +98,20 @@ export async function refreshMap(host: Host, limits: WaitLimits): Promise<void> 
       if (host.map.version >= version) return;
       const peer = system.leadership.found ?? host.settings.nodeId;
       adoptMap(host, await callPeer(host, peer, { ...call, topic: mapTopic }));
-      if (host.map.version < version) throw noMap(`"${peer}" is behind`);
+      if (host.map.version < version) throw noMap(host, `"${peer}" is behind`);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      throw error.retryable && error.code !== 'ABORTED' ? noMap(error.code) : withoutEffect(error);
+      throw error.retryable && error.code !== 'ABORTED'
+        ? noMap(host, error.code)
+        : withoutEffect(error);
     }
   });
 }
 
-function noMap(reason: string): KommanderError {
+function noMap(host: Host, reason: string): KommanderError {
   return new KommanderError(
-    `no leader of partition 0 confirmed the partition map in time (${reason}); a majority of its voters must run`,
+    formingReason(host) ??
+      `no leader of partition 0 confirmed the partition map in time (${reason}); a majority of its voters must run`,
     { code: 'NO_LEADER', details: { partitionId: 0 } },
   );
 }

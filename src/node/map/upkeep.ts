@@ -24,8 +24,7 @@ export function tickMap(host: Host): void {
   if (!isRound) return;
   repeatVersion(host);
   stopStrandedLenders(host);
-  // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
-  if (host.map.version > 0 || host.map.policy.isBalancing === true) releaseStrays(host);
+  releaseStrays(host);
 }
 
 /** Fetches a newer map. A replica of partition 0 that follows a leader gets the same from its log, in far fewer bytes. */

@@ -7,6 +7,7 @@ import type { PartitionMembers } from '../../cluster/member-plan.ts';
 import { isRetired } from '../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../ports/transport.ts';
 import { systemTypes } from '../apply/system-types.ts';
+import { formingReason } from '../formation/waiting.ts';
 import { type Host, leaderNode, nowMs } from '../host.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { systemProposal } from '../proposals/proposal.ts';
@@ -204,9 +205,10 @@ export function timedOut(
     (nodeId) => nodeId !== host.settings.nodeId && !host.reachable.has(nodeId),
   );
   const why =
-    lost.length === 0
+    formingReason(host) ??
+    (lost.length === 0
       ? reason
-      : `${lost.join(', ')} cannot be reached, and a majority of the voters must run`;
+      : `${lost.join(', ')} cannot be reached, and a majority of the voters must run`);
   return isChanging
     ? new KommanderError(
         `the members of partition ${id} are not the wanted ones yet: ${reason}; what was done stays, call again to continue`,

@@ -128,7 +128,7 @@ export function submitTransfer(
       { code: 'UNKNOWN_NODE', details: { nodeId: to } },
     );
   }
-  if (leaderNode(host, partition) === undefined) throw noLeader(partition);
+  if (leaderNode(host, partition) === undefined) throw noLeader(host, partition);
   const { raft } = partition;
   if (!raft.confState.voters.includes(replicaId)) throw refused(partition, to, 'it is not a voter');
   if (raft.role === Role.leader && to !== host.settings.nodeId) {
@@ -168,7 +168,7 @@ export function expireLeaderWaits(host: Host, partition: Partition): void {
   const leader = leaderNode(host, partition);
   if (leader !== undefined) settleLeaderWaits(partition, leader);
   waits.expire(nowMs(host), (wanted) =>
-    wanted === undefined ? noLeader(partition) : transferTimeout(partition, wanted),
+    wanted === undefined ? noLeader(host, partition) : transferTimeout(partition, wanted),
   );
 }
 

@@ -15,7 +15,23 @@ export interface Leadership {
   found: NodeId | undefined;
 }
 
+/** What the leader has told a replica that will never get the entry of its removal. */
+export interface MissedRemoval {
+  readonly members: readonly NodeId[];
+  /** The end of the replica's log at that time. Only a member gets entries, so a log that ends elsewhere was added again. */
+  readonly lastIndex: LogIndex;
+  readonly lastTerm: Term;
+}
+
+/** When the node next looks for partitions with two voters. */
+export interface VoterCheck {
+  /** Undefined: no members have changed since the last time. */
+  dueTick: number | undefined;
+  hasWarned: boolean;
+}
+
 export interface Membership {
+  missedRemoval: MissedRemoval | undefined;
   /**
    * Callers whose change was applied at this position, and whose group must still leave the joint configuration.
    */
@@ -37,6 +53,7 @@ export function newLeadership(): Leadership {
 export function newMembership(): Membership {
   return {
     waits: new Waits(),
+    missedRemoval: undefined,
     readmissionCommitIndex: undefined,
     settling: undefined,
     denials: new LazyMap(),

@@ -122,7 +122,7 @@ export async function callLeader<Request, Response>(
       hint = error.details.leader;
     }
   }
-  throw noLeader(partition);
+  throw noLeader(host, partition);
 }
 
 /** For the answer to `callLeader`: the partition, if this node leads it. @throws NOT_LEADER */

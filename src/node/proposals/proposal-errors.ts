@@ -4,9 +4,10 @@
 import { KommanderError } from '../../base/errors.ts';
 import { membersOf } from '../../raft/membership.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import { formingReason } from '../formation/waiting.ts';
 import { type Host, leaderNode, nodesOf } from '../host.ts';
 import { isLagging } from '../lag/state.ts';
-import type { Partition } from '../partition.ts';
+import { missedRemovalOf, type Partition } from '../partition.ts';
 
 export function notLeader(host: Host, partition: Partition): KommanderError {
   const leader = leaderNode(host, partition);
@@ -16,16 +17,24 @@ export function notLeader(host: Host, partition: Partition): KommanderError {
   );
 }
 
-export function noLeader(partition: Partition): KommanderError {
-  return new KommanderError(
-    `partition ${partition.id} has no known leader now; nothing was written, try again`,
-    { code: 'NO_LEADER', details: { partitionId: partition.id } },
-  );
+/** @param advice what follows the reason; the default suits every call */
+export function noLeader(host: Host, partition: Partition, advice = 'try again'): KommanderError {
+  const reason = formingReason(host) ?? `partition ${partition.id} has no known leader now`;
+  return new KommanderError(`${reason}; ${advice}`, {
+    code: 'NO_LEADER',
+    details: { partitionId: partition.id },
+  });
+}
+
+/** The same for a write. */
+export function unledWrite(host: Host, partition: Partition): KommanderError {
+  return noLeader(host, partition, 'nothing was written, try again');
 }
 
 /** This node has no replica: it was removed, or it is being added and does not know that yet. */
 export function noReplica(host: Host, partition: Partition): KommanderError {
-  const members = nodesOf(host, membersOf(partition.raft.confState));
+  const members =
+    missedRemovalOf(partition)?.members ?? nodesOf(host, membersOf(partition.raft.confState));
   return new KommanderError(
     `this node has no replica of partition ${partition.id}; ${members.length === 0 ? 'use route, or ask another node' : `ask ${members.join(', ')}`}`,
     { code: 'NO_REPLICA', details: { partitionId: partition.id, members } },
@@ -50,7 +59,7 @@ export function diskFull(host: Host, partition: Partition): KommanderError {
 
 /** The write never left the queue, so it has not been written. */
 export function neverTaken(host: Host, partition: Partition): KommanderError {
-  if (leaderNode(host, partition) === undefined) return noLeader(partition);
+  if (leaderNode(host, partition) === undefined) return unledWrite(host, partition);
   return new KommanderError(
     `the leader of partition ${partition.id} could not accept the write in time (its disk or a quorum is slow); nothing was written, try again`,
     { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },

@@ -37,7 +37,7 @@ export function isAtVersion(
 
 export function partitionMoved(partitionId: PartitionId): KommanderError {
   return new KommanderError(
-    `partition ${partitionId} does not own these keys now, because of a split or merge; nothing was written, ask partitionOf again or use route`,
+    `partition ${partitionId} does not own these keys now, because of a split or merge; the call had no effect, ask partitionOf again or use route`,
     { code: 'PARTITION_MOVED', details: { partitionId } },
   );
 }

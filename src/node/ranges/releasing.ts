@@ -5,22 +5,25 @@
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { unknownPartition } from '../../cluster/map-commands.ts';
-import { changeOf } from '../../cluster/partition-map.ts';
+import { changeOf, isRetired } from '../../cluster/partition-map.ts';
 import { lastTerm, termAt } from '../../raft/log.ts';
 import { compactLog, leaveGroup } from '../../raft/raft.ts';
 import { emptyConfState } from '../../raft/types.ts';
 import { failCallers, failCallersOfRemoved } from '../failure.ts';
 import { type Host, hearsLeader, nowMs } from '../host.ts';
-import { refreshMap } from '../map/committing.ts';
+import { earlierMember, refreshMap } from '../map/committing.ts';
+import { observeMassEvent } from '../mass-events.ts';
 import {
   backgroundCall,
   type Call,
+  type Found,
   findMembers,
   pause,
   roundTripLimits,
 } from '../membership/leader-calls.ts';
+import type { MissedRemoval } from '../membership/state.ts';
 import { hasReplica, type Partition } from '../partition.ts';
-import { outcomeUnknown } from '../proposals/proposal-errors.ts';
+import { noReplica, outcomeUnknown } from '../proposals/proposal-errors.ts';
 import { failProposals } from '../proposals/proposals.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
 import { encodeDescriptor } from '../snapshots/snapshot-descriptor.ts';
@@ -69,31 +72,37 @@ export function isLed(host: Host, partition: Partition): boolean {
 }
 
 function isStray(host: Host, partition: Partition): boolean {
-  const { id, raft, machine, ranging } = partition;
-  if (isLed(host, partition)) return false;
-  // Without snapshots, nothing could bring it back.
-  if (machine?.snapshot === undefined || !host.map.entries.has(id)) return false;
+  const { id, raft, ranging } = partition;
+  if (isLed(host, partition) || (id !== 0 && !host.map.entries.has(id))) return false;
   if (ranging.applied.isReleased || partition.stopped !== undefined) return false;
-  return hasReplica(partition) || raft.log.lastIndex > 0;
+  if (mayRelease(host, partition)) return hasReplica(partition) || raft.log.lastIndex > 0;
+  return hasReplica(partition) && earlierMember(host) === undefined;
+}
+
+function mayRelease({ map }: Host, { id, machine }: Partition): boolean {
+  // Without snapshots, nothing could bring it back.
+  if (id === 0 || machine?.snapshot === undefined) return false;
+  // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
+  return map.version > 0 || map.policy.isBalancing === true;
 }
 
 /** Never rejects: without an answer, the replica stays and is examined again. */
 async function examine(host: Host, partition: Partition): Promise<void> {
   const { log } = partition.raft;
-  const endOfLog = (): string => `${log.lastIndex} ${lastTerm(log)}`;
-  const before = endOfLog();
+  const end = { lastIndex: log.lastIndex, lastTerm: lastTerm(log) };
   host.mapWork.doubted.add(partition);
   try {
     const call = { host, limits: roundTripLimits(backgroundCall(host)), isChanging: false };
-    if (!(await isRemoved(call, partition))) return;
+    const found = await findRemoval(call, partition);
+    if (found === undefined) return;
     // An unfinished split or merge may count on this replica's state.
     await refreshMap(host, call.limits);
-    if (!host.map.entries.has(partition.id) || changeOf(host.map, partition.id) !== undefined)
-      return;
-    if (isLending(host, partition)) return;
+    if (isRetired(host.map, partition.id) || changeOf(host.map, partition.id) !== undefined) return;
+    if (isLending(host, partition) || host.state !== 'running') return;
     // If its log has grown, it was added again.
-    if (host.state === 'running' && endOfLog() === before && isAtRest(partition))
-      guard(host, partition, () => release(host, partition));
+    if (log.lastIndex !== end.lastIndex || lastTerm(log) !== end.lastTerm) return;
+    if (!mayRelease(host, partition)) noteMissedRemoval(host, partition, found, end);
+    else if (isAtRest(partition)) guard(host, partition, () => release(host, partition));
   } catch (error) {
     if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
   } finally {
@@ -102,17 +111,39 @@ async function examine(host: Host, partition: Partition): Promise<void> {
   }
 }
 
-/** Whether this node is no member, and a quorum of the members has stored that. */
-async function isRemoved(call: Call, partition: Partition): Promise<boolean> {
+/** The members, if this node is not among them, and a quorum of them has stored that. */
+async function findRemoval(call: Call, partition: Partition): Promise<Found | undefined> {
   // Settling takes an entry, so the first question does without.
   for (let settles = false; ; settles = true) {
-    const { voters, learners, isJoint, isSettled } = await findMembers(call, partition, {
-      settles,
-    });
-    if (isJoint || [...voters, ...learners].includes(call.host.settings.nodeId)) return false;
-    if (isSettled) return true;
+    const found = await findMembers(call, partition, { settles });
+    const { voters, learners, isJoint, isSettled } = found;
+    if (isJoint || [...voters, ...learners].includes(call.host.settings.nodeId)) return undefined;
+    if (isSettled) return found;
     if (settles) await pause(call, partition, 'the members are not settled');
   }
+}
+
+/**
+ * For a replica that keeps its data. Its core keeps the former members too: if it is added again, it applies the changes that it
+ * has missed to those.
+ */
+function noteMissedRemoval(
+  host: Host,
+  partition: Partition,
+  { voters, learners }: Found,
+  end: Omit<MissedRemoval, 'members'>,
+): void {
+  const members = [...voters, ...learners];
+  partition.membership.missedRemoval = { ...end, members };
+  const fields = { partitionId: partition.id, members };
+  observeMassEvent(host, { level: 'info', name: 'replica-found-removed', fields });
+  dismissCallers(host, partition);
+}
+
+/** Those that wait for a leader too: none will turn to this replica. */
+function dismissCallers(host: Host, partition: Partition): void {
+  failCallersOfRemoved(host, partition);
+  partition.leadership.waits.fail(noReplica(host, partition));
 }
 
 function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
@@ -134,7 +165,7 @@ function release(host: Host, partition: Partition): void {
   compactLog(raft, index);
   partition.pages.clear();
   noteCheckpoint(host, partition, index);
-  failCallersOfRemoved(host, partition);
+  dismissCallers(host, partition);
 }
 
 /** Deletes the partitions that have left the map, step by step. Called at every tick. */

@@ -203,7 +203,8 @@ export function sweepReads(host: Host, partition: Partition): void {
   }
   const now = nowMs(host);
   const isLed = leaderNode(host, partition) !== undefined;
-  const unanswered = (): KommanderError => (isLed ? readTimeout(partition) : noLeader(partition));
+  const unanswered = (): KommanderError =>
+    isLed ? readTimeout(partition) : noLeader(host, partition);
   queued.expire(now, unanswered);
   for (const round of reads.rounds) {
     round.reads.expire(now, round.index === undefined ? unanswered : () => notApplied(partition));

@@ -25,7 +25,7 @@ import { type Host, nowMs } from '../host.ts';
 import { cannotStore, defersToLeader, mayAskLeader, noteShown } from '../lag/lagging.ts';
 import { earlierMember } from '../map/committing.ts';
 import { submitTransfer } from '../membership/leadership.ts';
-import type { Partition } from '../partition.ts';
+import { hasReplica, type Partition } from '../partition.ts';
 import { callLeader, ledPartition, type Topic } from '../peer-calls/calling.ts';
 import { isStaying } from '../proposals/refusals.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
@@ -56,7 +56,7 @@ const entriesMax = 2_097_152;
 
 /** A replica that is on its way out takes no more: it might never learn the outcome. */
 export function isServedHere(host: Host, partition: Partition): boolean {
-  if (isStaying(partition.raft, partition.raft.id)) return true;
+  if (hasReplica(partition) && isStaying(partition.raft, partition.raft.id)) return true;
   // A node that has got the parent after its split would wait in vain for a placed partition.
   const isComing =
     isEverywhere(host.map, partition.id) && awaitedParent(host, partition) !== undefined;

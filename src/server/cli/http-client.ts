@@ -117,7 +117,8 @@ export interface HttpReply {
  */
 export function send(url: string, call: HttpCall): Promise<HttpReply> {
   const { method = 'GET', body = '', signal, credentials } = call;
-  const { token, ...tls } = credentials;
+  const { token, ca, cert, key } = credentials;
+  const tls = { ca, cert, key };
   const headers = {
     ...(method === 'GET' ? {} : { 'content-length': Buffer.byteLength(body) }),
     ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),

@@ -7,6 +7,7 @@ import {
   FreeKommanderError,
   isKommanderError,
   KommanderError,
+  withoutEffect,
 } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
 import { errorIn, strangeAnswer } from '../../client/answers.ts';
@@ -49,8 +50,9 @@ export async function request(
       target.answering = url;
       return await requestAt(target, url, { ...init, path });
     } catch (error) {
-      if (!isKommanderError(error) || init.signal?.aborted || !mayTryNext(error, init)) throw error;
-      errors.push(error);
+      if (!isKommanderError(error)) throw error;
+      if (init.signal?.aborted || !mayTryNext(error, init)) throw outcomeOf(error, init);
+      errors.push(outcomeOf(error, init));
     }
   }
   const telling = errors.find(({ code }) => code !== 'TRANSPORT_FAILED' || urls.length === 1);
@@ -77,6 +79,11 @@ export async function probe(
     const message = late.aborted ? `${url} did not answer within ${probeMsMax} ms` : error.message;
     throw new KommanderError(message, { code: 'TRANSPORT_FAILED' });
   }
+}
+
+/** A read commits nothing, whatever became of it. */
+function outcomeOf(error: KommanderError, { method = 'GET' }: RequestInput): KommanderError {
+  return method === 'GET' && error.mayHaveCommitted ? withoutEffect(error) : error;
 }
 
 function mayTryNext(
@@ -145,17 +152,21 @@ export function askedUrl({ answering }: Target): string {
   return must(answering, 'a request was sent');
 }
 
-/** The whole body of the answer to the last request. @throws OUTCOME_UNKNOWN */
-export async function bodyOf(target: Target, reply: HttpReply): Promise<Buffer> {
+/** The whole body of the answer to the last request, which was `init`. @throws OUTCOME_UNKNOWN */
+export async function bodyOf(
+  target: Target,
+  reply: HttpReply,
+  init: RequestInput = {},
+): Promise<Buffer> {
   try {
     return await bytesOf(reply, answerBytesMax);
   } catch (cause) {
-    throw cutShort(askedUrl(target), cause);
+    throw outcomeOf(cutShort(askedUrl(target), cause), init);
   }
 }
 
 export async function textOf(target: Target, path: string, init?: RequestInput): Promise<string> {
-  return (await bodyOf(target, await request(target, path, init))).toString();
+  return (await bodyOf(target, await request(target, path, init), init)).toString();
 }
 
 export async function jsonOf<Json>(

@@ -1,8 +1,9 @@
 // Judges whether the cluster that peers describe would take a node with these options and this directory.
 
-import { listed } from '../../node/diagnosis/wording.ts';
+import { listed, twoVotersAdvice, twoVotersText } from '../../node/diagnosis/wording.ts';
 import type { Heard, MemberAnswer, NewcomerAnswer } from '../../node/joining/questions.ts';
 import { isIdList } from '../discovery-option.ts';
+import { idsOf } from '../option-values.ts';
 import { clusterOptionsOf } from '../serve-cluster.ts';
 import type { ServeOptions } from '../serve-options.ts';
 import { type Check, failed, ok, unchecked, warning } from './check.ts';
@@ -39,6 +40,23 @@ export function judgeCluster(
   return newest?.genesis.isComplete
     ? judgeMembership(options, newest, isNew)
     : ok('cluster', `${answer.nodeId} has no cluster yet, and its options agree`);
+}
+
+/** Of a node that does not run. The roster of a peer is more recent than the options, which only describe a new cluster. */
+export function judgeSize(
+  options: ServeOptions,
+  answers: readonly Heard[],
+  isNew: boolean,
+): Check[] {
+  const { nodeId, members, bootstrapExpect, replicationFactor } = options;
+  const roster = answers.find((answer) => answer.kind === 'member')?.roster;
+  const ids = roster && new Set([nodeId, ...roster.members.map((member) => member.nodeId)]);
+  const firstCount = members === undefined ? bootstrapExpect : idsOf(members).length;
+  const nodeCount = ids?.size ?? (isNew ? firstCount : undefined);
+  if (nodeCount !== 2 && !(isNew && replicationFactor === 2)) return [];
+  const subject =
+    nodeCount === 2 ? 'two nodes make at most' : '--replication-factor gives partitions';
+  return [warning('cluster', twoVotersText(subject), twoVotersAdvice)];
 }
 
 /** The options that have to agree, by flag; undefined where any value will do. */

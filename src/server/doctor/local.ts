@@ -22,7 +22,7 @@ import {
   unchecked,
   warning,
 } from './check.ts';
-import { judgeCluster } from './cluster.ts';
+import { judgeCluster, judgeSize } from './cluster.ts';
 import { checkDirectory } from './directory.ts';
 import { checkMemory } from './memory.ts';
 import { judgeReplies, withoutFormer } from './peers.ts';
@@ -62,6 +62,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
   ];
   if (isRunning) return { nodeId, isRunning, checks: merged(checks, await askItself(options)) };
   checks.push(
+    ...judgeSize(options, answers, directory.state === 'new'),
     ...(await checkMemory(options, directory.state)),
     directory.state === 'open'
       ? failed(

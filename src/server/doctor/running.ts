@@ -2,7 +2,12 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { ClusterOverview, ConnectionReport, Finding, NodeReport } from '../../index.ts';
-import { durationText, listed } from '../../node/diagnosis/wording.ts';
+import {
+  durationText,
+  listed,
+  twoVotersAdvice,
+  twoVotersIn,
+} from '../../node/diagnosis/wording.ts';
 import { askedUrl, callRoute, textOf } from '../cli/requests.ts';
 import { type Target, targetAt } from '../cli/target.ts';
 import {
@@ -29,7 +34,10 @@ const measuredCauses = /^(?:disk-|memory-|clock-|certificate-expir)/;
 
 /** @throws as `callRoute` */
 export async function examineRunning(target: Target): Promise<Examination> {
-  const { nodeId, nodes, findings } = await callRoute<ClusterOverview>(target, '/v1/cluster');
+  const { nodeId, nodes, findings, partitions } = await callRoute<ClusterOverview>(
+    target,
+    '/v1/cluster',
+  );
   const url = askedUrl(target);
   const own = findings.filter((each) => each.nodeId === nodeId && !measuredCauses.test(each.cause));
   const checks = [
@@ -45,6 +53,7 @@ export async function examineRunning(target: Target): Promise<Examination> {
     ...judgeMemory(report, findings),
     ok('ports', `the HTTP API answers at ${url}`),
     judgeOthers(findings.filter((each) => each.nodeId !== nodeId && each.severity !== 'info')),
+    ...judgeVoters(partitions),
     ...judgeReleases(nodes),
   );
   if (url.startsWith('https:') && !report.certificate)
@@ -131,6 +140,12 @@ function judgeOthers(findings: readonly Finding[]): Check {
     return ok('cluster', 'nothing is reported about other nodes or partitions');
   const more = findings.length > 1 ? ` (and ${findings.length - 1} more)` : '';
   return (fatal ? failed : warning)('cluster', first.summary + more, 'Run `kommander explain`.');
+}
+
+function judgeVoters(partitions: ClusterOverview['partitions']): Check[] {
+  const pairs = partitions.filter(({ voters }) => voters.length === 2);
+  const found = twoVotersIn(pairs.map(({ partitionId }) => partitionId));
+  return found === undefined ? [] : [warning('cluster', found, twoVotersAdvice)];
 }
 
 function judgeReleases(nodes: ClusterOverview['nodes']): Check[] {

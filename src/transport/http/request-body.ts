@@ -130,7 +130,7 @@ export function hangUp(request: HttpRequest): void {
 }
 
 export function bodyTooLarge(bytesMax: number): KommanderError {
-  return new KommanderError(`the body is larger than ${bytesMax} bytes; nothing was written`, {
+  return new KommanderError(`the body is larger than ${bytesMax} bytes; the call had no effect`, {
     code: 'BODY_TOO_LARGE',
     details: { bytesMax },
   });

@@ -206,7 +206,7 @@ export class RouteServer<Route extends BoundedRoute> {
 
   #checkRoom(requestsMax: number): void {
     if (this.#requestCount <= requestsMax) return;
-    const message = `more than ${requestsMax} requests are being worked on; nothing was written`;
+    const message = `more than ${requestsMax} requests are being worked on; the call had no effect`;
     throw new KommanderError(message, { code: 'QUEUE_FULL', details: { requestsMax } });
   }
 

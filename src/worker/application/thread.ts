@@ -141,7 +141,7 @@ function threadFailed(what: string, cause: unknown): KommanderError {
 
 function queueFull(): KommanderError {
   return new KommanderError(
-    `${unreadBytesMax} bytes of calls wait for the thread of this node; nothing was written, try again later`,
+    `${unreadBytesMax} bytes of calls wait for the thread of this node; the call had no effect, try again later`,
     { code: 'QUEUE_FULL' },
   );
 }
