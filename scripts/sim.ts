@@ -5,6 +5,7 @@ import { fork } from 'node:child_process';
 import { createWriteStream, mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import process from 'node:process';
+import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { encodeCrashReport } from '../src/node/crash-reports/crash-report-file.ts';
@@ -30,6 +31,7 @@ const usage = `npm run sim -- [options]
   --seed S         the first seed (default 1)
   --seeds N        how many (default 100; 1 when a seed is given)
   --minutes M      ends after so many minutes of real time; without --seeds, seeds go on until then
+  --cpu-minutes M  the same for the CPU time of all processes together
   --jobs J         processes that work at once (default 1)
   --duration MS    virtual milliseconds of trouble
   --faults LIST    only these faults of the plan, by number: 3,17,40; or "none"
@@ -39,7 +41,7 @@ const usage = `npm run sim -- [options]
   --trace FILE     writes all events of the run of one seed as NDJSON
   --evidence DIR   writes what the replicas of a broken partition did last, for "kommander replay FILE"
   --coverage       prints how often interesting states were reached
-  --keep-going     goes on after the first violation`;
+  --keep-going     goes on after the first violation, and prints the CPU time and the failed seeds by rule`;
 
 const args = parsed(
   () =>
@@ -50,6 +52,7 @@ const args = parsed(
         seed: { type: 'string' },
         seeds: { type: 'string' },
         minutes: { type: 'string' },
+        'cpu-minutes': { type: 'string' },
         jobs: { type: 'string', default: '1' },
         duration: { type: 'string' },
         faults: { type: 'string' },
@@ -73,26 +76,28 @@ interface SeedOutcome {
   readonly coverage: Coverage;
   readonly counts: ModelSimulation['counts'];
   readonly report: string | undefined;
+  readonly rule: string | undefined;
+  readonly cpuMs: number;
 }
 
-const model = args.model === undefined ? undefined : await modelOf(args.model);
+const modelName = args.model ?? (args.profile === 'everything' ? 'everything' : undefined);
+const model = modelName === undefined ? undefined : await modelOf(modelName);
 const profile = profileOf(args.profile ?? model?.profiles[0] ?? 'quick');
 const firstSeed = args.seed === undefined ? 1 : whole('seed', args.seed, 0);
 const seedCount = seedCountOf();
-const endMs =
-  args.minutes === undefined
-    ? Number.POSITIVE_INFINITY
-    : performance.now() + whole('minutes', args.minutes) * 60_000;
+const endMs = performance.now() + budgetMs('minutes');
+const cpuMsMax = budgetMs('cpu-minutes');
 
 /** Which seed runs here now. */
 let presentSeed = firstSeed;
+/** The first rejection of that seed that nobody has handled. */
+let unheard: string | undefined;
+
+const unheardRule = 'Nobody fails unheard';
 
 process.on('unhandledRejection', (error) => {
-  process.stdout.write(`violation at seed ${presentSeed}: Nobody fails unheard\n`);
-  process.stderr.write(`${error instanceof Error ? error.stack : JSON.stringify(error)}\n`);
-  process.stdout.write(`repeat it: ${commandOf(presentSeed)}\n`);
-  process.stdout.write('seeds 1, steps 0, violations 1\n');
-  process.exit(1);
+  const what = error instanceof Error ? error.stack : JSON.stringify(error);
+  unheard ??= `violation at seed ${presentSeed}: ${unheardRule}\n${what}`;
 });
 
 if (args.help) process.stdout.write(`${usage}\n`);
@@ -113,9 +118,14 @@ function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : JSON.stringify(error);
 }
 
+function budgetMs(option: 'minutes' | 'cpu-minutes'): number {
+  const minutes = args[option];
+  return minutes === undefined ? Number.POSITIVE_INFINITY : whole(option, minutes) * 60_000;
+}
+
 function seedCountOf(): number {
   if (args.seeds !== undefined) return whole('seeds', args.seeds);
-  if (args.minutes !== undefined) return Number.POSITIVE_INFINITY;
+  if ((args.minutes ?? args['cpu-minutes']) !== undefined) return Number.POSITIVE_INFINITY;
   return args.seed === undefined ? 100 : 1;
 }
 
@@ -128,10 +138,13 @@ async function lead(): Promise<void> {
   let doneCount = 0;
   let stepCount = 0;
   let undecidedCount = 0;
+  let cpuMs = 0;
   const failed: number[] = [];
+  const failedByRule = new Map<string, number[]>();
 
   const take = (): number | undefined => {
-    const isOver = nextSeed >= firstSeed + seedCount || performance.now() >= endMs;
+    const isOver =
+      nextSeed >= firstSeed + seedCount || performance.now() >= endMs || cpuMs >= cpuMsMax;
     const isStopped = failed.length > 0 && !args['keep-going'];
     if (isOver || isStopped) return undefined;
     nextSeed += 1;
@@ -140,11 +153,13 @@ async function lead(): Promise<void> {
   const noteOutcome = (outcome: SeedOutcome): void => {
     doneCount += 1;
     stepCount += outcome.stepCount;
+    cpuMs += outcome.cpuMs;
     if (outcome.isHistoryChecked === false) undecidedCount += 1;
     addCoverage(sum, outcome.coverage);
     for (const [name, count] of Object.entries(outcome.counts))
       counts.set(name, (counts.get(name) ?? 0) + count);
-    if (outcome.report === undefined) return;
+    if (outcome.rule === undefined) return;
+    failedByRule.set(outcome.rule, [...(failedByRule.get(outcome.rule) ?? []), outcome.seed]);
     failed.push(outcome.seed);
     process.stdout.write(`${outcome.report}\nrepeat it: ${commandOf(outcome.seed)}\n`);
   };
@@ -155,7 +170,7 @@ async function lead(): Promise<void> {
     ),
   );
 
-  const missed = isLong(doneCount) && model === undefined ? promisesMissed(sum) : [];
+  const missed = isLong(doneCount) && args.model === undefined ? promisesMissed(sum) : [];
   if (args.coverage) process.stdout.write(`${coverageText(sum, profiles[profile].promises)}\n`);
   for (const [name, count] of counts)
     process.stdout.write(
@@ -164,6 +179,13 @@ async function lead(): Promise<void> {
   if (undecidedCount > 0) note(`${undecidedCount} histories were too hard to check in time`);
   if (args.shrink && failed[0] !== undefined) await shrinkAndTell(Math.min(...failed));
   if (missed.length > 0) note(`the profile ${profile} never reached: ${missed.join(', ')}`);
+  if (args['keep-going'] || args['cpu-minutes'] !== undefined) {
+    for (const [rule, seeds] of failedByRule)
+      process.stdout.write(
+        `${String(seeds.length).padStart(9)}   ${rule}: seeds ${seeds.join(' ')}\n`,
+      );
+    process.stdout.write(`CPU time ${Math.round(cpuMs / 1_000)} s\n`);
+  }
   process.stdout.write(`seeds ${doneCount}, steps ${stepCount}, violations ${failed.length}\n`);
   process.exitCode = failed.length > 0 || missed.length > 0 ? 1 : 0;
 }
@@ -224,6 +246,7 @@ function work(): void {
 
 async function runSeed(seed: number): Promise<SeedOutcome> {
   presentSeed = seed;
+  const before = process.cpuUsage();
   const trace = args.trace === undefined ? undefined : createWriteStream(args.trace);
   const proof = proofOf(seed, overrides());
   const result = await simulate({
@@ -235,8 +258,15 @@ async function runSeed(seed: number): Promise<SeedOutcome> {
   if (trace !== undefined) await new Promise<void>((resolve) => trace.end(resolve));
   if (result.digest !== undefined) note(`digest ${result.digest}`);
   if (args.evidence !== undefined) keepCrashReport(args.evidence, result);
-  const { stepCount, isHistoryChecked, coverage, report } = result;
-  return { seed, stepCount, isHistoryChecked, coverage, counts: proof.counts, report };
+  // Rejections are reported when the microtasks have run.
+  await setImmediate();
+  const report = unheard ?? result.report;
+  const rule = unheard === undefined ? result.violation?.rule : unheardRule;
+  unheard = undefined;
+  const { user, system } = process.cpuUsage(before);
+  const cpuMs = (user + system) / 1_000;
+  const { stepCount, isHistoryChecked, coverage } = result;
+  return { seed, stepCount, isHistoryChecked, coverage, counts: proof.counts, report, rule, cpuMs };
 }
 
 function proofOf(seed: number, over: ReturnType<typeof overrides>): ModelSimulation {

@@ -27,6 +27,22 @@ export const rangeStates = {
   queryWithoutReplica: 'a node without a replica had a query answered',
 } as const;
 
+/** States of runs with trials. */
+export const trialStates = {
+  diskStayedFull: 'a disk was full for long, beside a healthy quorum',
+  diskHung: 'a disk hung for long, beside a healthy quorum',
+  diskStayedSlow: 'a disk was slow for long, beside a healthy quorum',
+  machinesStalled: 'the state machines of a node stalled for long, beside a healthy quorum',
+  caughtUp: 'a slow follower caught up among steady writes, after a snapshot',
+  clockAhead: 'a wall clock was hours ahead',
+  clockBehind: 'a wall clock was hours behind',
+  startedWithWrongClock: 'a node started with such a clock',
+  ledAfterWrongClock: 'a node led a partition after its clock had been corrected',
+  changedInReadmission: 'a change was asked for while a member was a learner in its readmission',
+  votersLowered: 'a partition got fewer voters, as was asked for',
+  manyPartitions: 'a cluster had more than 256 partitions',
+} as const;
+
 const clusterStates = {
   leaderElected: 'a leader was elected',
   electedAgainstDivergence: 'a leader was elected while another replica had entries that it lacks',
@@ -116,12 +132,16 @@ const clusterStates = {
   questionLost: 'a question or its answer was lost',
 } as const;
 
-export type CoverageState = keyof typeof clusterStates | keyof typeof rangeStates;
+export type CoverageState =
+  | keyof typeof clusterStates
+  | keyof typeof rangeStates
+  | keyof typeof trialStates;
 
 /** Interesting states, and what each one is. */
 export const coverageStates: Readonly<Record<CoverageState, string>> = {
   ...clusterStates,
   ...rangeStates,
+  ...trialStates,
 };
 
 export type Coverage = Record<CoverageState, number>;

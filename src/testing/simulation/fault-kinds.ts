@@ -24,6 +24,16 @@ export const rangeFaultKinds = {
   ambush: 'a fault strikes at a chosen moment of a split, a merge or the release of a replica',
 } as const;
 
+/** Long faults of one node, during which the others are spared, so that progress can be judged (`trials/`). */
+export const trialKinds = {
+  sickNode: 'the disk of a node is full, hangs or is slow, or its state machines stall',
+  catchUp: 'a follower with a slow disk comes back among steady writes, and needs a snapshot',
+  wrongClock: 'the wall clock of a node is hours ahead or behind for a while, also across restarts',
+  slowReadmission: 'partitions change while a member with an emptied disk is readmitted slowly',
+} as const;
+
+export type TrialKind = keyof typeof trialKinds;
+
 /** Faults that are planned: each one begins at a moment and, where it lasts, ends by itself. */
 export const faultKinds = {
   crash: 'a process is killed, or its machine loses power',
@@ -64,7 +74,11 @@ export const faultKinds = {
     'a leader is cut off while it pauses, is suspended or hands over, or while the others restart',
 } as const;
 
-export type FaultKind = keyof typeof faultKinds | FleetFaultKind | keyof typeof rangeFaultKinds;
+export type FaultKind =
+  | keyof typeof faultKinds
+  | FleetFaultKind
+  | keyof typeof rangeFaultKinds
+  | TrialKind;
 
 /** Faults that count quorums among the first nodes, so that a fleet cannot have them. */
 export const fixedNodeFaults: readonly FaultKind[] = [

@@ -3,7 +3,13 @@
 // nothing about the others.
 
 import type { Random } from '../../base/random.ts';
-import { type FaultKind, faultKinds, fleetFaultKinds, rangeFaultKinds } from './fault-kinds.ts';
+import {
+  type FaultKind,
+  faultKinds,
+  fleetFaultKinds,
+  rangeFaultKinds,
+  trialKinds,
+} from './fault-kinds.ts';
 import { oneOf, type SimulationSettings, streamOf } from './options.ts';
 
 export interface PlannedFault {
@@ -46,7 +52,8 @@ function drawWeights(
   weights: Readonly<Partial<Record<FaultKind, number>>>,
   offPercent: number,
 ): Weights {
-  return (Object.keys({ ...faultKinds, ...fleetFaultKinds, ...rangeFaultKinds }) as FaultKind[])
+  const kinds = { ...faultKinds, ...fleetFaultKinds, ...rangeFaultKinds, ...trialKinds };
+  return (Object.keys(kinds) as FaultKind[])
     .filter((kind) => (weights[kind] ?? 0) > 0)
     .map((kind) => [kind, random.below(100) < offPercent ? 0 : (weights[kind] ?? 0)] as const);
 }

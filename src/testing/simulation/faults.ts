@@ -40,7 +40,16 @@ import { oneOf } from './options.ts';
 import { ambush } from './ranges/ambush.ts';
 import { createOrRemove, mergeRanges, moveReplicas, place, splitRange } from './ranges/changes.ts';
 import { isExpendable, rotInTransfer, tryRot } from './rot.ts';
-import { checkTyped, type Life, partitionIds, type Seat, seatOf, type World } from './world.ts';
+import { trials } from './trials/trials.ts';
+import {
+  checkTyped,
+  isSpared,
+  type Life,
+  partitionIds,
+  type Seat,
+  seatOf,
+  type World,
+} from './world.ts';
 
 /** Nodes lose power and restart while separated from the others, without the data that they lost. */
 export function powerLossBehindSplit(
@@ -59,12 +68,14 @@ export function powerLossBehindSplit(
 
 /** Brings a fault about, now. */
 export function happen(world: World, fault: PlannedFault): void {
+  if (world.trial !== undefined && !world.trial.companions.includes(fault.kind)) return;
   world.log.note('fault', {}, { number: fault.number, kind: fault.kind });
   actions[fault.kind](world, fault.random);
 }
 
 const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void>> = {
   ...fleetChanges,
+  ...trials,
   splitRange,
   mergeRanges,
   createOrRemove,
@@ -321,7 +332,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     });
     world.time.setTimer(awayMs, () => {
       setAllLinks(world, away, 'up');
-      if (world.isOver) return;
+      if (isSpared(world)) return;
       for (const seat of world.seats.values()) {
         if (seat.life === undefined) continue;
         endLife(world, seat.life, 'power');

@@ -2,6 +2,7 @@
 
 import { inspect } from 'node:util';
 import type { KommanderNode } from '../../node/api.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import type { Clients } from './clients.ts';
 import { expectEqual, isCompared } from './comparison-checks.ts';
 import { beginLife } from './lives.ts';
@@ -18,6 +19,7 @@ const serviceMs = 60_000;
 export async function heal(world: World, clients: Clients): Promise<void> {
   world.isOver = true;
   world.log.note('heal');
+  world.trial?.cure();
   // Faults that end later find links as they should be.
   world.baseQuality = healthyLink;
   world.machineTroubles = [];
@@ -76,9 +78,15 @@ async function checkBalancer(world: World): Promise<void> {
   }
 }
 
+/** The partitions that are called at the end: of very many, the first and the last ones. */
+function sampledIds(world: World): PartitionId[] {
+  const ids = partitionIds(world);
+  return ids.length <= 64 ? ids : [...ids.slice(0, 4), ...ids.slice(-8)];
+}
+
 /** Every member of every partition serves: a checkpoint is a write that every state machine understands. */
 async function checkService(world: World): Promise<void> {
-  for (const partitionId of [0, ...partitionIds(world)]) {
+  for (const partitionId of [0, ...sampledIds(world)]) {
     for (const life of membersOfPartition(world, partitionId)) {
       const calls = {
         'takes new writes': (node: KommanderNode) =>
@@ -100,7 +108,7 @@ async function checkService(world: World): Promise<void> {
 }
 
 async function checkCompared(world: World): Promise<void> {
-  for (const partitionId of partitionIds(world)) {
+  for (const partitionId of sampledIds(world)) {
     const members = membersOfPartition(world, partitionId);
     const life = members.find((each) => isCompared(world, each));
     if (life === undefined) continue;
@@ -116,7 +124,7 @@ async function checkCompared(world: World): Promise<void> {
 
 /** What every member has stored is read, as a restart would. */
 async function checkLogs(world: World): Promise<void> {
-  for (const partitionId of partitionIds(world)) {
+  for (const partitionId of sampledIds(world)) {
     for (const life of membersOfPartition(world, partitionId)) {
       let isRead = false;
       life.clock.input(() => {

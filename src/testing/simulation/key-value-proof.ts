@@ -19,6 +19,7 @@ export function keyValueProof(
 ): KeyValueSimulation {
   if (profile === 'ranges' || profile === 'elastic')
     return { ...rangesProof(seed, profile), ...over };
+  if (profile === 'everything') return { ...everythingProof(seed), ...over };
   const random = streamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
   const isFleet = profile === 'fleet';
@@ -60,6 +61,29 @@ export function keyValueProof(
     ...(isFleet ? { settings: { tickMs: 40, electionTicks: 6, heartbeatTicks: 2 } } : {}),
     ...(machines === 'none' ? {} : { model: keyValueModel() }),
     ...over,
+  };
+}
+
+/** One seed in so many has more than 256 partitions. It is short, since each of its steps costs much more. */
+const manyPartitionsOneIn = 32;
+
+function everythingProof(seed: number): KeyValueSimulation {
+  const random = streamOf(seed, 'everything');
+  const proof = rangesProof(seed, 'everything');
+  const hasMany = seed % manyPartitionsOneIn === 0;
+  return {
+    ...proof,
+    nodes: hasMany ? 4 : oneOf(random, [4, 5, 6]),
+    partitions: hasMany ? 260 : oneOf(random, [3, 4, 5]),
+    clients: oneOf(random, [2, 4, 8]),
+    durationMs: hasMany ? 8_000 : 40_000,
+    settings: {
+      ...proof.settings,
+      tickMs: 40,
+      // What a follower lacks must be more than what the leader sends it at once.
+      appendBytesMax: oneOf(random, [1_024, 4_096]),
+      inflightBytesMax: 4_096,
+    },
   };
 }
 

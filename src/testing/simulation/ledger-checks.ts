@@ -15,7 +15,10 @@ const checkedIndexes = new WeakMap<Ledger, LogIndex>();
 const awaitedSessionMsMax = 3_000;
 
 /** @throws ViolationError */
-export function checkLedger(world: World, { seat }: Life, { id, ledger }: Partition): void {
+export function checkLedger(world: World, { seat }: Life, partition: Partition): void {
+  const { id, ledger, applying, raft } = partition;
+  // A restore empties the ledger before it reads the next one.
+  if (applying.lastApplied < raft.log.compactedIndex) return;
   if (!isInUse(ledger) || checkedIndexes.get(ledger) === ledger.index) return;
   checkedIndexes.set(ledger, ledger.index);
   const { ledgers } = partitionRecord(world.safety, id).order;

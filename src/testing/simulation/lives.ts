@@ -23,6 +23,7 @@ import { processClock } from './process-clock.ts';
 import { siteOptions } from './ranges/placement.ts';
 import { checkMaps } from './ranges/rules.ts';
 import { checkDurableQuorum } from './safety.ts';
+import { delayedWal } from './trials/delayed-wal.ts';
 import { ViolationError } from './violation.ts';
 import { type Life, openLives, type Seat, tellMoment, type World } from './world.ts';
 
@@ -40,6 +41,7 @@ export function beginLife(world: World, seat: Seat): void {
   const life: Life = {
     seat,
     number: seat.livesCount,
+    begunAtMs: world.time.monotonicMs(),
     clock,
     machines: new Map(),
     logs: new Map(),
@@ -85,7 +87,7 @@ async function openLife(world: World, life: Life): Promise<void> {
         ? { members: world.members, discovery: staticDiscovery(world.members) }
         : entranceOptions(world, life)),
       partitions: world.settings.partitions,
-      wal: watchedWal(disk.wal(clock), seat.durable),
+      wal: delayedWal(world, life, watchedWal(disk.wal(clock), seat.durable)),
       transport: world.network.transport(nodeId, clock),
       ...(world.settings.machines === 'none'
         ? { listeners: logListeners(world, life) }

@@ -18,7 +18,7 @@ import { partitionRecord } from './safety.ts';
 import { ViolationError } from './violation.ts';
 import { watchedLog } from './watched-log.ts';
 import { type MachineFate, watchedMachine } from './watched-machine.ts';
-import type { Life, World } from './world.ts';
+import { isFixed, type Life, type World } from './world.ts';
 
 /** The machine of a partition in a new process. */
 export function machineOf(world: World, life: Life, partitionId: PartitionId): StateMachine {
@@ -27,17 +27,18 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
   const of = `${nodeId} ${life.number} ${partitionId}`;
   const random = streamOf(settings.seed, `machine ${of}`);
   const { order } = partitionRecord(world.safety, partitionId);
-  const store = storeOf(world, life, partitionId);
+  const store = isFixed(world, partitionId) ? undefined : storeOf(world, life, partitionId);
   const inner = world.play?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
   const isAltered = (): boolean => world.play?.isAltered(inner) === true;
   const watched = watchedMachine({
     inner,
     tally:
-      world.ranges &&
-      newTally(world, inner, {
-        counted: (entry, count) => checkCounted(world, life, entry, count),
-        forgets: () => checkForgetting(world, life, partitionId),
-      }),
+      world.ranges === undefined || isFixed(world, partitionId)
+        ? undefined
+        : newTally(world, inner, {
+            counted: (entry, count) => checkCounted(world, life, entry, count),
+            forgets: () => checkForgetting(world, life, partitionId),
+          }),
     order,
     clock: life.clock,
     delayMs() {
@@ -45,6 +46,7 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
       if (stallMs > 0) return Math.ceil(stallMs);
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
+    stallEnd: () => world.trial?.cured,
     giving: oneOf(streamOf(settings.seed, `giving ${of}`), ['whole', 'inPieces', 'concurrently']),
     // Nodes that copy ranges in memory work beside nodes that do not.
     tallyOf:
@@ -64,7 +66,7 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
       coverage.digestGiven += 1;
       if (isAltered()) world.alteredDigests.add(`${partitionId} ${nodeId}`);
     },
-    snapshotPadding: settings.snapshotPadding,
+    snapshotPadding: () => world.trial?.paddings.get(partitionId) ?? settings.snapshotPadding,
     invariant: invariant === undefined ? undefined : (inner) => invariant(inner, partitionId),
     entriesRestored: (count) => {
       coverage.restoredEntries += count;

@@ -67,6 +67,11 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
       return world.isOver;
     },
     nowMs: () => world.time.monotonicMs(),
+    wallMs: () => world.time.wallMs(),
+    get clocksRightSinceMs() {
+      return world.clocksRightSinceMs;
+    },
+    key: (number) => `key${number}`,
     sleep: (ms) => pause(world, ms),
     count(counter) {
       counts[counter] = (counts[counter] ?? 0) + 1;
@@ -81,6 +86,7 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
 function playOf(stage: Stage): Play {
   const { world, parts, processes } = stage;
   const actors = { busyCount: 0 };
+  const open = (): ModelProcess[] => openLives(world).flatMap((life) => processes.get(life) ?? []);
   return {
     hasMachine: parts.stateMachine !== undefined,
     machine: (id, nodeId) =>
@@ -88,6 +94,10 @@ function playOf(stage: Stage): Play {
     isAltered: (machine) => parts.isAltered?.(machine) === true,
     nodeOptions: (nodeId) => parts.nodeOptions?.(nodeId) ?? {},
     keyOf: (entry) => must(parts.keyOf?.(entry), 'a model has keyOf where partitions change'),
+    fixedIds: parts.fixedIds ?? [],
+    examine:
+      parts.examine &&
+      ((trial) => busy(world, stage.clients, () => parts.examine?.(trial, open()))),
     told: (entry) => tellOnce(stage, entry, undefined),
     start() {
       if (parts.client === undefined) return;
@@ -103,8 +113,7 @@ function playOf(stage: Stage): Play {
         void busy(world, stage.clients, () => parts.client?.(newClient(stage, rush)));
     },
     async finish() {
-      const open = openLives(world).flatMap((life) => processes.get(life) ?? []);
-      void busy(world, actors, () => parts.finish?.(open));
+      void busy(world, actors, () => parts.finish?.(open()));
       await waitFor(world, actors, 'an actor or the last check of the model');
     },
   };

@@ -11,6 +11,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { SimulationSettings } from './options.ts';
 import type { ProcessClock } from './process-clock.ts';
 import type { ProfileName } from './profiles.ts';
+import type { TrialView } from './trials/state.ts';
 import type { Rush } from './world.ts';
 
 export interface Model<
@@ -44,6 +45,10 @@ export interface ModelParts<Machine extends StateMachine> {
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
   /** The key by which an entry was routed. Required with `stateMachine` where partitions change. */
   keyOf?(entry: CommittedEntry): string;
+  /** The first partitions, whose machines stay in memory and are never split or merged. They need no `keyOf`. */
+  readonly fixedIds?: readonly PartitionId[];
+  /** Brings the fault of a trial about, and judges progress meanwhile. It must return soon after the trial has ended. */
+  examine?(trial: TrialView, processes: readonly ModelProcess<Machine>[]): Promise<void>;
   /** Called once per entry, in log order, when the first state machine has applied it. */
   applied?(entry: CommittedEntry, result: unknown): void;
   /** One operation of a client outside the nodes. It is repeated, with pauses, until the faults end. */
@@ -64,6 +69,12 @@ export interface ModelRun<Counter extends string = string> {
   readonly isOver: boolean;
   /** The true time, which no process knows. */
   nowMs(): number;
+  /** The true time of day. */
+  wallMs(): number;
+  /** Since when no wall clock has been hours off; infinite while one is. */
+  readonly clocksRightSinceMs: number;
+  /** The key with this number, for the model's writes. */
+  key(number: number): string;
   /** Waits in true time. For clients and `finish`; an actor waits by its process. */
   sleep(ms: number): Promise<void>;
   count(counter: Counter): void;

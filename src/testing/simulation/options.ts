@@ -15,6 +15,7 @@ import {
   fixedPartitionFaults,
   fleetFaultKinds,
   rangeFaultKinds,
+  trialKinds,
 } from './fault-kinds.ts';
 import { type FaultProfile, type ProfileName, profiles } from './profiles.ts';
 
@@ -96,7 +97,7 @@ export interface SimulationOptions<Input, Output, Machine extends StateMachine =
   readonly seed: number;
   /** 3 … 7 (default 5). They are called a, b, c, … */
   readonly nodes?: number;
-  /** Application partitions, 1 … 64 (default 4). */
+  /** Application partitions, 1 … 512 (default 4). */
   readonly partitions?: number;
   readonly stateMachine: (partitionId: PartitionId) => Machine;
   readonly workload: SimulatedWorkload<Input, Output, Machine>;
@@ -143,6 +144,8 @@ export interface SimulationSettings {
   readonly isFleet: boolean;
   /** Partitions are created, split, merged or moved. */
   readonly hasRanges: boolean;
+  /** Progress is judged during some faults. Such a run keeps three voters, so that one of them can be sick. */
+  readonly hasTrials: boolean;
   readonly durationMs: number;
   readonly clients: number;
   readonly operationsMax: number;
@@ -199,10 +202,11 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
   return {
     seed,
     nodeIds: 'abcdefg'.slice(0, nodes).split(''),
-    partitions: whole('partitions', options.partitions ?? 4, 1, 64),
+    partitions: whole('partitions', options.partitions ?? 4, 1, 512),
     profile,
     isFleet: hasChanges(profile, fleetFaultKinds, fixedNodeFaults),
     hasRanges: hasChanges(profile, rangeFaultKinds, fixedPartitionFaults),
+    hasTrials: hasChanges(profile, trialKinds, []),
     durationMs: whole('durationMs', options.durationMs ?? 60_000, 1, 86_400_000),
     clients: whole('clients', options.clients ?? 8, 1, 64),
     operationsMax: options.operationsMax ?? Number.POSITIVE_INFINITY,

@@ -2,7 +2,7 @@
 // its faults off (swarm testing: what never happens together with something else is not hidden by it) and draws the
 // strength of the others.
 
-import { type CoverageState, rangeStates } from './coverage.ts';
+import { type CoverageState, rangeStates, trialStates } from './coverage.ts';
 import { type FaultKind, fixedPartitionFaults } from './fault-kinds.ts';
 
 export interface FaultProfile {
@@ -25,7 +25,7 @@ export interface FaultProfile {
   readonly promises: readonly CoverageState[];
 }
 
-const everything: Readonly<Partial<Record<FaultKind, number>>> = {
+const commonWeights: Readonly<Partial<Record<FaultKind, number>>> = {
   crash: 10,
   crashInWrite: 10,
   restart: 3,
@@ -153,6 +153,7 @@ export type ProfileName =
   | 'fleet'
   | 'ranges'
   | 'elastic'
+  | 'everything'
   | 'idle'
   | 'leases'
   | 'long'
@@ -160,8 +161,8 @@ export type ProfileName =
 
 export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   /** For every change: all faults, at a high rate. */
-  quick: profile({ weights: everything, gapMs: [100, 300], promises: swarmPromises }),
-  swarm: profile({ weights: everything, promises: swarmPromises }),
+  quick: profile({ weights: commonWeights, gapMs: [100, 300], promises: swarmPromises }),
+  swarm: profile({ weights: commonWeights, promises: swarmPromises }),
   disk: profile({
     weights: {
       crash: 10,
@@ -360,7 +361,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   /** Partitions are created, split, merged, moved and removed, among faults of all kinds. */
   ranges: profile({
     weights: {
-      ...everything,
+      ...commonWeights,
       ...Object.fromEntries(fixedPartitionFaults.map((kind) => [kind, 0])),
       wipe: 8,
       lull: 4,
@@ -407,9 +408,43 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'replicaReleased',
     ],
   }),
+  /** As `elastic`, and with trials, in which progress is judged during a fault. */
+  everything: profile({
+    weights: {
+      ...fleetWeights,
+      // Several wrong clocks at a time could outvote the right ones.
+      wallJump: 0,
+      splitRange: 20,
+      mergeRanges: 20,
+      createOrRemove: 5,
+      place: 8,
+      ambush: 12,
+      stall: 6,
+      crashInMachine: 2,
+      sickNode: 6,
+      catchUp: 3,
+      wrongClock: 4,
+      slowReadmission: 5,
+    },
+    offPercent: 15,
+    gapMs: [150, 300, 600],
+    noiseMax: 50,
+    trailingEntries: [0, 3, 20, 4_096],
+    checkpointEntries: [10, 30, 60, 250_000],
+    promises: [
+      ...alwaysPromised,
+      ...(Object.keys(trialStates) as CoverageState[]),
+      'joinedAsVoter',
+      'nodeRemoved',
+      'readmitted',
+      'splitDone',
+      'mergeDone',
+      'replicaBalanced',
+    ],
+  }),
   /** Clients often pause, so that faults meet partitions that sleep, fall asleep or wake up. */
   idle: profile({
-    weights: { ...everything, lull: 40 },
+    weights: { ...commonWeights, lull: 40 },
     gapMs: [150, 400, 1_000],
     promises: [...alwaysPromised, 'replicaWoken', 'crashAsleep'],
   }),
@@ -434,7 +469,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   }),
   /** Everything but older images and changes of the nodes or partitions, and it must reach everything. */
   long: profile({
-    weights: { ...everything, ...atMoments },
+    weights: { ...commonWeights, ...atMoments },
     trailingEntries: [0, 3, 20, 4_096],
     snapshotPadding: [0, 0, 300_000],
     promises: [

@@ -325,6 +325,8 @@ function newWorld(
     touched: new Set(),
     nextMoment: 1,
     lullUntilMs: 0,
+    trial: undefined,
+    clocksRightSinceMs: Number.NEGATIVE_INFINITY,
     isOver: false,
     violation: undefined,
     stepCount: 0,

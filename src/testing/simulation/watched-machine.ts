@@ -55,8 +55,9 @@ export interface WatchOptions {
   readonly tally: Tally | undefined;
   readonly order: AppliedOrder;
   readonly clock: ProcessClock;
-  /** Milliseconds that `apply` and `snapshot` take; 0: they answer at once. */
+  /** Milliseconds that `apply` and `snapshot` take; 0: they answer at once; infinite: after `stallEnd`. */
   readonly delayMs: () => number;
+  readonly stallEnd: () => Promise<void> | undefined;
   readonly giving: Giving;
   /** Finds the tally of another machine of this process. Undefined: it copies no ranges. */
   readonly tallyOf: ((machine: StateMachine) => Tally | undefined) | undefined;
@@ -75,7 +76,7 @@ export interface WatchOptions {
   /** It gives its digest now. */
   readonly digests: () => void;
   /** Bytes that snapshots are larger than they need be, so that they travel in several pieces. */
-  readonly snapshotPadding: number;
+  readonly snapshotPadding: () => number;
   /** What does not hold of the machine, or undefined. */
   readonly invariant: ((inner: StateMachine) => string | undefined) | undefined;
   readonly entriesRestored: (count: number) => void;
@@ -122,7 +123,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   async function pause(ms: number): Promise<void> {
-    await new Promise<void>((resolve) => clock.setTimer(ms, resolve));
+    if (ms === Infinity) await options.stallEnd();
+    await new Promise<void>((resolve) => clock.setTimer(ms === Infinity ? 0 : ms, resolve));
   }
 
   function checkInvariant(): void {
@@ -198,12 +200,13 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     await pass('snapshot');
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
-    const writer = new ByteWriter(32 + state.byteLength + options.snapshotPadding);
+    const padding = options.snapshotPadding();
+    const writer = new ByteWriter(32 + state.byteLength + padding);
     writer.uint53(index);
     writer.uint32(chain);
     writer.varint(state.byteLength);
     writer.raw(state);
-    writer.raw(new Uint8Array(options.snapshotPadding));
+    writer.raw(new Uint8Array(padding));
     const bytes = checksummed(writer.finish());
     return options.giving === 'whole' ? bytes : pieces(bytes);
   }

@@ -25,6 +25,7 @@ import type { SimulationSettings } from './options.ts';
 import type { ProcessClock } from './process-clock.ts';
 import type { Ranges } from './ranges/state.ts';
 import type { ReplicaWatch, Safety } from './safety.ts';
+import type { Trial, TrialView } from './trials/state.ts';
 import { ViolationError } from './violation.ts';
 import type { WatchedLog } from './watched-log.ts';
 import type { MachineFate, WatchedMachine } from './watched-machine.ts';
@@ -46,7 +47,7 @@ export interface Seat {
   endpoint: Endpoint;
   readonly disk: SimulatedDisk;
   /** How far its wall clock is from the true one. */
-  readonly wallOffsetMs: number;
+  wallOffsetMs: number;
   /** Seconds that it counts in a true second. */
   readonly rate: number;
   /** What its disk holds for certain. */
@@ -72,6 +73,8 @@ export interface Seat {
 export interface Life {
   readonly seat: Seat;
   readonly number: number;
+  /** The true time at which it began. */
+  readonly begunAtMs: number;
   readonly clock: ProcessClock;
   readonly machines: Map<PartitionId, WatchedMachine>;
   /** Partitions without a machine. */
@@ -147,6 +150,10 @@ export interface Play {
   isAltered(machine: StateMachine): boolean;
   nodeOptions(nodeId: NodeId): Partial<NodeOptions>;
   keyOf(entry: CommittedEntry): string;
+  /** As in `ModelParts`. */
+  readonly fixedIds: readonly PartitionId[];
+  /** Undefined if the model has no part in trials. */
+  readonly examine: ((trial: TrialView) => Promise<void>) | undefined;
   /** A listener of a partition without a state machine was told of this entry. */
   told(entry: CommittedEntry): void;
   start(): void;
@@ -202,6 +209,10 @@ export interface World {
   nextMoment: number;
   /** Until then, clients begin nothing. */
   lullUntilMs: number;
+  /** The one that is under way. */
+  trial: Trial | undefined;
+  /** Since when no wall clock is hours off; infinite while one is. */
+  clocksRightSinceMs: number;
   /** Faults and clients have ended. */
   isOver: boolean;
   /** The first broken rule. */
@@ -231,6 +242,16 @@ export function rangesOf({ ranges }: World): Ranges {
 export function partitionIds({ ranges, settings }: World): PartitionId[] {
   if (ranges !== undefined) return [...ranges.map.entries.keys()];
   return Array.from({ length: settings.partitions }, (_, at) => at + 1);
+}
+
+/** Whether a fault that was begun earlier must not strike now. */
+export function isSpared({ isOver, trial }: World): boolean {
+  return isOver || trial !== undefined;
+}
+
+/** Whether the partition has a machine in memory that is never split or merged. */
+export function isFixed({ play }: World, partitionId: PartitionId): boolean {
+  return play?.fixedIds.includes(partitionId) === true;
 }
 
 /** The address with this number, from 0. */

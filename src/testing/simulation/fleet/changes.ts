@@ -1,5 +1,5 @@
 // The planned changes of a fleet: machines start, move and lose their disks, and the operator gets orders. A change is
-// left out if no voter would be wanted any more, or if a partition could lose its quorum with a disk.
+// left out if too few voters would be wanted, or if a partition could lose its quorum with a disk.
 
 import type { Random } from '../../../base/random.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
@@ -161,12 +161,13 @@ function tryOrder(
   const fleet = fleetOf(world);
   const named = Object.entries(wanted);
   if (named.some(([nodeId, role]) => role === 'removed' && isAnchor(fleet, nodeId))) return false;
-  const hasVoter = [...fleet.wishes].some(
+  const voters = [...fleet.wishes].filter(
     ([nodeId, { role, mayBeRemoved }]) => (wanted[nodeId] ?? role) === 'voter' && !mayBeRemoved,
   );
+  const hasVoters = voters.length >= (world.settings.hasTrials ? 3 : 1);
   const demoted = named.flatMap(([nodeId, role]) => (role === 'voter' ? [] : nodeId));
   const lost = withoutDisk(world);
-  if (!hasVoter || (lost.length > 0 && !hasTwoSureVoters(world, [...lost, ...demoted])))
+  if (!hasVoters || (lost.length > 0 && !hasTwoSureVoters(world, [...lost, ...demoted])))
     return false;
   const order: Order = { kind, dueMs: 0, callCount: 0 };
   for (const [nodeId, role] of named) setWish(fleet, nodeId, { role, order });

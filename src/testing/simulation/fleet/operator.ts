@@ -17,6 +17,7 @@ import {
   type World,
 } from '../world.ts';
 import type { OpenCall, Order } from './state.ts';
+import { noteWishes } from './voter-count.ts';
 
 /** Election timeouts without faults and calls after which no proposal of an earlier call is on its way. */
 const quietElections = 5;
@@ -32,6 +33,7 @@ const successes = {
 /** Does what is due, from now until the end of the run. */
 export function operate(world: World): void {
   const { wishes } = fleetOf(world);
+  noteWishes(world);
   if (world.isOver) repeatContested(world);
   for (const { order } of wishes.values()) {
     if (order !== undefined && order.dueMs <= world.time.monotonicMs()) call(world, order);

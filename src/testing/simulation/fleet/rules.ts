@@ -7,12 +7,13 @@ import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../..
 import { type Host, ownReplicaId } from '../../../node/host.ts';
 import type { Partition } from '../../../node/partition.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { membersOf, votersOf } from '../../../raft/membership.ts';
+import { isJoint, membersOf, votersOf } from '../../../raft/membership.ts';
 import { quorumSize } from '../../../raft/quorum.ts';
 import { storedCommitIndex } from '../durable-view.ts';
 import { ViolationError } from '../violation.ts';
 import { fleetOf, type Seat, type World } from '../world.ts';
 import { type Fleet, setWish } from './state.ts';
+import { checkVoterCount, noteWishes } from './voter-count.ts';
 
 /** @throws ViolationError */
 export function checkFleetNode(world: World, seat: Seat, host: Host): void {
@@ -135,7 +136,11 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
   const votedUntil = new Map(former?.votedUntil);
   for (const id of former === undefined ? [] : votersOf(former.confState))
     votedUntil.set(id, index);
-  fleet.configurations.set(partitionId, { index, confState, addedAt, votedUntil });
+  const plain = isJoint(confState) ? (former?.plain ?? confState) : confState;
+  noteWishes(world);
+  fleet.configurations.set(partitionId, { index, confState, plain, addedAt, votedUntil });
+  if (former !== undefined)
+    checkVoterCount(world, partitionId, { before: former.plain, after: plain });
   checkVoters(fleet);
   for (const id of confState.voters) {
     if (former === undefined || former.confState.voters.includes(id)) continue;

@@ -40,6 +40,8 @@ export type OpenCall = (nodeId: NodeId) => WantedRole | undefined;
 export interface Configuration {
   readonly index: LogIndex;
   readonly confState: ConfState;
+  /** The last one that was not joint. */
+  readonly plain: ConfState;
   /** The index of the change that made each replica a member. */
   readonly addedAt: ReadonlyMap<ReplicaId, LogIndex>;
   /** The index of the change after the last configuration in which each replica voted. */
@@ -70,12 +72,16 @@ export interface Fleet {
   /** The disk that each replica took part with, also if it was emptied since. */
   readonly disks: Map<ReplicaId, DurableView>;
   readonly configurations: Map<PartitionId, Configuration>;
+  /** The last time at which a call could ask that a node have no vote. */
+  readonly unwantedAtMs: Map<NodeId, number>;
+  /** The fewest voters that the target of each merge has had since it began, by the version of the merge. */
+  readonly targetCounts: Map<number, number>;
 }
 
-export function newFleet({ seed, nodeIds }: SimulationSettings): Fleet {
+export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Fleet {
   const random = streamOf(seed, 'fleet');
   const entrance = oneOf(random, ['listed', 'founder'] as const);
-  const expectedCount = oneOf(random, [1, 2, 3, 3]);
+  const expectedCount = oneOf(random, hasTrials ? [3] : [1, 2, 3, 3]);
   // Twice as many founders may form two clusters (`foundingQuorum`).
   const extraCount = entrance === 'founder' ? random.below(expectedCount) : 0;
   const firstNodes = nodeIds.slice(0, expectedCount + extraCount);
@@ -94,6 +100,8 @@ export function newFleet({ seed, nodeIds }: SimulationSettings): Fleet {
     owners: new Map(),
     disks: new Map(),
     configurations: new Map(),
+    unwantedAtMs: new Map(),
+    targetCounts: new Map(),
   };
 }
 

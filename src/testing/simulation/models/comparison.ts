@@ -125,7 +125,7 @@ function stainable(story: Story, machine: KeyValueMachine, nodeId: NodeId): Stai
 
 async function write({ run, writes }: Story, client: ModelClient): Promise<void> {
   const retry = client.random.below(2) === 0;
-  const written = newWrite(writes, client.random, retry ? {} : { commandCount: 1 });
+  const written = newWrite({ run, writes }, client.random, retry ? {} : { commandCount: 1 });
   await callFor(run, { client, write: written }, (process) =>
     send(process.node, written, { way: 'route', retry, ...drawWait(process) }),
   );
@@ -224,7 +224,7 @@ async function tryWrite({ run, writes }: Story, { partitionId, members }: Group)
   const keys = Array.from({ length: 100 }, (_, at) => `key${at}`);
   const key = keys.find((each) => node.partitionOf(each) === partitionId);
   if (key === undefined) return false;
-  const written = newWrite(writes, run.random, { key });
+  const written = newWrite({ run, writes }, run.random, { key });
   await insist(run, () => {
     written.callCount += 1;
     return send(node, written, { way: 'route', retry: true, ...patience });

@@ -118,7 +118,7 @@ async function write(story: Story, client: ModelClient): Promise<void> {
 const freeingRule = 'A write that frees memory is not refused for lack of it';
 
 function writeOf(story: Story, kind: Kind, given: Parameters<typeof newWrite>[2]): Write {
-  const written = newWrite(story.writes, story.run.random, given);
+  const written = newWrite(story, story.run.random, given);
   if (kind === 'markedByMachine') story.deletes.add(written.id);
   return written;
 }

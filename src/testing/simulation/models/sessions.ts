@@ -85,15 +85,15 @@ export const model: Model<StateMachine, Counter> = {
 
 const operations = [writePlain, writeRetried, writeRetried, writeKeyed, writeKeyed, repeatEarlier];
 
-async function writePlain({ run, writes }: Book, client: ModelClient): Promise<void> {
-  const write = newWrite(writes, client.random, { commandCount: 1 });
-  await callFor(run, { client, write }, (process) =>
+async function writePlain(book: Book, client: ModelClient): Promise<void> {
+  const write = newWrite(book, client.random, { commandCount: 1 });
+  await callFor(book.run, { client, write }, (process) =>
     send(process.node, write, { way: 'route', ...drawWait(process) }),
   );
 }
 
 function writeRetried(book: Book, client: ModelClient): Promise<void> {
-  return attempt(book, client, newWrite(book.writes, client.random));
+  return attempt(book, client, newWrite(book, client.random));
 }
 
 /** Up to three calls for one write, which may overlap. */
@@ -101,7 +101,7 @@ async function writeKeyed(book: Book, client: ModelClient): Promise<void> {
   const { random } = client;
   const kept = random.below(4) === 0 ? undefined : book.sessions.get(client.id);
   const key = random.below(3) === 0 ? undefined : kept?.uses.at(-1)?.write.key;
-  const write = newWrite(book.writes, random, { key });
+  const write = newWrite(book, random, { key });
   const session = kept ?? { idempotencyKey: `from ${write.id}`, uses: [] };
   book.sessions.set(client.id, session);
   const sequence = (session.uses.at(-1)?.sequence ?? 0) + random.below(8);

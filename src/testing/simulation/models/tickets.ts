@@ -39,6 +39,8 @@ const counters = {
 } as const;
 type Counter = keyof typeof counters;
 
+const hourMs = 3_600_000;
+
 interface Ticket {
   readonly name: string;
   readonly write: Write;
@@ -81,9 +83,10 @@ export const model: Model<StateMachine, Counter> = {
 async function open(book: Book, client: ModelClient): Promise<void> {
   const { run } = book;
   const { random } = client;
-  const write = newWrite(book.writes, random);
+  const write = newWrite(book, random);
   const way = oneOf(random, ways);
-  const ticketMs = oneOf(random, [30, 200, 1_000, ticketMsMax, ticketMsMax]);
+  // An hour is longer than any run, and shorter than the jump of a wrong clock.
+  const ticketMs = oneOf(random, [30, 200, 1_000, hourMs, ticketMsMax]);
   const beganMs = run.nowMs();
   const answer = await client.call((process) =>
     send(process.node, write, { way, autoCommit: false, ticketMs, ...drawWait(process) }),
@@ -94,7 +97,7 @@ async function open(book: Book, client: ModelClient): Promise<void> {
   }
   run.count('opened');
   const { ticket: name, partitionId, timestamp } = answer.value;
-  const deadlineMs = ticketMs === ticketMsMax ? undefined : timestampWallMs(timestamp) + ticketMs;
+  const deadlineMs = ticketMs >= hourMs ? undefined : timestampWallMs(timestamp) + ticketMs;
   const mayBeSplit = way === 'id' && run.settings.hasRanges;
   const ticket: Ticket = {
     name: must(name, 'the write has opened a ticket'),

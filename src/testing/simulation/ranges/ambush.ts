@@ -17,7 +17,14 @@ import {
 import { beginLater, emptySeat, endLife } from '../lives.ts';
 import { oneOf } from '../options.ts';
 import { isExpendable } from '../rot.ts';
-import { type MomentListener, rangeMoments, type Seat, seatOf, type World } from '../world.ts';
+import {
+  isSpared,
+  type MomentListener,
+  rangeMoments,
+  type Seat,
+  seatOf,
+  type World,
+} from '../world.ts';
 import { mergeRanges, moveReplicas, splitRange } from './changes.ts';
 
 interface Scene {
@@ -36,7 +43,7 @@ export function ambush(world: World, random: Random): void {
     if (moment !== awaited || passCount-- > 0) return;
     world.momentListeners.delete(listener);
     world.time.setTimer(random.unit() * oneOf(random, [0, 3, 30]), () => {
-      if (world.isOver) return;
+      if (isSpared(world)) return;
       const [name, strike] = oneOf(random, Object.entries(strikes));
       world.log.note('ambush', { nodeId }, { moment, of: partitionId, name });
       world.coverage.ambushed += 1;

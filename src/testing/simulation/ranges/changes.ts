@@ -2,11 +2,12 @@
 // has begun, the cluster must finish by itself.
 
 import type { Random } from '../../../base/random.ts';
+import type { HashRange } from '../../../cluster/hash-ranges.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { KommanderNode, WaitOptions } from '../../../node/api.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf } from '../options.ts';
-import { checkTyped, openLives, rangesOf, type World } from '../world.ts';
+import { checkTyped, isFixed, openLives, rangesOf, type World } from '../world.ts';
 import { drawFactor, drawPlacement } from './placement.ts';
 import { keylessIds } from './state.ts';
 
@@ -15,8 +16,9 @@ const rangesMax = 6;
 const keylessMax = 2;
 
 export function splitRange(world: World, random: Random): void {
-  const { ranges } = rangesOf(world).map;
-  if (ranges.length >= rangesMax) return mergeRanges(world, random);
+  const ranges = changingRanges(world);
+  if (ranges.length >= Math.max(rangesMax, world.settings.partitions + 1))
+    return mergeRanges(world, random);
   const { partitionId, fromHash, endHash } = oneOf(random, ranges);
   const at = fromHash + Math.floor(random.unit() * (endHash - fromHash));
   const where = random.below(2) === 0 ? { at } : {};
@@ -26,7 +28,7 @@ export function splitRange(world: World, random: Random): void {
 }
 
 export function mergeRanges(world: World, random: Random): void {
-  const { ranges } = rangesOf(world).map;
+  const ranges = changingRanges(world);
   if (ranges.length === 1) return splitRange(world, random);
   const at = random.below(ranges.length - 1);
   const pair = ranges.slice(at, at + 2).map(({ partitionId }) => partitionId);
@@ -34,6 +36,11 @@ export function mergeRanges(world: World, random: Random): void {
   order(world, random, `merge ${sourceId} to ${targetId}`, (node, limits) =>
     node.mergePartitions(targetId, sourceId, limits),
   );
+}
+
+/** Fixed partitions have the lowest hashes, so the others are neighbours. */
+function changingRanges(world: World): HashRange[] {
+  return rangesOf(world).map.ranges.filter(({ partitionId }) => !isFixed(world, partitionId));
 }
 
 export function createOrRemove(world: World, random: Random): void {

@@ -61,6 +61,7 @@ function followMap(world: World, life: Life, map: PartitionMap): void {
     if (kind === 'split') coverage.splitDone += 1;
     else coverage[isRetired(map, sourceId) ? 'mergeDone' : 'mergeCancelled'] += 1;
   }
+  if (map.entries.size > 256) coverage.manyPartitions = 1;
   if (map.changes.length > 1) coverage.changesOverlapped += 1;
   for (const change of map.changes) {
     if (ranges.changes.get(change.version)?.phase === change.phase) continue;

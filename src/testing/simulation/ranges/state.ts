@@ -46,13 +46,18 @@ export interface Ranges {
   callCount: number;
 }
 
-export function newRanges({ seed, profile, partitions, nodeSettings }: SimulationSettings): Ranges {
+/** The balancer moves one replica at a time, so with more partitions it would not come to rest within a run. */
+const placedPartitionsMax = 64;
+
+export function newRanges(settings: SimulationSettings): Ranges {
+  const { seed, profile, partitions, nodeSettings, hasTrials } = settings;
+  const mayBePlaced = (profile.weights.place ?? 0) > 0 && partitions <= placedPartitionsMax;
   return {
     map: firstMap(evenRanges(partitions), nodeSettings.keyRouting),
     maps: new Map(),
     changes: new Map(),
-    votersMin: oneOf(streamOf(seed, 'ranges'), [1, 2, 3, 3]),
-    isPlaced: (profile.weights.place ?? 0) > 0 && streamOf(seed, 'placed').below(3) > 0,
+    votersMin: oneOf(streamOf(seed, 'ranges'), hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3]),
+    isPlaced: mayBePlaced && streamOf(seed, 'placed').below(3) > 0,
     balancedAtMs: 0,
     hashes: new Map(),
     counts: new Map(),

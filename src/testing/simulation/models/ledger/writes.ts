@@ -46,11 +46,11 @@ const wholeRule = 'A batch takes effect as a whole, at consecutive indexes';
 
 /** Adds a write to those of the run. */
 export function newWrite(
-  writes: Write[],
+  { run, writes }: { readonly run: Run; readonly writes: Write[] },
   random: Random,
   given: { readonly key?: string | undefined; readonly commandCount?: number } = {},
 ): Write {
-  const { key = `key${random.below(keyCount)}`, commandCount = 1 + random.below(3) } = given;
+  const { key = run.key(random.below(keyCount)), commandCount = 1 + random.below(3) } = given;
   const write = { id: writes.length, key, commandCount, callCount: 0, effects: [] };
   writes.push(write);
   return write;

@@ -17,6 +17,8 @@ interface RecipeParts {
 
 /** Short enough to expire in many faults. */
 export const leaseMs = 400;
+/** The wall clock of the recipes jumps forward and back so often. */
+const jumpGapMs = 1_300;
 /** For calls of the last check, which the healed cluster must answer. */
 export const patience = { timeoutMs: 30_000 } as const;
 
@@ -54,8 +56,9 @@ export function recipeModel<Counter extends string>(
 }
 
 function workerOf(process: ModelProcess): Worker {
-  // The jumps of the profiles are too rare to show that no recipe depends on the wall clock.
-  const wallMs = (): number => process.clock.wallMs() + process.random.below(3_600_000);
+  // The jumps of the profiles are too rare to show that no wall clock makes a lease expire. A holder may give its own up.
+  const isAhead = (): boolean => Math.floor(process.clock.monotonicMs() / jumpGapMs) % 2 === 1;
+  const wallMs = (): number => process.clock.wallMs() + (isAhead() ? 3_600_000 : 0);
   const clock = { ...process.clock, wallMs };
   return { ...process, recipes: openRecipes(process.node, { clock }) };
 }

@@ -1,0 +1,20 @@
+// Disks that hang, or take their time for every byte: a trial delays the writes of a log store, whatever its engine.
+
+import type { Wal } from '../../../ports/wal.ts';
+import type { Life, World } from '../world.ts';
+
+/** The store, with the delays that a trial wants. */
+export function delayedWal(world: World, { seat, clock }: Life, wal: Wal): Wal {
+  if (!world.settings.hasTrials) return wal;
+  return {
+    ...wal,
+    async write(batch) {
+      const { trial } = world;
+      const delayMs = trial?.delays.get(seat.nodeId)?.(batch) ?? 0;
+      if (delayMs === Infinity)
+        await new Promise<void>((resolve) => void trial?.cured.then(() => clock.defer(resolve)));
+      else if (delayMs > 0) await new Promise<void>((resolve) => clock.setTimer(delayMs, resolve));
+      await wal.write(batch);
+    },
+  };
+}

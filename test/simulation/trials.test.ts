@@ -1,0 +1,49 @@
+// The trials of the profile `everything`, each alone in a short run: it reaches its states, and the rules of progress hold.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { CoverageState } from '../../src/testing/simulation/coverage.ts';
+import type { TrialKind } from '../../src/testing/simulation/fault-kinds.ts';
+import { modelProof } from '../../src/testing/simulation/model-play.ts';
+import { profiles } from '../../src/testing/simulation/profiles.ts';
+import { simulate } from '../../src/testing/simulation/simulate.ts';
+import { loadModel } from '../support/models.ts';
+import { sized } from '../support/test-size.ts';
+
+const model = await loadModel('everything');
+
+/** Runs seeds until one has reached the state, or the model's counter. */
+async function expectReached(kind: TrialKind, wanted: string, durationMs: number): Promise<void> {
+  const weights = { [kind]: 1_000, splitRange: 1, ...(kind === 'slowReadmission' && { join: 1 }) };
+  const faults = { ...profiles.everything, weights, offPercent: 0, gapMs: [150], noiseMax: 0 };
+  const settings = { electionTicks: 6, trailingEntries: 3, checkpointEntries: 30 };
+  const size = { faults, settings, durationMs, nodes: 3, partitions: 3, clients: 1 };
+  for (let seed = 1; seed <= 8; seed++) {
+    const proof = modelProof(model, seed, 'everything', { ...size, machines: 'inMemory' });
+    const { report, coverage } = await simulate(proof);
+    assert.ifError(report);
+    if ((proof.counts[wanted] ?? coverage[wanted as CoverageState]) > 0) return;
+  }
+  assert.fail(`no seed has reached ${wanted}`);
+}
+
+test('beside a sick node, callers are served and its feeds do not fall silent', () =>
+  expectReached('sickNode', 'followed', 5_000));
+
+const slower = { skip: sized('only in a soak', false as const) };
+
+test('a sick node takes no lock or job in vain', slower, () =>
+  expectReached('sickNode', 'notTakenInVain', 15_000),
+);
+
+test('a follower that is faster than the writes catches up', slower, () =>
+  expectReached('catchUp', 'caughtUp', 15_000),
+);
+
+test('a node that leads after its clock was wrong expires nothing early', slower, () =>
+  expectReached('wrongClock', 'ledAfterWrongClock', 15_000),
+);
+
+test('changes during a readmission cost no voter', slower, () =>
+  expectReached('slowReadmission', 'changedInReadmission', 15_000),
+);
