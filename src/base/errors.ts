@@ -166,7 +166,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   ENTRIES_COMPACTED: entry(
     false,
     false,
-    'No reachable replica has the next entry of the feed any more. Read the state, then continue from there. Without `firstIndex`, the partition was merged into another.',
+    'No reachable replica has the next entry of the feed any more. Read the state, then continue from there. Without `firstIndex`, the partition was merged into another, or the position was lost in a restore or recovery.',
   ),
   KEYS_MOVED: entry(
     false,
@@ -407,7 +407,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   REVISION_GONE: entry(
     false,
     false,
-    'The changes after this revision are no longer kept, or it is from another cluster. Begin the watch again with a list.',
+    'The changes after this revision are no longer kept, or it is from another cluster or from before a restore or recovery. Begin the watch again with a list.',
   ),
   ROUTE_NOT_FOUND: entry(
     false,

@@ -157,3 +157,8 @@ export function isEverywhere({ entries, policy }: PartitionMap, partitionId: Par
   const factor = placement.replicationFactor ?? policy.replicationFactor ?? 0;
   return factor === 0 && placement.labels.length === 0;
 }
+
+/** Whether the partition has ended in a merge. */
+export function isMerged(map: PartitionMap, partitionId: PartitionId): boolean {
+  return isRetired(map, partitionId) && map.mergedIds.includes(partitionId);
+}

@@ -14,6 +14,8 @@ interface Feature {
   readonly stored?: {
     /** Absent if what it writes does not last. */
     readonly isUsed?: (host: Host) => boolean;
+    /** Only a new cluster can begin to use it, so every node knows whether it is in use. */
+    readonly isSetAtGenesis?: true;
     /** Whether a member that was not heard since this node's start is known to have it. */
     readonly isRemembered: (host: Host, peer: NodeId) => boolean;
   };
@@ -60,6 +62,16 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     generation: 6,
     title: 'repeated writes with their properties in another order',
     stored: { isRemembered: ({ releases }) => releases.clusterLevel >= 3 },
+  },
+  gaps: {
+    generation: 6,
+    title: 'new indexes after a restore',
+    stored: {
+      isSetAtGenesis: true,
+      isUsed: ({ genesis }) => genesis.gaps !== undefined,
+      isRemembered: ({ genesis, releases }) =>
+        genesis.gaps !== undefined || releases.clusterLevel >= 3,
+    },
   },
 };
 

@@ -2,7 +2,7 @@
 
 import { withoutEffect } from '../base/errors.ts';
 import { hashOfKey, partitionOfKey } from '../cluster/hash-ranges.ts';
-import { partitionIdsOf } from '../cluster/partition-map.ts';
+import { isMerged, partitionIdsOf } from '../cluster/partition-map.ts';
 import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -198,6 +198,7 @@ export function nodeOf(host: Host): KommanderNode {
   const owner: Owner = {
     node,
     machineOf: (partitionId) => partitionOf(host, partitionId).machine,
+    isMerged: (partitionId) => isMerged(host.map, partitionId),
     indexOf: (partitionId) => deliveredIndex(partitionOf(host, partitionId)),
   };
   return node;
@@ -278,9 +279,8 @@ function namedPartition(
   partitionId: PartitionId,
   key?: string | Uint8Array,
 ): Partition {
-  const { entries, mergedIds, ranges, keyRouting } = host.map;
-  if (partitionId !== 0 && !entries.has(partitionId) && mergedIds.includes(partitionId))
-    throw partitionMoved(partitionId);
+  const { ranges, keyRouting } = host.map;
+  if (isMerged(host.map, partitionId)) throw partitionMoved(partitionId);
   if (key !== undefined && partitionOfKey(ranges, checkedKey(key), keyRouting) !== partitionId)
     throw partitionMoved(partitionId);
   return partitionOf(host, partitionId);

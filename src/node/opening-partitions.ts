@@ -7,13 +7,14 @@ import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import type { LogStorage } from '../raft/log.ts';
 import { shrink, skipElectionTimeout, storageReady } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
-import type { Entry, LogIndex, Snapshot } from '../raft/types.ts';
+import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../raft/types.ts';
 import { LogPages, type PageSource } from './apply/log-pages.ts';
 import { systemMachine } from './apply/system-entries.ts';
 import { noteBug } from './diagnosis/bugs.ts';
+import { gapsOf, originalIndex } from './formation/gaps.ts';
 import { type Host, isCrowded, ownReplicaId } from './host.ts';
 import { checkCopyFits } from './memory/fitting.ts';
-import { openPartition, type Partition } from './partition.ts';
+import { openPartition, type Partition, snapshotOf } from './partition.ts';
 import { machineFailed } from './ranges/range-machine.ts';
 import { seeksLongerLog } from './snapshots/longer-logs.ts';
 import { wantSnapshot } from './snapshots/snapshots.ts';
@@ -66,15 +67,18 @@ function openOne(
   }: { readonly machine: StateMachine | undefined; readonly trace: CoreTrace | undefined },
 ): Partition {
   const { partitionId, base } = stored;
-  if (machine !== undefined && base.index > 0 && baseDescriptor(partitionId, base) === undefined) {
+  const gaps = gapsOf(host.genesis.gaps, partitionId);
+  const baseIndex = originalIndex(gaps, base.index);
+  if (machine !== undefined && baseIndex > 0 && baseDescriptor(partitionId, base) === undefined) {
     throw invalidOption(
       'stateMachine',
-      `returned a state machine for partition ${partitionId}, but its log was written without one and starts after entry ${base.index}: the earlier entries are lost`,
+      `returned a state machine for partition ${partitionId}, but its log was written without one and starts after entry ${baseIndex}: the earlier entries are lost`,
     );
   }
   return openPartition({
     stored,
     descriptor: baseDescriptor(partitionId, stored.base),
+    gaps,
     replicaId: ownReplicaId(host),
     settings: host.settings,
     log: new StoredLog(host, partitionId),
@@ -108,6 +112,8 @@ class StoredLog implements LogStorage, PageSource {
   snapshot(): Snapshot | undefined {
     const partition = this.#host.partitions.get(this.#partitionId);
     if (partition === undefined || seeksLongerLog(this.#host, partition)) return undefined;
+    const beginning = beginningOf(this.#host, partition);
+    if (beginning !== undefined) return beginning;
     if (partition.snapshots.latest === undefined) wantSnapshot(this.#host, partition, 'peer');
     return partition.snapshots.latest;
   }
@@ -119,6 +125,22 @@ class StoredLog implements LogStorage, PageSource {
   failed(error: unknown): void {
     stopReplica(this.#host, this.#partitionId, error);
   }
+}
+
+/**
+ * For a whole log that a gap has moved up, and that no state can stand in for: the snapshot without a state which tells a
+ * new replica where the entries begin.
+ */
+function beginningOf(host: Host, { id, machine, gaps, raft }: Partition): Snapshot | undefined {
+  const { compactedIndex: index, compactedTerm: term } = raft.log;
+  if (machine?.snapshot !== undefined || originalIndex(gaps, index) !== 0) return undefined;
+  const origin = host.map.entries.get(id)?.origin;
+  const { voters, learners } =
+    origin?.kind === 'created'
+      ? origin
+      : { voters: host.genesis.record.members.map(({ replicaId }) => replicaId), learners: [] };
+  const confState = { ...emptyConfState, voters, learners };
+  return snapshotOf({ index, term, confState, data: undefined });
 }
 
 /** Stops a replica whose stored log cannot be read. */

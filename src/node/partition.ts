@@ -9,10 +9,12 @@ import type { LogStorage } from '../raft/log.ts';
 import { lastTerm } from '../raft/log.ts';
 import { openRaft, type Raft } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
+import type { LogIndex } from '../raft/types.ts';
 import { emptyConfState, emptyHardState, type ReplicaId, type Snapshot } from '../raft/types.ts';
 import type { LogPages } from './apply/log-pages.ts';
 import { type Applying, newApplying } from './apply/state.ts';
 import type { Feeding } from './feed/state.ts';
+import type { Gaps } from './formation/gaps.ts';
 import { type Lag, newLag } from './lag/state.ts';
 import type { Ledger } from './ledger/state.ts';
 import type { Leadership, Membership, MissedRemoval } from './membership/state.ts';
@@ -41,6 +43,7 @@ export interface Partition {
    */
   raft: Raft;
   readonly pages: LogPages;
+  readonly gaps: Gaps;
   readonly machine: StateMachine | undefined;
   readonly proposals: Proposals;
   readonly reads: Reads;
@@ -78,6 +81,7 @@ export function openPartition(options: {
   readonly stored: StoredPartition;
   /** The decoded data of the stored base. */
   readonly descriptor: SnapshotDescriptor | undefined;
+  readonly gaps: Gaps;
   readonly replicaId: ReplicaId;
   readonly settings: NodeSettings;
   readonly machine: StateMachine | undefined;
@@ -134,6 +138,7 @@ export function openPartition(options: {
     listedIn: 0,
     pace: undefined,
     pages: options.log.pages,
+    gaps: options.gaps,
     machine: options.machine,
     proposals: newProposals(),
     reads: newReads(options.firstReadContext),
@@ -160,23 +165,25 @@ export function openPartition(options: {
   };
 }
 
-/** A partition whose log is empty. */
+/** A partition whose log is empty. @param index after which it begins */
 export function newStoredPartition(
   partitionId: PartitionId,
   { voters, learners }: FirstReplicas,
+  index: LogIndex = 0,
 ): StoredPartition {
+  const term = Math.min(index, 1);
   return {
     partitionId,
-    hardState: emptyHardState,
+    hardState: index === 0 ? emptyHardState : { term, votedFor: undefined, commitIndex: index },
     base: {
-      index: 0,
-      term: 0,
+      index,
+      term,
       confState: { ...emptyConfState, voters, learners },
       data: undefined,
     },
-    compactedIndex: 0,
-    compactedTerm: 0,
-    lastIndex: 0,
+    compactedIndex: index,
+    compactedTerm: term,
+    lastIndex: index,
     termRuns: [],
   };
 }

@@ -4,6 +4,7 @@
 import * as v from 'valibot';
 import { KommanderError, type ReadOptions } from '../index.ts';
 import { aborted, ask, type Link, type RecipeWriteOptions, send } from './link.ts';
+import { type ChangesPage, changeSize, changesAfter, horizonOf, remember } from './map-history.ts';
 import {
   aName,
   aNumber,
@@ -13,7 +14,7 @@ import {
   operation,
   optionsCheck,
 } from './operation.ts';
-import { grow, limits, type State, type StoredChange, sizeOf } from './state.ts';
+import { grow, type State, type StoredChange } from './state.ts';
 import { waitFor } from './waiting.ts';
 
 export interface MapEntry<Value> {
@@ -48,12 +49,10 @@ export interface ReplicatedMap<Value> {
   set(key: string, value: Value, options?: MapWriteOptions): Promise<number | undefined>;
   /** Resolves with whether the key was deleted. */
   delete(key: string, options?: MapWriteOptions): Promise<boolean>;
-  /** Every change once, in order. @throws REVISION_GONE the watcher is too far behind; ABORTED, NODE_CLOSED */
+  /** Every change once, in order. @throws REVISION_GONE the watcher is too far behind, or its revision was lost in a restore or recovery; ABORTED, NODE_CLOSED */
   watch(options?: WatchOptions): AsyncGenerator<MapChange<Value>, void, undefined>;
 }
 
-/** A watcher gets no further change with one query once it has this much. */
-const pageSizeMax = 262_144;
 const checkWatch = optionsCheck({ prefix: anOption, after: anOption, signal: anOption });
 const aKey = { name: aName, key: v.string() };
 const aWrite = { ...aKey, ifRevision: v.optional(aNumber()) };
@@ -72,22 +71,7 @@ const list = operation('map.list', aRange, ({ maps, revision }, { name, prefix }
   revision,
   changes: [...(maps.get(name)?.values() ?? [])].filter(({ key }) => key.startsWith(prefix)),
 }));
-const since = operation(
-  'map.since',
-  { ...aRange, after: aNumber() },
-  (state, { name, prefix, after }) => {
-    const changes: StoredChange[] = [];
-    if (after < horizonOf(state, name)) return undefined;
-    let revision = Math.max(after, state.revision - state.history.size);
-    for (let size = 0; revision < state.revision && size < pageSizeMax; revision++) {
-      const change = state.history.get(revision + 1);
-      if (change?.name !== name || !change.key.startsWith(prefix)) continue;
-      changes.push(change);
-      size += changeSize(change);
-    }
-    return { revision, changes };
-  },
-);
+const since = operation('map.since', { ...aRange, after: aNumber() }, changesAfter);
 
 export const mapOperations: Operations = {
   commands: [set, remove],
@@ -113,27 +97,6 @@ function tryChange(
   if (map.size === 0) for (const table of [state.maps, state.horizons]) table.delete(name);
   remember(state, change);
   return change.revision;
-}
-
-function remember(state: State, change: StoredChange): void {
-  const { history, horizons } = state;
-  state.revision = change.revision;
-  history.set(change.revision, change);
-  state.historySize += changeSize(change);
-  while (state.historySize > limits.historySizeMax) {
-    const oldest = history.get(state.revision - history.size + 1) as StoredChange;
-    state.historySize -= changeSize(oldest);
-    history.delete(oldest.revision);
-    if (horizons.has(oldest.name)) horizons.set(oldest.name, oldest.revision);
-  }
-}
-
-function horizonOf(state: State, name: string): number {
-  return state.horizons.get(name) ?? state.revision - state.history.size;
-}
-
-function changeSize(change: StoredChange | undefined): number {
-  return change === undefined ? 0 : sizeOf(change.name, change.key, change.json ?? '');
 }
 
 /** @throws INVALID_ARGUMENT */
@@ -167,14 +130,7 @@ async function* watchMap<Value>(
   async function nextChanges(signal: AbortSignal): Promise<StoredChange[] | undefined> {
     const page = await (after === undefined
       ? ask(link, list, { name, prefix }, { signal })
-      : ask(link, since, { name, prefix, after }, { signal, consistency: 'local' }));
-    if (page === undefined) {
-      const message = `the changes after revision ${after} are no longer kept; watch again without "after"`;
-      throw new KommanderError(message, {
-        code: 'REVISION_GONE',
-        details: { reason: 'it is too old' },
-      });
-    }
+      : pageAfter(link, { name, prefix, after }, signal));
     after = page.revision;
     return page.changes.length > 0 ? page.changes : undefined;
   }
@@ -184,6 +140,26 @@ async function* watchMap<Value>(
       yield entryOf(change);
     }
   }
+}
+
+/** @throws REVISION_GONE */
+async function pageAfter(
+  link: Link,
+  range: { readonly name: string; readonly prefix: string; readonly after: number },
+  signal: AbortSignal,
+): Promise<ChangesPage> {
+  let page = await ask(link, since, range, { signal, consistency: 'local' });
+  // This replica may only be behind the one that gave the revision.
+  if (page?.isAhead) page = await ask(link, since, range, { signal });
+  if (page !== undefined && !page.isAhead) return page;
+  const reason =
+    page === undefined
+      ? 'it is too old, or was lost in a restore or recovery'
+      : 'the cluster has not reached it, as after a restore or recovery';
+  throw new KommanderError(
+    `the watch cannot continue after revision ${range.after}: ${reason}; forget what you have, and watch again without "after"`,
+    { code: 'REVISION_GONE', details: { reason } },
+  );
 }
 
 function entryOf<Value>({ key, json, revision }: StoredChange): MapEntry<Value> {

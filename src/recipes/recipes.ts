@@ -12,6 +12,7 @@ import {
   type PartitionId,
   systemClock,
 } from '../index.ts';
+import { enterEra } from './eras.ts';
 import {
   type LeaderTask,
   type LeaderTaskOptions,
@@ -52,12 +53,16 @@ export interface Recipes extends AsyncDisposable {
 }
 
 const all = [leaseOperations, lockOperations, mapOperations, queueOperations, sequenceOperations];
+const runCommand = runnerOf(all.flatMap(({ commands }) => commands));
 const freeingKinds = new Set(all.flatMap(({ freeing }) => freeing.map(({ kind }) => kind)));
 
 /** The state machine of a partition with recipes. */
 export const recipeMachine: Machine<State, Call, unknown, Queries> = defineMachine({
   initial: emptyState,
-  apply: runnerOf(all.flatMap(({ commands }) => commands)),
+  apply(state, call: Call, entry) {
+    enterEra(state, entry);
+    return runCommand(state, call);
+  },
   frees: ({ kind }) => freeingKinds.has(kind),
   queries: { run: runnerOf(all.flatMap(({ queries }) => queries)) },
 });

@@ -29,11 +29,15 @@ export interface State {
   readonly maps: Map<string, Map<string, StoredChange>>;
   /** Counts the changes of all maps. */
   revision: number;
-  /** The latest changes by revision, without gaps. */
+  /** The latest changes by consecutive positions, which are their revisions since the last of `skips`. */
   readonly history: Map<number, StoredChange>;
   historySize: number;
   /** For each of `maps`: the history has all its changes after this revision. */
   readonly horizons: Map<string, number>;
+  /** These two are absent until the first restore or recovery (`eras.ts`), as in the states of earlier releases. */
+  era?: number;
+  /** Ascending, one per era: no change has a revision in `after + 1 … through`. */
+  skips?: readonly { readonly after: number; readonly through: number }[];
 }
 
 export interface StoredLease {

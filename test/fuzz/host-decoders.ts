@@ -308,6 +308,15 @@ export const hostDecoders: readonly Decoder[] = [
     samples: [
       encodeGenesis(newGenesis(system, 'a', '1f')),
       encodeGenesis(restoredGenesis({ record: system, nodeId: 'b', nonce: '2e', origin: 'c0' })),
+      encodeGenesis(
+        restoredGenesis({
+          record: system,
+          nodeId: 'b',
+          nonce: '2e',
+          origin: 'c0',
+          gaps: new Map([0, 1].map((id) => [id, [{ afterIndex: 3, throughIndex: 2 ** 41 }]])),
+        }),
+      ),
     ],
     decode: decodeGenesis,
     encode: encodeGenesis,

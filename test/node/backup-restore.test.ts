@@ -38,9 +38,8 @@ for (const nodes of [1, 3, 5]) {
       assert.deepEqual(textsOf(fresh, nodeId, 1), ['x', 'y']);
       assert.deepEqual(textsOf(fresh, nodeId, 2), ['z']);
       const { partitions } = fresh.node(nodeId).status();
-      for (const { partition, index } of manifest.partitions) {
-        assert.equal(partitions[partition]?.compactedIndex, index);
-      }
+      for (const { partition, index } of manifest.partitions)
+        assert.ok((partitions[partition]?.lastApplied ?? 0) >= index + 2 ** 40);
     }
     await write(fresh, 'new', 1);
     await fresh.converge(1);
@@ -162,7 +161,8 @@ test('a backup that is damaged, not whole or of a newer version is refused befor
   await refused(/manifest\.json does not exist/);
   await refused(/manifest\.json does not exist/, manifestPath);
   const changes: readonly (readonly [string | RegExp, string, RegExp])[] = [
-    ['"version":1', '"version":2', /format version is 2/],
+    ['"version":1', '"version":3', /format version is 3/],
+    ['"term":', '"gaps":[{"afterIndex":2,"throughIndex":1}],"term":', /invalid gaps/],
     ['kommander backup', 'something else', /not describe a Kommander backup/],
     [/"sha256":"[0-9a-f]*"/, '"sha256":7', /invalid "sha256"/],
     ['"kind":"state"', '"kind":"table"', /unknown kind "table"/],

@@ -247,7 +247,8 @@ recipeTest(
       .node('a')
       .partition(1, recipeMachine)
       .read((state) => {
-        for (const _ of [1, 2, 3]) recipeMachine.definition.apply(state, set, undefined as never);
+        const entry = { partitionId: 1, index: 1, term: 1, timestamp: 1 };
+        for (const _ of [1, 2, 3]) recipeMachine.definition.apply(state, set, entry);
       });
     await assert.rejects(a.map('m').watch({ after: 1 }).next(), { code: 'REVISION_GONE' });
     await a.map('quiet').set('k', 2);

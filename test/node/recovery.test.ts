@@ -293,7 +293,7 @@ test('a machine with its own store needs the one that the plan names', async () 
   };
   assert.match(warningsOf(await startAt(index)), /needs a copy of the one on a/);
   await assert.rejects(startAt(0), /the store was lost or replaced/);
-  await assert.rejects(startAt(index + 3), /but the recovered log at/);
+  await assert.rejects(startAt(index + 3), /which the restored or recovered log does not have/);
 });
 
 test('partitions without a state machine keep their entries, and partition 0 its receipts', async () => {

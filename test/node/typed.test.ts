@@ -6,7 +6,7 @@ import { utf8Text } from '../../src/base/bytes.ts';
 import { defineMachine, KommanderError, type StateMachine } from '../../src/index.ts';
 import { typedPartition } from '../../src/node/typed/handles.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
-import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
+import { codeOf, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 
 const scores = defineMachine({
   initial: () => new Map<string, { points: bigint }>(),
@@ -172,7 +172,12 @@ clusterTest('a read that meets a restore sees the whole new state', scores, asyn
   const other = scores();
   applyTo(other, JSON.stringify(ada(3)));
   const data = snapshotDataOf(await bytesOfSnapshot((await other.snapshot?.()) ?? []));
-  const owner = { node: cluster.node('a'), machineOf: () => machine, indexOf: () => 1 };
+  const owner = {
+    node: cluster.node('a'),
+    machineOf: () => machine,
+    isMerged: () => false,
+    indexOf: () => 1,
+  };
   const { promise: released, resolve: release } = Promise.withResolvers<void>();
   const restoring = machine.restore?.({
     ...data,
@@ -232,6 +237,41 @@ clusterTest('a route follows its key through a split and a merge', scores, async
   await node.mergePartitions(1, 2);
   assert.equal(await round(3n), 1);
 });
+
+clusterTest(
+  'the handle of a merged partition answers as the untyped calls do',
+  scores,
+  async (cluster) => {
+    const node = cluster.node('b');
+    const { partitionId } = await node.splitPartition(1, { at: 'ada' });
+    const { index } = await node.route('ada', scores).replicateAll([ada(1)]);
+    using _ = node.retain(partitionId, index, 'test');
+    await node.mergePartitions(1, partitionId);
+    const board = node.partition(partitionId, scores);
+    const commands = [];
+    for await (const { command } of board.entries({ from: index, onMove() {} }))
+      commands.push(command);
+    assert.deepEqual(commands, [ada(1)]);
+    const codesOf = (calls: readonly Promise<unknown>[]) =>
+      Promise.all(calls.map((call) => call.then(() => 'served', codeOf)));
+    assert.deepEqual(
+      await codesOf([
+        board.replicate(ada(1)),
+        board.replicateAll([ada(1)]),
+        board.read(Boolean),
+        board.query('size'),
+        board.tickets(),
+      ]),
+      await codesOf([
+        node.replicate(partitionId, 'x', text('')),
+        node.replicate(partitionId, [{ type: 'x', data: text('') }]),
+        node.read(partitionId),
+        node.query(partitionId, text('')),
+        node.tickets(partitionId),
+      ]),
+    );
+  },
+);
 
 clusterTest(
   'a node without a replica writes and queries with the same types',

@@ -82,6 +82,7 @@ test('the status names the generation of each node, and who holds each feature b
       'reports bcde',
       'loans bcde',
       'fingerprints bcde',
+      'gaps bcde',
     ],
   );
 });
@@ -156,6 +157,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'sessions c:hold',
     'loans c:hold',
     'fingerprints c:hold',
+    'gaps c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -165,7 +167,11 @@ test('the hold of one node refuses every feature that would end the way back, un
   // It comes too late now.
   await cluster.restart('c', { holdGeneration: 1 });
   await joinAll(cluster, 'd');
-  assert.deepEqual(heldIn(await statusAt(cluster)), ['loans c:hold', 'fingerprints c:hold']);
+  assert.deepEqual(heldIn(await statusAt(cluster)), [
+    'loans c:hold',
+    'fingerprints c:hold',
+    'gaps c:hold',
+  ]);
 });
 
 test('a move from before the upgrade is not committed, and a later one is', async () => {

@@ -88,10 +88,10 @@ export function restoreInto(
   cluster: NodeCluster,
   nodeId: string,
   directory: string,
-  over: { readonly wal?: Wal } = {},
+  over: { readonly wal?: Wal; readonly attempt?: number } = {},
 ): Promise<RestoreResult> {
   const wal = over.wal ?? cluster.seat(nodeId).disk.attach(systemClock);
-  return restoreBackup({ directory, wal, nodeId, members: membersOf(cluster) });
+  return restoreBackup({ ...over, directory, wal, nodeId, members: membersOf(cluster) });
 }
 
 /** A new cluster whose first members were all prepared from one backup. */

@@ -171,14 +171,16 @@ test('reads see every acknowledged write across a split and a merge, and a feed 
       assert.equal(await route.query('get', key, { consistency }), count);
     }
   });
-  const changing = a
-    .splitPartition(1)
+  const splitting = a.splitPartition(1);
+  const changing = splitting
     .then(({ partitionId }) => b.mergePartitions(1, partitionId))
     .finally(() => {
       isChanging = false;
     });
   await Promise.all([changing, ...clients]);
   await a.route('end', counts).replicate('end');
+  const merged = (await splitting).partitionId;
+  await assert.rejects(b.partition(merged, counts).read(Boolean), { code: 'PARTITION_MOVED' });
   const seen: { index: number; kind?: string }[] = [];
   for await (const entry of a
     .partition(1, counts)

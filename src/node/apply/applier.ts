@@ -15,6 +15,7 @@ import {
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { wakeFeeds } from '../feed/state.ts';
+import { originalEntries, originalIndex } from '../formation/gaps.ts';
 import type { Host } from '../host.ts';
 import { settleMembershipWaits } from '../membership/membership.ts';
 import { noteVotersChanged } from '../membership/two-voters.ts';
@@ -160,7 +161,8 @@ function applyEntries(
     ? committedEntries
     : skipAlreadyApplied(host, partition, committedEntries);
   const deliver = hasLedger ? deliverWithLedger : deliverPlain;
-  return deliver(host, partition, entries, (results) => finish(host, partition, entries, results));
+  const original = originalEntries(partition.gaps, entries);
+  return deliver(host, partition, original, (results) => finish(host, partition, entries, results));
 }
 
 /** Skips the entries that a machine with its own store already has. */
@@ -171,8 +173,9 @@ function skipAlreadyApplied(
 ): readonly Entry[] {
   const { machineIndex } = partition.applying;
   const [first] = entries;
-  if (first === undefined || first.index > machineIndex) return entries;
-  const newer = entries.filter(({ index }) => index > machineIndex);
+  if (first === undefined || originalIndex(partition.gaps, first.index) > machineIndex)
+    return entries;
+  const newer = entries.filter(({ index }) => originalIndex(partition.gaps, index) > machineIndex);
   finish(host, partition, entries.slice(0, entries.length - newer.length), undefined);
   return newer;
 }

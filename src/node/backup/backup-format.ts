@@ -21,6 +21,7 @@ import type { Timestamp } from '../../ports/clock.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
+import { type Gaps, gapsMax } from '../formation/gaps.ts';
 import type { SnapshotPart } from '../snapshots/snapshot-descriptor.ts';
 
 /** The copy of one partition: its position in the log, and the file that contains it. */
@@ -36,6 +37,8 @@ interface BackupPlace {
   readonly term: Term;
   /** Not below the timestamp of any entry in the copy. */
   readonly timestamp: Timestamp;
+  /** Present if the cluster was restored or recovered itself. */
+  readonly gaps?: Gaps;
 }
 
 /** A file with the state at `index`, as the state machine's `snapshot()` produced it. */
@@ -68,11 +71,14 @@ export interface BackupManifest {
 
 const formatName = 'kommander backup';
 const formatVersion = 1;
+/** The format with `gaps`, which earlier releases must not ignore. Other backups keep the first one. */
+const gapsVersion = 2;
 /** Size limit of a manifest: enough for the maximum number of partitions. */
 export const manifestBytesMax = 67_108_864;
 
 export function encodeManifest({ partitions, ...rest }: BackupManifest): Uint8Array {
-  const head = JSON.stringify({ format: formatName, version: formatVersion, ...rest });
+  const version = partitions.some(({ gaps }) => gaps !== undefined) ? gapsVersion : formatVersion;
+  const head = JSON.stringify({ format: formatName, version, ...rest });
   const lines = partitions.map((each) => `  ${JSON.stringify(each)}`);
   const content = `${head.slice(0, -1)},"partitions":[\n${lines.join(',\n')}\n]`;
   return utf8Bytes(content + sealOf(content));
@@ -103,9 +109,9 @@ export function decodeManifest(bytes: Uint8Array): BackupManifest {
   if (manifest.text('format') !== formatName)
     throw corruptBackup('its manifest does not describe a Kommander backup');
   const version = manifest.number('version');
-  if (version !== formatVersion) {
+  if (version !== formatVersion && version !== gapsVersion) {
     throw corruptBackup(
-      `its format version is ${version}; this program reads version ${formatVersion}`,
+      `its format version is ${version}; this program reads versions ${formatVersion} and ${gapsVersion}`,
     );
   }
   const content = text.slice(0, -sealBytes);
@@ -135,6 +141,7 @@ function partitionFrom(value: unknown): BackupPartition {
     index: fields.number('index'),
     term: fields.number('term'),
     timestamp: fields.number('timestamp'),
+    ...(fields.has('gaps') && { gaps: gapsFrom(fields.list('gaps')) }),
   };
   if (!isFileName(place.file))
     throw corruptBackup(`its manifest contains the invalid file name "${place.file}"`);
@@ -153,8 +160,21 @@ function partitionFrom(value: unknown): BackupPartition {
   return { kind, ...place, machineIndex: fields.number('machineIndex'), parts };
 }
 
+function gapsFrom(values: readonly unknown[]): Gaps {
+  let lastIndex = -1;
+  return values.map((value) => {
+    const fields = fieldsOf(value);
+    const [afterIndex, throughIndex] = [fields.number('afterIndex'), fields.number('throughIndex')];
+    if (afterIndex <= lastIndex || throughIndex <= afterIndex || values.length >= gapsMax)
+      throw corruptBackup('its manifest has invalid gaps');
+    lastIndex = throughIndex;
+    return { afterIndex, throughIndex };
+  });
+}
+
 /** Typed access to the fields of parsed JSON. */
 function fieldsOf(value: unknown): {
+  has(name: string): boolean;
   text(name: string): string;
   number(name: string): number;
   list(name: string): readonly unknown[];
@@ -166,6 +186,7 @@ function fieldsOf(value: unknown): {
   const invalid = (name: string): KommanderError =>
     corruptBackup(`its manifest has an invalid "${name}": ${shownJson(fields[name], 100)}`);
   return {
+    has: (name) => fields[name] !== undefined,
     text(name) {
       const field = fields[name];
       if (typeof field !== 'string') throw invalid(name);

@@ -15,15 +15,26 @@ import {
 } from '../../cluster/system-state.ts';
 import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { LogBase, PartitionWrite, Wal } from '../../ports/wal.ts';
+import type { PartitionWrite, Wal } from '../../ports/wal.ts';
 import {
   type ConfState,
   type Entry,
   EntryKind,
   emptyConfState,
+  type LogIndex,
   proposedEntry,
 } from '../../raft/types.ts';
 import { drawNonce } from '../../time/seed.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import {
+  checkAttempt,
+  type Gaps,
+  gapEndAfter,
+  movedEntry,
+  noGaps,
+  storedIndex,
+  withGap,
+} from '../formation/gaps.ts';
 import { clusterIdOf, encodeGenesis, restoredGenesis } from '../formation/genesis-record.ts';
 import { encodeNumber, metaKeys } from '../meta.ts';
 import type { NodeOptions } from '../option-types.ts';
@@ -49,6 +60,8 @@ import {
 const systemBytesMax = 16_777_216;
 /** Size limit of one run of entries in a copied log. */
 const runBytesMax = 67_108_864;
+/** Empty entries after a restored state. */
+const emptyEntriesMax = 4_096;
 
 export interface RestoreOptions {
   /** A directory that `saveBackup` wrote. */
@@ -63,6 +76,11 @@ export interface RestoreOptions {
    * All first members of the new cluster, the same for every restore. They may differ from the old cluster's members.
    */
   readonly members: NonNullable<NodeOptions['members']>;
+  /**
+   * Counts the clusters that are made from this backup with these members, from 1 (the default), and is the same for all
+   * members. Each gets other log indexes, and so refuses the positions of the others. A single member does not need it.
+   */
+  readonly attempt?: number;
   /** Called often with the share of the work that is done, 0 … 1. */
   readonly onProgress?: (share: number) => void;
 }
@@ -84,18 +102,28 @@ export interface RestoreResult {
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
   const members = checkMembers(options.members);
-  const { wal, nodeId } = options;
+  const { wal, nodeId, attempt = 1 } = options;
+  checkAttempt(attempt);
   if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
   if (!wal.durable) throw invalidOption('wal', 'is not durable; restore into a durable store');
   const backup = reporting(await openBackup(options.directory), options);
   const system = await checkBackup(backup, members);
+  const { partitions, timestamp } = backup.manifest;
+  // Members are restored apart from each other, so only a single one can ask the clock.
+  const seed =
+    members.size === 1
+      ? systemClock.wallMs()
+      : JSON.stringify([backup.manifestHash, system.members, attempt]);
+  const gapEnd = gapEndAfter(partitions.map(lastIndexOf), seed);
+  const gapsAfter = (copy: BackupPartition): Gaps =>
+    withGap(copy.gaps ?? noGaps, { lastIndex: lastIndexOf(copy), throughIndex: gapEnd });
   const genesis = restoredGenesis({
     record: system,
     nodeId,
     nonce: drawNonce(),
     origin: backup.manifestHash,
+    gaps: new Map(partitions.map((copy) => [copy.partition, gapsAfter(copy)])),
   });
-  const { partitions, timestamp } = backup.manifest;
   const contents = await wal.open();
   try {
     const isEmpty = contents.partitions.length === 0 && contents.meta.size === 0;
@@ -110,7 +138,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     const confState: ConfState = { ...emptyConfState, voters };
     const writes: PartitionWrite[] = [];
     for (const copy of partitions) {
-      writes.push(await fill({ wal, backup, system, confState }, copy));
+      writes.push(await fill({ wal, backup, system, confState, gapEnd }, copy));
     }
     const clock = partitions.reduce((last, copy) => Math.max(last, copy.timestamp), timestamp);
     await wal.write({
@@ -195,26 +223,35 @@ interface RestoreTarget {
   readonly backup: BackupDirectory;
   readonly system: SystemState;
   readonly confState: ConfState;
+  /** Every log is moved up so that it ends here. */
+  readonly gapEnd: LogIndex;
+}
+
+/** The state of a machine with its own store may be ahead of the log. */
+function lastIndexOf(copy: BackupPartition): LogIndex {
+  return copy.kind === 'state' ? Math.max(copy.index, copy.machineIndex) : copy.index;
 }
 
 /**
  * Copies one partition into the store. @returns the last write, which must be in one batch with the genesis record
  */
 async function fill(target: RestoreTarget, copy: BackupPartition): Promise<PartitionWrite> {
-  const { index, term } = copy;
-  const hardState = { term, votedFor: undefined, commitIndex: index };
-  if (copy.kind === 'state')
-    return writeOf(copy, { hardState, base: await fillState(target, copy) });
-  await fillLog(target, copy);
+  const hardState = { term: copy.term, votedFor: undefined, commitIndex: target.gapEnd };
+  await (copy.kind === 'state' ? fillState(target, copy) : fillLog(target, copy));
   return writeOf(copy, { hardState });
 }
 
 async function fillState(
-  { wal, backup, system, confState }: RestoreTarget,
+  { wal, backup, system, confState, gapEnd }: RestoreTarget,
   copy: BackupState,
-): Promise<LogBase> {
-  const { partition, index, term } = copy;
+): Promise<void> {
+  const { partition, term, machineIndex, gaps = noGaps } = copy;
   const isSystem = partition === 0;
+  // The entries after the last command were the library's own. Empty ones in their place serve a feed that has all commands.
+  const ownCount = isSystem
+    ? 0
+    : lastIndexOf(copy) - (storedIndex(gaps, machineIndex) ?? copy.index);
+  const index = gapEnd - Math.max(0, Math.min(ownCount, emptyEntriesMax));
   const bytes = encodeSystemState(system);
   const name = ownName(partition, { index, term });
   const writer = await wal.snapshots.create(name);
@@ -224,7 +261,11 @@ async function fillState(
   const metadata = await writer.finish();
   const parts = isSystem ? [{ name: machinePart, byteLength: metadata.byteLength }] : copy.parts;
   const descriptor = descriptorOf({ ...copy, parts }, metadata, name);
-  return { index, term, confState, data: encodeDescriptor(descriptor) };
+  const base = { index, term, confState, data: encodeDescriptor(descriptor) };
+  const entries = Array.from({ length: gapEnd - index }, (_, at) =>
+    emptyEntry({ index: index + 1 + at, term }),
+  );
+  await wal.write({ writes: [writeOf(copy, { base, entries })], meta: new Map(), sync: false });
 }
 
 /**
@@ -239,11 +280,17 @@ function descriptorOf(
   return decodeChecked({ file }, () => decodeDescriptor(encodeDescriptor(descriptor)));
 }
 
-async function fillLog({ wal, backup, confState }: RestoreTarget, copy: BackupLog): Promise<void> {
-  const { baseIndex: index, baseTerm: term } = copy;
-  const base = { index, term, confState, data: undefined };
+async function fillLog(
+  { wal, backup, confState, gapEnd }: RestoreTarget,
+  copy: BackupLog,
+): Promise<void> {
+  const shift = gapEnd - copy.index;
+  // Only index 0 has term 0.
+  const term = Math.max(1, copy.baseTerm);
+  const base = { index: copy.baseIndex + shift, term, confState, data: undefined };
   await wal.write({ writes: [writeOf(copy, { base })], meta: new Map(), sync: false });
-  for await (const entries of entriesOf(backup, copy)) {
+  for await (const run of entriesOf(backup, copy)) {
+    const entries = run.map((entry) => movedEntry(entry, entry.index + shift));
     await wal.write({ writes: [writeOf(copy, { entries })], meta: new Map(), sync: false });
   }
 }
@@ -290,8 +337,11 @@ async function nextRun(source: ByteSource, copy: BackupLog): Promise<Uint8Array 
 }
 
 function withoutMembers(entry: Entry): Entry {
-  if (entry.kind !== EntryKind.confChange) return entry;
-  return { ...proposedEntry(EntryKind.normal), index: entry.index, term: entry.term };
+  return entry.kind === EntryKind.confChange ? emptyEntry(entry) : entry;
+}
+
+function emptyEntry({ index, term }: Pick<Entry, 'index' | 'term'>): Entry {
+  return { ...proposedEntry(EntryKind.normal), index, term };
 }
 
 function writeOf(

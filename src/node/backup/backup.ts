@@ -6,6 +6,7 @@ import { utf8Bytes } from '../../base/bytes.ts';
 import { KommanderError, withoutEffect } from '../../base/errors.ts';
 import { encodeSystemState } from '../../cluster/system-state.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { gapsOf } from '../formation/gaps.ts';
 import { clusterIdOf } from '../formation/genesis-record.ts';
 import type { Host } from '../host.ts';
 import { machinePart } from '../snapshots/snapshot-descriptor.ts';
@@ -113,7 +114,8 @@ async function* contentOf(
   const { kind } = copy.facts;
   const file = backupFileName(partition, kind);
   const head = { kind, partition, file, byteLength, sha256: hash.digest('hex') };
-  return { ...head, ...copy.facts };
+  const gaps = gapsOf(host.genesis.gaps, partition);
+  return { ...head, ...copy.facts, ...(gaps.length > 0 && { gaps }) };
 }
 
 function checkNotEnded(host: Host, signal: AbortSignal | undefined): void {

@@ -2,9 +2,12 @@
 // the next page when its consumer has taken the last entry.
 
 import { assert } from '../../base/assert.ts';
+import { isRetired } from '../../cluster/partition-map.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
 import { checkedOptions, checkOpen } from '../arguments.ts';
 import { badArgument } from '../bad-argument.ts';
+import { gapsOf, originalEntry, originalIndex } from '../formation/gaps.ts';
 import type { Host } from '../host.ts';
 import { applicationEntries } from '../ledger/entries.ts';
 import { backOff } from '../map/adoption.ts';
@@ -12,7 +15,8 @@ import { stepIn } from '../ranges/fence.ts';
 import { aborted } from '../wait.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from './api.ts';
 import { keysMoved, moveOf } from './moves.ts';
-import { type Cursor, nextPage } from './sources.ts';
+import { aheadEntriesMax, isFarAhead, otherHistory, storedFrom } from './positions.ts';
+import { type Cursor, checkPartition, isReached, nextPage } from './sources.ts';
 
 /** As `FeedMethods.entries`. */
 export async function* feedOf(
@@ -25,15 +29,19 @@ export async function* feedOf(
   if (!Number.isSafeInteger(from) || from < 1) throw badArgument('from', from);
   if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
   const peer = host.partitions.get(partitionId)?.leadership.found;
-  const cursor: Cursor = { partitionId, options, nextIndex: from, peer };
+  const gaps = gapsOf(host.genesis.gaps, partitionId);
+  const firstIndex = gaps.length === 0 ? from : await storedStart(host, partitionId, options);
+  const cursor: Cursor = { partitionId, options, nextIndex: firstIndex, peer };
+  const floorIndex = originalIndex(gaps, firstIndex);
   for (;;) {
-    for (const entry of await nextPage(host, cursor)) {
-      assert(entry.index === cursor.nextIndex, 'a feed passes every entry of the log once');
+    for (const stored of await nextPage(host, cursor)) {
+      assert(stored.index === cursor.nextIndex, 'a feed passes every entry of the log once');
       cursor.nextIndex += 1;
+      const entry = originalEntry(gaps, stored);
       for (const { index, term, timestamp, type, data } of applicationEntries(entry)) {
         if (signal?.aborted) throw aborted(signal, false);
         // One entry of the log may hold a batch that begins before `from`.
-        if (index >= from) yield { partitionId, index, term, timestamp, type, data };
+        if (index >= floorIndex) yield { partitionId, index, term, timestamp, type, data };
       }
       const step = stepIn(entry);
       if (step === undefined) continue;
@@ -41,6 +49,24 @@ export async function* feedOf(
       if (step.kind === 'seal') return;
     }
   }
+}
+
+/** Where a feed begins in a log with gaps. @throws ENTRIES_COMPACTED its position is from another history */
+async function storedStart(
+  host: Host,
+  partitionId: PartitionId,
+  options: FeedOptions,
+): Promise<LogIndex> {
+  const { from = 1 } = options;
+  checkPartition(host, partitionId);
+  const partition = host.partitions.get(partitionId);
+  const log = { gaps: gapsOf(host.genesis.gaps, partitionId), raft: partition?.raft };
+  const index = storedFrom(log, from);
+  if (index === undefined) throw otherHistory(partitionId, from);
+  if (!isFarAhead(log, index) || isRetired(host.map, partitionId)) return index;
+  const cursor = { partitionId, options, nextIndex: index - aheadEntriesMax, peer: undefined };
+  if (await isReached(host, cursor)) return index;
+  throw otherHistory(partitionId, from);
 }
 
 async function announce(host: Host, move: KeyMove, { signal, onMove }: FeedOptions): Promise<void> {

@@ -2,13 +2,14 @@
 // the source may change from one page to the next.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
-import { isRetired } from '../../cluster/partition-map.ts';
+import { isMerged, isRetired } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import { checkOpen, limitsOf } from '../arguments.ts';
 import type { WaitOptions } from '../call-types.ts';
 import { obstaclesOf, peerHas } from '../features.ts';
+import { gapsOf, originalIndex } from '../formation/gaps.ts';
 import { formingReason } from '../formation/waiting.ts';
 import { type Host, nowMs, partitionOf } from '../host.ts';
 import { noteShown } from '../lag/lagging.ts';
@@ -89,9 +90,35 @@ function noteServed(host: Host, partitionId: PartitionId, entries: readonly Entr
     noteShown(host, partition, entries.at(-1)?.index ?? 0);
 }
 
-function checkPartition(host: Host, partitionId: PartitionId): void {
+/** Whether the partition has reached the cursor. A node without a log of it asks its peers. @throws as `entries` */
+export async function isReached(host: Host, cursor: Cursor): Promise<boolean> {
+  const { partitionId, nextIndex: fromIndex } = cursor;
+  const limits = limitsOf(host, cursor.options, searchMsMax);
+  const { tickMs, electionTicks } = host.settings;
+  const request = {
+    partitionId,
+    fromIndex,
+    waitMs: feedLimits.waitElections * tickMs * electionTicks,
+  };
+  for (let attempt = 0; nowMs(host) < limits.deadlineMs; attempt++) {
+    checkPartition(host, partitionId);
+    const lastIndex = withLog(host, partitionId)?.raft.log.lastIndex ?? 0;
+    if (lastIndex > 0) return lastIndex >= fromIndex;
+    const answer = await askPeers(host, cursor, request, {
+      kind: 'missing',
+      firstIndex: undefined,
+    });
+    if (answer.kind === 'page') return answer.entries.length > 0;
+    if (answer.firstIndexes.some((index) => index > fromIndex)) return true;
+    await backOff(host, limits, attempt);
+  }
+  throw noSource(host, partitionId);
+}
+
+/** @throws NODE_CLOSED, UNKNOWN_PARTITION, and what has stopped this node's replica */
+export function checkPartition(host: Host, partitionId: PartitionId): void {
   checkOpen(host);
-  if (isRetired(host.map, partitionId) && host.map.mergedIds.includes(partitionId)) return;
+  if (isMerged(host.map, partitionId)) return;
   const { stopped } = partitionOf(host, partitionId);
   if (stopped !== undefined) throw withoutEffect(stopped);
 }
@@ -148,10 +175,13 @@ function isHeldHere(host: Host, { partitionId, fromIndex }: PageRequest): boolea
   return (lowestHold(partition)?.fromIndex ?? Infinity) <= fromIndex;
 }
 
-/** Throws if waiting will not help. @param firstIndex of the longest log that was found */
-function checkComing(host: Host, request: PageRequest, firstIndex: LogIndex | undefined): void {
-  const { partitionId, fromIndex } = request;
-  if (firstIndex !== undefined && fromIndex < firstIndex) {
+/** Throws if waiting will not help. @param storedFirst of the longest log that was found */
+function checkComing(host: Host, request: PageRequest, storedFirst: LogIndex | undefined): void {
+  const { partitionId } = request;
+  const gaps = gapsOf(host.genesis.gaps, partitionId);
+  const fromIndex = originalIndex(gaps, request.fromIndex - 1) + 1;
+  if (storedFirst !== undefined && request.fromIndex < storedFirst) {
+    const firstIndex = originalIndex(gaps, storedFirst - 1) + 1;
     throw new KommanderError(
       `entry ${fromIndex} of partition ${partitionId} is compacted, and the log begins at ${firstIndex}; read the state, then continue from there`,
       { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex, firstIndex } },
@@ -163,7 +193,7 @@ function checkComing(host: Host, request: PageRequest, firstIndex: LogIndex | un
       { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex } },
     );
   }
-  const peer = firstIndex === undefined ? obstaclesOf(host, 'feeds')[0]?.nodeId : undefined;
+  const peer = storedFirst === undefined ? obstaclesOf(host, 'feeds')[0]?.nodeId : undefined;
   if (peer === undefined) return;
   throw new KommanderError(
     `no node of this release has partition ${partitionId}, and "${peer}" runs an earlier one; upgrade it`,

@@ -15,8 +15,10 @@ import {
   type SystemState,
 } from '../../cluster/system-state.ts';
 import type { GenesisAcceptance, NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import { decodeMetadata, metaKeys } from '../meta.ts';
+import { type Gaps, type GapTable, gapsCodec } from './gaps.ts';
 
 /**
  * The nonce of a member's data directory, and the replica id that the member has in every group with this directory.
@@ -34,6 +36,8 @@ export interface Genesis {
   readonly record: SystemState;
   /** Hash of the backup that the cluster was restored from, or a `recoveryOrigin`; undefined if it began empty. */
   readonly origin: string | undefined;
+  /** Absent if it began empty, or an earlier release has restored or recovered it. */
+  readonly gaps?: GapTable;
   readonly recordHash: string;
   /**
    * By member, including this node. Of two admissions, the one with the higher replica id counts.
@@ -51,6 +55,8 @@ const formatVersion = 1;
  * The format with an origin. Clusters that began empty keep version 1, which older releases can read.
  */
 const restoredVersion = 2;
+/** The format with an origin and gaps. Releases that would apply old entries under other indexes refuse it. */
+const gapsVersion = 3;
 /** Maximum length of a member list in an error message. */
 const formedByMax = 2_000;
 
@@ -80,7 +86,7 @@ export function chosenGenesis(record: SystemState): Genesis {
   for (const { nodeId, nonce, replicaId } of record.members) {
     if (nonce !== undefined) admissions.set(nodeId, { nonce, replicaId });
   }
-  const recordHash = hashOf(record, undefined);
+  const recordHash = hashOf({ record, origin: undefined });
   return {
     record,
     origin: undefined,
@@ -94,15 +100,16 @@ export function chosenGenesis(record: SystemState): Genesis {
 interface Acceptance {
   readonly record: SystemState;
   readonly origin: string | undefined;
+  readonly gaps?: GapTable;
   readonly nodeId: NodeId;
   readonly nonce: string;
 }
 
-function accepted({ record, origin, nodeId, nonce }: Acceptance): Genesis {
+function accepted({ nodeId, nonce, ...content }: Acceptance): Genesis {
+  const { record } = content;
   return {
-    record,
-    origin,
-    recordHash: hashOf(record, origin),
+    ...content,
+    recordHash: hashOf(content),
     admissions: new Map([[nodeId, { nonce, replicaId: replicaIdIn(record, nodeId) }]]),
     isComplete: record.members.length === 1,
     unknownDirectories: new Map(),
@@ -216,9 +223,11 @@ export function storedMap(genesis: Genesis, meta: ReadonlyMap<string, Uint8Array
 export function encodeGenesis(genesis: Genesis): Uint8Array {
   const record = encodeSystemState(genesis.record);
   const writer = new ByteWriter();
-  writer.uint8(genesis.origin === undefined ? formatVersion : restoredVersion);
+  if (genesis.gaps !== undefined) writer.uint8(gapsVersion);
+  else writer.uint8(genesis.origin === undefined ? formatVersion : restoredVersion);
   writer.uint8(genesis.isComplete ? 1 : 0);
   if (genesis.origin !== undefined) writer.text(genesis.origin);
+  if (genesis.gaps !== undefined) writer.block(encodeGaps(genesis.gaps));
   writer.block(record);
   writer.varint(genesis.admissions.size);
   for (const [nodeId, { nonce, replicaId }] of genesis.admissions) {
@@ -238,9 +247,9 @@ export function decodeGenesis(bytes: Uint8Array): Genesis {
 export function readGenesis(bytes: Uint8Array): Genesis {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
-  if (version !== formatVersion && version !== restoredVersion) {
+  if (version < formatVersion || version > gapsVersion) {
     throw new KommanderError(
-      `the genesis record has version ${version}; this release reads versions 1 and 2`,
+      `the genesis record has version ${version}; this release reads versions 1 to 3`,
       {
         code: 'WAL_VERSION',
         details: { version },
@@ -249,8 +258,9 @@ export function readGenesis(bytes: Uint8Array): Genesis {
   }
   const completeness = reader.uint8();
   if (completeness > 1) throw new MalformedBytesError(`invalid completeness ${completeness}`);
-  const origin = version === restoredVersion ? reader.text() : undefined;
-  const record = decodeSystemState(reader.block());
+  const origin = version >= restoredVersion ? reader.text() : undefined;
+  const gaps = version === gapsVersion ? decodeGaps(reader.block()) : undefined;
+  const content = { record: decodeSystemState(reader.block()), origin, ...(gaps && { gaps }) };
   const admissions = new Map<NodeId, Admission>();
   const count = reader.varint();
   for (let i = 0; i < count; i++) {
@@ -260,12 +270,34 @@ export function readGenesis(bytes: Uint8Array): Genesis {
   if (reader.remaining !== 0)
     throw new MalformedBytesError('unexpected bytes after a genesis record');
   if (admissions.size !== count) throw new MalformedBytesError('the same node is admitted twice');
-  const recordHash = hashOf(record, origin);
+  const recordHash = hashOf(content);
   const isComplete = completeness === 1;
-  return { record, origin, recordHash, admissions, isComplete, unknownDirectories: new Map() };
+  return { ...content, recordHash, admissions, isComplete, unknownDirectories: new Map() };
 }
 
-function hashOf(record: SystemState, origin: string | undefined): string {
+function encodeGaps(table: GapTable): Uint8Array {
+  const writer = new ByteWriter();
+  for (const [partitionId, gaps] of table) {
+    writer.varint(partitionId);
+    gapsCodec.write(writer, gaps);
+  }
+  return writer.finish();
+}
+
+function decodeGaps(bytes: Uint8Array): GapTable {
+  const reader = new ByteReader(bytes);
+  const table = new Map<PartitionId, Gaps>();
+  while (reader.remaining > 0) {
+    const partitionId = reader.varint();
+    if (table.has(partitionId)) throw new MalformedBytesError('a partition has gaps twice');
+    table.set(partitionId, gapsCodec.read(reader));
+  }
+  return table;
+}
+
+function hashOf({ record, origin, gaps }: Pick<Genesis, 'record' | 'origin' | 'gaps'>): string {
   const hash = createHash('sha256').update(encodeSystemState(record));
-  return (origin === undefined ? hash : hash.update(origin)).digest('hex');
+  if (origin !== undefined) hash.update(origin);
+  if (gaps !== undefined) hash.update(encodeGaps(gaps));
+  return hash.digest('hex');
 }

@@ -71,6 +71,20 @@ test('golden bytes: the genesis record of a restored cluster, version 2', () => 
   );
 });
 
+test('golden bytes: the genesis record of a cluster with gaps, version 3', () => {
+  const record = genesisState(new Map([['a', 'h:1']]), 1);
+  const acceptance = { record, nodeId: 'a', nonce: 'n', origin: 'hash' };
+  const gaps = new Map([[0, [{ afterIndex: 2, throughIndex: 9 }]]]);
+  const genesis = restoredGenesis({ ...acceptance, gaps });
+  const bytes = encodeGenesis(genesis);
+  assert.equal(
+    Buffer.from(bytes).toString('hex'),
+    '0301' + '0468617368' + '0400010209' + '11010101610103683a310001018080808010' + '010161016e01',
+  );
+  assert.deepEqual(decodeGenesis(bytes), genesis);
+  assert.notEqual(clusterIdOf(genesis), clusterIdOf(restoredGenesis(acceptance)));
+});
+
 test('the cluster id depends on the members and the number of partitions', () => {
   const idOf = (list: ReadonlyMap<string, string>, partitions: number): string =>
     clusterIdOf(newGenesis(genesisState(list, partitions), 'a', 'any'));
@@ -109,7 +123,7 @@ test('the stored form of a genesis record does not change', () => {
 test('a genesis record of another version is refused, and a truncated one is reported as corrupt', () => {
   const bytes = encodeGenesis(newGenesis(genesisState(members, 1), 'a', 'n'));
   const later = bytes.slice();
-  later[0] = 3;
+  later[0] = 4;
   assert.throws(() => decodeGenesis(later), { code: 'WAL_VERSION' });
   for (let end = 0; end < bytes.length; end++) {
     assert.throws(() => decodeGenesis(bytes.subarray(0, end)), { code: 'WAL_CORRUPT' });

@@ -11,8 +11,9 @@ import {
   type PartitionMap,
 } from '../../cluster/partition-map.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { gapsOf, storedIndex } from '../formation/gaps.ts';
 import { tellPeers } from '../formation/genesis-message.ts';
-import { type Host, isLeading, nowMs, partitionOf } from '../host.ts';
+import { type Host, isLeading, nowMs, ownReplicaId, partitionOf } from '../host.ts';
 import { metaKeys } from '../meta.ts';
 import { hasReplica, newStoredPartition, type Partition } from '../partition.ts';
 import { campaignEagerly } from '../ranges/first-leader.ts';
@@ -59,7 +60,9 @@ export function addPartition(
   partitionId: PartitionId,
   members: FirstReplicas = nobody,
 ): Partition {
-  const stored = newStoredPartition(partitionId, members);
+  const isFirst = [...members.voters, ...members.learners].includes(ownReplicaId(host));
+  const index = isFirst ? storedIndex(gapsOf(host.genesis.gaps, partitionId), 0) : 0;
+  const stored = newStoredPartition(partitionId, members, index);
   const partition = host.loop.addPartition(stored);
   enqueueBase(host, partition, { hardState: stored.hardState, base: stored.base });
   if (partition.machine?.appliedIndex !== undefined) void openOwnStore(host, partition);

@@ -5,6 +5,7 @@ import { must } from '../../base/assert.ts';
 import type { RangeStep } from '../../cluster/map-format.ts';
 import type { Entry } from '../../raft/types.ts';
 import { moveOf } from '../feed/moves.ts';
+import { originalEntry } from '../formation/gaps.ts';
 import type { Host } from '../host.ts';
 import { ledgerAfterSplit } from '../ledger/replica.ts';
 import type { Partition } from '../partition.ts';
@@ -27,15 +28,16 @@ import { storeSoon } from './storing.ts';
 export async function tryApplyStep(
   host: Host,
   partition: Partition,
-  entry: Entry,
+  stored: Entry,
 ): Promise<boolean> {
+  const entry = originalEntry(partition.gaps, stored);
   const { ranging, applying, machine } = partition;
   const step = must(stepIn(entry), 'the entry is a step');
   const missing = missingMethods(machine);
   if (missing !== '') throw machineFailed(partition, `lacks ${missing} for a split or merge`);
   ranging.isChanging = true;
   // The step is committed, so its driver may continue while the replicas apply it. The fence holds writes until they have.
-  settleApplied(partition, [entry], undefined);
+  settleApplied(partition, [stored], undefined);
   // Readers that were just answered go first, and so does a snapshot that still reads the state.
   await nextTurn(host);
   await partition.snapshots.taking;
@@ -61,7 +63,7 @@ export async function tryApplyStep(
     partition.ledger = ledgerAfterSplit(partition, 'source', { entry, step });
   const sealedFor = step.kind === 'seal' ? step.targetId : undefined;
   ranging.applied = { version: step.version, sealedFor, isReleased: false };
-  ranging.sinceIndex = entry.index;
+  ranging.sinceIndex = stored.index;
   ranging.isChanging = false;
   if (step.kind === 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
   // During a restart, a machine with its own store may already lack the keys of a later split: `storeRanges` does it then.

@@ -1,5 +1,5 @@
 // Produces what the stores of the new members hold: the same logs for all, wholly committed, with the new members as voters.
-// Indexes and terms stay. Entries about the old cluster's members and map become empty ones.
+// Terms stay, and each log is moved up to the end of the gap. Entries about the old cluster's members and map become empty ones.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../../base/assert.ts';
@@ -14,10 +14,19 @@ import {
   type Entry,
   EntryKind,
   emptyConfState,
+  type LogIndex,
   payloadBytesOf,
   proposedEntry,
 } from '../../raft/types.ts';
 import { isSystemType, systemTypes } from '../apply/system-types.ts';
+import {
+  type GapTable,
+  gapsOf,
+  movedEntry,
+  noGaps,
+  originalIndex,
+  withGap,
+} from '../formation/gaps.ts';
 import { ledgerEntryCodec } from '../ledger/entries.ts';
 import {
   type DecodedPayload,
@@ -42,6 +51,32 @@ export interface Contents {
   readonly system: SystemState;
   /** Not below any timestamp that the survivors have stored. */
   readonly clock: Timestamp;
+  /** The index that the last kept entry of every partition gets. */
+  readonly gapEnd: LogIndex;
+}
+
+/** The gaps of all logs. */
+export function gapTableOf({ logs, gapEnd: throughIndex }: Contents): GapTable {
+  return new Map(
+    logs.map((log) => {
+      const [first] = log.parts;
+      const gaps = first ? gapsOf(first.survivor.genesis.gaps, first.replica.partitionId) : noGaps;
+      const isMoved = log.sealedFor === undefined;
+      return [
+        log.partitionId,
+        isMoved ? withGap(gaps, { lastIndex: keptIndexOf(log), throughIndex }) : gaps,
+      ];
+    }),
+  );
+}
+
+function keptIndexOf({ parts }: NewLog): LogIndex {
+  return parts.at(-1)?.throughIndex ?? 0;
+}
+
+/** The sealed source of a merge takes no new entries, and stays where it is. */
+function shiftOf({ gapEnd }: Contents, log: NewLog): number {
+  return log.sealedFor === undefined ? gapEnd - keptIndexOf(log) : 0;
 }
 
 /** Copies the snapshots that the bases of `logItems` refer to. */
@@ -89,11 +124,17 @@ export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
 }
 
 function* recordsOf(contents: Contents, log: NewLog): Generator<StoreItem> {
-  const { partitionId, parts, lastIndex: commitIndex } = log;
-  const { start, base } = parts[0]?.replica ?? {};
+  const { partitionId, parts, lastIndex } = log;
+  const shift = shiftOf(contents, log);
+  // Only index 0 has term 0.
+  const moved = ({ index, term }: Position = { index: 0, term: 0 }): Position => ({
+    index: index + shift,
+    term: shift > 0 ? Math.max(1, term) : term,
+  });
+  const [start, base] = [moved(parts[0]?.replica.start), moved(parts[0]?.replica.base)];
+  const commitIndex = lastIndex + shift;
   const voters = contents.system.members.map(({ replicaId }) => replicaId);
   const state = stateOf(contents, log);
-  const { index = 0, term = 0 } = base ?? {};
   const data = state && encodeDescriptor(state.descriptor);
   yield {
     kind: 'hardState',
@@ -103,10 +144,9 @@ function* recordsOf(contents: Contents, log: NewLog): Generator<StoreItem> {
   yield {
     kind: 'base',
     partitionId,
-    base: { index, term, confState: { ...emptyConfState, voters }, data },
+    base: { ...base, confState: { ...emptyConfState, voters }, data },
   };
-  if (start !== undefined && start.index > 0)
-    yield { kind: 'compaction', partitionId, mark: start };
+  if (start.index > 0) yield { kind: 'compaction', partitionId, mark: start };
 }
 
 function lastTermOf({ parts }: NewLog): number {
@@ -150,7 +190,7 @@ function* copied(
   const entries = run
     .filter(({ index }) => index > part.replica.start.index && index <= part.throughIndex)
     .map((entry) => (isWrite(entry) ? withNewTicket(log, entry) : ownEntry(contents, log, entry)));
-  if (entries.length > 0) yield runOf(log, entries);
+  if (entries.length > 0) yield runOf(contents, log, entries);
 }
 
 function* endOf(contents: Contents, log: NewLog): Generator<StoreItem> {
@@ -158,10 +198,13 @@ function* endOf(contents: Contents, log: NewLog): Generator<StoreItem> {
   assert(throughIndex <= log.lastIndex, 'a log has all of its parts');
   const term = lastTermOf(log);
   for (let index = throughIndex + 1; index <= log.lastIndex; index++)
-    yield runOf(log, [ownEntry(contents, log, { index, term })]);
+    yield runOf(contents, log, [ownEntry(contents, log, { index, term })]);
 }
 
-function runOf({ partitionId }: NewLog, entries: readonly Entry[]): StoreItem {
+function runOf(contents: Contents, log: NewLog, old: readonly Entry[]): StoreItem {
+  const { partitionId } = log;
+  const shift = shiftOf(contents, log);
+  const entries = old.map((entry) => movedEntry(entry, entry.index + shift));
   return { kind: 'run', partitionId, entries, byteLength: payloadBytesOf(entries) };
 }
 
@@ -187,7 +230,9 @@ function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (!('ticket' in content)) return entry;
   const [owner, index, ...rest] = content.ticket.split('-');
   const isApplied = parts.some(
-    ({ replica }) => owner === `t${replica.partitionId}` && Number(index) > replica.base.index,
+    ({ survivor, replica: { partitionId: id, base } }) =>
+      owner === `t${id}` &&
+      Number(index) > originalIndex(gapsOf(survivor.genesis.gaps, id), base.index),
   );
   if (!isApplied) return entry;
   const ticket = [`t${partitionId}`, index, ...rest].join('-');

@@ -12,6 +12,7 @@ import { committedRoster, decodeRoster } from '../../cluster/roster.ts';
 import { decodeReadmission, readmitted, type SystemState } from '../../cluster/system-state.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { systemTypes } from '../apply/system-types.ts';
+import { gapsOf, originalIndex } from '../formation/gaps.ts';
 import type { Replica } from './replicas.ts';
 import type { Survivor } from './survivors.ts';
 
@@ -61,7 +62,7 @@ function* mapsOf(
   const replica = replicas.get(0);
   if (replica?.hasState !== true) return;
   // The older maps tell the ranges of replicas that are behind.
-  const isWhole = replica.start.index === 0;
+  const isWhole = originalIndex(gapsOf(genesis.gaps, 0), replica.start.index) === 0;
   let system = isWhole ? genesis.record : atBase;
   for (const entry of replica.clusterEntries) {
     if (!isWhole && entry.index <= replica.base.index) continue;

@@ -8,6 +8,7 @@ import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { drawNonce } from '../../time/seed.ts';
+import { checkAttempt, gapEndAfter } from '../formation/gaps.ts';
 import {
   clusterIdOf,
   encodeGenesis,
@@ -19,7 +20,7 @@ import { encodeNumber, metaKeys } from '../meta.ts';
 import type { NodeOptions } from '../option-types.ts';
 import { checkMembers } from '../options.ts';
 import { choose } from './choice.ts';
-import { logItems, writeSnapshots } from './contents.ts';
+import { gapTableOf, logItems, writeSnapshots } from './contents.ts';
 import { layOut } from './layout.ts';
 import { type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
 import { type OldStore, type Survivor, survivorsIn } from './survivors.ts';
@@ -56,6 +57,7 @@ interface Member {
  * Reads the stores and chooses. They must stay unchanged while the result is used.
  *
  * @param stores at least one
+ * @param attempt as that of `restoreBackup`
  * @throws INVALID_OPTION   the members are not valid
  * @throws WRONG_CLUSTER    the stores belong to different clusters
  * @throws INVALID_ARGUMENT one has no cluster, or two belong to the same node
@@ -63,17 +65,31 @@ interface Member {
 export async function prepareRecovery(
   stores: readonly OldStore[],
   members: NonNullable<NodeOptions['members']>,
+  attempt = 1,
 ): Promise<Recovery> {
+  checkAttempt(attempt);
   const roster = genesisState(checkMembers(members), 1);
   const survivors = await survivorsIn(stores);
   const choice = choose(survivors);
   const { map, logs } = layOut(choice);
-  const contents = { logs, system: { ...roster, map }, clock: clockOf(survivors) };
+  const clock = clockOf(survivors);
+  const seed = JSON.stringify([
+    survivors.map(({ nonce }) => nonce),
+    clock,
+    roster.members,
+    attempt,
+  ]);
+  const lastIndexes = survivors.flatMap(({ replicas }) =>
+    [...replicas.values()].map(({ last }) => last.index),
+  );
+  const gapEnd = gapEndAfter([...lastIndexes, ...logs.map(({ lastIndex }) => lastIndex)], seed);
+  const contents = { logs, system: { ...roster, map }, clock, gapEnd };
+  const gaps = gapTableOf(contents);
   const informed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));
   const oldClusterId = clusterIdOf(informed.genesis);
   const genesisOf = ({ nodeId, contentHash }: Member): Genesis => {
     const origin = recoveryOrigin(informed, contentHash);
-    return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin });
+    return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin, gaps });
   };
   const first = must(roster.members[0], 'a cluster has a member');
   return {

@@ -6,6 +6,7 @@ import type { StateMachine } from '../../ports/state-machine.ts';
 import type { LogBase } from '../../ports/wal.ts';
 import { termAt } from '../../raft/log.ts';
 import type { Entry, LogIndex, Term } from '../../raft/types.ts';
+import { originalIndex, storedIndex } from '../formation/gaps.ts';
 import type { Host } from '../host.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import { isInUse } from '../ledger/state.ts';
@@ -48,7 +49,10 @@ function markLogOnly(host: Host, partition: Partition, entry: Entry): Promise<vo
     use({ index, term, confState, data: undefined });
     return undefined;
   }
-  const descriptor = { clock: host.hybridClock.now(), machineIndex: index };
+  const descriptor = {
+    clock: host.hybridClock.now(),
+    machineIndex: originalIndex(partition.gaps, index),
+  };
   return storeLedger(host, partition, { index, term, confState, descriptor }, use);
 }
 
@@ -85,7 +89,8 @@ async function markDurable(
   const durableIndex = await durableIndexOf(partition, machine);
   if (durableIndex === undefined) return;
   // If the store has every entry given to the machine, the rest up to `position` does not concern the machine.
-  const index = durableIndex >= givenIndex ? position.index : durableIndex;
+  const index =
+    durableIndex >= givenIndex ? position.index : (storedIndex(partition.gaps, durableIndex) ?? 0);
   const term = termAt(log, index);
   const { applied: range, sinceIndex } = partition.ranging;
   // The members and the range at `index` are unknown if they changed later. Leave it to the next checkpoint.

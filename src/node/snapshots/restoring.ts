@@ -2,6 +2,7 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Snapshot } from '../../raft/types.ts';
+import { originalIndex } from '../formation/gaps.ts';
 import type { Host } from '../host.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { restorePacing } from '../memory/fitting.ts';
@@ -58,6 +59,8 @@ async function restoreMachine(host: Host, partition: Partition, snapshot: Snapsh
   const { machine } = partition;
   if (machine === undefined) return;
   const descriptor = descriptorOf(snapshot.data);
+  // It only says where a log begins that a gap has moved up.
+  if (descriptor === undefined && originalIndex(partition.gaps, snapshot.index) === 0) return;
   let failure: unknown;
   try {
     // Without the state, this replica would silently diverge from the others.

@@ -10,6 +10,8 @@ import type { NodeId } from '../../ports/transport.ts';
 import { compactLog } from '../../raft/raft.ts';
 import { type Entry, type LogIndex, Role } from '../../raft/types.ts';
 import type { LogHold, LogKeeper } from '../api.ts';
+import { isFarAhead, otherHistory, storedFrom } from '../feed/positions.ts';
+import { originalIndex } from '../formation/gaps.ts';
 import type { Host } from '../host.ts';
 import { encodeNumber } from '../meta.ts';
 import type { Partition } from '../partition.ts';
@@ -181,14 +183,14 @@ export function holdLog(
       { code: 'INVALID_ARGUMENT', details: { argument: 'owner' } },
     );
   }
-  checkHoldable(partition, wanted.fromIndex);
+  let { fromIndex: given } = wanted;
+  const hold: Hold = { owner, fromIndex: heldIndex(partition, given) };
   if (holds.size >= holdsMax) {
     throw new KommanderError(
       `partition ${partition.id} already has ${holdsMax} holds, the maximum; release one first (status() lists them)`,
       { code: 'TOO_MANY_HOLDS', details: { partitionId: partition.id, holdsMax } },
     );
   }
-  const hold: Hold = { owner, fromIndex: wanted.fromIndex };
   holds.add(hold);
   const release = (): void => {
     if (holds.delete(hold)) compactBetweenTurns(host, partition);
@@ -197,7 +199,7 @@ export function holdLog(
     partitionId: partition.id,
     owner,
     get fromIndex() {
-      return hold.fromIndex;
+      return given;
     },
     moveTo(fromIndex) {
       if (!holds.has(hold)) {
@@ -206,8 +208,8 @@ export function holdLog(
           details: { argument: 'hold' },
         });
       }
-      checkHoldable(partition, fromIndex);
-      hold.fromIndex = fromIndex;
+      hold.fromIndex = heldIndex(partition, fromIndex);
+      given = fromIndex;
       compactBetweenTurns(host, partition);
     },
     release,
@@ -215,10 +217,19 @@ export function holdLog(
   };
 }
 
-function checkHoldable({ id, raft }: Partition, fromIndex: LogIndex): void {
-  const { compactedIndex } = raft.log;
+/** Where the entry is stored. @throws INVALID_ARGUMENT */
+function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
+  const { id, gaps, raft } = partition;
+  const compactedIndex = originalIndex(gaps, raft.log.compactedIndex);
   const isIndex = Number.isSafeInteger(fromIndex) && fromIndex >= 1;
-  if (isIndex && fromIndex > compactedIndex) return;
+  const index = isIndex ? storedFrom(partition, fromIndex) : 0;
+  if (index === undefined || (gaps.length > 0 && isFarAhead(partition, index))) {
+    throw new KommanderError(otherHistory(id, fromIndex).message, {
+      code: 'INVALID_ARGUMENT',
+      details: { argument: 'fromIndex', partitionId: id },
+    });
+  }
+  if (index > raft.log.compactedIndex) return index;
   throw new KommanderError(
     isIndex
       ? `entry ${fromIndex} of partition ${id} was compacted on this node; its log starts at entry ${compactedIndex + 1}`

@@ -7,6 +7,7 @@ import type { LogIndex } from '../../raft/types.ts';
 import type { KommanderNode } from '../api.ts';
 import { badArgument } from '../bad-argument.ts';
 import type { CommitResult, ProposalInput, ReadOptions, WriteOptions } from '../call-types.ts';
+import { partitionMoved } from '../ranges/fence.ts';
 import type { Route } from '../routing/api.ts';
 import type { TypedPartition, TypedRoute } from './api.ts';
 import { copyOf, NotDataError, tableIn } from './data-codec.ts';
@@ -20,6 +21,8 @@ export interface Owner {
   readonly node: KommanderNode;
   /** @throws UNKNOWN_PARTITION */
   readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
+  /** Whether the partition has ended in a merge. */
+  readonly isMerged: (partitionId: PartitionId) => boolean;
   /** The index up to which that machine has all commands. */
   readonly indexOf: (partitionId: PartitionId) => LogIndex;
 }
@@ -85,7 +88,11 @@ function typedCalls<State, Command, Result, Queries>(
 ): TypedRoute<State, Command, Result, Queries> {
   const { node } = owner;
   // Once is enough for a key too: a range passes only to partitions of the same machine.
-  const { checkHeap } = instanceFor(owner, target.partitionId(), machine);
+  // A merged partition has no machine any more. Its feed may still be served, and the other calls say where to go.
+  const firstId = target.partitionId();
+  const checkHeap = owner.isMerged(firstId)
+    ? undefined
+    : instanceFor(owner, firstId, machine).checkHeap;
   const placed = (commit: CommitResult): unknown => ({
     partitionId: target.partitionId(),
     ...commit,
@@ -113,6 +120,7 @@ function typedCalls<State, Command, Result, Queries>(
       for (;;) {
         let restoring: Promise<void> | undefined;
         const answer = await target.read((id) => {
+          if (owner.isMerged(id)) throw partitionMoved(id);
           const instance = instanceFor(owner, id, machine);
           restoring = instance.restoring;
           return (

@@ -14,7 +14,8 @@ export type FeatureName =
   | 'feeds'
   | 'reports'
   | 'loans'
-  | 'fingerprints';
+  | 'fingerprints'
+  | 'gaps';
 
 /** A member that is in the way of a feature. */
 export interface FeatureObstacle {

@@ -130,13 +130,14 @@ function featureStatus(host: Host, name: FeatureName): FeatureStatus {
   );
   const unused = isAvailable(host, name) ? 'available' : 'heldBack';
   const state = isUsed ? 'inUse' : unused;
-  return { name, title, generation, endsWayBack: stored?.isUsed !== undefined, state, heldBackBy };
+  const endsWayBack = stored?.isSetAtGenesis ? state === 'inUse' : stored?.isUsed !== undefined;
+  return { name, title, generation, endsWayBack, state, heldBackBy };
 }
 
 function wayBackOf(host: Host, asked: readonly Asked[], groups: readonly Group[]): WayBack {
   const generation = neededGeneration(host);
   const isLast = Object.values(features).every(
-    (each) => !each.stored?.isUsed || each.generation <= generation,
+    (each) => each.stored?.isSetAtGenesis || !each.stored?.isUsed || each.generation <= generation,
   );
   const isSeen = ({ reports }: Group): boolean =>
     [...reports.values()].some((each) => each.isCurrent);

@@ -50,7 +50,12 @@ export function addBackupCommands(program: Command): void {
         'kommander restore --from ./backups/monday --node-id a --data ./data/a \\\n' +
         '--members a=127.0.0.1:8001,b=127.0.0.1:8002,c=127.0.0.1:8003',
     },
-  }).requiredOption('--from <DIR>', 'what `kommander backup` wrote');
+  })
+    .requiredOption('--from <DIR>', 'what `kommander backup` wrote')
+    .option(
+      '--attempt <N>',
+      'raise it on all members to restore the same backup again (default: 1)',
+    );
   const { nodeId, members, discovery, data, wal } = serveOptionTable;
   addOptions(restore, { nodeId, members: { ...members, isRequired: true }, discovery, data, wal });
   restore.action(runRestore);
@@ -109,7 +114,10 @@ async function* received(
   }
 }
 
-async function runRestore({ from, ...flags }: RestoreFlags, command: Command): Promise<void> {
+async function runRestore(
+  { from, attempt = '1', ...flags }: RestoreFlags,
+  command: Command,
+): Promise<void> {
   const options = readServeOptions({ flags, environment: process.env, needsMembers: true });
   const { nodeId, discovery, data } = options;
   const members = must(options.members, 'the options were read with needsMembers');
@@ -123,6 +131,7 @@ async function runRestore({ from, ...flags }: RestoreFlags, command: Command): P
       wal,
       nodeId,
       members,
+      attempt: Number(attempt),
       onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
     }),
   );

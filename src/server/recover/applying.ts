@@ -37,7 +37,7 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
   checkConfirmed(plan, flags.confirm ?? (await ask(command, plan)));
   const paths = plan.survivors.map(({ path }) => path);
   await withProgress(command, 'recovering', (progress) =>
-    withSurvivors({ paths, members, progress }, async (planned) => {
+    withSurvivors({ paths, members, attempt: plan.attempt, progress }, async (planned) => {
       if (planned.plan.id !== id)
         throw badPlan(
           file,

@@ -38,6 +38,7 @@ export function addRecoverCommands(program: Command): void {
     .argument('<DIR...>')
     .requiredOption('--members <LIST>', 'first members of the new cluster, as for serve')
     .requiredOption('--out <FILE>', 'file to create for the plan')
+    .option('--attempt <N>', 'raise it to recover the same directories again (default: 1)')
     .action(async (paths: string[], flags: PlanFlags, command: Command) => {
       await (await import('./planning.ts')).runPlan(command, paths, flags);
     });

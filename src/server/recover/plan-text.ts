@@ -68,8 +68,7 @@ function* verdictsOf({ partitions }: Plan): Generator<string> {
     yield `LOST: all data of ${named(lost)} (${shareOf(lost)} of the keys). No survivor has a copy.`;
   if (unconfirmed.length > 0)
     yield `May appear: the unconfirmed entries of ${named(unconfirmed)} take effect, even if their callers got an error.`;
-  if (uncertain || lost)
-    yield 'May repeat: the key versions, fencing tokens and sequence numbers that lost writes were given.';
+  if (uncertain || lost) yield 'May repeat: the sequence numbers that lost writes were given.';
   else
     yield 'Every partition still has a quorum: start the survivors again instead, and replace the other nodes.';
 }

@@ -26,13 +26,14 @@ export interface Plan
   readonly id: string;
   readonly newClusterId: string;
   readonly members: RestoreOptions['members'];
+  readonly attempt?: number | undefined;
   /** Those of the partitions, and of the sources that their merges read. */
   readonly logs: readonly PlannedLog[];
 }
 
 export function planOf(
   recovery: Recovery,
-  members: Plan['members'],
+  { members, attempt }: Pick<Plan, 'members' | 'attempt'>,
   logs: readonly PlannedLog[],
 ): Plan {
   const { oldClusterId, survivors, missing, partitions, warnings } = recovery;
@@ -42,6 +43,7 @@ export function planOf(
     oldClusterId,
     newClusterId,
     members,
+    attempt,
     survivors,
     missing,
     partitions,

@@ -18,6 +18,7 @@ import { planText } from './plan-text.ts';
 export interface PlanFlags {
   readonly members: string;
   readonly out: string;
+  readonly attempt?: string;
 }
 
 export async function runPlan(
@@ -32,8 +33,9 @@ export async function runPlan(
     'kommander recover plan --help',
   );
   const members = must(options.members, 'the flag is required');
+  const attempt = flags.attempt === undefined ? undefined : Number(flags.attempt);
   const plan = await withProgress(command, 'planning', (progress) =>
-    withSurvivors({ paths, members, progress }, async (planned) => planned.plan),
+    withSurvivors({ paths, members, attempt, progress }, async (planned) => planned.plan),
   );
   await savePlan(plan, flags.out);
   show(
@@ -56,10 +58,12 @@ export async function withSurvivors<Result>(
   {
     paths,
     members,
+    attempt,
     progress,
   }: {
     readonly paths: readonly string[];
     readonly members: Plan['members'];
+    readonly attempt: Plan['attempt'];
     readonly progress: Progress;
   },
   use: (planned: Planned) => Promise<Result>,
@@ -70,6 +74,7 @@ export async function withSurvivors<Result>(
     const recovery = await prepareRecovery(
       stores.map((store) => oldStore(store, progress)),
       members,
+      attempt,
     );
     const survey = await surveyStore(recovery.logs(), { digest: true });
     assert(survey.damageCount === 0, 'the new logs have no gaps');
@@ -78,7 +83,11 @@ export async function withSurvivors<Result>(
     );
     assert(isWhole, 'the new logs end where the choice says');
     const { engine } = must(stores[0], 'there is a survivor');
-    return await use({ plan: planOf(recovery, members, logsIn(survey)), recovery, engine });
+    return await use({
+      plan: planOf(recovery, { members, attempt }, logsIn(survey)),
+      recovery,
+      engine,
+    });
   } finally {
     for (const store of stores) await store.close();
   }

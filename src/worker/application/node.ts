@@ -3,7 +3,7 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
-import { partitionIdsOf } from '../../cluster/partition-map.ts';
+import { isMerged, partitionIdsOf } from '../../cluster/partition-map.ts';
 import type { CommitResult, KommanderNode, LogHold, ReadOptions } from '../../node/api.ts';
 import { checkedKey, checkedOptions, type WriteArguments } from '../../node/arguments.ts';
 import { badArgument } from '../../node/bad-argument.ts';
@@ -122,6 +122,7 @@ export function distantNode(parts: Parts): KommanderNode {
       view.checkKnown(id);
       return machines.replica(id).machine;
     },
+    isMerged: (id) => isMerged(view.map(), id),
     indexOf: (id) => machines.replica(id).index,
   };
   return node;
