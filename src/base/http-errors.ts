@@ -96,6 +96,13 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
 /** Seconds that a client should wait after 429 and 503. */
 export const retryAfterSeconds = 1;
 
+/** Marks the errors of the port for nodes, which is easily taken for that of the HTTP API. */
+export const nodePortHeader = 'kommander-node-port';
+
+/** What to tell somebody who has made that mistake. */
+export const nodePortAdvice =
+  'the port at which a node listens for other nodes (--listen); the HTTP API has another address (--http, by default port 7101)';
+
 /** The body of every error response. */
 export interface HttpErrorBody {
   readonly code: ErrorCode;

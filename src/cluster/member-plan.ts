@@ -22,6 +22,8 @@ export interface PartitionMembers {
   readonly learners: readonly NodeId[];
   /** A change is under way; `voters` and `learners` are those after it. */
   readonly isJoint: boolean;
+  /** The nodes whose readmission is not complete in the partition; absent or empty if there are none. */
+  readonly readmitting?: readonly NodeId[];
 }
 
 /** The members with which a plan begins. */

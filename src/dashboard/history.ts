@@ -106,6 +106,8 @@ function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0);
 }
 
-function largest(values: readonly number[]): number | undefined {
-  return values.length === 0 ? undefined : values.reduce((a, b) => Math.max(a, b));
+/** Undefined if any of the values is not known. */
+function largest(values: readonly (number | undefined)[]): number | undefined {
+  if (values.length === 0 || !values.every((value) => value !== undefined)) return undefined;
+  return values.reduce((a, b) => Math.max(a, b));
 }

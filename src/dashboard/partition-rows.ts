@@ -62,11 +62,12 @@ export const columns: Readonly<Record<string, Column>> = {
     look: 'number wide',
   },
   Lag: {
-    cell: ({ leader, lagEntries, laggingNode }) =>
-      leader
-        ? html`${whole(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`
-        : '–',
-    rank: (row) => -row.lagEntries,
+    cell: ({ lagEntries, laggingNode }) =>
+      lagEntries === undefined && laggingNode === undefined
+        ? '–'
+        : html`${lagEntries === undefined ? '?' : whole(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
+    // A replica that has confirmed nothing may be the furthest behind.
+    rank: ({ lagEntries, laggingNode }) => -(lagEntries ?? (laggingNode ? Infinity : -1)),
     isDescending: true,
     look: 'number',
   },

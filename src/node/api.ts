@@ -137,6 +137,7 @@ export interface PartitionStatus {
   readonly lastIndex: LogIndex;
   /** Log entries up to this index, inclusive, are compacted. */
   readonly compactedIndex: LogIndex;
+  /** Empty without a replica, and while the node is refused. */
   readonly confState: ConfState;
   readonly log: LogStatus;
   /** About the bytes of a snapshot of this replica's state; undefined while that is not known. */
@@ -181,7 +182,7 @@ export interface NodeStatus {
      * The member presented a data directory that the cluster does not know, and its messages are ignored.
      */
     readonly refused: boolean;
-    /** Partitions of this node in which the member is a voter. */
+    /** Partitions in which the member is a voter. The three lists cover only those with a replica on this node. */
     readonly voterOf: readonly PartitionId[];
     readonly learnerOf: readonly PartitionId[];
     /** Partitions in which the member's readmission is not complete yet. */

@@ -3,6 +3,7 @@
 import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { RosterMember } from '../cluster/roster.ts';
+import { emptyConfState } from '../raft/types.ts';
 import type { ClusterMember, NodeStatus, PartitionStatus, StatusOptions } from './api.ts';
 import { badArgument } from './bad-argument.ts';
 import { clusterIdOf } from './formation/genesis-record.ts';
@@ -23,6 +24,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
     if (!Number.isSafeInteger(value) || value < 0) throw badArgument(name, value);
   const ids = partitionIdsOf(host.map).filter((id) => id >= fromPartition);
   const partitions = ids.slice(0, limit).map((id) => partitionOf(host, id));
+  const informed = partitions.filter((partition) => knowsMembers(host, partition));
   const { nodeId } = host.settings;
   return {
     nodeId,
@@ -47,7 +49,7 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
           ? host.state === 'refused'
           : host.genesis.unknownDirectories.has(member.nodeId) ||
             host.rosterWork.emptied.has(member.nodeId),
-      ...partsOf(host, member.nodeId, partitions),
+      ...partsOf(host, member.nodeId, informed),
     })),
     partitions: partitions.map((partition) => partitionStatus(host, partition)),
     partitionCount,
@@ -59,6 +61,11 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
     memory: host.memory.status,
     timerLatenessMsMax: host.timerLatenessMsMax,
   };
+}
+
+/** Any other node has the first members, or the last that it has heard of. */
+function knowsMembers(host: Host, partition: Partition): boolean {
+  return hasReplica(partition) && host.state !== 'refused';
 }
 
 function directoryIdOf({ genesis }: Host, nodeId: string): number | undefined {
@@ -83,7 +90,7 @@ function partitionStatus(host: Host, partition: Partition): PartitionStatus {
     lastApplied: partition.applying.lastApplied,
     lastIndex: raft.log.lastIndex,
     compactedIndex: raft.log.compactedIndex,
-    confState: raft.confState,
+    confState: knowsMembers(host, partition) ? raft.confState : emptyConfState,
     log: {
       entries: raft.log.lastIndex - raft.log.compactedIndex,
       checkpointIndex: partition.checkpoints.index,

@@ -116,10 +116,10 @@ export async function getMembers(
 ): Promise<Answer> {
   parseQuery(context.query, []);
   const status = node.status();
-  const { nodeId, roster, rosterVersion: version, partitionCount } = status;
+  const { nodeId, roster, rosterVersion: version, partitionCount, state } = status;
   const { members: found, unconfirmed } = await surveyMembers(node, status, context.signal);
   const idsWhere = (member: NodeId, role: keyof Members): number[] =>
-    [...found.keys()].filter((id) => found.get(id)?.[role].includes(member));
+    [...found.keys()].filter((id) => found.get(id)?.[role]?.includes(member));
   const members = roster.map((member) => ({
     node: member.nodeId,
     replica: member.replicaId,
@@ -128,10 +128,11 @@ export async function getMembers(
     refused: member.refused,
     voterOf: idsWhere(member.nodeId, 'voters'),
     learnerOf: idsWhere(member.nodeId, 'learners'),
-    readmittingIn: member.readmittingIn,
+    readmittingIn: idsWhere(member.nodeId, 'readmitting'),
     phase: member.phase,
   }));
-  return jsonAnswer(200, { members, node: nodeId, version, partitionCount, unconfirmed });
+  const answer = { members, node: nodeId, version, partitionCount, unconfirmed };
+  return jsonAnswer(200, { ...answer, ...(state !== 'running' && { state }) });
 }
 
 export async function startReadmission(

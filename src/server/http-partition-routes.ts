@@ -35,14 +35,16 @@ export async function getPartitions(
   const { fromPartition, limit } = pageOf(context, pagePartitions);
   const status = node.status({ fromPartition: Math.max(1, fromPartition), limit });
   const { version, keyRouting, partitions, changes } = node.partitionMap();
-  const page = partitions.filter(({ partitionId }) => partitionId >= fromPartition).slice(0, limit);
-  const ids = page.map(({ partitionId }) => partitionId);
-  const [{ members, unconfirmed }, sizes] = await Promise.all([
+  const { state } = status;
+  // A refused node has only the map with which the cluster was formed.
+  const listed = state === 'refused' ? [] : partitions;
+  const page = listed.filter(({ partitionId }) => partitionId >= fromPartition).slice(0, limit);
+  const ids = state === 'running' ? page.map(({ partitionId }) => partitionId) : [];
+  const [{ members }, sizes] = await Promise.all([
     surveyMembers(node, status, context.signal),
     surveySizes(node, ids, context.signal),
   ]);
   const known = new Set(node.partitionIds());
-  for (const id of unconfirmed) known.delete(id);
   return jsonAnswer(200, {
     version,
     keyRouting,
@@ -67,6 +69,7 @@ export async function getPartitions(
     nextPartition: status.nextPartition,
     node: node.nodeId,
     memory: status.memory,
+    ...(state !== 'running' && { state }),
   } satisfies PartitionsJson);
 }
 

@@ -65,8 +65,10 @@ export function getStatus(service: KeyValueService, context: RouteContext): Answ
 
 /** Live: the process answers, and its node has not failed. */
 export function getHealth(service: KeyValueService): Answer {
-  const { state } = service.node.status({ limit: 0 });
-  return jsonAnswer(state === 'failed' ? 503 : 200, { status: state });
+  const { state, nodeId, roster } = service.node.status({ limit: 0 });
+  const { phase = 'member' } = roster.find((member) => member.nodeId === nodeId) ?? {};
+  const health = { status: state, ...(phase !== 'member' && { phase }) };
+  return jsonAnswer(state === 'failed' ? 503 : 200, health);
 }
 
 /** Ready: restored, a member with its replicas, and each of them knows its leader and has caught up since the start; and the node keeps up. */

@@ -16,7 +16,7 @@ const answerMsMax = 1_000;
 /** After this time, no further partition is asked. */
 export const surveyMsMax = 10_000;
 
-export type Members = Pick<PartitionMembers, 'voters' | 'learners'>;
+export type Members = Pick<PartitionMembers, 'voters' | 'learners' | 'readmitting'>;
 
 /** The size of each partition, and the index up to which it is applied. */
 export function surveySizes(
@@ -31,27 +31,38 @@ export function surveySizes(
   });
 }
 
-/** The members of the partitions of a status. For those in `unconfirmed`, they are only the last that this node knew. */
+/**
+ * The members of the partitions of a status. Where this node has no replica, or one without a leader, which may have missed
+ * its own removal, the leader is asked. If none answers, the partition is `unconfirmed`, and has members only from a replica.
+ */
 export async function surveyMembers(
   node: KommanderNode,
   { state, roster, partitions }: NodeStatus,
   signal: AbortSignal,
 ): Promise<{ members: ReadonlyMap<PartitionId, Members>; unconfirmed: readonly PartitionId[] }> {
-  const known = new Map<PartitionId, { voters: string[]; learners: string[] }>(
-    partitions.map(({ partitionId }) => [partitionId, { voters: [], learners: [] }]),
+  const known = new Map<PartitionId, Record<keyof Members, string[]>>(
+    partitions
+      .filter(({ hasReplica }) => hasReplica && state !== 'refused')
+      .map(({ partitionId }) => [partitionId, { voters: [], learners: [], readmitting: [] }]),
   );
-  for (const { nodeId, voterOf, learnerOf } of roster) {
+  for (const { nodeId, voterOf, learnerOf, readmittingIn } of roster) {
     for (const id of voterOf) known.get(id)?.voters.push(nodeId);
     for (const id of learnerOf) known.get(id)?.learners.push(nodeId);
+    for (const id of readmittingIn) known.get(id)?.readmitting.push(nodeId);
   }
-  const elsewhere = partitions.flatMap((each) => (each.hasReplica ? [] : each.partitionId));
-  const told = await survey(state === 'running' ? elsewhere : [], signal, async (id, limits) => {
+  const doubted = partitions.filter((each) => !each.hasReplica || each.leader === undefined);
+  // Without a majority, the operator would wait for every partition in vain.
+  const hasMajority = 2 * roster.filter(({ reachable }) => reachable).length > roster.length;
+  const asked = doubted.flatMap((each) =>
+    each.hasReplica && !hasMajority ? [] : each.partitionId,
+  );
+  const told = await survey(state === 'running' ? asked : [], signal, async (id, limits) => {
     const plan = await node.setMembers({}, { ...limits, plan: true, partitions: [id] });
     return plan.partitions[0];
   });
   return {
-    members: new Map<PartitionId, Members>([...known, ...told]),
-    unconfirmed: elsewhere.filter((id) => !told.has(id)),
+    members: new Map<PartitionId, Members>([...known, ...told].sort(([a], [b]) => a - b)),
+    unconfirmed: doubted.flatMap(({ partitionId }) => (told.has(partitionId) ? [] : partitionId)),
   };
 }
 

@@ -45,6 +45,8 @@ export interface PartitionsJson {
   /** The node that answers, and its memory. An earlier release tells neither. */
   readonly node?: string;
   readonly memory?: MemoryStatus;
+  /** Of that node, unless it is running. */
+  readonly state?: string;
 }
 
 /** A creation, removal, split or merge. */

@@ -5,10 +5,14 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { staticDiscovery } from '../../src/discovery/static.ts';
+import { openNode } from '../../src/index.ts';
 import { parseProfiles } from '../../src/server/cli/profiles.ts';
 import { nodeUrls } from '../../src/server/cli/urls.ts';
 import { readServeOptions } from '../../src/server/serve-options.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
+import { grpcTransport } from '../../src/transport/grpc.ts';
+import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { jsonLines, newFolder, scriptedNode } from './support.ts';
@@ -149,6 +153,55 @@ test('a read leaves a node that freezes after its probe', async (t) => {
   });
   const env = { KOMMANDER_URL: `${freezing},${await echoingNode(t, 'b')}` };
   assert.equal((await runCommand(['get', 'k'], env)).stdout, '"b -"');
+});
+
+test('a node that takes no part in the cluster is asked last', async (t) => {
+  const nodeWith = (health: object): Promise<string> =>
+    scriptedNode(t, ({ url }, response) =>
+      response.end(url === '/healthz' ? JSON.stringify(health) : JSON.stringify([health])),
+    );
+  const idle = [
+    ...['refused', 'forming', 'starting', 'removed'].map((status) => nodeWith({ status })),
+    nodeWith({ status: 'running', phase: 'joining' }),
+  ];
+  const urls = await Promise.all(idle);
+  const ask = async (...last: string[]): Promise<string> =>
+    (await runCommand(['members', '--json', '--url', [...urls, ...last].join()])).stdout;
+  assert.equal(await ask(await nodeWith({ status: 'running' })), '[{"status":"running"}]\n');
+  assert.equal(await ask(), '[{"status":"refused"}]\n');
+});
+
+test("a change goes on after a refusal that is the node's own, but not after that of the cluster", async (t) => {
+  const next = await echoingNode(t, 'b');
+  for (const [code, exitCode] of [
+    ['NODE_WIPED', 0],
+    ['NO_REPLICA', 0],
+    ['NO_LEADER', 0],
+    ['MEMBERSHIP_REFUSED', 1],
+  ] as const) {
+    const first = await scriptedNode(t, (_, response) =>
+      response.writeHead(503).end(JSON.stringify({ code, message: '', mayHaveCommitted: false })),
+    );
+    const ended = await runCommand(['members', 'readmit', 'a', '--url', `${first},${next}`]);
+    assert.equal(ended.code, exitCode, code);
+  }
+});
+
+test('the port for nodes is named as such, and passed over', async (t) => {
+  await using node = await openNode({
+    nodeId: 'a',
+    listen: '127.0.0.1:0',
+    wal: memoryWal(),
+    transport: grpcTransport(),
+    discovery: staticDiscovery({ a: '127.0.0.1:1' }),
+    logger: () => {},
+  });
+  const { endpoint } = node.status();
+  const advice = /listens for other nodes \(--listen\).*--http/;
+  assert.match((await runCommand(['partitions', '--url', endpoint])).stderr, advice);
+  assert.match(await (await fetch(`http://${endpoint}/v1/kv/k`)).text(), advice);
+  const urls = `${endpoint},${await echoingNode(t, 'b')}`;
+  assert.equal((await runCommand(['put', 'k', 'v', '--url', urls])).stdout, '"b -"\n');
 });
 
 test('a read without an answer goes to the next node, and a write never does', async (t) => {

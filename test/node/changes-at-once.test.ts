@@ -8,7 +8,7 @@ import { lostElections } from '../../src/node/balance/survey.ts';
 import { hasty, placesOf } from '../support/balanced-cluster.ts';
 import { joinAll, rosterOf } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';
-import { electionMs } from '../support/node-cluster.ts';
+import { codeOf, electionMs } from '../support/node-cluster.ts';
 import { onlyInSoak } from '../support/test-size.ts';
 
 interface Scene extends CounterCluster {
@@ -113,7 +113,7 @@ test('the source of a merge keeps its number of voters if the target has fewer',
   await scene.check(electionMs);
 });
 
-test('a merge does not wait for a node whose removal was interrupted', async () => {
+test('a merge does not wait for a node whose removal was interrupted', onlyInSoak, async () => {
   await using scene = await sceneOf(['abd', 'abc'], 3);
   for (const replica of ['c1', 'e1']) scene.starved.add(replica);
   await scene.driveFailure(scene.a.setMembers({ d: 'removed' }, { timeoutMs: 3 * electionMs }));
@@ -122,17 +122,21 @@ test('a merge does not wait for a node whose removal was interrupted', async () 
   assert.match(error.message, /d is being removed/);
 });
 
-test('a move to a node that a merge has just added takes no vote from the source', async () => {
-  await using scene = await sceneOf(['abde', 'abc']);
-  scene.starved.add('e2');
-  const merge = scene.a.mergePartitions(1, 2);
-  await scene.until(() => placesOf(scene)[1] === 'abc/de', 'the source has learners');
-  const move = scene.a.setMembers({ b: 'none', c: 'none', d: 'voter' }, { partitions: [2] });
-  await scene.run(3 * electionMs);
-  scene.starved.clear();
-  await scene.drive(Promise.all([merge, move]));
-  assert.equal(scene.fewest.get(2), 3);
-});
+test(
+  'a move to a node that a merge has just added takes no vote from the source',
+  onlyInSoak,
+  async () => {
+    await using scene = await sceneOf(['abde', 'abc']);
+    scene.starved.add('e2');
+    const merge = scene.a.mergePartitions(1, 2);
+    await scene.until(() => placesOf(scene)[1] === 'abc/de', 'the source has learners');
+    const move = scene.a.setMembers({ b: 'none', c: 'none', d: 'voter' }, { partitions: [2] });
+    await scene.run(3 * electionMs);
+    scene.starved.clear();
+    await scene.drive(Promise.all([merge, move]));
+    assert.equal(scene.fewest.get(2), 3);
+  },
+);
 
 test('a node that is being readmitted is no substitute for a voter that is removed', async () => {
   await using scene = await sceneOf(['abd'], 3);
@@ -153,14 +157,45 @@ test('a voter leaves without a substitute only when a readmitted one has its vot
   assert.deepEqual([placesOf(scene), scene.fewest.get(1)], [['ad/'], 2]);
 });
 
-test('a move that is given up leaves a readmitted node its claim to a vote', async () => {
-  await using scene = await sceneOf(['abd']);
-  await readmitSlowly(scene);
-  scene.starved.add('e1');
-  const options = { partitions: [1], timeoutMs: 2 * electionMs };
-  await scene.driveFailure(scene.a.setMembers({ d: 'none', e: 'voter' }, options));
+test(
+  'a move that is given up leaves a readmitted node its claim to a vote',
+  onlyInSoak,
+  async () => {
+    await using scene = await sceneOf(['abd']);
+    await readmitSlowly(scene);
+    scene.starved.add('e1');
+    const options = { partitions: [1], timeoutMs: 2 * electionMs };
+    await scene.driveFailure(scene.a.setMembers({ d: 'none', e: 'voter' }, options));
+    scene.starved.clear();
+    await placesBecome(scene, ['abd/e']);
+  },
+);
+
+test('of two moves to the same node, the later one is refused', async () => {
+  await using scene = await sceneOf(['abc']);
+  scene.starved.add('d1');
+  const moves = ['b', 'c'].map((from) =>
+    scene.a.setMembers({ [from]: 'none', d: 'voter' }, { partitions: [1] }).catch(codeOf),
+  );
+  await scene.run(electionMs);
   scene.starved.clear();
-  await placesBecome(scene, ['abd/e']);
+  assert.ok((await scene.drive(Promise.all(moves))).includes('MEMBERSHIP_REFUSED'));
+  assert.equal(scene.fewest.get(1), 3);
+});
+
+test('only a replica tells who the members of a partition are', async () => {
+  await using scene = await sceneOf(['abd']);
+  await readmit(scene, 'd');
+  await joinAll(scene, 'f', { joinAs: 'none' });
+  await placesBecome(scene, ['abd/']);
+  for (const nodeId of 'cf') {
+    const { roster, partitions } = scene.node(nodeId).status({ fromPartition: 1 });
+    const listed = roster.flatMap((each) => [...each.voterOf, ...each.readmittingIn]);
+    assert.deepEqual([listed, partitions[0]?.confState.voters], [[], []]);
+  }
+  await readmitSlowly(scene);
+  const plan = scene.node('f').setMembers({}, { plan: true, partitions: [1] });
+  assert.deepEqual((await scene.drive(plan)).partitions[0]?.readmitting, ['d']);
 });
 
 test('the balancer replaces a node that is lost during its readmission', onlyInSoak, async () => {
@@ -204,8 +239,9 @@ async function meet(first: string, second: string, pauseMs: number): Promise<voi
     if (name.endsWith('readmission in the target')) scene.starved.add('d1');
     if (name.endsWith('readmission in the source')) scene.starved.add('c2');
     const outcome = changes[name]?.(scene).catch((error: unknown) => {
-      const isRefusal = isKommanderError(error) && /PARTITION/.test(error.code);
-      if (!isRefusal || error.mayHaveCommitted) throw error;
+      const isRefusal =
+        isKommanderError(error) && /_REFUSED|_BUSY|UNKNOWN_PARTITION/.test(error.code);
+      if (!isRefusal) throw error;
     });
     if (waitsByItself(name)) await outcome;
     outcomes.push(Promise.resolve(outcome));

@@ -98,8 +98,11 @@ export interface PartitionOverview
     ReplicaReport,
     'partitionId' | 'leader' | 'term' | 'voters' | 'learners' | 'commitIndex' | 'isAsleep'
   > {
-  /** The most committed entries that a replica lacks, and its node. */
-  readonly lagEntries: number;
+  /**
+   * The most committed entries that a replica lacks, and its node. The number is undefined without a report of the leader,
+   * and while that node has confirmed nothing to it.
+   */
+  readonly lagEntries: number | undefined;
   readonly laggingNode: NodeId | undefined;
   readonly logEntries: number;
   readonly bytesSinceCheckpoint: number;
@@ -223,6 +226,7 @@ export interface ReplicaReport {
   /** On a leader: the replicas that have not stored its whole log. */
   readonly behind: readonly {
     readonly nodeId: NodeId;
+    /** 0 if it has confirmed nothing to this leader, whatever it has stored. */
     readonly matchIndex: LogIndex;
     /** How long committed entries take to get there. */
     readonly delayMs: number;

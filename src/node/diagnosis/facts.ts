@@ -2,6 +2,7 @@
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
 import type { NodeOverview, NodeReport, ReplicaReport } from './api.ts';
 import { thresholds } from './thresholds.ts';
 
@@ -36,6 +37,11 @@ export function leaderAmong(replicas: readonly ReplicaReport[]): NodeId | undefi
   const isUndenied = ({ leader }: ReplicaReport): boolean =>
     leader !== undefined && !replicas.some(({ nodeId }) => nodeId === leader);
   return replicas.find(isUndenied)?.leader;
+}
+
+/** The committed entries that a replica lacks. A new leader does not know them before the replica has answered it. */
+export function lagOf(commitIndex: LogIndex, matchIndex: LogIndex): number | undefined {
+  return matchIndex === 0 && commitIndex > 0 ? undefined : Math.max(0, commitIndex - matchIndex);
 }
 
 export function votersOf({ voters, votersOutgoing }: ReplicaReport): NodeId[] {

@@ -19,7 +19,7 @@ import type {
   ReplicaReport,
 } from './api.ts';
 import { collectFacts, ownFacts } from './collecting.ts';
-import { bestReplica, type Facts, leaderAmong } from './facts.ts';
+import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
 import { findingsAbout, findingsOf } from './rules.ts';
 
 export function diagnosisMethods(host: Host): DiagnosisMethods {
@@ -46,12 +46,14 @@ export function diagnosisMethods(host: Host): DiagnosisMethods {
     },
     async overview() {
       const facts = await collect();
+      // A refused node has only the map with which the cluster was formed.
+      const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
       return {
         nodeId,
         clusterId: clusterIdOf(host.genesis),
         findings: findingsOf(facts),
         nodes: nodeRows(host, facts),
-        partitions: [...facts.partitions].map(([id, replicas]) => ({
+        partitions: partitions.map(([id, replicas]) => ({
           ...partitionRow(id, replicas),
           stateBytes: facts.stateSizes?.get(id),
         })),
@@ -108,6 +110,7 @@ function partitionRow(
 ): PartitionOverview {
   const best: Partial<ReplicaReport> = bestReplica(replicas) ?? {};
   const { term = 0, voters = [], learners = [], commitIndex = 0, behind = [], log } = best;
+  const isLeader = best.nodeId !== undefined && best.leader === best.nodeId;
   const [last] = behind
     .filter(({ matchIndex }) => matchIndex < commitIndex)
     .sort((a, b) => a.matchIndex - b.matchIndex);
@@ -119,7 +122,7 @@ function partitionRow(
     learners,
     commitIndex,
     isAsleep: best.isAsleep ?? false,
-    lagEntries: last === undefined ? 0 : commitIndex - last.matchIndex,
+    lagEntries: isLeader ? lagOf(commitIndex, last?.matchIndex ?? commitIndex) : undefined,
     laggingNode: last?.nodeId,
     logEntries: log?.entries ?? 0,
     bytesSinceCheckpoint: log?.bytesSinceCheckpoint ?? 0,

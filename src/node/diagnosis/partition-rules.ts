@@ -6,7 +6,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { logAnswer, logStep, missingVoters } from './answers.ts';
 import type { Finding, ReplicaReport } from './api.ts';
 import type { FindingCause } from './causes.ts';
-import { bestReplica, type Facts, isLasting, leaderAmong, votersOf } from './facts.ts';
+import { bestReplica, type Facts, isLasting, lagOf, leaderAmong, votersOf } from './facts.ts';
 import { durationText, entriesText, listed } from './wording.ts';
 
 export const partitionIdsMax = 100;
@@ -239,9 +239,15 @@ function lagging(known: Case, leader: ReplicaReport): Symptom[] {
       partitionId,
       summary: `${learners.includes(nodeId) ? 'learner' : 'node'} ${nodeId} is behind the leader in`,
       evidence: () =>
-        `${withFaults(known, [nodeId])} has not confirmed ${entriesText(commitIndex - matchIndex)}, with a delay of ${durationText(delayMs)}${needsSnapshot ? '; it is being sent a snapshot' : ''}`,
+        `${withFaults(known, [nodeId])} ${unconfirmedText(lagOf(commitIndex, matchIndex))}, with a delay of ${durationText(delayMs)}${needsSnapshot ? '; it is being sent a snapshot' : ''}`,
       nextStep: `Wait if \`kommander explain ${partitionId}\` shows that it advances. Otherwise check its disk and network.`,
     }));
+}
+
+function unconfirmedText(lagEntries: number | undefined): string {
+  return lagEntries === undefined
+    ? 'has confirmed nothing to this leader'
+    : `has not confirmed ${entriesText(lagEntries)}`;
 }
 
 function longLog(replicas: readonly ReplicaReport[]): Symptom[] {

@@ -2,7 +2,7 @@
 
 import type { KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { ReplicaId } from '../../raft/types.ts';
+import type { LogIndex, ReplicaId } from '../../raft/types.ts';
 import { type Host, isLeading, leaderNode, nodesOf } from '../host.ts';
 import type { Partition } from '../partition.ts';
 import { logKeeper } from '../snapshots/retention.ts';
@@ -68,14 +68,26 @@ function delayMs(host: Host, partition: Partition, awaited: Awaited): number {
   return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.formerMs);
 }
 
+/** How far a leader knows the node to have its log; 0 if it knows nothing. What a lost directory had confirmed is void. */
+export function confirmedIndex(
+  host: Host,
+  nodeId: NodeId,
+  { matchIndex }: { readonly matchIndex: LogIndex },
+): LogIndex {
+  const isLost = host.genesis.unknownDirectories.has(nodeId) || host.rosterWork.emptied.has(nodeId);
+  return isLost ? 0 : matchIndex;
+}
+
 function replicasBehind(host: Host, partition: Partition): ReplicaReport['behind'] {
   const { progress, log } = partition.raft;
   const behind: ReplicaReport['behind'][number][] = [];
-  for (const [replicaId, { matchIndex, state }] of progress) {
+  for (const [replicaId, known] of progress) {
     const nodeId = host.nodeIds.get(replicaId);
-    if (nodeId === undefined || matchIndex >= log.lastIndex) continue;
+    if (nodeId === undefined) continue;
+    const matchIndex = confirmedIndex(host, nodeId, known);
+    if (matchIndex >= log.lastIndex) continue;
     const ms = matchIndex < log.commitIndex ? delayMs(host, partition, replicaId) : 0;
-    behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: state === 'snapshot' });
+    behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: known.state === 'snapshot' });
   }
   return behind;
 }

@@ -32,7 +32,7 @@ export interface Call {
 type Limited = Pick<Call, 'host' | 'limits'>;
 
 /** The present members, and the node that leads them. */
-export interface Found extends PartitionMembers, LeaderAnswer {
+export interface Found extends Pick<PartitionMembers, 'partitionId'>, LeaderAnswer {
   readonly leader: NodeId;
 }
 

@@ -6,6 +6,7 @@ import {
   type MemberRole,
   type MemberStep,
   type MemberWishes,
+  membersRefused,
   missingMajority,
   nextMemberStep,
   type PartitionMembers,
@@ -53,6 +54,8 @@ export interface Goal {
   readonly successors?: readonly NodeId[];
   /** The balancer follows the roles in partition 0, and would undo what is done before those have changed. */
   readonly isSystemFirst?: boolean;
+  /** The number of voters that a partition would have kept, had no other change come between. */
+  readonly keptCounts?: ReadonlyMap<PartitionId, number>;
   /** The goal is that of a merge for its source. */
   readonly isAlignment?: boolean;
   /** Which nodes the names mean. One that joins under the name of a removed node does not lose its replicas. */
@@ -142,11 +145,12 @@ function newRun(call: Call, goal: Goal): Run {
 function shownMembers({ partitions, found }: Run): PartitionMembers[] {
   return partitions
     .flatMap(({ id }) => found.get(id) ?? [])
-    .map(({ partitionId, voters, learners, isJoint }) => ({
+    .map(({ partitionId, voters, learners, isJoint, readmitting }) => ({
       partitionId,
       voters,
       learners,
       isJoint,
+      ...(readmitting.length > 0 && { readmitting }),
     }));
 }
 
@@ -183,6 +187,7 @@ async function changePartition(run: Run, partition: Partition): Promise<Found> {
     if (isOver(run)) throw timedOut(run, partition, reason ?? moreSteps);
     reason = obstacle(found, step, wishes) ?? mergeObstacle(run, found, step);
     if (step !== undefined && reason === undefined) {
+      checkKeepsVoters(run, found, step);
       tried = step;
       reason =
         (await tryHandOver(run, partition, { found, step, handedOver })) ??
@@ -223,6 +228,17 @@ function mergeObstacle(run: Run, found: Found, step: MemberStep | undefined): st
   if (change?.kind !== 'merge' || change.sourceId !== found.partitionId) return undefined;
   const losesVote = step !== undefined && step.voters.length < found.voters.length;
   return losesVote ? `it is being merged into partition ${change.targetId}` : undefined;
+}
+
+/** @throws MEMBERSHIP_REFUSED another change has taken the node that was to replace a voter */
+function checkKeepsVoters({ keptCounts }: Run, found: Found, step: MemberStep): void {
+  const { partitionId, voters } = found;
+  if (step.voters.length >= Math.min(voters.length, keptCounts?.get(partitionId) ?? 0)) return;
+  const leaving = voters.filter((nodeId) => !step.voters.includes(nodeId));
+  throw membersRefused(
+    partitionId,
+    `another change came first, so ${leaving.join(', ')} would go without a substitute; its voters are ${voters.join(', ')} now`,
+  );
 }
 
 function isDone(step: MemberStep, { voters, learners }: PartitionMembers): boolean {

@@ -133,9 +133,7 @@ export function returningNodes(host: Host, conf: Pick<ConfState, 'voters' | 'lea
   return nodesOf(host, returning);
 }
 
-/**
- * The partitions in which a member is a voter, a learner or being readmitted, as far as this node knows.
- */
+/** The partitions in which a member is a voter, a learner or being readmitted. */
 export interface MemberParts {
   readonly voterOf: readonly PartitionId[];
   readonly learnerOf: readonly PartitionId[];

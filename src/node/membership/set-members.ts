@@ -22,7 +22,12 @@ import { refreshMap } from '../map/committing.ts';
 import { checkUpgraded, commitRoster, refreshRoster } from '../roster/committing.ts';
 import type { WaitLimits } from '../wait.ts';
 import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
-import { changePartitions, type Goal, planPartitions } from './partition-steps.ts';
+import {
+  changePartitions,
+  type Goal,
+  type PartitionSteps,
+  planPartitions,
+} from './partition-steps.ts';
 
 export interface SetMembersCall extends WaitLimits {
   readonly wanted: unknown;
@@ -76,12 +81,22 @@ export async function setMembers(host: Host, request: SetMembersCall): Promise<S
     const marked = await markLeaving(call, roles, leaving);
     const leavingVersion = marked.length === 0 ? undefined : host.roster.version;
     const change = isForAll ? changePlaced : changePartitions;
-    const made = await change(call, { ...goal, leavingVersion });
+    const made = await change(call, { ...goal, leavingVersion, keptCounts: keptCounts(plan) });
     await dropLeaving(call, marked);
     return { ...made, removed };
   } catch (error) {
     throw unfinished(error);
   }
+}
+
+/** The present number of voters of each partition in which the plan does not lower it. */
+function keptCounts({ partitions, steps }: PartitionSteps): Map<PartitionId, number> {
+  const lastCounts = new Map(steps.map(({ partitionId, voters }) => [partitionId, voters.length]));
+  return new Map(
+    partitions
+      .filter(({ partitionId, voters }) => (lastCounts.get(partitionId) ?? 0) >= voters.length)
+      .map(({ partitionId, voters }) => [partitionId, voters.length]),
+  );
 }
 
 /** A node that is still getting its replicas would undo another role. */

@@ -36,7 +36,7 @@ export function noReplica(host: Host, partition: Partition): KommanderError {
   const members =
     missedRemovalOf(partition)?.members ?? nodesOf(host, membersOf(partition.raft.confState));
   return new KommanderError(
-    `this node has no replica of partition ${partition.id}; ${members.length === 0 ? 'use route, or ask another node' : `ask ${members.join(', ')}`}`,
+    `this node has no replica of partition ${partition.id}; ${members.length === 0 ? 'use route, or ask another node' : `ask ${members.join(', ')}, which had one when this node last heard of it`}`,
     { code: 'NO_REPLICA', details: { partitionId: partition.id, members } },
   );
 }

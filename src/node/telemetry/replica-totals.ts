@@ -2,6 +2,8 @@
 // too many.
 
 import type { NodeId } from '../../ports/transport.ts';
+import { lagOf } from '../diagnosis/facts.ts';
+import { confirmedIndex } from '../diagnosis/replica-report.ts';
 import { type Host, isLeading, leaderNode } from '../host.ts';
 import { hasReplica, type Partition } from '../partition.ts';
 import { logKeeper } from '../snapshots/retention.ts';
@@ -13,7 +15,9 @@ export interface ReplicaTotals {
   /** By the reason for which they are kept. */
   readonly logEntries: Map<string, number>;
   /** The most committed entries that a peer lacks in one partition that this node leads. */
-  readonly lagEntries: Map<NodeId | undefined, number>;
+  readonly lagEntries: Map<NodeId, number>;
+  /** The peers whose lag is not known in one of those partitions. */
+  readonly unmeasured: Set<NodeId>;
   sleepingCount: number;
   pendingEntries: number;
   unappliedEntries: number;
@@ -24,10 +28,13 @@ export function replicaTotals(host: Host): ReplicaTotals {
     byState: { leader: 0, follower: 0, leaderless: 0, stopped: 0 },
     logEntries: new Map(),
     lagEntries: new Map(),
+    unmeasured: new Set(),
     sleepingCount: 0,
     pendingEntries: 0,
     unappliedEntries: 0,
   };
+  // A refused node has no replicas yet, only the list of first members.
+  if (host.state === 'refused') return totals;
   for (const partition of host.partitions.values())
     if (hasReplica(partition)) addReplica(host, partition, totals);
   return totals;
@@ -44,9 +51,12 @@ function addReplica(host: Host, partition: Partition, totals: ReplicaTotals): vo
   totals.unappliedEntries += Math.max(0, log.commitIndex - partition.applying.lastApplied);
   logEntries.set(reason, (logEntries.get(reason) ?? 0) + log.lastIndex - log.compactedIndex);
   if (state !== 'leader') return;
-  for (const [replicaId, { matchIndex }] of progress) {
+  for (const [replicaId, known] of progress) {
     const peer = host.nodeIds.get(replicaId);
-    lagEntries.set(peer, Math.max(lagEntries.get(peer) ?? 0, log.commitIndex - matchIndex));
+    if (peer === undefined) continue;
+    const lag = lagOf(log.commitIndex, confirmedIndex(host, peer, known));
+    if (lag === undefined) totals.unmeasured.add(peer);
+    else lagEntries.set(peer, Math.max(lagEntries.get(peer) ?? 0, lag));
   }
 }
 

@@ -143,14 +143,14 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'gauge',
     unit: '{node}',
     description: 'Nodes of the cluster.',
-    measure: ({ host }) => host.roster.members.length,
+    measure: ({ host }) => (host.state === 'refused' ? undefined : host.roster.members.length),
   },
   {
     name: 'kommander.partitions',
     kind: 'gauge',
     unit: '{partition}',
     description: 'Partitions of the cluster, including partition 0.',
-    measure: ({ host }) => host.map.entries.size + 1,
+    measure: ({ host }) => (host.state === 'refused' ? undefined : host.map.entries.size + 1),
   },
   {
     name: 'kommander.replicas',
@@ -206,10 +206,14 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'gauge',
     unit: '{entry}',
     description:
-      'The most committed entries that the peer has not confirmed in one partition that this node leads.',
+      'The most committed entries that the peer has not confirmed in one partition that this node leads. Absent while that is not known.',
     labels: ['peer'],
     measure: ({ report, totals }) =>
-      report.connections.map(({ peer }) => [totals.lagEntries.get(peer) ?? 0, peer]),
+      report.connections.map(({ peer, silentMs }) => {
+        // The 0 of a node that leads nothing would pass for the lag of a peer that is down.
+        const lag = totals.lagEntries.get(peer) ?? (silentMs > 0 ? undefined : 0);
+        return [totals.unmeasured.has(peer) ? undefined : lag, peer];
+      }),
   },
   {
     name: 'kommander.peer.clock_offset',

@@ -11,6 +11,7 @@ import {
 import { request as requestHttps } from 'node:https';
 import { createSecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
+import { nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import { readTokenFile } from '../http-tokens.ts';
 import { parseTokens } from '../token-lines.ts';
@@ -128,7 +129,11 @@ export function send(url: string, call: HttpCall): Promise<HttpReply> {
   const options: RequestOptions = { method, path, headers, signal };
   return new Promise((resolve, reject) => {
     const answered = (answer: IncomingMessage): void => {
-      resolve({ status: answer.statusCode ?? 0, headers: answer.headers, body: answer });
+      if (nodePortHeader in answer.headers) {
+        answer.destroy();
+        const message = `${new URL(url).origin} is ${nodePortAdvice}`;
+        reject(new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
+      } else resolve({ status: answer.statusCode ?? 0, headers: answer.headers, body: answer });
     };
     const request = url.startsWith('https:')
       ? requestHttps(url, { ...options, ...tls }, answered)

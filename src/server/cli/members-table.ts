@@ -9,7 +9,9 @@ export interface MembersJson {
   readonly node?: string;
   readonly version?: number;
   readonly partitionCount?: number;
-  /** Partitions without a replica on that node whose leaders did not answer. */
+  /** Of that node, unless it is running. */
+  readonly state?: string;
+  /** Partitions whose members no leader has confirmed. */
   readonly unconfirmed?: readonly number[];
   readonly members: readonly {
     readonly node: string;
@@ -31,7 +33,9 @@ export function membersTable({
   version = 0,
   partitionCount = 0,
   unconfirmed,
+  state,
 }: MembersJson): string {
+  if (state === 'refused') return `${notRunningLine(node, state)}\n`;
   const columns = ['node', 'replica', 'endpoint', 'state', 'voter', 'learner', 'readmitting'];
   const rows = members.map((member) => [
     member.node,
@@ -46,6 +50,7 @@ export function membersTable({
   const doubts = unconfirmed?.length
     ? [`roles may be out of date in partitions ${idsText(unconfirmed)}: no leader answered`]
     : [];
+  if (state !== undefined) doubts.push(notRunningLine(node, state));
   if (version === 0) return [...alignedLines([columns, ...rows]), ...doubts, ''].join('\n');
   // Earlier versions do not ask the leaders.
   const isPartial =
@@ -56,6 +61,11 @@ export function membersTable({
   const note = isPartial ? `; roles may be out of date where ${node} has no replica` : '';
   const table = alignedLines([[...columns, 'phase'], ...rows]);
   return [...table, ...doubts, `version ${version}${note}`, ''].join('\n');
+}
+
+/** Says why a node's view of the cluster is of little use. */
+export function notRunningLine(node: string | undefined, state: string): string {
+  return `node ${node} is ${state}, so it does not know the present cluster: ask another node, or see \`kommander explain\``;
 }
 
 function phaseText(member: MembersJson['members'][number], partitionCount: number): string {

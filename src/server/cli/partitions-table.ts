@@ -9,14 +9,16 @@ import type {
   PlacementJson,
 } from '../partitions-json.ts';
 import { hashEnd } from '../partitions-json.ts';
-import { stepsTable } from './members-table.ts';
+import { notRunningLine, stepsTable } from './members-table.ts';
 import { alignedLines } from './table.ts';
 
 /** In the order of the hashes, so that neighbours stand together. `remarks` are lines below the table. */
 export function partitionsTable(
-  { version, keyRouting, partitions, changes }: PartitionsJson,
+  { version, keyRouting, partitions, changes, node, state }: PartitionsJson,
   remarks: readonly string[] = [],
 ): string {
+  const doubts = state === undefined ? [] : [notRunningLine(node, state)];
+  if (state === 'refused') return textOf(doubts);
   const columns = [
     'partition',
     'hashes',
@@ -45,6 +47,7 @@ export function partitionsTable(
     ...alignedLines([columns, ...rows]),
     ...changes.map(rangeChangeLine),
     ...remarks,
+    ...doubts,
     `version ${version}, routed by ${keyRouting}`,
   ]);
 }

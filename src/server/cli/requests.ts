@@ -1,5 +1,5 @@
-// Requests of commands to a cluster. Its addresses are tried in turn, each once; a request that may have had an effect is never
-// repeated. The errors of nodes are passed on unchanged.
+// Requests of commands to a cluster. Its addresses are tried in turn, each once, and nodes that take no full part in it
+// last. A request that may have had an effect is never repeated. The errors of nodes are passed on unchanged.
 
 import { must } from '../../base/assert.ts';
 import {
@@ -10,7 +10,7 @@ import {
   withoutEffect,
 } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
-import { errorIn, strangeAnswer } from '../../client/answers.ts';
+import { errorIn, fieldsIn, strangeAnswer } from '../../client/answers.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';
 import type { Target } from './target.ts';
@@ -22,11 +22,11 @@ const requestMsMax = 30_000;
 /** Bytes of one answer: enough for the status of the largest number of partitions. */
 const answerBytesMax = 67_108_864;
 
-/** After these, a change of the cluster has not begun. */
-const unbegunCodes: readonly ErrorCode[] = [
-  'TRANSPORT_FAILED',
-  'SERVER_STARTING',
-  'SERVER_CLOSING',
+/** Every node would answer a change of the cluster with these. */
+const verdictCodes: readonly ErrorCode[] = [
+  'MEMBERSHIP_REFUSED',
+  'PARTITION_BUSY',
+  'UPGRADE_NEEDED',
 ];
 
 interface RequestInput {
@@ -44,9 +44,15 @@ export async function request(
 ): Promise<HttpReply> {
   const { urls, answering } = target;
   const errors: KommanderError[] = [];
-  for (const url of new Set(answering === undefined ? urls : [answering, ...urls])) {
+  const queue = [...new Set(answering === undefined ? urls : [answering, ...urls])];
+  const unprobed = new Set(urls.length > 1 ? urls.filter((url) => url !== answering) : []);
+  for (const url of queue) {
     try {
-      if (urls.length > 1 && url !== answering) await probe(target, url, init.signal);
+      if (unprobed.delete(url) && !(await probe(target, url, init.signal))) {
+        // If no other node answers, this one says what it is waiting for.
+        queue.push(url);
+        continue;
+      }
       target.answering = url;
       return await requestAt(target, url, { ...init, path });
     } catch (error) {
@@ -63,17 +69,21 @@ export async function request(
 /**
  * Checks that a node answers at all. A frozen one would take a write and leave its outcome unknown.
  *
+ * @returns false if it starts, joins, is refused, leaves or has stopped
  * @throws TRANSPORT_FAILED
  */
 export async function probe(
   { credentials }: Target,
   url: string,
   ended?: AbortSignal,
-): Promise<void> {
+): Promise<boolean> {
   const late = AbortSignal.timeout(probeMsMax);
   const signal = ended === undefined ? late : AbortSignal.any([late, ended]);
   try {
-    await bytesOf(await send(`${url}/healthz`, { signal, credentials }), answerBytesMax);
+    const reply = await send(`${url}/healthz`, { signal, credentials });
+    const health = (await bytesOf(reply, answerBytesMax)).toString();
+    const { status = 'running', phase = 'member' } = fieldsIn(health);
+    return status === 'running' && phase === 'member';
   } catch (error) {
     if (!(error instanceof Error)) throw error;
     const message = late.aborted ? `${url} did not answer within ${probeMsMax} ms` : error.message;
@@ -93,7 +103,7 @@ function mayTryNext(
   // All nodes refuse for the sake of one that is short of memory.
   const isUnavailable = httpStatusOf[code] >= 503 && code !== 'MEMORY_FULL';
   if (method === 'GET') return isUnavailable;
-  return !mayHaveCommitted && (method === 'POST' ? unbegunCodes.includes(code) : isUnavailable);
+  return isUnavailable && !mayHaveCommitted && !(method === 'POST' && verdictCodes.includes(code));
 }
 
 /** Probes a node while it works on a read, so that one that freezes leaves time for the next. @throws as `send` and `probe` */

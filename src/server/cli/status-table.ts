@@ -54,7 +54,8 @@ export function statusTable(status: StatusJson): string {
       : []),
     ...(status.diskFull ? ['the disk of its log store is full: it stores nothing new'] : []),
     ...memoryLines(status.node, status.memory),
-    ...alignedLines([columns, ...rows]),
+    // The partitions of a refused node are those with which the cluster was formed.
+    ...(status.state === 'refused' ? [] : alignedLines([columns, ...rows])),
     ...stopped.map(({ partition, stopped: why }) => `partition ${partition} stopped: ${why}`),
     ...(typeof status.nextPartition === 'number'
       ? [`more partitions follow: --from ${status.nextPartition}`]

@@ -87,11 +87,14 @@ async function peersOf(command: Command): Promise<RepairPeers> {
     );
   }
   const probes = await Promise.allSettled(target.urls.map((url) => probe(target, url)));
-  const urls = target.urls.filter((_, at) => probes[at]?.status === 'fulfilled');
+  const urls = target.urls.filter(
+    (_, at) => probes[at]?.status === 'fulfilled' && probes[at].value,
+  );
   // If none answers, a repair that needs them says why.
   if (urls.length === 0) return target;
   for (const url of target.urls)
-    if (!urls.includes(url)) note(command, `${url} does not answer, and is left out`);
+    if (!urls.includes(url))
+      note(command, `${url} does not answer as a running member, and is left out`);
   return { ...target, urls };
 }
 

@@ -3,7 +3,8 @@
 // describe it in docs/reference/rest-transport.md.
 
 import * as v from 'valibot';
-import { badArgument } from '../../base/http-errors.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { badArgument, nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
 import type { MembershipChange, NodeCalls } from '../../ports/calls.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
@@ -11,7 +12,7 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { type HttpRequest, jsonOf } from '../http/request-body.ts';
 import { parseQuery } from '../http/request-target.ts';
 import { type BoundedRoute, type RequestLimits, RouteServer } from '../http/route-server.ts';
-import { openRouter, type RouteTable } from '../http/router.ts';
+import { openRouter, type Router, type RouteTable } from '../http/router.ts';
 
 interface NodeRoute extends BoundedRoute {
   /** Gives the JSON of the answer. */
@@ -57,7 +58,8 @@ export interface NodeRouteContext {
 export function nodeRouteServer(context: NodeRouteContext): RouteServer<NodeRoute> {
   const { calls, clock, observer, authorize } = context;
   return new RouteServer({
-    router: openRouter(nodeRoutes, { partition: '[^/]*' }),
+    router: advising(openRouter(nodeRoutes, { partition: '[^/]*' })),
+    errorHeaders: () => ({ [nodePortHeader]: 'true' }),
     limits: requestLimits,
     clock,
     observer,
@@ -74,6 +76,19 @@ export function nodeRouteServer(context: NodeRouteContext): RouteServer<NodeRout
       return { status: 200, body: `${await route.answer(calls, { captured, body, signal })}\n` };
     },
   });
+}
+
+/** A path outside `/v1/raft/` was most likely meant for the HTTP API. */
+function advising(router: Router<NodeRoute>): Router<NodeRoute> {
+  return (method, path) => {
+    try {
+      return router(method, path);
+    } catch (error) {
+      if (!isKommanderError(error, 'ROUTE_NOT_FOUND') || path.startsWith('/v1/raft/')) throw error;
+      const { code, details, message } = error;
+      throw new KommanderError(`${message}; this is ${nodePortAdvice}`, { code, details });
+    }
+  };
 }
 
 function members(calls: NodeCalls): string {
