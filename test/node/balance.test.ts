@@ -132,7 +132,10 @@ test('a move that cannot end lets others pass after a while, and is finished aft
   cluster.seat('b').disk.hold();
   await cluster.run(30 * electionMs);
   assert.deepEqual(placesOf(cluster), ['a/b', 'a/']);
-  assert.deepEqual((await explained(cluster)).problems, ['partition 1: b must catch up first']);
+  assert.deepEqual((await explained(cluster)).problems, [
+    'b is slow, or was lately; check its disk and its processor',
+    'partition 1: b must catch up first',
+  ]);
   await cluster.run(295 * electionMs);
   assert.deepEqual(placesOf(cluster), ['a/b', 'a/b']);
   await cluster.restart('a');
