@@ -70,6 +70,7 @@ test('before the first start every check has a verdict, silent peers only warn, 
     /directory .* will be created/,
     /sync [\d.]+ ms \(median/,
     /unchecked clock/,
+    /WARNING cluster two nodes make at most two voters/,
     /WARNING peers b: .*ECONNREFUSED.*\n -> Start/,
   );
   assert.deepEqual(readdirSync(dirname(a.data)), []);
@@ -109,6 +110,7 @@ test('a running node is asked with its own token, and a wrong secret fails witho
   await expect(
     { url: b.http, tokenFile: other },
     /ok peers in contact with a/,
+    /WARNING cluster partitions .* have two voters, which survive no failure/,
     /unchecked directory/,
     /ok versions .* on a and b/,
   );

@@ -15,8 +15,13 @@ import { inDirectory, read, root } from './support/pages.ts';
 const withPromtool = {
   skip: spawnSync('promtool', ['--version']).status !== 0 && 'promtool is not installed',
 };
-const alerts = read('deploy/prometheus/alerts.yml');
-const dashboard = read('deploy/grafana/kommander.json');
+const alerts = withUnits(read('deploy/prometheus/alerts.yml'));
+const dashboard = withUnits(read('deploy/grafana/kommander.json'));
+
+/** The names as a server has them, where a query makes the unit optional. */
+function withUnits(text: string): string {
+  return text.replaceAll(/\{__name__=~\\?"(\w+)\((\w+)\)\?(\w*)\\?"(?:, )?/g, '$1$2$3{');
+}
 
 function promtool(args: readonly string[], input = ''): string {
   const cwd = path.join(root, 'deploy/prometheus');
@@ -92,8 +97,25 @@ test('the alerts are valid, and fire as their tests say', withPromtool, () => {
   promtool(['test', 'rules', 'alerts.test.yml']);
 });
 
+test("queries also find the names of OpenTelemetry's exporter, which have no unit", async (t) => {
+  const rules = read('deploy/prometheus/alerts.yml');
+  const queries = targets(read('deploy/grafana/kommander.json')).map(({ expr }) => expr);
+  for (const query of [rules.replaceAll(/description: .*/g, ''), ...queries])
+    assert.doesNotMatch(query, /kommander_\w+_(?:seconds|bytes)/);
+  await t.test('the alerts fire for them too', withPromtool, () =>
+    inDirectory(async (directory) => {
+      const cases = read('deploy/prometheus/alerts.test.yml');
+      const bare = cases.replaceAll(/(series: kommander_\w+)_(?:seconds|bytes)/g, '$1');
+      assert.notEqual(bare, cases);
+      await writeFile(path.join(directory, 'alerts.yml'), rules);
+      await writeFile(path.join(directory, 'test.yml'), bare);
+      promtool(['test', 'rules', path.join(directory, 'test.yml')]);
+    }),
+  );
+});
+
 test('every query of the dashboard is valid PromQL', withPromtool, async () => {
-  const rules = targets().map(({ expr }, at) => ({
+  const rules = targets(read('deploy/grafana/kommander.json')).map(({ expr }, at) => ({
     record: `query_${at}`,
     expr: expr.replaceAll('$__rate_interval', '1m'),
   }));
@@ -110,7 +132,7 @@ interface Target {
   readonly legendFormat?: string;
 }
 
-function targets(): Target[] {
-  const { panels } = JSON.parse(dashboard) as { panels: { targets?: Target[] }[] };
+function targets(json = dashboard): Target[] {
+  const { panels } = JSON.parse(json) as { panels: { targets?: Target[] }[] };
   return panels.flatMap((panel) => panel.targets ?? []);
 }

@@ -1,4 +1,5 @@
 # Alerts for clusters of Kommander, with one job per cluster. See docs/guides/monitoring.md.
+# The unit in a name is optional, because OpenTelemetry's Prometheus exporter for JavaScript adds none.
 groups:
   # The nodes name the cause and the severity. `subject` is the node at fault.
   - name: kommander-causes
@@ -135,7 +136,7 @@ groups:
           summary: More than 5% of the writes fail with {{ $labels.error_type }}
           description: *explain
       - alert: KommanderWritesSlow
-        expr: histogram_quantile(0.99, sum by (job, le) (rate(kommander_write_duration_seconds_bucket[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (job, le) (rate({__name__=~"kommander_write_duration(_seconds)?_bucket"}[5m]))) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -150,8 +151,8 @@ groups:
           description: *explain
       - alert: KommanderDiskFillingUp
         expr: |
-          predict_linear(kommander_disk_free_bytes[1h], 4 * 3600) < 0
-            and kommander_disk_free_bytes < 0.4 * kommander_disk_size_bytes
+          predict_linear({__name__=~"kommander_disk_free(_bytes)?"}[1h], 4 * 3600) < 0
+            and {__name__=~"kommander_disk_free(_bytes)?"} < 0.4 * {__name__=~"kommander_disk_size(_bytes)?"}
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -26,7 +26,7 @@ export function twoVotersText(subject: string): string {
   return `${subject} two voters, which survive no failure: writes and reads stop when either node does`;
 }
 
-export const twoVotersAdvice = 'Add a third voter; a replication factor needs to be 3 or more.';
+export const twoVotersAdvice = 'Add a third voter; with a replication factor, make it 3 or more.';
 
 /** The same for some partitions; undefined for none. */
 export function twoVotersIn(partitionIds: readonly number[]): string | undefined {

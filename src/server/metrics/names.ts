@@ -1,4 +1,5 @@
-// Names for Prometheus, by the rules of OpenTelemetry's exporters: the same queries work whichever way the metrics have taken.
+// Names for Prometheus, by the rules of OpenTelemetry's specification. Its exporter for JavaScript leaves the unit out, so the
+// queries in deploy/ accept both forms.
 
 import type { Metric } from '../../index.ts';
 
