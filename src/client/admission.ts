@@ -1,23 +1,30 @@
 // Paces the calls of a client, so that a burst takes neither all requests and connections of a node nor all sessions of a
-// partition. Calls count only for a second: those that wait for a sick partition must not hold up the others.
+// partition. Calls that wait for a sick partition must not hold up the others. So each second a few more are tried, and
+// if one of them succeeds in that second, the cluster is not overloaded and the older calls no longer count.
 
 import { must } from '../base/assert.ts';
-import { KommanderError } from '../base/errors.ts';
-import { aborted } from './answers.ts';
+import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { aborted, isVerdict } from './answers.ts';
 import type { CallOptions } from './api.ts';
 import { alarm, stopwatch } from './runtime.ts';
 
-/** Calls of one period that may be under way. Further ones wait, each for at most its time-out. */
-export const periodCallsMax = 1_024;
+/** Calls that may be under way. Further ones wait, each for at most its time-out. */
+export const callsMax = 1_024;
+/** Calls that a period tries beyond them. */
+export const trialCallsMax = 32;
 export const periodMs = 1_000;
 
 interface Period {
   readonly ageMs: () => number;
   /** Of the calls that have begun in it and not ended. */
   callCount: number;
+  /** One of them has had its answer from a state machine. */
+  hasSucceeded: boolean;
 }
 
 export interface Admission {
+  /** Of all periods. */
+  callCount: number;
   period: Period;
   readonly waiting: Set<(period: Period) => void>;
   /** Yields the one that has waited longest. A new iterator would first pass over all deleted ones. */
@@ -28,7 +35,13 @@ export interface Admission {
 
 export function newAdmission(): Admission {
   const waiting: Admission['waiting'] = new Set();
-  return { period: newPeriod(), waiting, oldest: waiting.values(), cancelAlarm: undefined };
+  return {
+    callCount: 0,
+    period: newPeriod(),
+    waiting,
+    oldest: waiting.values(),
+    cancelAlarm: undefined,
+  };
 }
 
 /** Makes a call as soon as there is room, with the rest of its time. @throws QUEUE_FULL, ABORTED */
@@ -47,24 +60,30 @@ export async function whenAdmitted<Result>(
   try {
     // An attempt that the time-out cuts off would make the outcome of a write unknown.
     if (waitedMs >= timeoutMs) throw crowdedOut();
-    return await call({ signal, timeoutMs: timeoutMs - waitedMs });
+    const result = await call({ signal, timeoutMs: timeoutMs - waitedMs });
+    period.hasSucceeded = true;
+    return result;
+  } catch (error) {
+    period.hasSucceeded ||= isKommanderError(error) && isVerdict(error);
+    throw error;
   } finally {
+    admission.callCount -= 1;
     period.callCount -= 1;
     admitWaiting(admission);
   }
 }
 
 function newPeriod(): Period {
-  return { ageMs: stopwatch(), callCount: 0 };
+  return { ageMs: stopwatch(), callCount: 0, hasSucceeded: false };
 }
 
 function tryEnter(admission: Admission): Period | undefined {
-  if (admission.period.callCount >= periodCallsMax) {
-    if (admission.period.ageMs() < periodMs) return undefined;
-    admission.period = newPeriod();
+  if (admission.callCount >= callsMax) {
+    if (admission.period.ageMs() >= periodMs) admission.period = newPeriod();
+    const { callCount, hasSucceeded } = admission.period;
+    if (callCount >= (hasSucceeded ? callsMax : trialCallsMax)) return undefined;
   }
-  // After a quiet time, a burst would otherwise get two periods at once.
-  if (admission.period.callCount === 0) admission.period = newPeriod();
+  admission.callCount += 1;
   admission.period.callCount += 1;
   return admission.period;
 }

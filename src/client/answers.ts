@@ -51,6 +51,11 @@ export function noAnswer(url: string, cause: unknown): KommanderError {
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }
 
+/** Whether the state machine has answered so, which settles all attempts. */
+export function isVerdict({ code }: KommanderError): boolean {
+  return code === 'CONDITION_FAILED' || code === 'KEY_NOT_FOUND';
+}
+
 export function aborted(signal: AbortSignal, mayHaveCommitted: boolean): KommanderError {
   const cause: unknown = signal.reason;
   return new KommanderError('the call was aborted', { code: 'ABORTED', cause, mayHaveCommitted });

@@ -5,7 +5,7 @@
 import { must } from '../base/assert.ts';
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
 import { httpStatusOf } from '../base/http-errors.ts';
-import { aborted } from './answers.ts';
+import { aborted, isVerdict } from './answers.ts';
 import type { CallOptions } from './api.ts';
 import { checkedToken } from './arguments.ts';
 import { type Attempt, type Attempts, type Caller, outcomeOf, type Request } from './attempts.ts';
@@ -29,6 +29,8 @@ interface Call<Result> extends Attempts<Result> {
 export const patienceMs = 1_000;
 /** A larger body may need all of a slow line, so its attempt is not doubled so soon. */
 const smallBodyLengthMax = 65_536;
+/** With more calls under way, silence may come from the client's own load, which further attempts would multiply. */
+const impatientCallsMax = 64;
 /** An attempt that is aborted sooner says nothing about its server. */
 const hangMsMin = 50;
 
@@ -77,7 +79,7 @@ async function makeAttempts<Result>(call: Call<Result>): Promise<void> {
   for (let round = 0; ; round++) {
     call.hasHope = false;
     for (const server of ranked(call.caller.servers, call.request.key)) {
-      while (open.some((each) => each.isRunning && each.isUnsafe)) await nextEnd(call);
+      while (call.final === undefined && mustWait(call)) await nextEnd(call);
       if (isOver(call) || ((call.reason || open.length > 0) && restMs() <= 0)) return;
       if (open.some((each) => each.isRunning && each.server === server)) continue;
       await waitFor(call, begin(call, server));
@@ -92,6 +94,12 @@ async function makeAttempts<Result>(call: Call<Result>): Promise<void> {
 
 function isOver<Result>({ final, isRefused, signal }: Call<Result>): boolean {
   return final !== undefined || isRefused || signal?.aborted === true;
+}
+
+/** A write without a key has no attempt beside it, so one that finds no session waits until it can be alone. */
+function mustWait<Result>({ open, reason }: Call<Result>): boolean {
+  const needsSession = reason?.code === 'TOO_MANY_SESSIONS';
+  return open.some((attempt) => attempt.isRunning && (attempt.isUnsafe || needsSession));
 }
 
 function isRunning(attempt: Attempt): boolean {
@@ -131,10 +139,11 @@ async function waitFor<Result>(call: Call<Result>, attempt: Attempt): Promise<vo
     const { heardCount } = server;
     const hasEnded = await nextEnd(call, Math.min(patienceMs, restMs));
     if (!attempt.isRunning || isOver(call)) return;
-    if (hasEnded || attempt.isTransferring || server.heardCount !== heardCount) continue;
-    if (attempt.ageMs() >= hangMsMin) noteFailure(server);
-    return;
+    const isBusy = attempt.isTransferring || call.caller.admission.callCount > impatientCallsMax;
+    if (hasEnded || isBusy || server.heardCount !== heardCount) continue;
+    break;
   }
+  if (attempt.ageMs() >= hangMsMin) noteFailure(server);
 }
 
 /** @returns true when an attempt has ended; false after `limitMs`, and until then also with the signal */
@@ -178,11 +187,6 @@ function takeOutcome<Result>(
   if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
     call.reason = outcome;
   if (call.isRefused && !call.isWrite) call.final = ending(outcome, false);
-}
-
-/** Whether the state machine has answered so, which settles all attempts. */
-function isVerdict({ code }: KommanderError): boolean {
-  return code === 'CONDITION_FAILED' || code === 'KEY_NOT_FOUND';
 }
 
 /** Whether no node was heard. */

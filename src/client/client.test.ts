@@ -14,7 +14,7 @@ import {
   virtualTime,
 } from '../../test/support/scripted-client.ts';
 import { hashOfKey } from '../cluster/hash-ranges.ts';
-import { periodCallsMax, periodMs } from './admission.ts';
+import { callsMax, periodMs, trialCallsMax } from './admission.ts';
 import type { Client } from './api.ts';
 import { patienceMs } from './calling.ts';
 import { createClient } from './client.ts';
@@ -199,17 +199,20 @@ test('writes share a key one after the other, never at once, and bursts need no 
     [1, '1', '2'],
   );
   for (let round = 0; round < 2; round++) {
-    await Promise.all(Array.from({ length: periodCallsMax + 5 }, () => client.delete('k')));
-    assert.equal(keysOf(sent), periodCallsMax);
+    await Promise.all(Array.from({ length: callsMax + 5 }, () => client.delete('k')));
+    assert.equal(keysOf(sent), callsMax);
   }
 });
 
-test('calls beyond a burst wait within their limits, but not for calls that hang', async (t) => {
+test('calls beyond a burst wait within their limits, and pass calls that hang when a trial succeeds', async (t) => {
   virtualTime(t);
+  const answer = { ok: true, headers: new Headers(), text: async () => '{"index":2}' } as Response;
   const { promise: hanging, resolve } = Promise.withResolvers<Response>();
-  const { client, sent } = scripted([() => hanging], { urls: ['http://a.invalid'] });
+  let step: Step = () => hanging;
+  const { client, sent } = scripted([(each) => step(each)]);
   const end = new AbortController();
-  const calls = Array.from({ length: periodCallsMax + 1 }, () => client.delete('k'));
+  const count = callsMax + 3 * trialCallsMax;
+  const calls = Array.from({ length: count }, () => client.delete('k'));
   const refusals = [
     assert.rejects(client.get('k', { timeoutMs: 10 }), { code: 'QUEUE_FULL' }),
     assert.rejects(client.delete('k', { signal: end.signal }), {
@@ -218,12 +221,19 @@ test('calls beyond a burst wait within their limits, but not for calls that hang
     }),
   ];
   end.abort();
-  for (const passedMs of [periodMs - 1, 1]) {
+  const sentAfter = async (passedMs: number): Promise<number> => {
     t.mock.timers.tick(passedMs);
     await nextTurn();
-    assert.equal(sent.length, periodCallsMax + (passedMs === 1 ? 1 : 0));
-  }
-  resolve({ ok: true, headers: new Headers(), text: async () => '{"index":2}' } as Response);
+    return sent.length;
+  };
+  // A client that is so busy doubles none of its attempts.
+  assert.deepEqual(
+    [await sentAfter(periodMs - 1), await sentAfter(1)],
+    [callsMax, callsMax + trialCallsMax],
+  );
+  step = () => (sent.length === callsMax + trialCallsMax + 1 ? answer : hanging);
+  assert.equal(await sentAfter(periodMs), count);
+  resolve(answer);
   await Promise.all([...calls, ...refusals]);
 });
 
