@@ -269,3 +269,28 @@ for (const first of Object.keys(changes)) {
     });
   }
 }
+
+for (const kind of ['a split', 'a merge']) {
+  for (const phase of ['applying', 'settling']) {
+    test(`${kind} ends although a disk is lost while it is ${phase}`, onlyInSoak, async () => {
+      for (const nodeId of 'bcd') {
+        await using scene = await sceneOf(['abd', 'abc'], 3);
+        const lost = new Promise<void>((resolve) => {
+          scene.a.on('partitionsChanged', () => {
+            if (scene.a.partitionMap().changes[0]?.phase !== phase) return;
+            scene.isolate([nodeId]);
+            resolve();
+          });
+        });
+        const change = changes[kind]?.(scene);
+        await scene.drive(lost);
+        await scene.crash(nodeId);
+        scene.network.heal();
+        await readmit(scene, nodeId);
+        await scene.drive(Promise.resolve(change), 100 * electionMs);
+        await placesBecome(scene, kind === 'a merge' ? ['abd/'] : ['abd/', 'abc/', 'abd/']);
+        await scene.check(5 * electionMs);
+      }
+    });
+  }
+}
