@@ -11,6 +11,7 @@ import { openHttpApi } from '../src/server/http-api.ts';
 import { prometheusName, underscored } from '../src/server/metrics/names.ts';
 import { singleServer } from './server-in-process.ts';
 import { inDirectory, read, root } from './support/pages.ts';
+import { onlyInSoak } from './support/test-size.ts';
 
 const withPromtool = {
   skip: spawnSync('promtool', ['--version']).status !== 0 && 'promtool is not installed',
@@ -102,7 +103,7 @@ test("queries also find the names of OpenTelemetry's exporter, which have no uni
   const queries = targets(read('deploy/grafana/kommander.json')).map(({ expr }) => expr);
   for (const query of [rules.replaceAll(/description: .*/g, ''), ...queries])
     assert.doesNotMatch(query, /kommander_\w+_(?:seconds|bytes)/);
-  await t.test('the alerts fire for them too', withPromtool, () =>
+  await t.test('the alerts fire for them too', { skip: onlyInSoak.skip || withPromtool.skip }, () =>
     inDirectory(async (directory) => {
       const cases = read('deploy/prometheus/alerts.test.yml');
       const bare = cases.replaceAll(/(series: kommander_\w+)_(?:seconds|bytes)/g, '$1');

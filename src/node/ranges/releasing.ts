@@ -67,7 +67,7 @@ export function releaseStrays(host: Host): void {
 }
 
 /** Whether this node has a replica that leads, or hears from a leader. */
-export function isLed(host: Host, partition: Partition): boolean {
+function isLed(host: Host, partition: Partition): boolean {
   return hasReplica(partition) && hearsLeader(host, partition);
 }
 

@@ -45,11 +45,17 @@ export function addCertificateCommands(program: Command): void {
         directory: out,
         nodes: itemsIn(nodes),
         hosts: itemsIn(hosts),
-        days: Number(days) || (millisecondsIn(days) ?? 0) / 86_400_000,
+        days: daysIn(days),
       });
       const directory = out.replace(/(?<=.)\/+$/, '');
       show(command, { directory, certificates }, () => summary(certificates, directory));
     });
+}
+
+/** The range is checked where the certificates are made. */
+function daysIn(text: string): number {
+  const durationMs = millisecondsIn(text);
+  return durationMs === undefined ? Number(text) : durationMs / 86_400_000;
 }
 
 function summary(certificates: readonly DirectoryCertificate[], directory: string): string {
