@@ -4,6 +4,8 @@
 import assert from 'node:assert/strict';
 import { globSync, readdirSync } from 'node:fs';
 import { registerHooks } from 'node:module';
+import { totalmem } from 'node:os';
+import process from 'node:process';
 import { test } from 'node:test';
 import { staticDiscovery } from '../src/discovery/static.ts';
 import * as own from '../src/index.ts';
@@ -14,6 +16,7 @@ import { memoryWal } from '../src/wal/memory.ts';
 import { sqliteCodeOf } from '../src/wal/node-sqlite.ts';
 import { inDirectory, read, root } from './support/pages.ts';
 
+const onBun = '#bun';
 const mark = '#bundled';
 registerHooks({
   resolve(specifier, context, next) {
@@ -107,4 +110,13 @@ test('no source imports a name from node:process, of which Deno exports only som
     sources.filter((file) => /\} from 'node:process'/.test(read(file))),
     [],
   );
+});
+
+test('on Bun, whose heap has no limit, only the memory of the machine bounds it', async (t) => {
+  Object.assign(process.versions, { bun: '1.5.0' });
+  t.after(() => Reflect.deleteProperty(process.versions, 'bun'));
+  const { ownHeapLimit } = (await import(
+    `../src/node/memory/process-limits.ts${onBun}`
+  )) as typeof import('../src/node/memory/process-limits.ts');
+  assert.equal(ownHeapLimit(), Math.min(process.constrainedMemory() || Infinity, totalmem()));
 });

@@ -58,7 +58,10 @@ export async function problemsWith(
   const cwd = path.join(places.project, toolchain.name);
   await writeProgram(cwd, type);
   const cli = path.join(places.project, main);
-  execFileSync(process.execPath, [cli, 'certs', 'dev', '--nodes', 'a,b,c'], { cwd });
+  for (const out of ['certs', 'other-certs'])
+    execFileSync(process.execPath, [cli, 'certs', 'dev', '--nodes', 'a,b,c', '--out', out], {
+      cwd,
+    });
   if (flags === undefined) {
     const format = `--format=${type === 'module' ? 'esm' : 'cjs'}`;
     const bundling = ['app.ts', '--bundle', '--platform=node', format, '--outfile=bundle.js'];
