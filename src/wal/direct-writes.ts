@@ -1,7 +1,8 @@
 // Lays out writes that bypass the page cache (`O_DIRECT`): whole blocks, from aligned memory. A log is rarely read, and
 // caching it costs more processor time than everything else in a large write. `node-file.ts` makes the system calls.
 
-import { constants, statfsSync } from 'node:fs';
+import { constants } from 'node:fs';
+import { diskFiguresAt } from './free-bytes.ts';
 
 /** A multiple of the sector size of all usual disks. */
 export const blockBytes = 4_096;
@@ -13,7 +14,7 @@ const coherentTypes: readonly number[] = [0xef53, 0x5846_5342];
 
 /** Whether files in this directory can be written directly. */
 export function hasDirectWrites(directory: string): boolean {
-  return 'O_DIRECT' in constants && coherentTypes.includes(statfsSync(directory).type);
+  return 'O_DIRECT' in constants && coherentTypes.includes(diskFiguresAt(directory)?.type ?? 0);
 }
 
 /** Memory for one direct write. V8 gives a resizable buffer pages of its own, so it is aligned. */

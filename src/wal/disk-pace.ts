@@ -20,7 +20,8 @@ export interface DiskPace {
 
 /** A call that waits for the disk, in its two forms. */
 export interface DiskCall {
-  readonly inline: () => void;
+  /** Undefined: it cannot be made on the calling thread. */
+  readonly inline: (() => void) | undefined;
   readonly pooled: () => Promise<void>;
 }
 
@@ -35,10 +36,11 @@ export function newPace(): DiskPace {
  * @returns its milliseconds
  */
 export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean): Promise<number> {
-  const isInline = pace.syncMs <= inlineSyncMsMax;
+  const { inline } = call;
+  const isInline = inline !== undefined && pace.syncMs <= inlineSyncMsMax;
   if (isInline && isFirst) await new Promise(setImmediate);
   const startMs = performance.now();
-  if (isInline) blocking(pace, call.inline);
+  if (isInline) blocking(pace, inline);
   else await call.pooled();
   return performance.now() - startMs;
 }

@@ -12,6 +12,8 @@ export interface DiskFigures {
   readonly bsize: number;
   /** Missing in older versions of Node.js. */
   readonly frsize?: number;
+  /** All blocks; 0 if the file system does not know its size, such as ramfs or FUSE without `statfs`. */
+  readonly blocks: number;
   /** Blocks available to this process. */
   readonly bavail: number;
 }
@@ -21,18 +23,40 @@ const fuseType = 0x65735546;
 /** The usual unit of file systems behind FUSE. */
 const usualBlockBytes = 4_096;
 
-/** Bytes that this process may still write. If the unit is unknown, the result is too low rather than too high. */
-export function freeBytesOf({ type, bsize, frsize, bavail }: DiskFigures): number {
+/**
+ * The space on a disk; undefined if its file system does not tell. If the unit is unknown, the result is too low rather
+ * than too high.
+ */
+export function diskSpaceOf(figures: DiskFigures): DiskSpace | undefined {
+  const { type, bsize, frsize, blocks, bavail } = figures;
   const isUnsure = frsize === undefined && type === fuseType;
-  return bavail * (isUnsure ? Math.min(bsize, usualBlockBytes) : (frsize ?? bsize));
+  const unitBytes = isUnsure ? Math.min(bsize, usualBlockBytes) : frsize || bsize;
+  if (blocks === 0 || unitBytes === 0) return undefined;
+  // Network file systems may claim exabytes, more than a safe integer holds.
+  const bytesOf = (count: number): number => Math.min(count * unitBytes, Number.MAX_SAFE_INTEGER);
+  return { freeBytes: bytesOf(bavail), totalBytes: bytesOf(blocks) };
 }
 
-/** The disk of a directory. Network file systems may claim exabytes, more than a safe integer holds. */
-export function diskSpaceAt(path: string): DiskSpace {
-  const figures: DiskFigures & { readonly blocks: number } = statfsSync(path);
-  const bytesOf = (bavail: number): number =>
-    Math.min(freeBytesOf({ ...figures, bavail }), Number.MAX_SAFE_INTEGER);
-  return { freeBytes: bytesOf(figures.bavail), totalBytes: bytesOf(figures.blocks) };
+/** The disk of a directory; undefined if its file system does not tell. */
+export function diskSpaceAt(path: string): DiskSpace | undefined {
+  const figures = diskFiguresAt(path);
+  return figures === undefined ? undefined : diskSpaceOf(figures);
+}
+
+/** Undefined if the file system has no `statfs`. Takes 2 µs; in the thread pool it would take 50. */
+export function diskFiguresAt(path: string): DiskFigures | undefined {
+  try {
+    return statfsSync(path);
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'ENOSYS' || code === 'ENOTSUP') return undefined;
+    throw error;
+  }
+}
+
+/** Bytes that this process may still write at `path`. Infinite on a disk of unknown size: only a write finds it full. */
+export function freeBytesAt(path: string): number {
+  return diskSpaceAt(path)?.freeBytes ?? Number.POSITIVE_INFINITY;
 }
 
 /** No disk loses this much in `plentySeconds` by being written. */
@@ -47,7 +71,7 @@ export function freeBytesGauge(path: string): () => number {
     if (freeBytes > plentyBytes && process.uptime() - askedSeconds < plentySeconds)
       return freeBytes;
     askedSeconds = process.uptime();
-    ({ freeBytes } = diskSpaceAt(path));
+    freeBytes = freeBytesAt(path);
     return freeBytes;
   };
 }

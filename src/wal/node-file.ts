@@ -2,6 +2,7 @@
 // directly where that is possible (`direct-writes.ts`); reads always use the page cache.
 
 import * as fs from 'node:fs';
+import process from 'node:process';
 import { promisify } from 'node:util';
 import { alignedBuffer, blockEnd, blockStart, wholeBlocks } from './direct-writes.ts';
 import { blocking, type DiskPace, hasTime, noteShortSync, shortCall } from './disk-pace.ts';
@@ -33,6 +34,8 @@ export interface Disk {
 interface OpenFile extends Disk {
   readonly path: string;
   readonly fd: number;
+  /** The owner of `fd` under Node.js's permission model, which lets only a handle sync, in the thread pool. */
+  readonly handle: fs.promises.FileHandle | undefined;
   /** Its size when it was opened. */
   readonly byteLength: number;
   /** Once it is false, it stays so. */
@@ -54,11 +57,12 @@ export async function openStoredFile(
   path: string,
   { flags, isDirect }: { readonly flags: number; readonly isDirect: boolean },
 ): Promise<StoredFile> {
-  const fd = await openFile(path, flags, 0o600);
+  const handle = 'permission' in process ? await fs.promises.open(path, flags, 0o600) : undefined;
+  const fd = handle?.fd ?? (await openFile(path, flags, 0o600));
   const { size: byteLength } = fs.fstatSync(fd);
   const unwritten = { inlineBytes: 0, unsyncedBytes: 0, isWritten: false };
   const direct = { isDirect, directFd: undefined, tail: undefined, directMs: undefined };
-  const file: OpenFile = { ...disk, path, fd, byteLength, ...unwritten, ...direct };
+  const file: OpenFile = { ...disk, path, fd, handle, byteLength, ...unwritten, ...direct };
   return {
     byteLength,
     isDirect,
@@ -149,12 +153,13 @@ async function writePooled(
 
 /** Also after direct writes: they may be in the cache of the disk. */
 async function sync(file: OpenFile): Promise<void> {
-  const { fd, pace, directMs, unsyncedBytes } = file;
+  const { fd, handle, pace, directMs, unsyncedBytes } = file;
   file.inlineBytes = 0;
   file.unsyncedBytes = 0;
   file.directMs = undefined;
-  if (pace === undefined || unsyncedBytes > inlineSyncBytesMax) return fdatasync(fd);
-  const call = { inline: () => fs.fdatasyncSync(fd), pooled: () => fdatasync(fd) };
+  const pooled = (): Promise<void> => handle?.datasync() ?? fdatasync(fd);
+  if (pace === undefined || unsyncedBytes > inlineSyncBytesMax) return pooled();
+  const call = { inline: handle === undefined ? () => fs.fdatasyncSync(fd) : undefined, pooled };
   noteShortSync(pace, (directMs ?? 0) + (await shortCall(pace, call, directMs === undefined)));
 }
 
@@ -176,12 +181,13 @@ async function read(
   return bytes;
 }
 
-async function close({ fd, directFd, isWritten, byteLength }: OpenFile): Promise<void> {
+async function close({ fd, handle, directFd, isWritten, byteLength }: OpenFile): Promise<void> {
   try {
     if (directFd !== undefined) fs.closeSync(directFd);
   } finally {
+    if (handle !== undefined) await handle.close();
     // Closing takes long only if it has to flush data, or to free the blocks of a large file that was removed.
-    if (isWritten || byteLength > inlineBytesMax) await closeFile(fd);
+    else if (isWritten || byteLength > inlineBytesMax) await closeFile(fd);
     else fs.closeSync(fd);
   }
 }

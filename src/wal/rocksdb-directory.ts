@@ -1,11 +1,10 @@
 // What the RocksDB engine does with its directory besides using the library: it locks it and keeps copies of the logs,
 // which prove what must have survived. This is an interface so that the simulator can replace the disk.
 
-import { statfsSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { corrupt } from './damage.ts';
-import { freeBytesOf } from './free-bytes.ts';
+import { freeBytesAt } from './free-bytes.ts';
 import {
   dropKeptLogs,
   forgetKeptLogs,
@@ -64,10 +63,7 @@ export function fileDirectory(path: string): RocksDbDirectory {
     dropKeptLogs: (names) => dropKeptLogs(path, names),
     provenBatch: (identity) => provenBatch(path, identity),
     forgetKeptLogs: () => forgetKeptLogs(path),
-    freeBytes() {
-      // Takes 2 µs; in the thread pool it would take 50.
-      return freeBytesOf(statfsSync(path));
-    },
+    freeBytes: () => freeBytesAt(path),
     logBytes: () => logBytes(path),
     reserve: {
       makeRoomToOpen: (freeBytes) => makeRoomToOpen(path, freeBytes),

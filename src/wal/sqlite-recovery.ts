@@ -8,18 +8,17 @@ import {
   closeSync,
   copyFileSync,
   existsSync,
-  fsyncSync,
   linkSync,
   openSync,
   readSync,
   renameSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import process from 'node:process';
 import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
 import { type BatchMark, batchMarkBytesMax, decodeBatchMark } from './record.ts';
 import { journalName } from './sqlite-store.ts';
+import { syncDirectory, syncFile } from './store-directory.ts';
 
 /** Keeps the journal of a store that lost something. Closing the store removes the original. */
 export const keptJournalName: string = `${journalName}.damaged`;
@@ -34,11 +33,11 @@ const bytesBeforeIdentity = 24;
  *
  * @throws WAL_CORRUPT, now and at every later open
  */
-export function checkNothingLost(path: string, recovered: BatchMark): void {
+export async function checkNothingLost(path: string, recovered: BatchMark): Promise<void> {
   const { identity, batchNumber } = recovered;
   const proven = provenBatch(path, identity);
   if (proven <= batchNumber) return;
-  keepJournal(path);
+  await keepJournal(path);
   throw new KommanderError(
     `the log store ${path} lost acknowledged batches ${batchNumber + 1} … ${proven}: its journal ` +
       `${journalName} is damaged in the middle. Restore the directory or replace the node`,
@@ -59,7 +58,7 @@ export function provenBatch(path: string, identity: string): number {
  * Keeps the journal under a second name, so that the next open finds out too. SQLite does not change the journal before
  * it removes it, so a link is enough and takes no space.
  */
-function keepJournal(path: string): void {
+async function keepJournal(path: string): Promise<void> {
   const kept = join(path, keptJournalName);
   if (existsSync(kept)) return;
   const journal = join(path, journalName);
@@ -69,20 +68,10 @@ function keepJournal(path: string): void {
     // Some file systems have no links. A copy gets its final name when it is complete. If it fails too, its error says
     // why.
     copyFileSync(journal, `${kept}.draft`);
-    syncPath(`${kept}.draft`);
+    await syncFile(`${kept}.draft`);
     renameSync(`${kept}.draft`, kept);
   }
-  // Windows cannot open directories. NTFS journals their changes.
-  if (process.platform !== 'win32') syncPath(path);
-}
-
-function syncPath(file: string): void {
-  const descriptor = openSync(file, 'r');
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
+  await syncDirectory(path);
 }
 
 function provenIn(file: string, identity: string): number {

@@ -81,7 +81,7 @@ async function open(path: string): Promise<OpenedSqliteStore> {
   try {
     const mark = readBatchMark(made);
     // Must come first: if any other check fails, the store is closed, and SQLite removes the journal.
-    checkNothingLost(path, mark);
+    await checkNothingLost(path, mark);
     const scanned = scanSqlite(made);
     // A killed process may have left unsynced data. From now on it must survive a power loss.
     checkpoint(made);

@@ -162,10 +162,11 @@ async function openStore(
   // SQLite locks its database as well, but the tools could not share that lock without changing files.
   const lock = await lockStore(path);
   let isOpen = false;
-  const connection = openConnection(workerProgram, (error) => {
-    if (isOpen) events.failed(error);
-  });
+  let connection: SqliteConnection | undefined;
   try {
+    connection = openConnection(workerProgram, (error) => {
+      if (isOpen) events.failed(error);
+    });
     const {
       partitions: scanned,
       meta,
@@ -187,7 +188,7 @@ async function openStore(
     const store = { connection, lock, identity, partitions, lastRowId, turns, ...batches };
     return { store, contents: { partitions: scanned.map(({ stored }) => stored), meta } };
   } catch (error) {
-    await Promise.allSettled([connection.close()]);
+    await Promise.allSettled([connection?.close()]);
     lock.release();
     throw error;
   }

@@ -4,6 +4,7 @@
 import { closeSync, fsync, openSync } from 'node:fs';
 import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
+import process from 'node:process';
 import { promisify } from 'node:util';
 import { KommanderError } from '../base/errors.ts';
 import { isMissing, isOutOfSpace } from './files.ts';
@@ -85,6 +86,7 @@ const advice: Readonly<Record<string, string>> = {
   EROFS: 'its file system is mounted read-only',
   EACCES: 'the user of this process has no read and write access to it',
   EPERM: 'the user of this process has no read and write access to it',
+  ERR_ACCESS_DENIED: 'start Node.js with --allow-fs-read and --allow-fs-write for it',
   ENOTDIR: 'a part of the path is a file',
   EEXIST: 'it is a file, or a link to something that does not exist: is its volume mounted?',
   ENOENT: 'it cannot be created there: is its volume mounted, and not read-only?',
@@ -232,6 +234,9 @@ async function writeMark(path: string, text: string): Promise<void> {
 async function syncParents(path: string, firstMade: string): Promise<void> {
   const top = dirname(resolve(firstMade));
   for (let at = dirname(resolve(path)); ; at = dirname(at)) {
+    // Under the permission model the parent may be out of reach. The usual file systems store the name of a new
+    // directory with its first sync.
+    if ('permission' in process && !process.permission.has('fs.read', at)) return;
     await syncDirectory(at);
     if (at === top || at === dirname(at)) return;
   }
@@ -241,11 +246,23 @@ async function syncParents(path: string, firstMade: string): Promise<void> {
 export async function syncDirectory(path: string): Promise<void> {
   // Windows cannot open directories. NTFS journals their changes.
   if (process.platform === 'win32') return;
+  // The permission model lets only a handle sync.
+  if ('permission' in process) return syncFile(path);
   // Only the sync waits for the disk.
   const fd = openSync(path, 'r');
   try {
     await promisify(fsync)(fd);
   } finally {
     closeSync(fd);
+  }
+}
+
+/** After this, the content of the file survives a power loss. */
+export async function syncFile(path: string): Promise<void> {
+  const file = await open(path, 'r');
+  try {
+    await file.sync();
+  } finally {
+    await file.close();
   }
 }

@@ -2,14 +2,14 @@
 // written is a small file for timing syncs, and only while no process has the store open.
 
 import { lstatSync } from 'node:fs';
-import { access, constants, open, rm, stat, statfs } from 'node:fs/promises';
+import { access, constants, open, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { chooseEngine, type DurableEngineName, durableEngines } from '../../wal/durable.ts';
-import { diskSpaceAt } from '../../wal/free-bytes.ts';
+import { diskFiguresAt, diskSpaceAt } from '../../wal/free-bytes.ts';
 import { dataNamesIn } from '../../wal/ignored-names.ts';
 import { reserveBytesByDefault } from '../../wal/rocksdb.ts';
 import { checkRocksDb } from '../../wal/rocksdb-machine.ts';
@@ -27,6 +27,7 @@ const syncingMsMax = 2_000;
 /** By the numbers of Linux. */
 const unfitFileSystems: ReadonlyMap<number, string> = new Map([
   [0x01021994, 'tmpfs, which is lost when the machine stops'],
+  [0x858458f6, 'ramfs, which is lost when the machine stops'],
   [0x794c7630, 'overlayfs, which is lost with the container'],
   [0x6969, 'NFS, where syncs and locks depend on the network'],
   [0xfe534d42, 'SMB, where syncs and locks depend on the network'],
@@ -64,7 +65,7 @@ export async function checkDirectory({
     const checks = [
       ok('directory', found),
       ...(state === 'open' ? [] : await doubtsAbout(present, state)),
-      ...(await checkDisk(present, engine)),
+      ...checkDisk(present, engine),
       state === 'open'
         ? unchecked('sync', 'nothing is written beside an open log store')
         : await checkSync(present, tickMs * electionTicks, systemClock),
@@ -117,11 +118,14 @@ async function doubtsAbout(path: string, state: DirectoryState): Promise<Check[]
   return doubts;
 }
 
-async function checkDisk(path: string, engine: DurableEngineName): Promise<Check[]> {
+function checkDisk(path: string, engine: DurableEngineName): Check[] {
   const space = diskSpaceAt(path);
   const neededBytes = engine === 'rocksdb' ? reserveBytesByDefault : freeBytesMin;
-  const room = judgeSpace(space, space.freeBytes <= neededBytes);
-  const unfit = unfitFileSystems.get((await statfs(path)).type);
+  const room =
+    space === undefined
+      ? unchecked('disk', 'its file system tells no free space')
+      : judgeSpace(space, space.freeBytes <= neededBytes);
+  const unfit = unfitFileSystems.get(diskFiguresAt(path)?.type ?? 0);
   if (unfit === undefined) return [room];
   return [
     room,
