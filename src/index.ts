@@ -184,6 +184,7 @@ export type {
   PartitionWrite,
   ReadRange,
   StoredPartition,
+  UnreadableEnd,
   Wal,
   WalBatch,
   WalContents,

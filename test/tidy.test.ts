@@ -21,6 +21,8 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/wal/disk-pace.ts': 'times the calls that block the thread, and gives way between them',
   'src/wal/node-files.ts': 'draws the first batch number of a new store',
   'src/wal/rocksdb-library.ts': 'lets sockets write before a call that blocks the thread',
+  'src/wal/store-lock.ts': 'stamps and renews the lock of a real directory',
+  'src/wal/store-shell.ts': 'checks the lock of a real directory while its store is idle',
 };
 
 /** Files that may be longer than `linesMax`, and why they read better so. */

@@ -91,6 +91,7 @@ export async function openHost(
         if (built !== undefined) stopReplica(built, partitionId, error);
         else damages.push([partitionId, error]);
       },
+      cut: (end) => settings.logger({ level: 'warn', name: 'log-end-cut', fields: { ...end } }),
     });
     opened.add(options.wal);
     const presence = newPresence(settings, options);

@@ -92,6 +92,12 @@ export interface DiskSpace {
   readonly totalBytes: number;
 }
 
+/** Where the readable part of a log ends. */
+export interface UnreadableEnd {
+  readonly file: string;
+  readonly offset: number;
+}
+
 /** Events that a store reports. */
 export interface WalEvents {
   /**
@@ -99,6 +105,8 @@ export interface WalEvents {
    * store continues, and leaves the record where it is.
    */
   damaged(partitionId: PartitionId, error: KommanderError): void;
+  /** `open` has dropped unreadable bytes at the end of the log, of which nothing proves that they were synced. */
+  cut?(end: UnreadableEnd): void;
 }
 
 export interface Wal {

@@ -7,6 +7,8 @@ import { constants } from 'node:os';
 export interface Files {
   /** Creates the directory for its owner only, and locks it for this process until `release`. @throws WAL_LOCKED */
   claim(): Promise<void>;
+  /** Throws if the lock of `claim` has not kept another process out. Absent: it always does. */
+  checkClaim?(): void;
   /** Idempotent. */
   release(): Promise<void>;
   list(): Promise<readonly FileEntry[]>;

@@ -42,7 +42,7 @@ interface OpenFile extends Disk {
   isDirect: boolean;
   /** Opened by the first direct write. */
   directFd: number | undefined;
-  /** Where the last direct write ended, and what its last block holds before that. */
+  /** Where the last direct append ended, and what its last block holds before that. */
   tail: { readonly end: number; readonly bytes: Uint8Array } | undefined;
   inlineBytes: number;
   unsyncedBytes: number;
@@ -125,6 +125,8 @@ async function writeDirectly(
       }
       at += blocks.length;
     }
+    // A write further on, such as a witness, must not make the next append read its block from the disk.
+    if (tail !== undefined && position > blockEnd(tail.end)) file.tail = tail;
   } finally {
     buffers.push(buffer);
   }

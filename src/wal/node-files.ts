@@ -11,11 +11,11 @@ import { freeBytesGauge } from './free-bytes.ts';
 import { type Disk, openStoredFile } from './node-file.ts';
 import { importSqlite } from './node-sqlite.ts';
 import { claimStoreDirectory, type StoreFormat, syncDirectory } from './store-directory.ts';
-import { lockStore, type StoreLock } from './store-lock.ts';
+import { lockStore, type WriterLock } from './store-lock.ts';
 
 /** @throws MISSING_DEPENDENCY, WAL_VERSION, WAL_FAILED, WAL_LOCKED, DISK_FULL from `claim` */
 export function nodeFiles(path: string, format: StoreFormat): Files {
-  let lock: StoreLock | undefined;
+  let lock: WriterLock | undefined;
   const pace = newPace();
   return {
     async claim() {
@@ -25,6 +25,7 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
       lock = await lockStore(path);
       pace.blockedMs = 0;
     },
+    checkClaim: () => lock?.check(),
     async release() {
       lock?.release();
       lock = undefined;
@@ -44,9 +45,9 @@ export function directoryFiles(storePath: string, name: string): Files {
   const path = join(storePath, name);
   return {
     async claim() {
-      if ((await mkdir(path, { recursive: true, mode: 0o700 })) !== undefined) {
-        await syncDirectory(storePath);
-      }
+      const isNew = (await mkdir(path, { recursive: true, mode: 0o700 })) !== undefined;
+      // An earlier process may have ended between a rename and its sync. The log store syncs its own directory.
+      await syncDirectory(isNew ? storePath : path);
     },
     async release() {},
     ...filesIn(path, undefined),

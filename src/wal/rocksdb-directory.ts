@@ -3,6 +3,8 @@
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isKommanderError } from '../base/errors.ts';
+import type { UnreadableEnd } from '../ports/wal.ts';
 import { corrupt } from './damage.ts';
 import { freeBytesAt } from './free-bytes.ts';
 import {
@@ -12,15 +14,21 @@ import {
   logBytes,
   logPattern,
   provenBatch,
+  unreadableEnd,
 } from './rocksdb-recovery.ts';
 import { fillReserve, makeRoomToOpen } from './rocksdb-reserve.ts';
 import { claimStoreDirectory, type StoreFormat } from './store-directory.ts';
+import { lockStore, type WriterLock } from './store-lock.ts';
 
 export interface RocksDbDirectory {
   /**
    * Creates the directory, or checks that this engine wrote it. @throws WAL_VERSION, WAL_CORRUPT, DISK_FULL, WAL_FAILED
    */
   claim(): Promise<void>;
+  /** Locks the claimed directory. Absent or undefined: RocksDB's own lock has to do. @throws WAL_LOCKED, DISK_FULL, WAL_FAILED */
+  lock?(): Promise<WriterLock | undefined>;
+  /** Where a log of the closed store ends with bytes that RocksDB will drop. */
+  unreadableEnd?(): Promise<UnreadableEnd | undefined>;
   /** Keeps copies of the logs of the closed store. Returns the names of the new copies. */
   keepLogsAside(): Promise<readonly string[]>;
   /** Removes the copies that one call of `keepLogsAside` made, because the store is in use. */
@@ -59,6 +67,13 @@ export function fileDirectory(path: string): RocksDbDirectory {
       // RocksDB would continue without the content of that log.
       if (await hasLostLog(path)) throw corrupt('the file is missing', { file: lostLogName });
     },
+    // RocksDB locks the same file, but cannot take its lock again when the process has dropped it.
+    lock: () =>
+      lockStore(path).catch((error: unknown) => {
+        if (isKommanderError(error, 'MISSING_DEPENDENCY')) return undefined;
+        throw error;
+      }),
+    unreadableEnd: () => unreadableEnd(path),
     keepLogsAside: () => keepLogsAside(path),
     dropKeptLogs: (names) => dropKeptLogs(path, names),
     provenBatch: (identity) => provenBatch(path, identity),

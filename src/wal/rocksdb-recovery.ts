@@ -4,9 +4,12 @@
 // of the last batch that was synced before it. If a mark in the copies names a later batch than the recovered one,
 // acknowledged batches are lost.
 
+import { createReadStream } from 'node:fs';
 import { copyFile, link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { buffer as readAll } from 'node:stream/consumers';
 import { MalformedBytesError } from '../base/bytes.ts';
+import type { UnreadableEnd } from '../ports/wal.ts';
 import { type BatchMark, batchMarkBytesMax, decodeBatchMark } from './record.ts';
 import { batchMarkKey } from './rocksdb-keys.ts';
 
@@ -24,6 +27,28 @@ export async function logBytes(path: string): Promise<number> {
 
 async function logsIn(path: string): Promise<string[]> {
   return (await readdir(path)).filter((name) => logPattern.test(name));
+}
+
+/** A log of RocksDB consists of blocks. Each begins with a record: checksum u32, length u16, type u8, and the data. */
+const logBlockBytes = 32_768;
+const logHeaderBytes = 7;
+
+/** Where a log of the closed store in `path` ends with bytes that are not whole records. RocksDB drops them silently. */
+export async function unreadableEnd(path: string): Promise<UnreadableEnd | undefined> {
+  for (const file of await logsIn(path)) {
+    const { size } = await stat(join(path, file));
+    const start = Math.max(0, Math.ceil(size / logBlockBytes) - 1) * logBlockBytes;
+    const block = await readAll(createReadStream(join(path, file), { start }));
+    let at = 0;
+    while (at + logHeaderBytes <= block.length && block[at + 6] !== 0) {
+      const end = at + logHeaderBytes + block.readUInt16LE(at + 4);
+      if (end > block.length) break;
+      at = end;
+    }
+    const isFilled = at + logHeaderBytes > logBlockBytes;
+    if (at < block.length && !isFilled) return { file, offset: start + at };
+  }
+  return undefined;
 }
 
 /** Keeps copies of the logs of the closed store in `path`. Returns the names of the new copies. */

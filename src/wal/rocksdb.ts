@@ -19,6 +19,7 @@ import type {
   Wal,
   WalBatch,
   WalContents,
+  WalEvents,
 } from '../ports/wal.ts';
 import type { Entry, LogIndex } from '../raft/types.ts';
 import { missing } from './damage.ts';
@@ -57,6 +58,7 @@ import {
 } from './run-index.ts';
 import { fileSnapshots } from './snapshot-files.ts';
 import { findStoreFormat, storePath } from './store-directory.ts';
+import type { WriterLock } from './store-lock.ts';
 import { storeShell } from './store-shell.ts';
 import { checkReadRange, dropsLog, emptyPartition, isEmptyWrite } from './stored-partition.ts';
 
@@ -151,6 +153,28 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       details: { option: 'reserveBytes' },
     });
   }
+  let lock: WriterLock | undefined;
+
+  async function claim(): Promise<RocksDbLibrary> {
+    const library = options.library ?? (await libraryFor(path));
+    await directory.claim();
+    return library;
+  }
+
+  async function open(events: WalEvents): ReturnType<typeof openStore> {
+    const library = await claim();
+    lock = await directory.lock?.();
+    try {
+      const end = await directory.unreadableEnd?.();
+      const opened = await openStore(library, options, directory);
+      if (end !== undefined) events.cut?.(end);
+      return opened;
+    } catch (error) {
+      lock?.release();
+      throw error;
+    }
+  }
+
   /** @throws DISK_FULL */
   function checkRoom(neededBytes: number): void {
     const freeBytes = directory.freeBytes();
@@ -167,8 +191,10 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       await store.handle.close();
     }
     const before = store.lastBatch;
-    const { handle, partitions, lastBatch, syncedBatch } = (await openStore(options, directory))
-      .store;
+    const library = await claim();
+    const { handle, partitions, lastBatch, syncedBatch } = (
+      await openStore(library, options, directory)
+    ).store;
     Object.assign(store, { handle, partitions, lastBatch, syncedBatch, openedBatch: lastBatch });
     Object.assign(store, { loggedBytes: 0, keptBytes: 0 });
     interruption.isClosed = false;
@@ -185,7 +211,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     path,
     isOnDisk: options.directory === undefined,
     snapshots: fileSnapshots(snapshotFiles, (byteLength) => checkRoom(reserveBytes + byteLength)),
-    open: () => openStore(options, directory),
+    open,
+    checkLock: () => lock?.check(),
     stored: ({ partitions }, partitionId) => partitions.get(partitionId)?.stored,
     async prepareWrite(store, batch) {
       if (!isEssential(batch)) checkRoom(reserveBytes + contentBytes(batch));
@@ -205,7 +232,7 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     },
     read,
     unblockReads: ({ interruption }) => interruption?.end(),
-    close,
+    close: (store, isSound) => close(store, isSound).finally(() => lock?.release()),
   });
   return portable(wal, { module: import.meta.url, factory: 'rocksdbWal', options });
 }
@@ -314,12 +341,11 @@ async function close(store: OpenStore, isSound: boolean): Promise<void> {
 }
 
 async function openStore(
+  library: RocksDbLibrary,
   options: RocksDbWalOptions,
   directory: RocksDbDirectory,
 ): Promise<{ store: OpenStore; contents: WalContents }> {
   const { path } = options;
-  const library = options.library ?? (await libraryFor(path));
-  await directory.claim();
   const isTight = (await directory.reserve?.makeRoomToOpen(directory.freeBytes())) === true;
   const handle = await openHandle(library, path, directory);
   try {

@@ -1,12 +1,12 @@
 // Opens the segments of a store. It merges their summaries in order, from the footers where these are intact, and
-// otherwise from the records. A torn write at the end is removed; damage before the end is WAL_CORRUPT. The only thing
-// written here are zeros over a torn write, which was never acknowledged, so that no later `open` can mistake it for
-// new records.
+// otherwise from the records. A torn write at the end is removed; damage before the end is WAL_CORRUPT. Two things are
+// written here: zeros over a torn write, so that no later `open` can mistake it for new records, and once more the
+// batches that are not known to be synced.
 
 import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';
 import { ByteReader, MalformedBytesError } from '../base/bytes.ts';
-import type { LogBase, PartitionId, StoredPartition } from '../ports/wal.ts';
+import type { LogBase, PartitionId, StoredPartition, UnreadableEnd } from '../ports/wal.ts';
 import { emptyHardState, type HardState, type LogIndex, type TermRun } from '../raft/types.ts';
 import { corrupt, decoded, missing } from './damage.ts';
 import { type FileEntry, type Files, readingAhead, type StoredFile } from './files.ts';
@@ -19,7 +19,13 @@ import {
   lastRun,
   type RunIndex,
 } from './run-index.ts';
-import { type ChainEnd, leftoversIn, lostBatch, scanSegment } from './segment-scan.ts';
+import {
+  beginsRecord,
+  type ChainEnd,
+  leftoversIn,
+  lostBatch,
+  scanSegment,
+} from './segment-scan.ts';
 import {
   decodeFooter,
   type PartitionSummary,
@@ -111,22 +117,24 @@ export interface FoundStore {
   /** Ascending by id. */
   readonly partitions: readonly FoundPartition[];
   readonly metadata: ReadonlyMap<string, PlacedMetadata>;
+  /** Where the remains of a batch were found and dropped. */
+  readonly torn: UnreadableEnd | undefined;
 }
 
-/** Reads the content of the files. @throws WAL_CORRUPT */
+/** Reads the content of the files, and makes it durable. @throws WAL_CORRUPT */
 export async function findStore(files: Files): Promise<FoundStore> {
   const entries = await files.list();
   const listed = segmentsAmong(entries);
   const partitions = new Map<PartitionId, MergedPartition>();
   const metadata = new Map<string, PlacedMetadata>();
-  const { segments, empty } = await readSegments(files, listed, (segment) =>
+  const { segments, empty, torn } = await readSegments(files, listed, (segment) =>
     mergeSegment(partitions, metadata, segment),
   );
   const bases = await readBases(files, [...partitions.values()]);
   const found = Array.from(partitions, ([id, partition]) => finish(partition, bases.get(id)));
   found.sort((a, b) => a.stored.partitionId - b.stored.partitionId);
   const spareBytes = entries.find(({ name }) => name === spareName)?.byteLength;
-  return { segments, prepared: empty, spareBytes, partitions: found, metadata };
+  return { segments, prepared: empty, spareBytes, partitions: found, metadata, torn };
 }
 
 interface ListedSegment {
@@ -162,7 +170,7 @@ async function readSegments(
   files: Files,
   listed: readonly ListedSegment[],
   merge: (segment: SummedSegment) => void,
-): Promise<{ readonly segments: FoundSegment[]; readonly empty: FoundStore['prepared'] }> {
+): Promise<Pick<FoundStore, 'segments' | 'torn'> & { readonly empty: FoundStore['prepared'] }> {
   const segments: FoundSegment[] = [];
   let before: ChainEnd = { crc: undefined, batch: undefined };
   let broken: Break | undefined;
@@ -172,6 +180,8 @@ async function readSegments(
     readonly end: number;
   }[] = [];
   let empty: FoundStore['prepared'];
+  let torn: FoundStore['torn'];
+  let unsynced: Unsynced | undefined;
   const surplus: ListedSegment[] = [];
   for (const segment of listed) {
     const file = await files.open(segment.name, { create: false });
@@ -179,6 +189,7 @@ async function readSegments(
       const sealed = broken === undefined ? await readSealed(file, segment, before) : undefined;
       if (sealed !== undefined) {
         merge(sealed);
+        unsynced = undefined;
         segments.push({ ...sealed, summary: undefined });
         before = { crc: sealed.lastCrc, batch: sealed.lastBatch };
         continue;
@@ -190,6 +201,8 @@ async function readSegments(
         const { number, byteLength } = segment;
         merge({ number, summary: scanned.summary });
         segments.push({ number, byteLength, ...scanned });
+        const from = scanned.unsyncedOffset;
+        unsynced = { name: segment.name, from, bytes: bytes.subarray(from, offset) };
         before = { crc: scanned.lastCrc, batch: scanned.lastBatch };
       } else if (empty === undefined) {
         empty = { number: segment.number, byteLength: segment.byteLength };
@@ -201,23 +214,27 @@ async function readSegments(
       }
       const known = { number: segment.number, lastBatch: before.batch };
       const { syncedBatch, endOffset } = leftoversIn(bytes, offset, known);
-      if (endOffset === offset) continue;
-      broken ??= { segment, offset, batch: (before.batch ?? 0) + 1 };
-      doubtful.push({ segment, from: offset, end: endOffset });
-      if (syncedBatch < broken.batch) continue;
-      throw await damageAt(files, broken);
+      const place = broken ?? { segment, offset, batch: (before.batch ?? 0) + 1 };
+      if (syncedBatch >= place.batch) throw await damageAt(files, place);
+      if (endOffset > offset) {
+        broken = place;
+        doubtful.push({ segment, from: offset, end: endOffset });
+      }
+      if (endOffset > offset || beginsRecord(bytes, offset, before.crc))
+        torn ??= { file: segment.name, offset };
     } finally {
       await file.close();
     }
   }
   checkEnd(listed, segments, empty);
-  for (const torn of doubtful) await cut(files, torn);
+  for (const remains of doubtful) await cut(files, remains);
+  if (unsynced !== undefined) await writeAgain(files, unsynced);
   // The newest first, so that there is never a gap.
   for (const { name } of surplus.reverse()) {
     await files.remove(name);
     await files.syncNames();
   }
-  return { segments, empty };
+  return { segments, empty, torn };
 }
 
 /**
@@ -258,6 +275,24 @@ async function cut(
     for (let at = torn.from; at < torn.end; at += zerosBytesMax) {
       await file.write([new Uint8Array(Math.min(zerosBytesMax, torn.end - at))], at);
     }
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}
+
+/** The last batches of the store, which may be only in the page cache. */
+interface Unsynced {
+  readonly name: string;
+  readonly from: number;
+  readonly bytes: Uint8Array;
+}
+
+/** A sync alone is not enough: after a failed one, Linux keeps the pages that it could not write, and calls them clean. */
+async function writeAgain(files: Files, { name, from, bytes }: Unsynced): Promise<void> {
+  const file = await files.open(name, { create: false });
+  try {
+    await file.write([bytes], from);
     await file.sync();
   } finally {
     await file.close();

@@ -17,6 +17,7 @@ import {
   segmentOf,
 } from './segment-store.ts';
 import { emptySummary, encodeFooter, footerBytesLikely, trailerBytes } from './segment-summary.ts';
+import { removeWitness } from './segment-witness.ts';
 import type { StoreEvents } from './store-shell.ts';
 
 const draftName = 'spare.draft';
@@ -103,6 +104,7 @@ export async function makeRoom(store: SegmentStore, need: Need): Promise<void> {
   store.totalBytes += next.byteLength;
   store.isSealed = false;
   store.endOffset = 0;
+  store.witness = { unprovenBatch: undefined, isWritten: false };
 }
 
 function reserveBytesOf({ segmentBytes }: SegmentStore): number {
@@ -210,8 +212,11 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
   const place = { segmentNumber: last.number, offset, lastCrc, lastBatch };
   const { body, trailer } = encodeFooter(summary, place);
   // The footer only makes `open` faster. Without it, the records are read.
-  if (offset + body.byteLength + trailerBytes > last.byteLength) return;
-  await file.write([body], offset);
+  const hasFooter = offset + body.byteLength + trailerBytes <= last.byteLength;
+  if (hasFooter) await file.write([body], offset);
+  if (store.witness.isWritten)
+    await removeWitness(file, hasFooter ? offset + body.byteLength : offset);
+  if (!hasFooter) return;
   await file.write([trailer], last.byteLength - trailerBytes);
   last.summary = undefined;
 }

@@ -14,6 +14,7 @@ import {
   type SegmentEnd,
   type SegmentSummary,
 } from './segment-summary.ts';
+import { witnessOffset } from './segment-witness.ts';
 
 const alignment = 8;
 
@@ -21,6 +22,8 @@ export interface ScannedSegment extends SegmentEnd {
   readonly summary: SegmentSummary;
   /** After the last record of the last whole batch. */
   readonly endOffset: number;
+  /** Where the batches begin of which no record says that they were synced. */
+  readonly unsyncedOffset: number;
 }
 
 /** What a segment must follow. `crc` is undefined for the oldest one, because the segment before it is gone. */
@@ -42,15 +45,20 @@ export function scanSegment(
   const summary = emptySummary();
   let endOffset = 0;
   let end = before;
+  const startOffsets: number[] = [];
+  let unsyncedCount = 0;
   for (const batch of wholeBatches(bytes, { number, from: 0, before, areRunsChecked: true })) {
     for (const record of batch.records) {
       decoded(placeOf(bytes, record, name), () =>
         noteRecord(summary, record, bodyOf(bytes, record)),
       );
+      unsyncedCount = record.batchNumber - record.syncedBatch;
     }
+    startOffsets.push(endOffset);
     ({ endOffset, end } = batch);
   }
-  return { summary, endOffset, lastCrc: end.crc ?? 0, lastBatch: end.batch ?? 0 };
+  const unsyncedOffset = startOffsets.at(-unsyncedCount) ?? 0;
+  return { summary, endOffset, unsyncedOffset, lastCrc: end.crc ?? 0, lastBatch: end.batch ?? 0 };
 }
 
 export interface WholeBatch {
@@ -110,7 +118,7 @@ function isWholeRun(run: Uint8Array): boolean {
 export interface Leftovers {
   /** The highest batch that one of them says was synced, or 0. */
   readonly syncedBatch: number;
-  /** After the last of them, or the place itself if there are none. */
+  /** After the last of them that is not the witness, or the place itself if there are none. */
   readonly endOffset: number;
 }
 
@@ -135,9 +143,16 @@ export function leftoversIn(
     if (knownBatch !== undefined && Math.abs(record.batchNumber - knownBatch) > batchesMax)
       continue;
     syncedBatch = Math.max(syncedBatch, record.syncedBatch);
-    endOffset = Math.max(endOffset, record.endOffset);
+    const isWitness = record.kind === StreamKind.closed && offset === witnessOffset(bytes.length);
+    if (!isWitness) endOffset = Math.max(endOffset, record.endOffset);
   }
   return { syncedBatch, endOffset };
+}
+
+/** Whether the bytes at `offset`, intact or not, begin like a record that follows the one with checksum `crc`. */
+export function beginsRecord(bytes: Uint8Array, offset: number, crc: number | undefined): boolean {
+  if (offset + headerBytes > bytes.byteLength) return false;
+  return new ByteReader(bytes, offset + previousCrcOffset).uint32() === crc;
 }
 
 /** The error for an acknowledged batch that cannot be read. */
@@ -169,6 +184,7 @@ function firstDamage(
   }
 }
 
+const previousCrcOffset = 16;
 const partitionOffset = 20;
 const kindOffset = 5;
 const headerBytes = 40;

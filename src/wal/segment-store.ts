@@ -17,6 +17,7 @@ import {
   segmentName,
 } from './segment-open.ts';
 import type { SegmentSummary } from './segment-summary.ts';
+import type { Witness } from './segment-witness.ts';
 import { emptyPartition } from './stored-partition.ts';
 
 /** How many sealed segments stay open for reading. */
@@ -72,6 +73,7 @@ export interface SegmentStore {
   lastBatch: number;
   /** Invariant: syncedBatch <= lastBatch */
   syncedBatch: number;
+  witness: Witness;
   /** The next segment, ready for use. */
   prepared: Segment | undefined;
   preparing: Promise<void> | undefined;
@@ -106,6 +108,7 @@ export function newStore(
     // `leftoversIn` tells the records of this store from other data by their numbers.
     lastBatch: last?.lastBatch ?? files.secretNumber?.() ?? 0,
     syncedBatch: last?.lastBatch ?? 0,
+    witness: { unprovenBatch: last?.lastBatch, isWritten: true },
     prepared: undefined,
     preparing: undefined,
     directoryChanges: Promise.resolve(),

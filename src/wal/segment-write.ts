@@ -42,6 +42,7 @@ import {
   syncLast,
 } from './segment-store.ts';
 import { noteRecord, noteRun } from './segment-summary.ts';
+import { needsWitness, writeWitness } from './segment-witness.ts';
 import type { StoreEvents } from './store-shell.ts';
 import { dropsLog, emptyPartition } from './stored-partition.ts';
 
@@ -192,7 +193,10 @@ async function appendRecords(
   const encoded = encodeBatchRecords(records, place, lastCrc, store.staging);
   const file = await fileOf(store, segment);
   await file.write(encoded.parts, endOffset);
-  store.endOffset = endOffset + encoded.byteLength;
+  const end = endOffset + encoded.byteLength;
+  if (needsWitness(store.witness, place, { from: endOffset, end }))
+    await writeWitness(file, place, end);
+  store.endOffset = end;
   store.batchBytes += (encoded.byteLength - store.batchBytes) / 8;
   store.lastCrc = encoded.lastCrc;
   store.lastBatch = place.batchNumber;

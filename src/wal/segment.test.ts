@@ -36,6 +36,7 @@ import {
 import type { Files } from './files.ts';
 import { segmentWal } from './segment.ts';
 import { readTrailer, trailerBytes } from './segment-summary.ts';
+import { witnessOffset } from './segment-witness.ts';
 
 for (const segmentBytes of [undefined, 65_536]) {
   describe(`segment engine, segments of ${segmentBytes ?? 'the default'} bytes`, () => {
@@ -118,7 +119,7 @@ describe('damage in segments', () => {
     const { files, models } = await written({ batchCount: 12, payloadBytesMax: 24 });
     const model = must(models.at(-1), 'there is one');
     const bytes = must(files.contents().get('0000000001.segment'), 'there is a segment');
-    const usedBytes = bytes.findLastIndex((byte) => byte !== 0) + 1;
+    const usedBytes = recordsEnd(bytes);
     const found = new Set<string>();
     let foundCount = 0;
     const step = sized(5, 1);
@@ -247,7 +248,7 @@ describe('damage in segments', () => {
   test('a torn last batch is removed, and the store continues after the previous one', async () => {
     const { files, models } = await written({ batchCount: 8, payloadBytesMax: 24, isKilled: true });
     const bytes = must(files.contents().get('0000000001.segment'), 'there is a segment');
-    const usedBytes = bytes.findLastIndex((byte) => byte !== 0);
+    const usedBytes = recordsEnd(bytes) - 1;
     const torn = copied(files);
     torn.flipBit({ name: '0000000001.segment', offset: usedBytes, bit: 0 });
     const before = copyModel(must(models.at(-2), 'there is one'));
@@ -469,7 +470,11 @@ function bytesUsed(files: SimulatedFiles): number {
   const used = [...files.contents()]
     .filter(([name, bytes]) => name.endsWith('.segment') && bytes.some((byte) => byte !== 0))
     .sort(([a], [b]) => a.localeCompare(b));
-  return must(used.at(-1), 'something was written')[1].findLastIndex((byte) => byte !== 0) + 1;
+  return recordsEnd(must(used.at(-1), 'something was written')[1]);
+}
+
+function recordsEnd(segment: Uint8Array): number {
+  return segment.subarray(0, witnessOffset(segment.length)).findLastIndex((byte) => byte !== 0) + 1;
 }
 
 function voted(term: number): { term: number; votedFor: number; commitIndex: number } {

@@ -4,14 +4,14 @@
 
 import { KommanderError } from '../base/errors.ts';
 import { portable } from '../ports/portable.ts';
-import type { Wal, WalContents } from '../ports/wal.ts';
+import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
 import type { Files } from './files.ts';
 import { directoryFiles, nodeFiles } from './node-files.ts';
 import { newCleaner } from './segment-cleaner.ts';
 import { readEntries } from './segment-entries.ts';
 import { findStore, metadataValue } from './segment-open.ts';
 import { checkFreeSpace } from './segment-room.ts';
-import { closeFile, newStore, type SegmentStore, syncLast } from './segment-store.ts';
+import { closeFile, newStore, type SegmentStore } from './segment-store.ts';
 import { endInOrder, type OpenStore, writeBatch } from './segment-write.ts';
 import { fileSnapshots } from './snapshot-files.ts';
 import { type StoreFormat, storePath } from './store-directory.ts';
@@ -55,11 +55,12 @@ export function segmentWal(options: SegmentWalOptions): Wal {
     ),
     isOnDisk: options.files === undefined,
     async open(events) {
-      const { segments, contents } = await openSegments(files, { path, segmentBytes });
+      const { segments, contents } = await openSegments(files, { path, segmentBytes }, events);
       return { store: { segments, cleaner: newCleaner(), events }, contents };
     },
     stored: ({ segments }, partitionId) => segments.partitions.get(partitionId)?.stored,
     blockedMs: () => files.blockedMs?.(),
+    checkLock: () => files.checkClaim?.(),
     write: writeBatch,
     read: ({ segments }, range) => readEntries(segments, range),
     async close({ segments, cleaner }, isSound) {
@@ -93,6 +94,7 @@ function checkSegmentBytes(segmentBytes: number): void {
 async function openSegments(
   files: Files,
   options: { readonly path: string; readonly segmentBytes: number },
+  events: WalEvents,
 ): Promise<{ readonly segments: SegmentStore; readonly contents: WalContents }> {
   await files.claim();
   try {
@@ -100,9 +102,9 @@ async function openSegments(
     const meta = new Map<string, Uint8Array>();
     for (const [name, placed] of found.metadata) meta.set(name, metadataValue(name, placed));
     const store = newStore(files, found, options);
-    // A killed process may have left unsynced data in the page cache. From now on it must survive a power loss.
-    await syncLast(store);
+    // A killed process may have left unsynced names. From now on they must survive a power loss.
     await files.syncNames();
+    if (found.torn !== undefined) events.cut?.(found.torn);
     const partitions = found.partitions.map(({ stored }) => stored);
     return { segments: store, contents: { partitions, meta } };
   } catch (error) {

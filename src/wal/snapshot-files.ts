@@ -87,7 +87,9 @@ export function fileSnapshots(
         if (file === undefined) return undefined;
         let whole: SnapshotFacts | undefined;
         try {
-          whole = await wholeBlocks(file);
+          const found = await wholeBlocks(file);
+          if (found !== undefined) await writeEndAgain({ files, name, file }, found.byteLength);
+          whole = found;
         } finally {
           if (whole === undefined) await file.close();
         }
@@ -210,7 +212,7 @@ function writerOf(draft: Draft): SnapshotWriter {
     filledBytes = 0;
     unsyncedBytes += content.byteLength;
     if (unsyncedBytes < unsyncedBytesMax) return;
-    await file.sync();
+    await syncDraft(draft);
     // From now on the draft can be resumed, if its name survives.
     if (!isNameSynced) await files.syncNames();
     isNameSynced = true;
@@ -246,7 +248,7 @@ function writerOf(draft: Draft): SnapshotWriter {
         if (filledBytes > 0) await writeBlock();
         const facts = { byteLength, checksum };
         await file.write([encodeFoot(facts)], fileBytes(byteLength) - footBytes);
-        await file.sync();
+        await syncDraft(draft);
         await end();
         await files.rename(name + draftEnd, name + finishedEnd);
         await files.syncNames();
@@ -259,6 +261,29 @@ function writerOf(draft: Draft): SnapshotWriter {
         await files.remove(name + draftEnd);
       }),
   };
+}
+
+type DraftFile = Pick<Draft, 'files' | 'name' | 'file'>;
+
+/** After a failed sync, the page cache shows blocks that the disk lacks. So the draft is removed, and never finished. */
+async function syncDraft({ files, name, file }: DraftFile): Promise<void> {
+  try {
+    await file.sync();
+  } catch (error) {
+    // If this fails too, `writeEndAgain` stores the blocks when the draft is resumed.
+    await files.remove(name + draftEnd).catch(() => {});
+    throw error;
+  }
+}
+
+/** Stores what the last writer of a draft may not have synced, or has synced in vain. */
+async function writeEndAgain(draft: DraftFile, byteLength: number): Promise<void> {
+  const { file } = draft;
+  const end = blockPosition(byteLength / blockBytes);
+  const firstBlock = (byteLength - unsyncedBytesMax) / blockBytes;
+  const position = firstBlock <= 0 ? 0 : blockPosition(firstBlock);
+  await file.write([await file.read({ position, byteLength: end - position })], position);
+  await syncDraft(draft);
 }
 
 /** Size and checksum of the intact part of an unfinished file. Undefined if not even its head is intact. */

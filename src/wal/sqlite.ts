@@ -45,7 +45,7 @@ import { openConnection, type SqliteConnection } from './sqlite-connection.ts';
 import { OperationKind, packOperations, type SqliteOperation } from './sqlite-operations.ts';
 import { databaseName, schemaVersion } from './sqlite-store.ts';
 import { claimStoreDirectory, type StoreFormat, storePath } from './store-directory.ts';
-import { lockStore, type StoreLock } from './store-lock.ts';
+import { lockStore, type WriterLock } from './store-lock.ts';
 import { type StoreEvents, storeShell } from './store-shell.ts';
 import { checkReadRange, dropsLog, emptyPartition, isEmptyWrite } from './stored-partition.ts';
 
@@ -74,7 +74,7 @@ interface SqlitePartition {
 
 interface OpenStore {
   readonly connection: SqliteConnection;
-  readonly lock: StoreLock;
+  readonly lock: WriterLock;
   readonly turns: Turns;
   readonly identity: string;
   readonly partitions: Map<PartitionId, SqlitePartition>;
@@ -104,6 +104,7 @@ export function sqliteWal(options: SqliteWalOptions): Wal {
     isOnDisk: true,
     open: (events) => openStore(path, events),
     stored: ({ partitions }, partitionId) => partitions.get(partitionId)?.stored,
+    checkLock: ({ lock }) => lock.check(),
     write,
     async read(store, range) {
       checkReadRange(store.partitions.get(range.partitionId)?.stored, range);

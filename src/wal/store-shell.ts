@@ -38,6 +38,8 @@ export interface StoreEngine<Store> {
   open(events: StoreEvents): Promise<{ readonly store: Store; readonly contents: WalContents }>;
   stored(store: Store, partitionId: PartitionId): StoredPartition | undefined;
   blockedMs?(store: Store): number | undefined;
+  /** Throws if another process has opened the store. Called around every write, and by a timer. */
+  checkLock?(store: Store): void;
   /** Makes sure that there is space for the batch. @throws DISK_FULL */
   prepareWrite?(store: Store, batch: WalBatch): Promise<void>;
   /**
@@ -64,6 +66,11 @@ export interface StoreEngine<Store> {
   close(store: Store, isSound: boolean): Promise<void>;
 }
 
+/** How long an idle store may be without a lock that its process has dropped (`store-lock.ts`). */
+const lockCheckMs = 100;
+/** No process opens a store in this time. So a write that follows another at once is only checked at its end. */
+const lockTrustMs = 1;
+
 /** The log store with this engine. */
 export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   const { path, snapshots } = engine;
@@ -72,6 +79,8 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   let store: Store | undefined;
   let failure: KommanderError | undefined;
   let checkNotRemoved = (): void => {};
+  let lockTimer: NodeJS.Timeout | undefined;
+  let writtenMs = 0;
   let isWriting = false;
   /** Only made when `close` has to wait for a write. */
   let writeEnd: PromiseWithResolvers<void> | undefined;
@@ -96,6 +105,14 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     return failure;
   }
 
+  function checkLock(current: Store): void {
+    try {
+      if (failure === undefined) engine.checkLock?.(current);
+    } catch (error) {
+      fail(error);
+    }
+  }
+
   async function open(events?: WalEvents): Promise<WalContents> {
     if (failure !== undefined) throw failure;
     if (opening !== undefined)
@@ -103,11 +120,15 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     opening = engine.open({
       failed: fail,
       damaged: (partitionId, error) => events?.damaged(partitionId, error),
+      cut: (end) => events?.cut?.(end),
     });
     try {
       const opened = await opening;
       store = opened.store;
-      if (engine.isOnDisk) checkNotRemoved = removalCheck(path);
+      if (engine.isOnDisk) {
+        checkNotRemoved = removalCheck(path);
+        lockTimer = setInterval(checkLock, lockCheckMs, store).unref();
+      }
       stats = noWalStats;
       return opened.contents;
     } catch (error) {
@@ -117,6 +138,7 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   }
 
   async function write(batch: WalBatch): Promise<void> {
+    if (store !== undefined && performance.now() - writtenMs > lockTrustMs) checkLock(store);
     const current = checkOpen();
     assert(!isWriting, 'one write at a time');
     isWriting = true;
@@ -127,6 +149,8 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
       try {
         const byteLength = await engine.write(current, batch, after);
         checkNotRemoved();
+        engine.checkLock?.(current);
+        writtenMs = performance.now();
         if (byteLength !== undefined) stats = countedIn(stats, batch, byteLength);
       } catch (error) {
         throwWriteError(error);
@@ -165,11 +189,14 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     if (opening !== before) return;
     const last = must(store, 'what was opened is there');
     store = undefined;
+    clearInterval(lockTimer);
     try {
       engine.unblockReads?.(last);
       writeEnd = isWriting ? Promise.withResolvers() : undefined;
       await Promise.allSettled([writeEnd?.promise, ...reading]);
       writeEnd = undefined;
+      // Closing writes too.
+      checkLock(last);
       await engine.close(last, failure === undefined);
     } catch (error) {
       throw isKommanderError(error) ? error : fail(error);

@@ -421,8 +421,8 @@ test('nodes of other clusters, the node itself and peers without the entries are
   t.after(() => foreign.close());
   foreign.attach(fakeService());
   const itself = cluster.url('c');
-  const [first = 0] = await runsOf(cluster.path('b'), 1);
   await cluster.close('b');
+  const [first = 0] = await runsOf(cluster.path('b'), 1);
   await cluster.close('c');
   const [path, peer] = [cluster.path('c'), cluster.url('a')];
   const untouched = await fingerprint(path);

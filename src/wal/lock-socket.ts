@@ -1,0 +1,53 @@
+// The second lock of a store, on Linux: a socket in the abstract namespace, named after the directory. Unlike the lock
+// on the file `LOCK`, nothing but its holder or the end of the process releases it. It cannot replace that lock: earlier
+// releases do not know it, and processes in another network namespace do not see it.
+
+import { once } from 'node:events';
+import { type BigIntStats, closeSync, fstatSync, openSync, statSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
+import process from 'node:process';
+
+/** Versions of Node.js differ in how they pad a shorter name. */
+const nameLength = 107;
+
+/**
+ * Takes the socket of the directory `path`. Where there are no such sockets, or they are forbidden, it takes nothing.
+ *
+ * @returns what releases it; undefined if somebody else has it
+ */
+export async function tryTakeSocket(path: string): Promise<(() => void) | undefined> {
+  if (process.platform !== 'linux') return () => {};
+  // While the directory is open, no other one gets its number.
+  const directory = openSync(path, 'r');
+  const server = createServer((socket) => socket.destroy()).unref();
+  try {
+    server.listen({ path: nameOf(fstatSync(directory, { bigint: true })), exclusive: true });
+    await once(server, 'listening');
+  } catch (error) {
+    closeSync(directory);
+    return (error as NodeJS.ErrnoException).code === 'EADDRINUSE' ? undefined : () => {};
+  }
+  // A connection that cannot be accepted takes nothing from the lock.
+  server.on('error', () => {});
+  return () => {
+    server.close();
+    closeSync(directory);
+  };
+}
+
+/** Whether somebody is known to have the socket of the directory `path`. */
+export async function isSocketTaken(path: string): Promise<boolean> {
+  if (process.platform !== 'linux') return false;
+  try {
+    const socket = connect(nameOf(statSync(path, { bigint: true })));
+    await once(socket, 'connect');
+    socket.destroy();
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function nameOf({ dev, ino }: BigIntStats): string {
+  return `\0kommander-store-${dev}-${ino}-`.padEnd(nameLength, '-');
+}
