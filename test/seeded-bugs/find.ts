@@ -9,7 +9,9 @@ import type { SeededBug } from './bug.ts';
 const root = path.dirname(path.dirname(import.meta.dirname));
 
 /** Virtual milliseconds of trouble: more seeds find more than longer ones. */
-const durationMs = 10_000;
+const usualMs = 10_000;
+/** A trial needs more. */
+const withTrialsMs = 15_000;
 
 /** A violation of a rule: the seed that has led to it, and what the simulator says of it. */
 export interface Finding {
@@ -24,6 +26,7 @@ export async function findBug(
   count = 1,
 ): Promise<Finding | undefined> {
   const hook = path.join(import.meta.dirname, 'apply.ts');
+  const durationMs = profile === 'everything' ? withTrialsMs : usualMs;
   const seeds = ['--seed', `${firstSeed}`, '--seeds', `${count}`, '--duration', `${durationMs}`];
   const args = [`--import=${hook}`, 'scripts/sim.ts', '--profile', profile, ...seeds];
   if (model !== undefined) args.push('--model', model);

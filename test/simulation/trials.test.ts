@@ -30,7 +30,7 @@ async function expectReached(kind: TrialKind, wanted: string, durationMs: number
 test('beside a sick node, callers are served and its feeds do not fall silent', () =>
   expectReached('sickNode', 'followed', 5_000));
 
-const slower = { skip: sized('only in a soak', false as const) };
+const slower = { skip: sized<string | false>('only in a soak', false) };
 
 test('a sick node takes no lock or job in vain', slower, () =>
   expectReached('sickNode', 'notTakenInVain', 15_000),

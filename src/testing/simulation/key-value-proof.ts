@@ -65,7 +65,7 @@ export function keyValueProof(
 }
 
 /** One seed in so many has more than 256 partitions. It is short, since each of its steps costs much more. */
-const manyPartitionsOneIn = 32;
+const manyPartitionsOneIn = 16;
 
 function everythingProof(seed: number): KeyValueSimulation {
   const random = streamOf(seed, 'everything');
@@ -76,7 +76,7 @@ function everythingProof(seed: number): KeyValueSimulation {
     nodes: hasMany ? 4 : oneOf(random, [4, 5, 6]),
     partitions: hasMany ? 260 : oneOf(random, [3, 4, 5]),
     clients: oneOf(random, [2, 4, 8]),
-    durationMs: hasMany ? 8_000 : 40_000,
+    durationMs: hasMany ? 12_000 : 40_000,
     settings: {
       ...proof.settings,
       tickMs: 40,

@@ -41,7 +41,6 @@ export function beginLife(world: World, seat: Seat): void {
   const life: Life = {
     seat,
     number: seat.livesCount,
-    begunAtMs: world.time.monotonicMs(),
     clock,
     machines: new Map(),
     logs: new Map(),
@@ -173,6 +172,7 @@ export function endLife(world: World, life: Life, kind: CrashKind): void {
   if (life.sleepers.size > 0) world.coverage.crashAsleep += 1;
   clock.kill();
   seat.life = undefined;
+  seat.endedAtMs = world.time.monotonicMs();
   world.network.died(nodeId, kind);
   const fate = seat.disk.crash(kind);
   const random = streamOf(world.settings.seed, `stores ${nodeId} ${life.number}`);

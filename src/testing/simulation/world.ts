@@ -56,6 +56,8 @@ export interface Seat {
   durableBefore: { readonly replicaId: ReplicaId; readonly view: DurableView } | undefined;
   life: Life | undefined;
   livesCount: number;
+  /** When its last process ended. */
+  endedAtMs: number;
   /** No process is started here: the operator gave up an emptied or damaged disk, or a fleet has no use for the machine now. */
   isLost: boolean;
   /**
@@ -73,8 +75,6 @@ export interface Seat {
 export interface Life {
   readonly seat: Seat;
   readonly number: number;
-  /** The true time at which it began. */
-  readonly begunAtMs: number;
   readonly clock: ProcessClock;
   readonly machines: Map<PartitionId, WatchedMachine>;
   /** Partitions without a machine. */
@@ -298,6 +298,7 @@ export function newSeat(
     durableBefore: undefined,
     life: undefined,
     livesCount: 0,
+    endedAtMs: Number.NEGATIVE_INFINITY,
     expected: undefined,
     machineStores: new Map(),
   };

@@ -12,7 +12,7 @@ import { model as leaderTask } from './leader-task.ts';
 import { model as lock } from './lock.ts';
 import { model as map } from './map.ts';
 import { progressCounters } from './progress/calls.ts';
-import { checkLogTime } from './progress/log-time.ts';
+import { checkLastLogTime, checkLogTime } from './progress/log-time.ts';
 import { examineSickNode } from './progress/sick-node.ts';
 import { writeSteadily } from './progress/steady-writes.ts';
 import { model as queue } from './queue.ts';
@@ -70,6 +70,7 @@ export const model: Model = {
           ? writeSteadily(progress, trial, processes)
           : examineSickNode(progress, { trial, partitionId: fixedIds[1] }, processes),
       async finish(processes) {
+        await checkLastLogTime(progress, processes);
         for (const parts of all) await parts.finish?.(processes);
       },
     };

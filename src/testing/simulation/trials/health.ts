@@ -21,13 +21,13 @@ export interface Scene {
 /** After a power failure, peers need this long to give up their connections to the former process and make new ones. */
 const reconnectionMs = 3_500;
 
-/** Processes that have run for a while, as members that nobody has asked to go. */
+/** Processes that their peers can reach, and that run as members that nobody has asked to go. */
 export function steadyLives(world: World): Life[] {
   const nowMs = world.time.monotonicMs();
-  return openLives(world).filter(({ host, seat, begunAtMs }) => {
+  return openLives(world).filter(({ host, seat }) => {
     const wish = world.fleet?.wishes.get(seat.nodeId);
     const isStaying = world.fleet === undefined || wish?.mayBeRemoved === false;
-    const isConnected = begunAtMs === 0 || nowMs - begunAtMs >= reconnectionMs;
+    const isConnected = nowMs - seat.endedAtMs >= reconnectionMs;
     return host?.state === 'running' && isStaying && isConnected;
   });
 }

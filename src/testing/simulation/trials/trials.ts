@@ -16,23 +16,25 @@ import { wrongClock } from './wrong-clock.ts';
 
 type Course = (world: World, scene: Scene) => Promise<void>;
 
-const ofPartitions = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
-const harmless = [...ofPartitions, 'transfer', 'checkpoint', 'join'] as const;
-const ofNodes = ['setRole', 'remove', 'replace'] as const;
+const ofRanges = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
+const ofPartitions = [...ofRanges, 'transfer', 'checkpoint'] as const;
+/** These often take the healthy quorum away for a while, and with it the verdict. So half of the trials go without them. */
+const ofNodes = [...ofPartitions, 'join', 'setRole', 'remove', 'replace'] as const;
 
 /** Election timeouts in which the cluster must settle. */
 const settlingElections = 30;
 
 export const trials: Readonly<Record<TrialKind, (world: World, random: Random) => void>> = {
-  sickNode: trialOf(sickNode, [...harmless, ...ofNodes]),
-  catchUp: trialOf(catchUp, []),
-  wrongClock: trialOf(wrongClock, harmless),
-  slowReadmission: trialOf(slowReadmission, [...harmless, ...ofNodes]),
+  sickNode: trialOf(sickNode, [ofPartitions, ofNodes]),
+  catchUp: trialOf(catchUp, [[]]),
+  wrongClock: trialOf(wrongClock, [[...ofPartitions, 'join']]),
+  slowReadmission: trialOf(slowReadmission, [ofPartitions, ofNodes]),
 };
 
-function trialOf(course: Course, companions: readonly FaultKind[]) {
+/** @param choices the lists of faults that may go on; each trial draws one */
+function trialOf(course: Course, choices: readonly (readonly FaultKind[])[]) {
   return (world: World, random: Random): void => {
-    const trial = begin(world, companions);
+    const trial = begin(world, oneOf(random, choices));
     runCourse(world, { trial, random }, course).then(
       () => trial.cure(),
       (error: unknown) => {

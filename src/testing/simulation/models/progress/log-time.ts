@@ -2,7 +2,7 @@
 
 import { timestampWallMs } from '../../../../time/timestamp.ts';
 import type { ModelProcess } from '../../model.ts';
-import { boundMs, type ProgressRun, put } from './calls.ts';
+import { boundMs, inside, type ProgressRun, put } from './calls.ts';
 
 /** Clocks that count as right are up to ten seconds off, and a restart sets a hybrid clock somewhat ahead. */
 const toleranceMs = 60_000;
@@ -24,4 +24,13 @@ export async function checkLogTime(
     partitionId,
   );
   if (Number.isFinite(run.clocksRightSinceMs)) run.count('timely');
+}
+
+/** The same at the end of a run, in which a clock may have been wrong until just now. */
+export async function checkLastLogTime(
+  run: ProgressRun,
+  processes: readonly ModelProcess[],
+): Promise<void> {
+  await run.sleep(Math.max(0, run.clocksRightSinceMs + boundMs(run) + 1 - run.nowMs()));
+  await Promise.all(processes.map((each) => inside(each, () => checkLogTime(run, each))));
 }

@@ -98,14 +98,19 @@ async function follow(ward: Ward, when: string): Promise<Follower[]> {
 
 async function checkFollowers(ward: Ward, earlier: readonly Follower[]): Promise<void> {
   const { run, trial, healthy, name, partitionId } = ward;
-  await pass(ward, run.random.below(boundMs(run) / 2));
+  await pass(ward, run.random.below(boundMs(run) / 3));
   const followers = [...earlier, ...(await follow(ward, 'that began meanwhile'))];
   const limits = { timeoutMs: boundMs(run) };
   const write = () => healthy.recipes.map(name).set('key', `news of ${name}`, limits);
   if ((await inside(healthy, write)) === undefined) return;
   const writtenMs = run.nowMs();
-  await pass(ward, boundMs(run), () => followers.every(({ hasSpoken }) => hasSpoken));
-  if (!trial.isSoundSince(trial.nodeId, writtenMs)) return;
+  const isDue = (): boolean => {
+    const sinceMs = run.nowMs() - boundMs(run);
+    const isLate = sinceMs >= writtenMs && trial.isSoundSince(trial.nodeId, sinceMs);
+    return isLate || followers.every(({ hasSpoken }) => hasSpoken);
+  };
+  await pass(ward, 2 * boundMs(run), isDue);
+  if (!trial.isOn || !isDue()) return;
   for (const { what, hasSpoken } of followers) {
     run.count('followed');
     run.check(
