@@ -150,6 +150,17 @@ for (const [trouble, begin] of Object.entries(troubles)) {
   }
 }
 
+test('a replica that lags answers local reads, and local queries when it is cut off', async () => {
+  await using cluster = await ward();
+  cluster.seat('c').disk.fill();
+  await cluster.write('one');
+  await cluster.until(() => isLagging(cluster, 'c'), 'it lags');
+  await cluster.drive(cluster.node('c').read(1, { consistency: 'local' }), 1);
+  cluster.isolate(['c']);
+  await cluster.run(2 * electionMs);
+  assert.equal(await lastOf(cluster, 'c', { consistency: 'local' }), '');
+});
+
 test('a leader whose apply hangs does not keep a node without a replica waiting', async () => {
   await using cluster = await ward();
   await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));

@@ -66,7 +66,7 @@ export function noteShown(host: Host, partition: Partition, index: LogIndex): vo
   watch(host, partition);
 }
 
-/** The index that a read must see even if it asks no other node. */
+/** The index that a bounded read must see even if it asks no other node. */
 export function readFloor({ applying, lag }: Partition): LogIndex {
   return Math.max(applying.lastApplied, lag.shownIndex, lag.missedIndex ?? 0);
 }

@@ -55,7 +55,8 @@ export function knownIndex(
     case 'bounded':
       return tryWithin(host, partition, maxStalenessMs) ? readFloor(partition) : undefined;
     case 'local':
-      return mayForward ? readFloor(partition) : partition.applying.lastApplied;
+      // It may be old, but not older than what a peer has shown to a caller of this node.
+      return Math.max(partition.applying.lastApplied, mayForward ? partition.lag.shownIndex : 0);
     default:
       return unreachable(consistency);
   }

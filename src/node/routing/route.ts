@@ -12,7 +12,7 @@ import {
 } from '../arguments.ts';
 import { badArgument } from '../bad-argument.ts';
 import type { ReadOptions } from '../call-types.ts';
-import { type Host, partitionOf } from '../host.ts';
+import { type Host, hearsLeader, partitionOf } from '../host.ts';
 import { writeOnce } from '../ledger/sessions.ts';
 import { persistently } from '../map/committing.ts';
 import { checkRoom } from '../memory/admission.ts';
@@ -20,7 +20,7 @@ import { routedVersion } from '../ranges/fence.ts';
 import { queryHere, readAndUse, routedRead, writeHere } from '../requests.ts';
 import { probed, writeProbe } from '../telemetry/probes.ts';
 import type { Route, RoutedAnswer, RoutedCommit } from './api.ts';
-import { isReadHere, isWrittenHere, queryThere, writeThere } from './remote.ts';
+import { isReadHere, isServedHere, isWrittenHere, queryThere, writeThere } from './remote.ts';
 
 export { hashOfKey };
 
@@ -112,7 +112,10 @@ export async function query(
   const request = new Uint8Array(given);
   const attempt = async (): Promise<RoutedAnswer> => {
     const partition = partitionOf(host, owner());
-    const submit = !read.mayForward || isReadHere(host, partition) ? queryHere : queryThere;
+    // A local query needs no other node: without a leader, a replica that lags answers it.
+    const isAlone = read.consistency === 'local' && !hearsLeader(host, partition);
+    const isHere = (isAlone ? isServedHere : isReadHere)(host, partition);
+    const submit = !read.mayForward || isHere ? queryHere : queryThere;
     const rangeVersion = routedVersion(host, partition.id);
     const { index, term, answer } = await submit(
       host,
