@@ -71,7 +71,7 @@ export async function obtain<Grant extends { readonly token: number }>(
   const obtaining = write(limits).then(async (grant) => {
     if (grant === undefined) return undefined;
     // The write has waited, for a leader perhaps, and too little of the lease is certain.
-    if (ageMs(link.clock, sent) > leaseMs / 4) {
+    if (elapsedMs(link.clock, sent) > leaseMs / 4) {
       sent = momentOf(link.clock);
       if (!(await send(link, renew, { token: grant.token }, { timeoutMs: leaseMs })))
         return undefined;
@@ -109,7 +109,7 @@ function hold(
   let timer: Timer | undefined;
   let releasing: Promise<void> | undefined;
 
-  const isOver = (): boolean => ageMs(clock, confirmed) >= heldMs;
+  const isOver = (): boolean => elapsedMs(clock, confirmed) >= heldMs;
 
   function isHeld(): boolean {
     if (!signal.aborted && isOver()) end('it could not be renewed in time');
@@ -178,7 +178,7 @@ function momentOf(clock: Clock): Moment {
 }
 
 /** By the clock that has counted more. */
-function ageMs(clock: Clock, { monotonicMs, wallMs }: Moment): number {
+function elapsedMs(clock: Clock, { monotonicMs, wallMs }: Moment): number {
   return Math.max(clock.monotonicMs() - monotonicMs, clock.wallMs() - wallMs);
 }
 

@@ -206,7 +206,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'A snapshot gets its name before its bytes are synced.',
     profile: 'snapshots',
     seed: 1,
-    places: [{ function: 'finish', beside: 'fileSnapshots', change: { without: 'sync' } }],
+    places: [{ function: 'finish', beside: 'fileSnapshots', change: { without: 'syncDraft' } }],
   },
   {
     id: 'snapshot-name-not-synced',
