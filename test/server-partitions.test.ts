@@ -95,7 +95,7 @@ test('bad arguments and bodies are refused with what is expected', async (t) => 
     ['partitions split one', /PARTITION: "one" is not the number/],
     ['partitions split 1 --at user', /--at: "user" is not valid: expected an integer/],
     ['partitions split 1 --at 1 --at-key a', /cannot be used with/],
-    ['partitions place 1 --labels a,,b', /--labels: "a,,b" is not valid/],
+    ['partitions place 1 --labels ,', /--labels: "," is not valid/],
     ['balance set --replication-factor 1.5', /--replication-factor: "1.5" is not valid/],
   ] as const)
     assert.match(await printed(url, line, 2), message);

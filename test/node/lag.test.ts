@@ -154,7 +154,7 @@ test('a replica that lags answers local reads, and local queries when it is cut 
   await using cluster = await ward();
   cluster.seat('c').disk.fill();
   await cluster.write('one');
-  await cluster.until(() => isLagging(cluster, 'c'), 'it lags');
+  await cluster.until(() => isLagging(cluster, 'c') === true, 'it lags');
   await cluster.drive(cluster.node('c').read(1, { consistency: 'local' }), 1);
   cluster.isolate(['c']);
   await cluster.run(2 * electionMs);
