@@ -504,13 +504,16 @@ export class KommanderError extends Error {
   get retryable(): boolean {
     return errorCatalogue[this.code].retryable;
   }
-
-  /** For `JSON.stringify`: the fields with the message and the causes, without the stack. */
-  toJSON(): Record<string, unknown> {
-    return errorJson(this);
-  }
 }
 recogniseCopies(KommanderError, 'KommanderError');
+// Not a member of the type, which must also fit the errors of an earlier release.
+Object.defineProperty(KommanderError.prototype, 'toJSON', {
+  value(this: Error) {
+    return errorJson(this);
+  },
+  writable: true,
+  configurable: true,
+});
 
 /**
  * The same class without typed details, for errors from outside this library: those of peers and servers, and those of
