@@ -269,7 +269,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Replicas measure a lease by their wall clocks.',
     profile: 'pauses',
     model: 'lock',
-    seed: 13,
+    seed: 25,
     places: [{ function: 'expireLeases', change: { replace: 'monotonicMs', by: 'wallMs' } }],
   },
   {
@@ -277,7 +277,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A holder whose renewals get no answer believes that it still has the lock.',
     profile: 'pauses',
     model: 'lock',
-    seed: 4,
+    seed: 7,
     places: [{ function: 'hold', beside: 'obtain', change: { condition: 'never' } }],
   },
   {
@@ -465,7 +465,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The time of a node follows every jump of its wall clock, and its timestamps never come back.',
     profile: 'everything',
     model: 'everything',
-    seed: 201,
+    seed: 72,
     places: [
       { function: 'significant', beside: 'steadyClock', change: { returns: '0' } },
       { function: 'stepTime', change: { returns: 'undefined' } },

@@ -57,7 +57,9 @@ export function recipeModel<Counter extends string>(
 
 function workerOf(process: ModelProcess): Worker {
   // The jumps of the profiles are too rare to show that no wall clock makes a lease expire. A holder may give its own up.
-  const isAhead = (): boolean => Math.floor(process.clock.monotonicMs() / jumpGapMs) % 2 === 1;
+  const phaseMs = process.random.below(2 * jumpGapMs);
+  const isAhead = (): boolean =>
+    (process.clock.monotonicMs() + phaseMs) % (2 * jumpGapMs) >= jumpGapMs;
   const wallMs = (): number => process.clock.wallMs() + (isAhead() ? 3_600_000 : 0);
   const clock = { ...process.clock, wallMs };
   return { ...process, recipes: openRecipes(process.node, { clock }) };
