@@ -63,6 +63,8 @@ async function close(host: Host): Promise<void> {
     details: { nodeId: host.settings.nodeId },
     mayHaveCommitted: false,
   });
+  // A node that has stopped stays silent, although calls of its peers have been answered since.
+  if (host.failure !== undefined) host.outbox.clear();
   for (const partition of partitions()) failCallers(host, partition, closed, unwritten);
   failCalls(host);
   for (const wake of host.mapWork.sleepers) wake();

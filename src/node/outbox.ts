@@ -67,6 +67,12 @@ export class Outbox {
     this.#peers.delete(peer);
   }
 
+  /** Drops what is queued. */
+  clear(): void {
+    this.#peers.clear();
+    this.#hasItems = false;
+  }
+
   /** Sends all collected frames. */
   flush(): void {
     if (!this.#hasItems) return;

@@ -31,6 +31,8 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/membership/readmission.ts#readmissionOf': 'not from bytes: what is under way',
   'node/membership/readmission.ts#readmissionPayload': 'not from bytes: makes a payload',
   'node/membership/readmission.ts#readmissionResult': 'not from bytes: what callers are told',
+  'node/lag/lagging.ts#readFloor': 'not from bytes: the index that a read must see',
+  'node/timekeeping/peer-clocks.ts#readPeerClocks': 'not from bytes: it asks the peers',
   'node/requests.ts#readHere': 'not from bytes: a read of a replica',
   'node/requests.ts#readAndUse': 'not from bytes: a read of a replica',
   'raft/raft.ts#readIndex': 'not from bytes: a read of the paper',

@@ -151,18 +151,16 @@ test('a state machine that never answers holds up its own replica of its own par
   await cluster.openAll();
   await cluster.makeLeader('a', 1);
   await cluster.makeLeader('a', 2);
-  const term = termOf(cluster);
   const stuck = await cluster.driveFailure(
     cluster.node('a').replicate(1, 'put', text('stuck'), { timeoutMs: 5 * electionMs }),
   );
   assert.ok(isKommanderError(stuck, 'PROPOSAL_TIMEOUT'));
   assert.equal(stuck.mayHaveCommitted, true, 'it is committed, but not applied here');
-  // Passed on to the leader, which cannot apply it, the write is committed and applied where it was asked for.
   await cluster.drive(cluster.node('b').replicate(1, 'put', text('elsewhere')));
   await cluster.drive(cluster.node('a').replicate(2, 'put', text('other partition')));
   await cluster.run(10 * electionMs);
-  assert.equal(termOf(cluster), term, 'heartbeats go on');
-  assert.equal(cluster.node('a').isLeader(1), true);
+  assert.equal(cluster.node('a').isLeader(1), false, 'a replica that applies leads instead');
+  assert.equal(cluster.node('a').isLeader(2), true);
   await cluster.close('a');
   await cluster.drive(cluster.node('b').replicate(1, 'put', text('after')));
 });

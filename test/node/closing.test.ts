@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { must } from '../../src/base/assert.ts';
 import type { Discovery } from '../../src/ports/discovery.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
@@ -281,4 +282,21 @@ test('a store that does not close is reported by close, in time', async () => {
   const error = await cluster.driveFailure(node.close(), 10_000);
   assert.equal(error.code, 'WAL_FAILED');
   assert.equal(node.status().state, 'closed');
+});
+
+test('a node that has stopped sends nothing more, also when it is closed', async (t) => {
+  await using cluster = nodeCluster();
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
+  await cluster.run(electionMs);
+  const { disk, transport } = cluster.seat('a');
+  disk.fail();
+  // The answer to this call is ready only after the node has stopped.
+  const writing = cluster.node('c').route('k').replicate('put', text('x')).catch(codeOf);
+  await cluster.until(() => cluster.node('a').status().state === 'failed', 'it stops');
+  const send = t.mock.method(must(transport, 'it has a transport'), 'send');
+  await cluster.close('a');
+  assert.equal(send.mock.callCount(), 0);
+  await cluster.drive(writing);
 });

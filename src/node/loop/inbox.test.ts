@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { elect, ledCluster, stateOf } from '../../../test/support/core-cluster.ts';
 import type { Frame } from '../../ports/transport.ts';
 import { emptyConfState } from '../../raft/types.ts';
+import { timestampEpochMs } from '../../time/timestamp.ts';
 import { newHistory } from '../diagnosis/state.ts';
 import type { Host } from '../host.ts';
 import type { Partition } from '../partition.ts';
@@ -38,6 +39,7 @@ function nodeOf(partition: Partition): Host {
     writer: { full: undefined },
     history: newHistory(0),
     hybridClock: { observe: () => {} },
+    time: { steady: { lastMs: timestampEpochMs } },
     replicaIds: new Map([['a', 1]]),
     genesis: { isComplete: true, unknownDirectories: new Map() },
     partitions: new Map([[1, partition]]),

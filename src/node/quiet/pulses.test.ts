@@ -14,7 +14,7 @@ import { type Notice, newQuiet } from './state.ts';
 /** Node "b", which started at 50 and follows "a" in partition 1. */
 function follower() {
   const raft = stateOf(ledCluster(), 2);
-  const partition = { id: 1, raft, quiet: newQuiet() } as Partition;
+  const partition = { id: 1, raft, quiet: newQuiet(), membership: {} } as Partition;
   const sent: PulseItem[] = [];
   const parts: Partial<Record<keyof Host, unknown>> = {
     ...{ startedAt: 50, tickCount: 0, isTurnScheduled: true, watched: new Set(), links: new Map() },

@@ -5,7 +5,6 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { FreeKommanderError, isKommanderError } from '../../base/errors.ts';
 import type { MemberRole, WantedRole } from '../../index.ts';
-import { twoVotersIn } from '../../node/diagnosis/wording.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type MembersJson, type StepsJson, stepsTable } from './members-table.ts';
 import { isJson, note, print, show } from './output.ts';
@@ -205,7 +204,7 @@ async function fulfil(
   ].join('');
   if (text === '') return showUnchanged(change);
   const { command } = change;
-  warnOfTwoVoters(change, steps);
+  await warnOfTwoVoters(change, steps);
   if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept }, () => text);
   if (!isJson(command)) print(text);
   for (const wish of wishes)
@@ -217,7 +216,8 @@ async function fulfil(
   show(command, { outcome: 'done', steps, removed, kept }, () => 'done\n');
 }
 
-function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): void {
+async function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): Promise<void> {
+  const { twoVotersIn } = await import('../../node/diagnosis/wording.ts');
   // The last step of a partition counts.
   const counts = new Map(steps.map(({ partition, voters }) => [partition, voters.length]));
   const text = twoVotersIn([...counts].flatMap(([id, count]) => (count === 2 ? id : [])));
