@@ -107,7 +107,7 @@ function sum(values: readonly number[]): number {
 }
 
 /** Undefined if any of the values is not known. */
-function largest(values: readonly (number | undefined)[]): number | undefined {
-  if (values.length === 0 || !values.every((value) => value !== undefined)) return undefined;
+function largest(values: readonly number[]): number | undefined {
+  if (values.length === 0 || !values.every(Number.isFinite)) return undefined;
   return values.reduce((a, b) => Math.max(a, b));
 }

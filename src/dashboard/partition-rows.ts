@@ -63,11 +63,14 @@ export const columns: Readonly<Record<string, Column>> = {
   },
   Lag: {
     cell: ({ lagEntries, laggingNode }) =>
-      lagEntries === undefined && laggingNode === undefined
+      !Number.isFinite(lagEntries) && laggingNode === undefined
         ? '–'
-        : html`${lagEntries === undefined ? '?' : whole(lagEntries)} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
+        : html`${Number.isFinite(lagEntries) ? whole(lagEntries) : '?'} <small class="wide">${laggingNode && `on ${short(laggingNode)}`}</small>`,
     // A replica that has confirmed nothing may be the furthest behind.
-    rank: ({ lagEntries, laggingNode }) => -(lagEntries ?? (laggingNode ? Infinity : -1)),
+    rank({ lagEntries, laggingNode }) {
+      if (Number.isFinite(lagEntries)) return -lagEntries;
+      return laggingNode ? -Infinity : 1;
+    },
     isDescending: true,
     look: 'number',
   },

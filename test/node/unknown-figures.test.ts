@@ -29,7 +29,7 @@ async function withoutC(): Promise<NodeCluster> {
 test('a new leader tells no lag for a replica that has never answered it', async () => {
   await using cluster = await withoutC();
   for (const nodeId of 'ab') await cluster.makeLeader(nodeId);
-  assert.deepEqual(await lagsOf(cluster), ['c', undefined, undefined]);
+  assert.deepEqual(await lagsOf(cluster), ['c', Number.NaN, undefined]);
   await cluster.open('c');
   await cluster.run(2 * electionMs);
   assert.deepEqual(await lagsOf(cluster), [undefined, 0, 0]);
@@ -41,7 +41,7 @@ test('an emptied node has no known lag, and tells neither partitions nor roles',
   const emptied = await cluster.open('c');
   await cluster.until(() => emptied.status().state === 'refused', 'c is refused');
   await cluster.run(electionMs);
-  assert.deepEqual(await lagsOf(cluster), ['c', undefined, undefined]);
+  assert.deepEqual(await lagsOf(cluster), ['c', Number.NaN, undefined]);
   assert.deepEqual((await cluster.drive(emptied.overview())).partitions, []);
   assert.deepEqual(emptied.status().roster[0]?.voterOf, []);
 });

@@ -99,10 +99,10 @@ export interface PartitionOverview
     'partitionId' | 'leader' | 'term' | 'voters' | 'learners' | 'commitIndex' | 'isAsleep'
   > {
   /**
-   * The most committed entries that a replica lacks, and its node. The number is undefined without a report of the leader,
+   * The most committed entries that a replica lacks, and its node. The number is NaN without a report of the leader,
    * and while that node has confirmed nothing to it.
    */
-  readonly lagEntries: number | undefined;
+  readonly lagEntries: number;
   readonly laggingNode: NodeId | undefined;
   readonly logEntries: number;
   readonly bytesSinceCheckpoint: number;

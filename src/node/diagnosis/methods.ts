@@ -114,6 +114,7 @@ function partitionRow(
   const [last] = behind
     .filter(({ matchIndex }) => matchIndex < commitIndex)
     .sort((a, b) => a.matchIndex - b.matchIndex);
+  const lagEntries = isLeader ? lagOf(commitIndex, last?.matchIndex ?? commitIndex) : undefined;
   return {
     partitionId,
     leader: leaderAmong(replicas),
@@ -122,7 +123,7 @@ function partitionRow(
     learners,
     commitIndex,
     isAsleep: best.isAsleep ?? false,
-    lagEntries: isLeader ? lagOf(commitIndex, last?.matchIndex ?? commitIndex) : undefined,
+    lagEntries: lagEntries ?? Number.NaN,
     laggingNode: last?.nodeId,
     logEntries: log?.entries ?? 0,
     bytesSinceCheckpoint: log?.bytesSinceCheckpoint ?? 0,
