@@ -3,8 +3,11 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { openHttpApi } from '../src/server/http-api.ts';
+import { openServer } from '../src/server/serve.ts';
 import { type FakeService, fakeService } from './server-fake-node.ts';
 import { assertError } from './server-http-support.ts';
+import { serveOptions } from './server-support.ts';
+import { freePorts } from './support/ports.ts';
 
 async function openFake(t: TestContext): Promise<{ url: string; service: FakeService }> {
   const api = await openHttpApi({ listen: '127.0.0.1:0' });
@@ -50,5 +53,18 @@ test('no key in an answer steers a terminal', async (t) => {
     const text = await (await fetch(url + path)).text();
     assert.match(text, /a\\u001b\[2J\\u009b2J\\u202e/);
     assert.ok(JSON.stringify(JSON.parse(text)).includes(JSON.stringify(key).slice(1, -1)));
+  }
+});
+
+test('a node without a cluster does not pass for an empty store', async (t) => {
+  const [a, b] = await freePorts(2);
+  const members = { a: `127.0.0.1:${a}`, b: `127.0.0.1:${b}` };
+  const server = await openServer(serveOptions('a', members), () => {});
+  t.after(() => server.close());
+  const paths = ['/v1/kv', '/v1/kv/k?consistency=local'];
+  const answers = await Promise.all(paths.map((path) => fetch(`http://${server.http}${path}`)));
+  for (const answer of answers) {
+    assert.equal(answer.status, 503);
+    assert.match(await answer.text(), /NO_LEADER.*waits for b/);
   }
 });

@@ -28,7 +28,7 @@ export const metaKeys = {
   inheritedEndpoint: 'inherited-endpoint',
   /** The mark of the last write: not below any timestamp that this node has assigned (`timekeeping/marks.ts`). */
   clockFloor: 'clock-floor',
-  /** The timestamp of the last write; present only while it is below the mark. */
+  /** Where the timestamps of the next start begin; present only while that is below the mark. */
   clockSetBack: 'clock-set-back',
   /** Milliseconds of the longest promise for a lease; absent until one is asked for (`reads/promises.ts`). */
   promiseMs: 'lease-promise-ms',

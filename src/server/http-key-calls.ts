@@ -64,7 +64,18 @@ export async function queryKey(
 ): Promise<KeyState> {
   const request = encodeShared(requestCodec, { kind: 'value', key });
   const { partitionId, answer } = await node.route(key).query(request, options);
-  return { partitionId, stored: decode(valueCodec, answer) };
+  const stored = decode(valueCodec, answer);
+  if (stored === undefined && knowsNothing(node, options))
+    return await queryKey(node, key, { ...options, consistency: 'linearizable' });
+  return { partitionId, stored };
+}
+
+/**
+ * Whether a local read has found nothing only because the node has no cluster yet, perhaps after the loss of its disk. A
+ * linearizable one then says whom the node waits for.
+ */
+export function knowsNothing(node: KommanderNode, { consistency }: ReadOptions): boolean {
+  return consistency === 'local' && node.status({ limit: 0 }).state === 'forming';
 }
 
 /** The version that a write has given its key, or why the state machine has refused it. */

@@ -11,7 +11,14 @@ import { parseInteger, parseQuery } from '../transport/http/request-target.ts';
 import type { RouteContext } from '../transport/http/route-server.ts';
 import { etagOf, writeConditionally } from './http-conditional-writes.ts';
 import { parseIdempotency } from './http-idempotency.ts';
-import { conditionFailed, keyNotFound, queryKey, versionOf, writeKey } from './http-key-calls.ts';
+import {
+  conditionFailed,
+  keyNotFound,
+  knowsNothing,
+  queryKey,
+  versionOf,
+  writeKey,
+} from './http-key-calls.ts';
 import {
   consistencyNames,
   parseConsistency,
@@ -117,7 +124,8 @@ export async function listKeys(service: KeyValueService, context: RouteContext):
   const { prefix = '', after } = query;
   const selection = { prefix, after, limit: limit + 1 };
   const read = { ...parseConsistency(query, 'local'), signal: context.signal };
-  const listed = await listAllKeys(service.node, selection, read);
+  const instead = knowsNothing(service.node, read) && ({ consistency: 'linearizable' } as const);
+  const listed = await listAllKeys(service.node, selection, { ...read, ...instead });
   const keys = listed.slice(0, limit).map(({ key, partitionId, index, term, valueBytes }) => ({
     key,
     partition: partitionId,

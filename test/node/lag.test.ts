@@ -156,9 +156,24 @@ test('a replica that lags answers local reads, and local queries when it is cut 
   await cluster.write('one');
   await cluster.until(() => isLagging(cluster, 'c') === true, 'it lags');
   await cluster.drive(cluster.node('c').read(1, { consistency: 'local' }), 1);
-  cluster.isolate(['c']);
+  cluster.isolate(['c'], 'cut');
   await cluster.run(2 * electionMs);
   assert.equal(await lastOf(cluster, 'c', { consistency: 'local' }), '');
+});
+
+test('a retried write waits for a leader with a full disk to hand over, but not when all are full', async () => {
+  await using cluster = await ward();
+  const write = () => cluster.node('b').replicate(1, 't', text('x'), { retry: true });
+  await cluster.drive(write());
+  cluster.seat('a').disk.fill();
+  await cluster.drive(write());
+  assert.equal(cluster.node('a').isLeader(1), true);
+  await cluster.drive(write());
+  assert.equal(cluster.node('a').isLeader(1), false);
+
+  for (const nodeId of 'bc') cluster.seat(nodeId).disk.fill();
+  await cluster.driveFailure(cluster.node('b').replicate(1, 't', text('x'), { timeoutMs: 20 }));
+  assert.equal((await cluster.driveFailure(write(), 7 * electionMs)).code, 'DISK_FULL');
 });
 
 test('a leader whose apply hangs does not keep a node without a replica waiting', async () => {

@@ -100,6 +100,20 @@ for (const byMs of [8 * hourMs, -8 * hourMs, 30_000, 100 * 365 * 24 * hourMs]) {
   });
 }
 
+test('a node that starts twice with a clock that is ahead does not believe what it has stored itself', async () => {
+  await using cluster = await running();
+  const ticket = await openTicket(cluster, hourMs);
+  for (const nodeId of 'abc') await cluster.crash(nodeId);
+  await cluster.drive(beginWith(cluster, 'a', 8 * hourMs));
+  await cluster.run(3_000);
+  await cluster.crash('a');
+  await cluster.drive(beginWith(cluster, 'a', 8 * hourMs));
+  await cluster.open('b', { electionPriority: 0 });
+  await cluster.run(5_000);
+  assert.equal(await leadOfLog(cluster), 0);
+  await cluster.drive(cluster.node('b').commit(ticket));
+});
+
 test('a clock that runs fast without jumping takes the log along for a minute at most', async () => {
   await using cluster = await running();
   for (let second = 0; second < 62; second++) {

@@ -78,7 +78,7 @@ function spaceFinding({ nodeId, disk: { space, fullMs } }: NodeReport): Finding 
     'Enlarge the disk or make room on it (`df -h DIR`), but delete nothing in the data directory. No restart is needed.';
   if (fullMs !== undefined) {
     evidence.unshift(`its log store has refused writes for ${durationText(fullMs)}`);
-    const summary = `the disk of node ${nodeId} is full: it stores nothing, and writes through it time out`;
+    const summary = `the disk of node ${nodeId} is full: it stores nothing, so its replicas fall behind`;
     return { cause: 'disk-full', severity: 'critical', nodeId, summary, evidence, nextStep };
   }
   if (space === undefined || !isNearlyFull(space)) return undefined;

@@ -43,6 +43,9 @@ export interface Answer {
 /** The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not flooded. */
 const firstAttemptElectionTimeouts = 2;
 
+/** For how long DISK_FULL is repeated: a leader with a full disk offers its leadership to one voter after the other. */
+const handOverElectionTimeouts = 5;
+
 /** Errors that tell the caller to slow down. They are passed on at once, unless the request may have taken effect. */
 const overloads: ReadonlySet<string> = new Set([
   'QUEUE_FULL',
@@ -55,8 +58,10 @@ const overloads: ReadonlySet<string> = new Set([
 export async function insist(host: Host, request: LedgerRequest, errand: Errand): Promise<Answer> {
   const { to, mayForward, limits } = errand;
   const payload = ledgerPayload(request);
-  let attemptMs = firstAttemptElectionTimeouts * host.settings.tickMs * host.settings.electionTicks;
+  const electionMs = host.settings.tickMs * host.settings.electionTicks;
+  let attemptMs = firstAttemptElectionTimeouts * electionMs;
   let wasUncertain = false;
+  let handedOverMs: number | undefined;
   for (let count = 0; ; ) {
     const deadlineMs = Math.min(limits.deadlineMs, nowMs(host) + attemptMs);
     const { version } = host.map;
@@ -82,8 +87,11 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
       const fail = (last: KommanderError): never => {
         throw wasUncertain ? uncertain(last) : last;
       };
-      if (!mayRepeat(host, error, errand) || (overloads.has(error.code) && !wasUncertain))
-        fail(error);
+      const mayHandOver = error.code === 'DISK_FULL' && mayForward && host.replicaIds.size > 1;
+      if (mayHandOver) handedOverMs ??= nowMs(host) + handOverElectionTimeouts * electionMs;
+      const isPassing = mayHandOver && nowMs(host) < (handedOverMs ?? 0);
+      const isOverload = overloads.has(error.code) && !isPassing && !wasUncertain;
+      if (isOverload || !mayRepeat(host, error, errand)) fail(error);
       limits.trace?.attemptFailed(error);
       if (nowMs(host) >= deadlineMs) attemptMs *= 2;
       count = await pauseAfter(host, limits, { error, version, count }).catch(fail);

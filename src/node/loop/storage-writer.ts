@@ -26,7 +26,7 @@ import {
   partitionWrite,
 } from '../storage/storage-queue.ts';
 import { noteDuration } from '../telemetry/probes.ts';
-import { writeMark } from '../timekeeping/marks.ts';
+import { noteMarkStored, writeMark } from '../timekeeping/marks.ts';
 import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
 
 /** Ticks between two attempts to write to a full disk. */
@@ -246,6 +246,7 @@ async function write(host: Host, writes: readonly PartitionWrite[], sync: boolea
     writer.meta = new Map([...required, ...writer.meta]);
     throw error;
   }
+  noteMarkStored(host.time, meta);
   // Metadata alone does not count: peers would store each other's times for ever.
   if (!sync || writes.length === 0) return;
   writer.syncedAt = mark;

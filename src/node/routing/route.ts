@@ -1,6 +1,7 @@
 // Writes and reads by key. Every attempt looks up the owner anew, and goes to this node's replica or, without one, to the
 // leader.
 
+import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import {
@@ -12,11 +13,13 @@ import {
 } from '../arguments.ts';
 import { badArgument } from '../bad-argument.ts';
 import type { ReadOptions } from '../call-types.ts';
-import { type Host, hearsLeader, partitionOf } from '../host.ts';
+import { type Host, partitionOf } from '../host.ts';
 import { writeOnce } from '../ledger/sessions.ts';
 import { persistently } from '../map/committing.ts';
 import { checkRoom } from '../memory/admission.ts';
+import type { Partition } from '../partition.ts';
 import { routedVersion } from '../ranges/fence.ts';
+import type { RoutedRead } from '../requests.ts';
 import { queryHere, readAndUse, routedRead, writeHere } from '../requests.ts';
 import { probed, writeProbe } from '../telemetry/probes.ts';
 import type { Route, RoutedAnswer, RoutedCommit } from './api.ts';
@@ -112,10 +115,9 @@ export async function query(
   const request = new Uint8Array(given);
   const attempt = async (): Promise<RoutedAnswer> => {
     const partition = partitionOf(host, owner());
-    // A local query needs no other node: without a leader, a replica that lags answers it.
-    const isAlone = read.consistency === 'local' && !hearsLeader(host, partition);
-    const isHere = (isAlone ? isServedHere : isReadHere)(host, partition);
-    const submit = !read.mayForward || isHere ? queryHere : queryThere;
+    const isHere = !read.mayForward || isReadHere(host, partition);
+    const elsewhere = read.consistency === 'local' ? queryThereIfLed : queryThere;
+    const submit = isHere ? queryHere : elsewhere;
     const rangeVersion = routedVersion(host, partition.id);
     const { index, term, answer } = await submit(
       host,
@@ -126,4 +128,19 @@ export async function query(
     return { partitionId: partition.id, index, term, answer };
   };
   return await persistently(host, read, attempt, read.mayForward ? undefined : movedRange);
+}
+
+/** A local query needs no other node: without a leader, a replica that lags answers it. */
+async function queryThereIfLed(
+  host: Host,
+  partition: Partition,
+  read: RoutedRead,
+  request: Uint8Array,
+): ReturnType<typeof queryThere> {
+  try {
+    return await queryThere(host, partition, read, request);
+  } catch (error) {
+    if (!isKommanderError(error, 'NO_LEADER') || !isServedHere(host, partition)) throw error;
+    return await queryHere(host, partition, read, request);
+  }
 }

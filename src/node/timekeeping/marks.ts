@@ -1,9 +1,10 @@
 // The time that a node stores with every write. A mark never goes back, also across restarts: it tells an older copy of a data
 // directory from the newest one, and numbers requests. It is the timestamp of that moment, unless timestamps were set back after
-// a wrong clock. Until they have caught up with the marks, the store has both.
+// a wrong clock. Until they have caught up with the marks, the store has both. So it has while nobody has confirmed the clock with
+// which a node has started: a second start must not take that time for one that the log has reached.
 
 import type { Clock, HybridClock, Timestamp } from '../../ports/clock.ts';
-import { timestampsPerMs } from '../../time/timestamp.ts';
+import { timestampsPerMs, timestampWallMs } from '../../time/timestamp.ts';
 import { decodeNumber, encodeNumber, metaKeys } from '../meta.ts';
 
 /** Marks that are ahead of the timestamps count on from here. */
@@ -24,6 +25,8 @@ interface Marking {
   readonly clock: Clock;
   readonly hybrid: HybridClock;
   leadingMark: LeadingMark | undefined;
+  hasSecondTime: boolean;
+  readonly start: { readonly floor: Timestamp; readonly hasStamped: boolean } | undefined;
 }
 
 /** Slower than time, so that timestamps catch up; faster than a node can make requests. */
@@ -47,7 +50,7 @@ export function storedTime(
 }
 
 export function startingMark(clock: Clock, { leadingMark }: StoredTime): LeadingMark | undefined {
-  if (leadingMark === undefined) return undefined;
+  if (leadingMark === undefined || timestampWallMs(leadingMark) < clock.wallMs()) return undefined;
   return { mark: leadingMark + restartMarks, sinceMs: clock.monotonicMs() };
 }
 
@@ -56,10 +59,21 @@ export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefine
   const now = time.hybrid.now();
   const mark = Math.max(now, nextLeadingMark(time));
   meta.set(metaKeys.clockFloor, encodeNumber(mark));
-  if (time.leadingMark === undefined) return mark;
-  meta.set(metaKeys.clockSetBack, mark > now ? encodeNumber(now) : undefined);
   if (mark === now) time.leadingMark = undefined;
+  const floor = time.start?.hasStamped === false ? Math.min(time.start.floor, now) : now;
+  if (floor < mark) {
+    meta.set(metaKeys.clockSetBack, encodeNumber(floor));
+    time.hasSecondTime = true;
+  } else if (time.hasSecondTime) meta.set(metaKeys.clockSetBack, undefined);
   return mark;
+}
+
+/** The metadata of `writeMark` is stored. */
+export function noteMarkStored(
+  time: Marking,
+  meta: ReadonlyMap<string, Uint8Array | undefined>,
+): void {
+  time.hasSecondTime = meta.get(metaKeys.clockSetBack) !== undefined;
 }
 
 /** Keeps the marks where they are; to be called before timestamps are set back. */

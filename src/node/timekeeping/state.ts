@@ -16,6 +16,8 @@ export interface Timekeeping {
   readonly hybrid: NodeHybridClock;
   /** Present while the marks of the store are ahead of the timestamps. */
   leadingMark: LeadingMark | undefined;
+  /** Whether the store may have a timestamp beside its mark. */
+  hasSecondTime: boolean;
   /** Present until another node has agreed with the time with which this one started. */
   start: UnprovenStart | undefined;
   /** The last jump of this machine's wall clock. `atMs` is on the monotonic clock, as are all times below. */
@@ -67,6 +69,7 @@ export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
     steady,
     hybrid: hybridClock({ clock: steady, driftMsMax, floor }),
     leadingMark: startingMark(clock, stored),
+    hasSecondTime: stored.leadingMark !== undefined,
     start: {
       floor,
       disputedMs: undefined,

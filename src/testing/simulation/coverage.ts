@@ -74,6 +74,7 @@ const clusterStates = {
   storeReopened: 'a store met the end of its disk in a write, and was opened again',
   openRefused: 'a node did not open because its disk was full',
   diskStall: 'a leader gave its leadership away because of its disk',
+  timeCorrected: 'a node moved its time to that of most clocks',
   timerLate: 'a node stood still for longer than its timer',
   wipedRefused: 'a node with an emptied disk was recognised and refused',
   outdatedFailed: 'a node with an older image of its disk was recognised and stopped',

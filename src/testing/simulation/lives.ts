@@ -310,6 +310,7 @@ function observed(world: World, life: Life, event: ObservedEvent): void {
   }
   // One step may bring several versions.
   if (name === 'map-changed' && world.ranges !== undefined) checkMaps(world, life);
+  if (name === 'time-corrected') world.coverage.timeCorrected += 1;
   if (name === 'timer-late') world.coverage.timerLate += 1;
   if (name === 'cluster-formed') life.seat.replicaId = Number(fields.replicaId);
   if (name === 'leadership-given-away' && Number(fields.stalledMs) > 0) {

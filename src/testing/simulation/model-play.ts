@@ -71,6 +71,9 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     get clocksRightSinceMs() {
       return world.clocksRightSinceMs;
     },
+    get timeCorrectionCount() {
+      return world.coverage.timeCorrected;
+    },
     key: (number) => `key${number}`,
     sleep: (ms) => pause(world, ms),
     count(counter) {

@@ -73,6 +73,8 @@ export interface ModelRun<Counter extends string = string> {
   wallMs(): number;
   /** Since when no wall clock has been hours off; infinite while one is. */
   readonly clocksRightSinceMs: number;
+  /** How often nodes have moved their time. */
+  readonly timeCorrectionCount: number;
   /** The key with this number, for the model's writes. */
   key(number: number): string;
   /** Waits in true time. For clients and `finish`; an actor waits by its process. */

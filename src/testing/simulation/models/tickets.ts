@@ -47,6 +47,8 @@ interface Ticket {
   readonly partitionId: number;
   /** On the wall clock. Undefined if no run lasts so long. */
   readonly deadlineMs: number | undefined;
+  /** When its call began. After a later correction of the time, a ticket's age counts and not its deadline. */
+  readonly timeCorrectionCount: number;
   readonly mayBeSplit: boolean;
   /** The true time before which nothing can have decided it. */
   openUntilMs: number;
@@ -88,6 +90,7 @@ async function open(book: Book, client: ModelClient): Promise<void> {
   // An hour is longer than any run, and shorter than the jump of a wrong clock.
   const ticketMs = oneOf(random, [30, 200, 1_000, hourMs, ticketMsMax]);
   const beganMs = run.nowMs();
+  const { timeCorrectionCount } = run;
   const answer = await client.call((process) =>
     send(process.node, write, { way, autoCommit: false, ticketMs, ...drawWait(process) }),
   );
@@ -104,6 +107,7 @@ async function open(book: Book, client: ModelClient): Promise<void> {
     write,
     partitionId,
     deadlineMs,
+    timeCorrectionCount,
     mayBeSplit,
     openUntilMs: mayBeSplit || deadlineMs !== undefined ? beganMs : Infinity,
     isRollbackAsked: false,
@@ -189,7 +193,8 @@ function checkEffect(book: Book, write: Write, { partitionId, timestamp }: Commi
   if (partitionId !== ticket.partitionId) book.run.count('moved');
   check(book, ticket, !ticket.isDecided, oneDecision);
   ticket.isDecided = true;
-  const isInTime = timestampWallMs(timestamp) <= (ticket.deadlineMs ?? Infinity);
+  const isCorrected = ticket.timeCorrectionCount < book.run.timeCorrectionCount;
+  const isInTime = isCorrected || timestampWallMs(timestamp) <= (ticket.deadlineMs ?? Infinity);
   check(book, ticket, isInTime, 'A ticket is not committed after its deadline');
 }
 
