@@ -65,6 +65,6 @@ test('a node without a cluster does not pass for an empty store', async (t) => {
   const answers = await Promise.all(paths.map((path) => fetch(`http://${server.http}${path}`)));
   for (const answer of answers) {
     assert.equal(answer.status, 503);
-    assert.match(await answer.text(), /NO_LEADER.*waits for b/);
+    assert.match(await answer.text(), /NO_LEADER.*has not formed yet: this node waits for/);
   }
 });
