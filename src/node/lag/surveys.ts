@@ -38,6 +38,7 @@ interface Progress {
 
 export const progressTopic: Topic<readonly PartitionId[], Progress> = {
   name: 'progress',
+  isUpkeep: true,
   request: list(whole, lagLimits.partitionsMax),
   response: record<Progress>({
     appliedIndexes: list(whole, lagLimits.partitionsMax),

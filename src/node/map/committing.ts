@@ -45,6 +45,7 @@ export function commitMap(host: Host, request: MapCommand, limits: WaitLimits): 
 
 export const commitTopic: Topic<MapCommand, Committed> = {
   name: 'commit-map',
+  isUpkeep: true,
   request: mapCommandCodec,
   response: record<Committed>({ version: whole, nextPartitionId: whole }),
   async answer(host, command) {
@@ -118,6 +119,7 @@ function noMap(host: Host, reason: string): KommanderError {
 
 export const mapVersionTopic: Topic<void, number> = {
   name: 'map-version',
+  isUpkeep: true,
   request: nothing,
   response: whole,
   async answer(host) {
@@ -129,6 +131,7 @@ export const mapVersionTopic: Topic<void, number> = {
 
 export const mapTopic: Topic<void, PartitionMap> = {
   name: 'map',
+  isUpkeep: true,
   request: nothing,
   response: mapCodec,
   answer: (host) => host.map,

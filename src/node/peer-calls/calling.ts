@@ -11,6 +11,9 @@ import { noLeader } from '../proposals/proposal-errors.ts';
 import { scheduleTurn } from '../turns.ts';
 import { type WaitLimits, waited } from '../wait.ts';
 
+/** Calls for upkeep that may wait beyond `queuedEntriesMax`. */
+const upkeepCallsMax = 1_024;
+
 export interface Topic<Request, Response> {
   /** On the wire. Other fields need another name. */
   readonly name: string;
@@ -18,6 +21,8 @@ export interface Topic<Request, Response> {
   readonly response: Codec<Response>;
   /** It has no effect, so a node that closes does not wait for it. */
   readonly isReadOnly?: true;
+  /** The cluster's own work, which callers that fill the table of calls must not hold up. */
+  readonly isUpkeep?: true;
   /** The caller gets a `KommanderError` that it throws. */
   answer(host: Host, request: Request, from: NodeId): Response | Promise<Response>;
 }
@@ -48,7 +53,7 @@ export async function callPeer<Request, Response>(
   if (host.state !== 'running') throw unavailable(peer, `this node is ${host.state}`, false);
   if (peer === nodeId) return callSelf(host, { topic, request, limits });
   if (!takesCalls(host, peer)) throw unavailable(peer, 'it is not connected', false);
-  if (host.peerCalls.size >= queuedEntriesMax) {
+  if (host.peerCalls.size >= queuedEntriesMax + (topic.isUpkeep ? upkeepCallsMax : 0)) {
     const message = `${queuedEntriesMax} calls wait for other nodes, the maximum; try again later`;
     throw new KommanderError(message, { code: 'QUEUE_FULL', details: { queuedEntriesMax } });
   }

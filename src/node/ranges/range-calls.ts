@@ -27,6 +27,7 @@ export function stepPartitionId(step: RangeStep): PartitionId {
 /** The leader answers when the step is committed and it has begun to apply it, now or earlier. */
 export const stepTopic: Topic<RangeStep, void> = {
   name: 'range-step',
+  isUpkeep: true,
   request: rangeStepCodec,
   response: nothing,
   async answer(host, step) {
@@ -71,6 +72,7 @@ interface ReplicaFacts {
 
 export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined> = {
   name: 'replica',
+  isUpkeep: true,
   request: whole,
   response: optional(record<ReplicaFacts>({ storedVersion: whole, missingMethods: text })),
   answer(host, partitionId) {

@@ -8,6 +8,7 @@ import { tryInquire } from '../peer-calls/inquiries.ts';
 
 export const clockTopic: Topic<void, number> = {
   name: 'diagnosis.clock',
+  isUpkeep: true,
   request: nothing,
   response: whole,
   isReadOnly: true,

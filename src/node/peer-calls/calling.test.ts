@@ -1,0 +1,28 @@
+// The bound of the calls that wait for peers.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Host } from '../host.ts';
+import { replicaTopic } from '../ranges/range-calls.ts';
+import { callPeer, failCalls } from './calling.ts';
+
+test('callers that fill the table of calls leave room for 1,024 calls of upkeep', async () => {
+  const host = {
+    ...{ state: 'running', isTurnScheduled: true, nextRequestId: 0, peerCalls: new Map() },
+    settings: { nodeId: 'a', queuedEntriesMax: 2 },
+    reachable: new Set(['b']),
+    genesis: { unknownDirectories: new Map() },
+    mapWork: { peerVersions: new Map([['b', 0]]) },
+    outbox: { queue() {} },
+  } as unknown as Host;
+  const { isUpkeep: _, ...plain } = replicaTopic;
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
+  const topics = [plain, plain, plain, ...Array.from({ length: 1_025 }, () => replicaTopic)];
+  const calls = topics.map((topic) =>
+    callPeer(host, 'b', { topic, request: 1, limits }).catch(({ code }) => code),
+  );
+  failCalls(host);
+  const codes = await Promise.all(calls);
+  const refused = codes.flatMap((code, at) => (code === 'QUEUE_FULL' ? at : []));
+  assert.deepEqual(refused, [2, 1_027]);
+});
