@@ -276,7 +276,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'changes-overlap',
     says: 'A change of the members is taken while another one is not applied yet.',
     profile: 'membership',
-    seed: 12,
+    seed: 15,
     places: [{ function: 'confChangeRefusal', change: { condition: 'never' } }],
   },
   {
@@ -384,7 +384,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'lost-write-answered-as-committed',
     says: 'A write that another leader replaced is answered as committed.',
     profile: 'quick',
-    seed: 2,
+    seed: 12,
     places: [{ function: 'trySettle', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -421,7 +421,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 21,
+    seed: 5,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {
@@ -464,7 +464,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'loan-not-replayed',
     says: 'A restart does not give a borrowed base its state.',
     profile: 'ranges',
-    seed: 15,
+    seed: 8,
     places: [{ function: 'seedAgain', beside: 'seedTarget', change: { returns: 'undefined' } }],
   },
   {
@@ -478,7 +478,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 21,
+    seed: 18,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {

@@ -329,7 +329,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 8,
+    seed: 12,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -358,7 +358,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 6,
+    seed: 2,
     places: [{ function: 'replaceState', beside: 'copyState', change: { without: 'useSnapshot' } }],
   },
   {
