@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { must } from '../../src/base/assert.ts';
 import { counterCluster } from '../support/counter-cluster.ts';
 import { withoutMap } from '../support/earlier-version.ts';
 import { electionMs, nodeCluster, text } from '../support/node-cluster.ts';
@@ -166,4 +167,31 @@ test('a call that was aborted changes nothing, also on the leader of partition 0
   const removal = node.removePartition(2, { signal: AbortSignal.abort() });
   await assert.rejects(cluster.drive(removal), { code: 'ABORTED', mayHaveCommitted: false });
   assert.deepEqual(node.partitionIds(), [0, 1, 2]);
+});
+
+test('a learner that gets its vote while a partition is being created votes there too', async (t) => {
+  await using cluster = nodeCluster();
+  await cluster.openAll();
+  await cluster.makeLeader('a', 0);
+  await cluster.drive(cluster.node('a').setMembers({ c: 'learner' }));
+  const transport = must(cluster.seat('b').transport, 'it has a transport');
+  const send = transport.send.bind(transport);
+  let release: (() => void) | undefined;
+  t.mock.method(transport, 'send', (...sent: Parameters<typeof send>) => {
+    if (!sent[2].items.some((item) => item.kind === 'call' && item.topic === 'commit-map'))
+      return send(...sent);
+    release = () => send(...sent);
+    return true;
+  });
+  const creating = cluster.node('b').createPartition();
+  await cluster.until(() => release !== undefined, 'the first members are chosen');
+  await cluster.drive(cluster.node('a').setMembers({ c: 'voter' }));
+  release?.();
+  const { partitionId } = await cluster.drive(creating);
+  await cluster.run(electionMs);
+  const member = cluster
+    .node('a')
+    .status()
+    .members.find(({ nodeId }) => nodeId === 'c');
+  assert.deepEqual(member?.voterOf, [0, 1, partitionId]);
 });

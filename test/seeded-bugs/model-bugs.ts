@@ -465,7 +465,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The time of a node follows every jump of its wall clock, and its timestamps never come back.',
     profile: 'everything',
     model: 'everything',
-    seed: 72,
+    seed: 8,
     places: [
       { function: 'significant', beside: 'steadyClock', change: { returns: '0' } },
       { function: 'stepTime', change: { returns: 'undefined' } },

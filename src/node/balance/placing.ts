@@ -107,8 +107,8 @@ export async function firstReplicas(call: Call, placement: Placement): Promise<F
 }
 
 /**
- * Gives a partition that was just created to the nodes that have joined since `firstReplicas`. One that is not in
- * partition 0 yet will find it by itself. @throws as `changePartitions`
+ * Gives a partition that was just created to the nodes that have joined or got their vote since `firstReplicas`. One that is not
+ * in partition 0 yet will find it by itself. @throws as `changePartitions`
  */
 export async function addLatecomers(call: Call, partitionId: PartitionId): Promise<void> {
   const { host } = call;
@@ -121,15 +121,16 @@ export async function addLatecomers(call: Call, partitionId: PartitionId): Promi
     return;
   const partitions = [partitionOf(host, partitionId)];
   const system = lastingMembers(await findMembers(call, partitionOf(host, 0)));
-  const first = nodesOf(host, [...origin.voters, ...origin.learners]);
+  const [voters, learners] = [nodesOf(host, origin.voters), nodesOf(host, origin.learners)];
   const roles = new Map(
     host.roster.members
-      .filter(({ nodeId, phase }) => phase !== 'leaving' && !first.includes(nodeId))
+      .filter(({ nodeId, phase }) => phase !== 'leaving' && !voters.includes(nodeId))
       .map(
         ({ nodeId, phase }) =>
           [nodeId, phase === 'joiningAsVoter' ? 'voter' : roleIn(system, nodeId)] as const,
       )
-      .filter(([nodeId]) => roleIn(system, nodeId) !== 'none'),
+      .filter(([nodeId]) => roleIn(system, nodeId) !== 'none')
+      .filter(([nodeId, role]) => role === 'voter' || !learners.includes(nodeId)),
   );
   if (roles.size > 0)
     await changePartitions(call, { partitions, roles, replicaIds: host.replicaIds });
