@@ -189,9 +189,6 @@ test('a learner that gets its vote while a partition is being created votes ther
   release?.();
   const { partitionId } = await cluster.drive(creating);
   await cluster.run(electionMs);
-  const member = cluster
-    .node('a')
-    .status()
-    .members.find(({ nodeId }) => nodeId === 'c');
-  assert.deepEqual(member?.voterOf, [0, 1, partitionId]);
+  const status = cluster.node('a').status().partitions.at(-1);
+  assert.deepEqual([status?.partitionId, status?.confState.voters], [partitionId, [1, 2, 3]]);
 });

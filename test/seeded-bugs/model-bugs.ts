@@ -457,7 +457,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A checkpoint drops the log that a follower is working off.',
     profile: 'everything',
     model: 'everything',
-    seed: 181,
+    seed: 60,
     places: [{ function: 'lowestCatchUp', change: { returns: 'undefined' } }],
   },
   {
