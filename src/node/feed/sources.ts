@@ -41,8 +41,6 @@ export interface Cursor {
 interface Lack {
   readonly kind: 'lack';
   readonly firstIndexes: readonly LogIndex[];
-  /** This node has too many calls under way to ask its peers now. */
-  readonly isBusy?: true;
 }
 
 const searchMsMax = 2_147_483_647;
@@ -68,7 +66,7 @@ export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Ent
     }
     checkPartition(host, partitionId);
     const isPatient = nowMs(host) < patientUntilMs || isHeldHere(host, request);
-    if (!answer.isBusy) checkComing(host, request, firstIndexOf(answer, fromIndex, isPatient));
+    checkComing(host, request, firstIndexOf(answer, fromIndex, isPatient));
     const waitMs = Math.min(electionMs, deadlineMs - nowMs(host));
     if (waitMs <= 0) throw noSource(host, partitionId);
     const partition = withLog(host, partitionId);
@@ -150,8 +148,6 @@ async function askPeers(
       }
       firstIndexes.push(answer.firstIndex);
     } catch (error) {
-      if (isKommanderError(error, 'QUEUE_FULL'))
-        return { kind: 'lack', firstIndexes: [], isBusy: true };
       if (!isKommanderError(error, 'PEER_UNAVAILABLE')) throw error;
     }
   }

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isKommanderError } from '../../base/errors.ts';
 import type { Host } from '../host.ts';
 import { replicaTopic } from '../ranges/range-calls.ts';
 import { callPeer, failCalls } from './calling.ts';
@@ -19,10 +20,12 @@ test('callers that fill the table of calls leave room for 1,024 calls of upkeep'
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
   const topics = [plain, plain, plain, ...Array.from({ length: 1_025 }, () => replicaTopic)];
   const calls = topics.map((topic) =>
-    callPeer(host, 'b', { topic, request: 1, limits }).catch(({ code }) => code),
+    callPeer(host, 'b', { topic, request: 1, limits }).catch((error: unknown) =>
+      isKommanderError(error, 'QUEUE_FULL'),
+    ),
   );
   failCalls(host);
-  const codes = await Promise.all(calls);
-  const refused = codes.flatMap((code, at) => (code === 'QUEUE_FULL' ? at : []));
+  const outcomes = await Promise.all(calls);
+  const refused = outcomes.flatMap((isRefused, at) => (isRefused === true ? at : []));
   assert.deepEqual(refused, [2, 1_027]);
 });

@@ -83,6 +83,8 @@ function everythingProof(seed: number): KeyValueSimulation {
       // What a follower lacks must be more than what the leader sends it at once.
       appendBytesMax: oneOf(random, [1_024, 4_096]),
       inflightBytesMax: 4_096,
+      // At the end, every node follows the feeds of all partitions at once.
+      ...(hasMany && { queuedEntriesMax: 1_024 }),
     },
   };
 }
