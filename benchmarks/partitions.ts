@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
-import { finishedEnd } from '../src/wal/snapshot-files.ts';
+import { finishedEnd } from '../src/wal/snapshots/snapshot-files.ts';
 import { choiceOf, numberOf } from './support/arguments.ts';
 import { measureCase } from './support/cluster-case.ts';
 import {

@@ -15,9 +15,9 @@ import {
   lastIndexOf,
   writeToModel,
 } from '../src/testing/wal-model.ts';
-import { nodeFiles } from '../src/wal/node-files.ts';
+import { nodeFiles } from '../src/wal/directory/node-files.ts';
+import { fileDirectory } from '../src/wal/rocksdb/directory.ts';
 import { rocksdbWal } from '../src/wal/rocksdb.ts';
-import { fileDirectory } from '../src/wal/rocksdb-directory.ts';
 import { segmentFormat, segmentWal } from '../src/wal/segment.ts';
 import { sqliteWal } from '../src/wal/sqlite.ts';
 import { walWriterBatch } from './fixtures/wal-writer.ts';

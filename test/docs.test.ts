@@ -23,15 +23,15 @@ import { Lane } from '../src/ports/transport.ts';
 import { flagOf, type OptionTable, variableOf } from '../src/server/option-table.ts';
 import { serveOptionTable } from '../src/server/serve-options.ts';
 import { handshakeHeaders } from '../src/transport/grpc/grpc-framing.ts';
-import { handshakeWith } from '../src/transport/handshake/handshake.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
+import { handshakeWith } from '../src/transport/protocol/handshake.ts';
 import {
   checkedSecurity,
   type SecurityOptions,
 } from '../src/transport/security/security-options.ts';
-import { checkedOptions } from '../src/transport/transport-options.ts';
+import { checkedOptions } from '../src/transport/shared/transport-options.ts';
 import { memoryWal } from '../src/wal/memory.ts';
-import { KeyKind } from '../src/wal/rocksdb-keys.ts';
+import { KeyKind } from '../src/wal/rocksdb/keys.ts';
 import { fencesOf, linksOf, read, root } from './support/pages.ts';
 
 const guides = globSync('docs/guides/*.md', { cwd: root }).sort();

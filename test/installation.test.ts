@@ -38,7 +38,9 @@ test('pages and messages name the versions of Node.js that the package admits', 
     (line) => !semver.satisfies(`${line}.0.0`, engines.node),
   );
   const wanted = `Node.js ${major}.${minor} or newer (not ${excluded.join(' or ')})`;
-  const named = globSync(['README.md', 'docs/**/*.md', 'src/wal/node-sqlite.ts'], { cwd: root })
+  const named = globSync(['README.md', 'docs/**/*.md', 'src/wal/directory/node-sqlite.ts'], {
+    cwd: root,
+  })
     .map((file) => ({ file, text: read(file).replaceAll('\n', ' ') }))
     .flatMap(({ file, text }) =>
       [...text.matchAll(/Node\.js 22\.\d+ or newer(?: \(.*?\))?/g)].map(([said]) => ({

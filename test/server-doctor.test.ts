@@ -15,7 +15,7 @@ import {
   judgeVersions,
 } from '../src/server/doctor/verdicts.ts';
 import { flagOf } from '../src/server/option-table.ts';
-import { dataNamesIn } from '../src/wal/ignored-names.ts';
+import { dataNamesIn } from '../src/wal/directory/ignored-names.ts';
 import { kommander, replaceFile, scratchPath } from './accidents/means.ts';
 import { ServersInProcess } from './server-in-process.ts';
 import { eventually, isReady, serveOptions } from './server-support.ts';

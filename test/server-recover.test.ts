@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import type { Plan } from '../src/server/recover/plan.ts';
 import { planText } from '../src/server/recover/plan-text.ts';
 import { openServer, type Server } from '../src/server/serve.ts';
-import { finishedEnd } from '../src/wal/snapshot-files.ts';
+import { finishedEnd } from '../src/wal/snapshots/snapshot-files.ts';
 import { eventually, isReady, serveOptions } from './server-support.ts';
 import { runCommand } from './support/command-line.ts';
 import { freePorts } from './support/ports.ts';

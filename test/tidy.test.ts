@@ -16,13 +16,14 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/server/demo/': 'drives real processes from outside, and measures them',
   'src/server/http-api.ts': 'bounds how long real sockets may take to drain',
   'src/server/serve.ts': 'bounds the end of a real process',
-  'src/transport/handshake/challenge.ts': 'draws what makes a proof valid for one handshake only',
-  'src/transport/transport-options.ts': 'draws the seed of the reconnect jitter when none is given',
-  'src/wal/disk-pace.ts': 'times the calls that block the thread, and gives way between them',
-  'src/wal/node-files.ts': 'draws the first batch number of a new store',
-  'src/wal/rocksdb-library.ts': 'lets sockets write before a call that blocks the thread',
-  'src/wal/store-lock.ts': 'stamps and renews the lock of a real directory',
-  'src/wal/store-shell.ts': 'checks the lock of a real directory while its store is idle',
+  'src/transport/security/challenge.ts': 'draws what makes a proof valid for one handshake only',
+  'src/transport/shared/transport-options.ts':
+    'draws the seed of the reconnect jitter when none is given',
+  'src/wal/files/disk-pace.ts': 'times the calls that block the thread, and gives way between them',
+  'src/wal/directory/node-files.ts': 'draws the first batch number of a new store',
+  'src/wal/rocksdb/library.ts': 'lets sockets write before a call that blocks the thread',
+  'src/wal/directory/store-lock.ts': 'stamps and renews the lock of a real directory',
+  'src/wal/engine/store-shell.ts': 'checks the lock of a real directory while its store is idle',
 };
 
 /** Files that may be longer than `linesMax`, and why they read better so. */

@@ -12,8 +12,8 @@ import * as own from '../src/index.ts';
 import { blueprintOf } from '../src/ports/portable.ts';
 import { threadProgram } from '../src/ports/thread-program.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
+import { sqliteCodeOf } from '../src/wal/directory/node-sqlite.ts';
 import { memoryWal } from '../src/wal/memory.ts';
-import { sqliteCodeOf } from '../src/wal/node-sqlite.ts';
 import { inDirectory, read, root } from './support/pages.ts';
 
 const onBun = '#bun';

@@ -57,7 +57,7 @@ export async function* measureLongLog(
 ): AsyncGenerator<NodeFigures & { readonly entryCount: number; readonly diskBytes: number }> {
   const [from, to] = [join(import.meta.dirname, '../..'), join(directory, 'long-log-program')];
   const program = 'benchmarks/support/long-log-node';
-  compile([join(from, `${program}.ts`), join(from, 'src/wal/sqlite-worker.ts')], { from, to });
+  compile([join(from, `${program}.ts`), join(from, 'src/wal/sqlite/worker.ts')], { from, to });
   const path = join(directory, 'long-log');
   const run = async (step: NodeTask['step']): Promise<string> => {
     const task: NodeTask = { ...shape, step, path };

@@ -7,7 +7,7 @@ import { grpcTransport } from '../../src/transport/grpc.ts';
 import type { NetworkTransport } from '../../src/transport/network-transport.ts';
 import { restTransport } from '../../src/transport/rest.ts';
 import type { SecurityOptions } from '../../src/transport/security/security-options.ts';
-import type { NetworkTransportOptions } from '../../src/transport/transport-options.ts';
+import type { NetworkTransportOptions } from '../../src/transport/shared/transport-options.ts';
 
 export const transportKinds = ['grpc', 'rest'] as const;
 export type TransportKind = (typeof transportKinds)[number];

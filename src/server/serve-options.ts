@@ -7,7 +7,7 @@
 import { KommanderError } from '../base/errors.ts';
 import { ownGeneration } from '../base/release.ts';
 import type { Endpoint } from '../ports/transport.ts';
-import { protocolVersionMax, protocolVersionMin } from '../transport/handshake/handshake.ts';
+import { protocolVersionMax, protocolVersionMin } from '../transport/protocol/handshake.ts';
 import { clientVariables } from './cli/variables.ts';
 import { isIdList } from './discovery-option.ts';
 import { sessionMsMin } from './http-idempotency.ts';

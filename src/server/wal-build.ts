@@ -6,11 +6,15 @@ import { dirname, resolve } from 'node:path';
 import { KommanderError } from '../base/errors.ts';
 import type { SnapshotStore } from '../ports/snapshot-store.ts';
 import { emptyConfState, emptyHardState } from '../raft/types.ts';
-import { copySnapshots } from '../wal/snapshot-copy.ts';
-import { copyStore } from '../wal/store-copy.ts';
-import { publishMark, syncDirectory, withholdMark } from '../wal/store-directory.ts';
-import type { StoreItem } from '../wal/store-reader.ts';
-import { type StoreSurvey, type SurveyedPartition, surveyStore } from '../wal/store-survey.ts';
+import { copySnapshots } from '../wal/closed/snapshot-copy.ts';
+import { copyStore } from '../wal/closed/store-copy.ts';
+import type { StoreItem } from '../wal/closed/store-reader.ts';
+import {
+  type StoreSurvey,
+  type SurveyedPartition,
+  surveyStore,
+} from '../wal/closed/store-survey.ts';
+import { publishMark, syncDirectory, withholdMark } from '../wal/directory/store-directory.ts';
 import type { WalEngine } from './wal-engines.ts';
 import { checkedBases, type StoredBases, withBasesNoted } from './wal-snapshots.ts';
 

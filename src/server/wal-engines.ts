@@ -3,13 +3,13 @@
 
 import { KommanderError } from '../base/errors.ts';
 import type { PartitionId } from '../ports/wal.ts';
+import type { StoreItem, StoreReader } from '../wal/closed/store-reader.ts';
+import { readStoreFormat } from '../wal/directory/store-directory.ts';
+import { lockStoreForReading } from '../wal/directory/store-lock.ts';
 import { type DurableEngine, type DurableEngineName, durableEngines } from '../wal/durable.ts';
-import { readRocksDbStore } from '../wal/rocksdb-reader.ts';
-import { readSegmentStore } from '../wal/segment-reader.ts';
-import { readSqliteStore } from '../wal/sqlite-reader.ts';
-import { readStoreFormat } from '../wal/store-directory.ts';
-import { lockStoreForReading } from '../wal/store-lock.ts';
-import type { StoreItem, StoreReader } from '../wal/store-reader.ts';
+import { readRocksDbStore } from '../wal/rocksdb/reader.ts';
+import { readSegmentStore } from '../wal/segment/reader.ts';
+import { readSqliteStore } from '../wal/sqlite/reader.ts';
 
 type ReadStore = (path: string) => Promise<StoreReader>;
 

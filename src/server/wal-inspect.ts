@@ -5,8 +5,12 @@ import { type BaseFacts, describeEntry, describeFacts, type NodeFacts } from '..
 import type { PartitionId } from '../ports/wal.ts';
 import type { Entry, LogIndex } from '../raft/types.ts';
 import { formatTimestamp } from '../time/timestamp.ts';
-import { type StoreDamage, wholeDamage } from '../wal/store-reader.ts';
-import { type StoreSurvey, type SurveyedPartition, surveyStore } from '../wal/store-survey.ts';
+import { type StoreDamage, wholeDamage } from '../wal/closed/store-reader.ts';
+import {
+  type StoreSurvey,
+  type SurveyedPartition,
+  surveyStore,
+} from '../wal/closed/store-survey.ts';
 import { alignedLines } from './cli/table.ts';
 import type { ClosedStore } from './wal-engines.ts';
 import { checkedBases, type StoredBases, withBasesNoted } from './wal-snapshots.ts';

@@ -1,6 +1,6 @@
 // Counts the entries that a long command reads and writes, for its progress.
 
-import type { StoreItem } from '../wal/store-reader.ts';
+import type { StoreItem } from '../wal/closed/store-reader.ts';
 import type { Progress } from './cli/progress.ts';
 
 /** @param what happens to the entries: `read` */

@@ -4,7 +4,7 @@
 
 import type { PartitionId } from '../ports/wal.ts';
 import { type Entry, type HardState, type LogIndex, payloadOf, type Term } from '../raft/types.ts';
-import type { StoreItem } from '../wal/store-reader.ts';
+import type { StoreItem } from '../wal/closed/store-reader.ts';
 import { fetchEntries, type LogPeer } from './wal-peers.ts';
 import { type IndexRange, type PartitionNeed, refused } from './wal-repair-plan.ts';
 

@@ -7,8 +7,8 @@
 import { KommanderError } from '../base/errors.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { HardState, LogIndex, Term } from '../raft/types.ts';
-import type { StoreDamage } from '../wal/store-reader.ts';
-import type { StoreSurvey, SurveyedPartition } from '../wal/store-survey.ts';
+import type { StoreDamage } from '../wal/closed/store-reader.ts';
+import type { StoreSurvey, SurveyedPartition } from '../wal/closed/store-survey.ts';
 import type { LogPeer } from './wal-peers.ts';
 
 /** Entries `from … last`. */

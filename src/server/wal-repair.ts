@@ -7,8 +7,8 @@ import { dirname, resolve } from 'node:path';
 import { KommanderError } from '../base/errors.ts';
 import { describeEntry } from '../index.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
-import { syncDirectory } from '../wal/store-directory.ts';
-import type { StoreSurvey } from '../wal/store-survey.ts';
+import type { StoreSurvey } from '../wal/closed/store-survey.ts';
+import { syncDirectory } from '../wal/directory/store-directory.ts';
 import type { Credentials } from './cli/http-client.ts';
 import type { Progress } from './cli/progress.ts';
 import {

@@ -4,8 +4,8 @@
 import { isKommanderError } from '../base/errors.ts';
 import { type BaseFacts, describeBase } from '../index.ts';
 import type { LogBase, PartitionId } from '../ports/wal.ts';
-import { snapshotFileOf, snapshotProblem } from '../wal/snapshot-copy.ts';
-import type { StoreDamage, StoreItem } from '../wal/store-reader.ts';
+import { snapshotFileOf, snapshotProblem } from '../wal/closed/snapshot-copy.ts';
+import type { StoreDamage, StoreItem } from '../wal/closed/store-reader.ts';
 
 /** The bases of partitions. They describe the state, but do not contain it. */
 export type StoredBases = Map<PartitionId, LogBase>;

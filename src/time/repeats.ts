@@ -1,7 +1,7 @@
 // Limits repeated warnings in a log: a peer with a wrong clock causes one with every message, and a busy machine one with
 // every tick. The first warning of a kind is reported at once. Later ones are combined: every few seconds the latest is
 // reported, with the number of the others. Warnings that unauthenticated callers can cause are limited at their source
-// too, for observers without this limit (`transport/refusal-log.ts`); their counts are added up here.
+// too, for observers without this limit (`transport/shared/refusal-log.ts`); their counts are added up here.
 
 import { KommanderError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';

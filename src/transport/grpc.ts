@@ -1,13 +1,13 @@
 // The default transport: standard gRPC on the wire. The stream of frames uses node:http2 directly, for speed.
 
 import { portable } from '../ports/portable.ts';
-import { openGrpcLink } from './grpc/grpc-link.ts';
+import { openGrpcLink } from './grpc/grpc-connection.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';
-import { checkedOptions, type NetworkTransportOptions } from './transport-options.ts';
+import { checkedOptions, type NetworkTransportOptions } from './shared/transport-options.ts';
 
-export type { TransportStats } from './network-node.ts';
 export type { NetworkTransport } from './network-transport.ts';
-export type { NetworkTransportOptions } from './transport-options.ts';
+export type { TransportStats } from './shared/network-node.ts';
+export type { NetworkTransportOptions } from './shared/transport-options.ts';
 
 /**
  * Makes a transport that sends over gRPC, and receives over gRPC and REST.

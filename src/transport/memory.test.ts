@@ -8,8 +8,8 @@ import { Lane } from '../ports/transport.ts';
 import { numberedFrame, sampleEntries } from '../testing/sample-frames.ts';
 import { type BenchNode, transportBench } from '../testing/transport-bench.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
+import { openQuestionsMax } from './direct/pending-requests.ts';
 import { type MemoryNetworkOptions, memoryNetwork } from './memory.ts';
-import { openQuestionsMax } from './questions/open-questions.ts';
 
 function benchOf(options: MemoryNetworkOptions = {}) {
   const network = memoryNetwork(options);

@@ -13,6 +13,13 @@ import {
   type Transport,
   type TransportContext,
 } from '../ports/transport.ts';
+import {
+  answerOf,
+  notOpen,
+  OpenQuestions,
+  type Settle,
+  unanswered,
+} from './direct/pending-requests.ts';
 import { FrameDecoder } from './frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from './frames/frame-encoder.ts';
 import {
@@ -21,14 +28,7 @@ import {
   handshakeWith,
   protocolVersionMax,
   reportRefusal,
-} from './handshake/handshake.ts';
-import {
-  answerOf,
-  notOpen,
-  OpenQuestions,
-  type Settle,
-  unanswered,
-} from './questions/open-questions.ts';
+} from './protocol/handshake.ts';
 
 /** Milliseconds in which a question has to be answered, on the clock of the node that asks. */
 const questionTimeoutMs = 500;

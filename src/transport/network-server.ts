@@ -1,5 +1,5 @@
 // The listening side of a node: hands what was asked to the part that answers it. Frames of peers come over gRPC
-// (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), questions of other nodes go to questions/question-handler.ts; every
+// (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), questions of other nodes go to direct/request-handler.ts; every
 // other path is a call of a client, which is authenticated as peers are.
 
 import {
@@ -14,16 +14,16 @@ import { KommanderError } from '../base/errors.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import { type LoadedCalls, loadedCalls } from './calls/call-loader.ts';
 import { nodeRouteServer } from './calls/node-routes.ts';
+import { QuestionHandler } from './direct/request-handler.ts';
+import { askRoute, introduceRoute } from './direct/request-wire.ts';
 import { streamPath } from './grpc/grpc-framing.ts';
 import { takeGrpcStream } from './grpc/grpc-stream.ts';
 import type { HttpRequest, HttpResponse } from './http/request-body.ts';
 import { type Listener, openListener } from './inbound/listener.ts';
 import { PeerGate } from './inbound/peer-gate.ts';
-import type { NetworkNode } from './network-node.ts';
-import { QuestionHandler } from './questions/question-handler.ts';
-import { askRoute, introduceRoute } from './questions/question-wire.ts';
 import { isPeerRoute, RestHandler } from './rest/rest-handler.ts';
-import { unansweredMessage } from './session-monitor.ts';
+import type { NetworkNode } from './shared/network-node.ts';
+import { unansweredMessage } from './shared/session-monitor.ts';
 
 /** Codes with which Node.js ends a session that violates HTTP/2, once or too often. */
 const brokenRuleCodes: ReadonlySet<string> = new Set([

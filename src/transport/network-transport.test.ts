@@ -9,7 +9,7 @@ import { transportBench } from '../testing/transport-bench.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
 import { networkTransport } from './network-transport.ts';
 import type { LinkEvents } from './outbound/peer-lane.ts';
-import { checkedOptions } from './transport-options.ts';
+import { checkedOptions } from './shared/transport-options.ts';
 
 /** A node whose links to its peer b do what the test says. */
 async function openNode(t: TestContext) {

@@ -16,25 +16,25 @@ import {
   type Transport,
   type TransportContext,
 } from '../ports/transport.ts';
+import { notOpen } from './direct/pending-requests.ts';
+import { QuestionClient } from './direct/request-client.ts';
 import { FrameEncoder } from './frames/frame-encoder.ts';
 import { prefixBytes } from './grpc/grpc-framing.ts';
-import { snapshotLaneVersion } from './handshake/handshake.ts';
+import { NetworkServer } from './network-server.ts';
+import { PeerAddresses } from './outbound/peer-addresses.ts';
+import { type OpenLink, PeerLane } from './outbound/peer-lane.ts';
+import { snapshotLaneVersion } from './protocol/handshake.ts';
+import { checkListen, openSecurity, type Security } from './security/security.ts';
+import { ConnectQueue } from './shared/connect-queue.ts';
 import {
   type NetworkNode,
   type TransportCounters,
   type TransportStats,
   zeroCounters,
-} from './network-node.ts';
-import { NetworkServer } from './network-server.ts';
-import { ConnectQueue } from './outbound/connect-queue.ts';
-import { PeerAddresses } from './outbound/peer-addresses.ts';
-import { type OpenLink, PeerLane } from './outbound/peer-lane.ts';
-import { notOpen } from './questions/open-questions.ts';
-import { QuestionClient } from './questions/question-client.ts';
-import { RefusalLog } from './refusal-log.ts';
-import { checkListen, openSecurity, type Security } from './security/security.ts';
-import { SessionMonitor } from './session-monitor.ts';
-import type { NetworkSettings } from './transport-options.ts';
+} from './shared/network-node.ts';
+import { RefusalLog } from './shared/refusal-log.ts';
+import { SessionMonitor } from './shared/session-monitor.ts';
+import type { NetworkSettings } from './shared/transport-options.ts';
 
 /** A frame is closed once it has this size: a larger one would block the receiver's event loop, and delay its heartbeats. */
 const frameBytesTarget = 1_048_576;

@@ -2,12 +2,12 @@
 
 import { portable } from '../ports/portable.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';
-import { openRestLink } from './rest/rest-link.ts';
-import { checkedOptions, type NetworkTransportOptions } from './transport-options.ts';
+import { openRestLink } from './rest/rest-connection.ts';
+import { checkedOptions, type NetworkTransportOptions } from './shared/transport-options.ts';
 
-export type { TransportStats } from './network-node.ts';
 export type { NetworkTransport } from './network-transport.ts';
-export type { NetworkTransportOptions } from './transport-options.ts';
+export type { TransportStats } from './shared/network-node.ts';
+export type { NetworkTransportOptions } from './shared/transport-options.ts';
 
 /**
  * Makes a transport that sends over REST, and receives over REST and gRPC.

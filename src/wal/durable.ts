@@ -5,13 +5,13 @@ import { KommanderError } from '../base/errors.ts';
 import { type Observer, silentObserver } from '../ports/observer.ts';
 import { portable } from '../ports/portable.ts';
 import type { Wal } from '../ports/wal.ts';
+import { findStoreFormat, type StoreFormat, storePath } from './directory/store-directory.ts';
 import { lazyWal } from './lazy-wal.ts';
+import { rocksdbFormat } from './rocksdb/directory.ts';
+import { rocksDbObstacle, thisMachine } from './rocksdb/machine.ts';
 import { rocksdbWal } from './rocksdb.ts';
-import { rocksdbFormat } from './rocksdb-directory.ts';
-import { rocksDbObstacle, thisMachine } from './rocksdb-machine.ts';
 import { segmentFormat, segmentWal } from './segment.ts';
 import { sqliteFormat, sqliteWal } from './sqlite.ts';
-import { findStoreFormat, type StoreFormat, storePath } from './store-directory.ts';
 
 export type DurableEngineName = 'rocksdb' | 'segment' | 'sqlite';
 

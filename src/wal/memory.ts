@@ -14,8 +14,6 @@ import {
   type WalContents,
 } from '../ports/wal.ts';
 import { type Entry, payloadBytes, payloadBytesOf } from '../raft/types.ts';
-import { memoryFiles } from './memory-files.ts';
-import { fileSnapshots } from './snapshot-files.ts';
 import {
   afterBatch,
   afterWrite,
@@ -23,7 +21,9 @@ import {
   dropsLog,
   emptyPartition,
   isEmptyWrite,
-} from './stored-partition.ts';
+} from './engine/stored-partition.ts';
+import { memoryFiles } from './files/memory-files.ts';
+import { fileSnapshots } from './snapshots/snapshot-files.ts';
 
 interface MemoryPartition {
   stored: StoredPartition;

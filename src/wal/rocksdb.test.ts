@@ -1,5 +1,5 @@
 // The RocksDB store keeps the contract of the port; beyond it, what only this engine can get wrong: rows and syncs per
-// batch, failed writes, damaged or missing rows. Its directory: `rocksdb-directory.test.ts`.
+// batch, failed writes, damaged or missing rows. Its directory: `rocksdb/directory.test.ts`.
 
 import assert from 'node:assert/strict';
 import { cp, mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises';
@@ -13,15 +13,15 @@ import type { PartitionWrite, WalBatch } from '../ports/wal.ts';
 import { type Entry, EntryKind } from '../raft/types.ts';
 import { type WalPlace, walContract } from '../testing/wal-contract.ts';
 import { factsOf, laidOut, membersOf, numbered } from '../testing/wal-model.ts';
-import { encodeBatchMark } from './record.ts';
-import { rocksdbWal } from './rocksdb.ts';
-import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb-keys.ts';
+import { encodeBatchMark } from './engine/record.ts';
+import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb/keys.ts';
 import {
   importRocksDb,
   type RocksDbHandle,
   type RocksDbLibrary,
   type RocksDbOperation,
-} from './rocksdb-library.ts';
+} from './rocksdb/library.ts';
+import { rocksdbWal } from './rocksdb.ts';
 
 walContract({ test }, newPlace, { seeds: seedsOf(2, 200) });
 

@@ -1,4 +1,4 @@
-// The durable log store on RocksDB. It has one key per run and one per record of a partition (`rocksdb-keys.ts`), and
+// The durable log store on RocksDB. It has one key per run and one per record of a partition (`rocksdb/keys.ts`), and
 // one atomic write per batch, which is all that is ever synced. Truncation inside a run writes the run again in the
 // same batch, without its end. Compaction inside a run only moves the compaction mark; the run is deleted once the mark
 // has passed it. `open` checks the headers and the order of all runs, `read` checks checksums.
@@ -22,31 +22,19 @@ import type {
   WalEvents,
 } from '../ports/wal.ts';
 import type { Entry, LogIndex } from '../raft/types.ts';
-import { missing } from './damage.ts';
-import type { Files } from './files.ts';
-import { directoryFiles } from './node-files.ts';
-import type { ScannedPartition } from './partition-scan.ts';
+import { directoryFiles } from './directory/node-files.ts';
+import { findStoreFormat, storePath } from './directory/store-directory.ts';
+import type { WriterLock } from './directory/store-lock.ts';
+import { missing } from './engine/damage.ts';
+import type { ScannedPartition } from './engine/partition-scan.ts';
 import {
   encodeBase,
   encodeBatchMark,
   encodeCompactionMark,
   encodeHardState,
   encodeMeta,
-} from './record.ts';
-import { contentBytes, isEssential, noRoom } from './reserve.ts';
-import { fileDirectory, type RocksDbDirectory } from './rocksdb-directory.ts';
-import { decodedRun, entriesIn, readEntries, readValue } from './rocksdb-entries.ts';
-import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb-keys.ts';
-import {
-  importRocksDb,
-  type RocksDbHandle,
-  type RocksDbLibrary,
-  type RocksDbOperation,
-} from './rocksdb-library.ts';
-import { checkRocksDb } from './rocksdb-machine.ts';
-import { reserveBytesFor } from './rocksdb-reserve.ts';
-import { scanStore } from './rocksdb-scan.ts';
-import { dropTails, type Tails, takeTail } from './rocksdb-tails.ts';
+} from './engine/record.ts';
+import { contentBytes, isEssential, noRoom } from './engine/reserve.ts';
 import {
   addRun,
   emptyRunIndex,
@@ -55,14 +43,31 @@ import {
   removeFrom,
   removeThrough,
   runOf,
-} from './run-index.ts';
-import { fileSnapshots } from './snapshot-files.ts';
-import { findStoreFormat, storePath } from './store-directory.ts';
-import type { WriterLock } from './store-lock.ts';
-import { storeShell } from './store-shell.ts';
-import { checkReadRange, dropsLog, emptyPartition, isEmptyWrite } from './stored-partition.ts';
+} from './engine/run-index.ts';
+import { storeShell } from './engine/store-shell.ts';
+import {
+  checkReadRange,
+  dropsLog,
+  emptyPartition,
+  isEmptyWrite,
+} from './engine/stored-partition.ts';
+import type { Files } from './files/files.ts';
+import { fileDirectory, type RocksDbDirectory } from './rocksdb/directory.ts';
+import { decodedRun, entriesIn, readEntries, readValue } from './rocksdb/entries.ts';
+import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb/keys.ts';
+import {
+  importRocksDb,
+  type RocksDbHandle,
+  type RocksDbLibrary,
+  type RocksDbOperation,
+} from './rocksdb/library.ts';
+import { checkRocksDb } from './rocksdb/machine.ts';
+import { reserveBytesFor } from './rocksdb/reserve.ts';
+import { scanStore } from './rocksdb/scan.ts';
+import { dropTails, type Tails, takeTail } from './rocksdb/tails.ts';
+import { fileSnapshots } from './snapshots/snapshot-files.ts';
 
-export type { RocksDbDirectory } from './rocksdb-directory.ts';
+export type { RocksDbDirectory } from './rocksdb/directory.ts';
 export type {
   RocksDbHandle,
   RocksDbLibrary,
@@ -70,7 +75,7 @@ export type {
   RocksDbRange,
   RocksDbRow,
   RocksDbScan,
-} from './rocksdb-library.ts';
+} from './rocksdb/library.ts';
 
 export interface RocksDbWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */
@@ -114,7 +119,7 @@ interface OpenStore {
   readonly reading: Set<Promise<unknown>>;
   /** Bytes written since RocksDB was opened. Its logs contain no more than that. */
   loggedBytes: number;
-  /** Disk space reserved for the next open (`rocksdb-reserve.ts`). */
+  /** Disk space reserved for the next open (`rocksdb/reserve.ts`). */
   keptBytes: number;
   keeping: Promise<void> | undefined;
 }

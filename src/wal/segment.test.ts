@@ -33,10 +33,10 @@ import {
   type WalModel,
   writeToModel,
 } from '../testing/wal-model.ts';
-import type { Files } from './files.ts';
+import type { Files } from './files/files.ts';
+import { readTrailer, trailerBytes } from './segment/summary.ts';
+import { witnessOffset } from './segment/witness.ts';
 import { segmentWal } from './segment.ts';
-import { readTrailer, trailerBytes } from './segment-summary.ts';
-import { witnessOffset } from './segment-witness.ts';
 
 for (const segmentBytes of [undefined, 65_536]) {
   describe(`segment engine, segments of ${segmentBytes ?? 'the default'} bytes`, () => {

@@ -1,21 +1,21 @@
 // The log store on our own segment files, in TypeScript. All partitions share one stream, each batch takes one write
-// and one sync, and an index in memory is built when the store is opened. `segment-record.ts` and `segment-summary.ts`
-// define the format, `segment-write.ts` writes it, `segment-open.ts` reads it.
+// and one sync, and an index in memory is built when the store is opened. `segment/record.ts` and `segment/summary.ts`
+// define the format, `segment/write.ts` writes it, `segment/open.ts` reads it.
 
 import { KommanderError } from '../base/errors.ts';
 import { portable } from '../ports/portable.ts';
 import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
-import type { Files } from './files.ts';
-import { directoryFiles, nodeFiles } from './node-files.ts';
-import { newCleaner } from './segment-cleaner.ts';
-import { readEntries } from './segment-entries.ts';
-import { findStore, metadataValue } from './segment-open.ts';
-import { checkFreeSpace } from './segment-room.ts';
-import { closeFile, newStore, type SegmentStore } from './segment-store.ts';
-import { endInOrder, type OpenStore, writeBatch } from './segment-write.ts';
-import { fileSnapshots } from './snapshot-files.ts';
-import { type StoreFormat, storePath } from './store-directory.ts';
-import { storeShell } from './store-shell.ts';
+import { directoryFiles, nodeFiles } from './directory/node-files.ts';
+import { type StoreFormat, storePath } from './directory/store-directory.ts';
+import { storeShell } from './engine/store-shell.ts';
+import type { Files } from './files/files.ts';
+import { newCleaner } from './segment/cleaner.ts';
+import { readEntries } from './segment/entries.ts';
+import { findStore, metadataValue } from './segment/open.ts';
+import { checkFreeSpace } from './segment/room.ts';
+import { closeFile, newStore, type SegmentStore } from './segment/store.ts';
+import { endInOrder, type OpenStore, writeBatch } from './segment/write.ts';
+import { fileSnapshots } from './snapshots/snapshot-files.ts';
 
 export interface SegmentWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */

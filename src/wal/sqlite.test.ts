@@ -1,5 +1,5 @@
 // The SQLite store keeps the contract of the port; beyond it, what only this engine can get wrong: its tables, buffers
-// between threads, the life of its thread, versions. Damage and full disks: `sqlite-damage.test.ts`, `sqlite-disk.test.ts`.
+// between threads, the life of its thread, versions. Damage and full disks: `sqlite/damage.test.ts`, `sqlite/disk.test.ts`.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -22,8 +22,8 @@ import { isKommanderError } from '../base/errors.ts';
 import { decodeRun, encodeRuns } from '../ports/run.ts';
 import { walContract } from '../testing/wal-contract.ts';
 import { factsOf, membersOf } from '../testing/wal-model.ts';
+import { databaseName } from './sqlite/store.ts';
 import { sqliteWal } from './sqlite.ts';
-import { databaseName } from './sqlite-store.ts';
 
 const enginePath = JSON.stringify(fileURLToPath(new URL('sqlite.ts', import.meta.url)));
 walContract(

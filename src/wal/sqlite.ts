@@ -1,6 +1,6 @@
 // The durable log store on SQLite, which is part of Node.js. It has one row per run, one transaction per batch and one
-// sync per synced batch, all in a worker thread (`sqlite-worker.ts`). This file knows which row has which run, and
-// decides which rows a batch changes. The tables are in `sqlite-store.ts`. Truncation inside a run stores the run again
+// sync per synced batch, all in a worker thread (`sqlite/worker.ts`). This file knows which row has which run, and
+// decides which rows a batch changes. The tables are in `sqlite/store.ts`. Truncation inside a run stores the run again
 // without its end. Compaction inside a run only moves the compaction mark; the row is deleted once the mark has passed
 // the run.
 
@@ -19,16 +19,18 @@ import type {
   WalContents,
 } from '../ports/wal.ts';
 import { type Entry, type LogIndex, payloadBytes } from '../raft/types.ts';
-import { decoded, missing } from './damage.ts';
-import { directoryFiles } from './node-files.ts';
-import { importSqlite } from './node-sqlite.ts';
+import { directoryFiles } from './directory/node-files.ts';
+import { importSqlite } from './directory/node-sqlite.ts';
+import { claimStoreDirectory, type StoreFormat, storePath } from './directory/store-directory.ts';
+import { lockStore, type WriterLock } from './directory/store-lock.ts';
+import { decoded, missing } from './engine/damage.ts';
 import {
   encodeBase,
   encodeBatchMark,
   encodeCompactionMark,
   encodeHardState,
   encodeMeta,
-} from './record.ts';
+} from './engine/record.ts';
 import {
   addRun,
   copyRunIndex,
@@ -39,15 +41,18 @@ import {
   removeFrom,
   removeThrough,
   runOf,
-} from './run-index.ts';
-import { fileSnapshots } from './snapshot-files.ts';
-import { openConnection, type SqliteConnection } from './sqlite-connection.ts';
-import { OperationKind, packOperations, type SqliteOperation } from './sqlite-operations.ts';
-import { databaseName, schemaVersion } from './sqlite-store.ts';
-import { claimStoreDirectory, type StoreFormat, storePath } from './store-directory.ts';
-import { lockStore, type WriterLock } from './store-lock.ts';
-import { type StoreEvents, storeShell } from './store-shell.ts';
-import { checkReadRange, dropsLog, emptyPartition, isEmptyWrite } from './stored-partition.ts';
+} from './engine/run-index.ts';
+import { type StoreEvents, storeShell } from './engine/store-shell.ts';
+import {
+  checkReadRange,
+  dropsLog,
+  emptyPartition,
+  isEmptyWrite,
+} from './engine/stored-partition.ts';
+import { fileSnapshots } from './snapshots/snapshot-files.ts';
+import { openConnection, type SqliteConnection } from './sqlite/connection.ts';
+import { OperationKind, packOperations, type SqliteOperation } from './sqlite/operations.ts';
+import { databaseName, schemaVersion } from './sqlite/store.ts';
 
 export interface SqliteWalOptions {
   /** Directory of the store, created if missing. Only one process can have it open at a time. */
@@ -154,7 +159,7 @@ async function openStore(
   const workerProgram = threadProgram({
     callerUrl: import.meta.url,
     caller: 'wal/sqlite',
-    program: 'wal/sqlite-worker',
+    program: 'wal/sqlite/worker',
     feature: 'the SQLite log store',
     alternative: 'use segment files, to which `kommander wal convert` copies an existing store',
   });

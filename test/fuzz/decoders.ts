@@ -45,19 +45,19 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'testing/simulation/ways.ts#readBy': 'not from bytes: a read of a simulated client',
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
-  'wal/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
-  'wal/files.ts#readingAhead': 'reads bytes and gives them on as they are',
-  'wal/rocksdb-entries.ts#decodedRun': 'only gives an error its type; runs are fuzzed',
-  'wal/rocksdb-entries.ts#readEntries':
-    'joins runs, which are fuzzed; src/wal/rocksdb-entries.test.ts',
-  'wal/rocksdb-entries.ts#readValue': 'reads a row and gives it on as it is',
-  'wal/rocksdb-reader.ts#readRocksDbStore':
+  'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
+  'wal/files/files.ts#readingAhead': 'reads bytes and gives them on as they are',
+  'wal/rocksdb/entries.ts#decodedRun': 'only gives an error its type; runs are fuzzed',
+  'wal/rocksdb/entries.ts#readEntries':
+    'joins runs, which are fuzzed; src/wal/rocksdb/entries.test.ts',
+  'wal/rocksdb/entries.ts#readValue': 'reads a row and gives it on as it is',
+  'wal/rocksdb/reader.ts#readRocksDbStore':
     'the files are those of RocksDB; its rows are fuzzed one by one, damaged files are in test/wal-tools/reader.test.ts',
-  'wal/rocksdb-record.ts#decodeRecord': 'chooses between decoders that are fuzzed',
-  'wal/segment-entries.ts#readEntries': 'joins runs, which are fuzzed; src/testing/wal-contract.ts',
-  'wal/segment-store.ts#readFrom': 'reads bytes and gives them on as they are',
-  'wal/sqlite-reader.ts#readSqliteStore':
+  'wal/rocksdb/record.ts#decodeRecord': 'chooses between decoders that are fuzzed',
+  'wal/segment/entries.ts#readEntries': 'joins runs, which are fuzzed; src/testing/wal-contract.ts',
+  'wal/segment/store.ts#readFrom': 'reads bytes and gives them on as they are',
+  'wal/sqlite/reader.ts#readSqliteStore':
     'the file is that of SQLite; its records are fuzzed one by one, damaged files are in test/wal-tools/sqlite-reader.test.ts',
-  'wal/sqlite-scan.ts#readBatchMark': 'reads a row, whose record is fuzzed',
-  'wal/sqlite-store.ts#readRuns': 'reads rows and gives them on as they are',
+  'wal/sqlite/scan.ts#readBatchMark': 'reads a row, whose record is fuzzed',
+  'wal/sqlite/store.ts#readRuns': 'reads rows and gives them on as they are',
 };

@@ -32,30 +32,30 @@ import { readState } from '../../src/server/key-value-snapshot.ts';
 import { readServeOptions } from '../../src/server/serve-options.ts';
 import { askPeer, parsePeerUrls } from '../../src/server/wal-peers.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
-import { memoryFiles } from '../../src/wal/memory-files.ts';
-import { decodeBatchMark, encodeBatchMark, encodeMeta } from '../../src/wal/record.ts';
+import { decodeBatchMark, encodeBatchMark, encodeMeta } from '../../src/wal/engine/record.ts';
+import { memoryFiles } from '../../src/wal/files/memory-files.ts';
 import {
   batchMarkKey,
   KeyKind,
   parseKey,
   partitionKey,
   runKey,
-} from '../../src/wal/rocksdb-keys.ts';
-import { findStore, segmentName } from '../../src/wal/segment-open.ts';
+} from '../../src/wal/rocksdb/keys.ts';
+import { findStore, segmentName } from '../../src/wal/segment/open.ts';
 import {
   encodeBatchRecords,
   encodeMetadata,
   StreamKind,
   tryReadRecord,
-} from '../../src/wal/segment-record.ts';
-import { scanSegment } from '../../src/wal/segment-scan.ts';
+} from '../../src/wal/segment/record.ts';
+import { scanSegment } from '../../src/wal/segment/scan.ts';
 import {
   decodeFooter,
   emptySummary,
   encodeFooter,
   readTrailer,
   type SegmentSummary,
-} from '../../src/wal/segment-summary.ts';
+} from '../../src/wal/segment/summary.ts';
 import { evidenceSample } from '../support/evidence-sample.ts';
 import { sealCrc, textSample } from './decoder.ts';
 import { joined, varintOf } from './mutate.ts';

@@ -54,9 +54,9 @@ import {
   encodeCompactionMark,
   encodeHardState,
   encodeMeta,
-} from '../../src/wal/record.ts';
-import { KeyKind, metaKey, parseKey, partitionKey, runKey } from '../../src/wal/rocksdb-keys.ts';
-import { decodeMetadata, encodeMetadata } from '../../src/wal/segment-record.ts';
+} from '../../src/wal/engine/record.ts';
+import { KeyKind, metaKey, parseKey, partitionKey, runKey } from '../../src/wal/rocksdb/keys.ts';
+import { decodeMetadata, encodeMetadata } from '../../src/wal/segment/record.ts';
 import { textSample } from './decoder.ts';
 
 const number = fc.oneof(fc.maxSafeNat(), fc.nat(300));

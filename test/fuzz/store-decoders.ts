@@ -15,8 +15,7 @@ import {
 } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
 import { sampleEntries } from '../../src/testing/sample-frames.ts';
-import type { Files } from '../../src/wal/files.ts';
-import { memoryFiles } from '../../src/wal/memory-files.ts';
+import { readStoreFormat } from '../../src/wal/directory/store-directory.ts';
 import {
   decodeBase,
   decodeBatchMark,
@@ -28,7 +27,9 @@ import {
   encodeCompactionMark,
   encodeHardState,
   encodeMeta,
-} from '../../src/wal/record.ts';
+} from '../../src/wal/engine/record.ts';
+import type { Files } from '../../src/wal/files/files.ts';
+import { memoryFiles } from '../../src/wal/files/memory-files.ts';
 import {
   batchMarkKey,
   KeyKind,
@@ -37,12 +38,12 @@ import {
   parseKey,
   partitionKey,
   runKey,
-} from '../../src/wal/rocksdb-keys.ts';
-import type { RocksDbHandle, RocksDbRow } from '../../src/wal/rocksdb-library.ts';
-import { marksIn } from '../../src/wal/rocksdb-recovery.ts';
-import { scanStore } from '../../src/wal/rocksdb-scan.ts';
-import { findStore, segmentName } from '../../src/wal/segment-open.ts';
-import { readSegmentStore } from '../../src/wal/segment-reader.ts';
+} from '../../src/wal/rocksdb/keys.ts';
+import type { RocksDbHandle, RocksDbRow } from '../../src/wal/rocksdb/library.ts';
+import { marksIn } from '../../src/wal/rocksdb/recovery.ts';
+import { scanStore } from '../../src/wal/rocksdb/scan.ts';
+import { findStore, segmentName } from '../../src/wal/segment/open.ts';
+import { readSegmentStore } from '../../src/wal/segment/reader.ts';
 import {
   decodeMetadata,
   encodeBatchRecords,
@@ -50,16 +51,16 @@ import {
   StreamKind,
   type StreamRecord,
   tryReadRecord,
-} from '../../src/wal/segment-record.ts';
-import { leftoversIn, lostBatch, scanSegment } from '../../src/wal/segment-scan.ts';
+} from '../../src/wal/segment/record.ts';
+import { leftoversIn, lostBatch, scanSegment } from '../../src/wal/segment/scan.ts';
 import {
   decodeFooter,
   encodeFooter,
   readTrailer,
   type SegmentSummary,
   trailerBytes,
-} from '../../src/wal/segment-summary.ts';
-import { fileSnapshots } from '../../src/wal/snapshot-files.ts';
+} from '../../src/wal/segment/summary.ts';
+import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
 import {
   checkHead,
   decodeBlock,
@@ -67,8 +68,7 @@ import {
   encodeBlockHead,
   encodeFoot,
   encodeHead,
-} from '../../src/wal/snapshot-format.ts';
-import { readStoreFormat } from '../../src/wal/store-directory.ts';
+} from '../../src/wal/snapshots/snapshot-format.ts';
 import { type Decoder, decoderOf, sealCrc, textSample } from './decoder.ts';
 import { joined } from './mutate.ts';
 
@@ -295,7 +295,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'batch-mark',
-    covers: ['wal/record.ts#decodeBatchMark'],
+    covers: ['wal/engine/record.ts#decodeBatchMark'],
     form: 'bytes',
     samples: [encodeBatchMark(mark)],
     decode: decodeBatchMark,
@@ -315,7 +315,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'hard-state',
-    covers: ['wal/record.ts#decodeHardState'],
+    covers: ['wal/engine/record.ts#decodeHardState'],
     form: 'bytes',
     samples: [encodeHardState(hardState), encodeHardState({ ...hardState, votedFor: undefined })],
     decode: decodeHardState,
@@ -326,7 +326,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'base',
-    covers: ['wal/record.ts#decodeBase'],
+    covers: ['wal/engine/record.ts#decodeBase'],
     form: 'bytes',
     samples: [encodeBase(base), encodeBase({ ...base, data: undefined })],
     decode: decodeBase,
@@ -337,7 +337,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'compaction-mark',
-    covers: ['wal/record.ts#decodeCompactionMark'],
+    covers: ['wal/engine/record.ts#decodeCompactionMark'],
     form: 'bytes',
     samples: [encodeCompactionMark({ index: 5, term: 3 })],
     decode: decodeCompactionMark,
@@ -349,7 +349,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'meta',
-    covers: ['wal/record.ts#decodeMeta'],
+    covers: ['wal/engine/record.ts#decodeMeta'],
     form: 'bytes',
     samples: [encodeMeta(Uint8Array.of(1, 2, 3)), encodeMeta(new Uint8Array(0))],
     decode: decodeMeta,
@@ -361,7 +361,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'rocksdb-key',
-    covers: ['wal/rocksdb-keys.ts#parseKey'],
+    covers: ['wal/rocksdb/keys.ts#parseKey'],
     form: 'bytes',
     samples: [
       batchMarkKey,
@@ -388,7 +388,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'segment-fact',
-    covers: ['wal/segment-record.ts#decodeMetadata'],
+    covers: ['wal/segment/record.ts#decodeMetadata'],
     form: 'bytes',
     samples: [encodeMetadata('node-id', encodeMeta(run)), encodeMetadata('gone', undefined)],
     decode: decodeMetadata,
@@ -414,7 +414,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'segment-trailer',
-    covers: ['wal/segment-summary.ts#readTrailer'],
+    covers: ['wal/segment/summary.ts#readTrailer'],
     form: 'bytes',
     samples: [trailer],
     decode: (bytes) => readTrailer(bytes, segmentNumber),
@@ -424,7 +424,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'segment-footer',
-    covers: ['wal/segment-summary.ts#decodeFooter'],
+    covers: ['wal/segment/summary.ts#decodeFooter'],
     form: 'bytes',
     samples: [footer],
     decode: (bytes) => decodeFooter(bytes, segment.byteLength),
@@ -449,7 +449,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'damaged-segment-store',
-    covers: ['wal/segment-reader.ts#readSegmentStore'],
+    covers: ['wal/segment/reader.ts#readSegmentStore'],
     form: 'bytes',
     samples: [segment, sealedSegment],
     async decode(bytes) {
@@ -464,7 +464,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'store-mark',
-    covers: ['wal/store-directory.ts#readStoreFormat'],
+    covers: ['wal/directory/store-directory.ts#readStoreFormat'],
     form: 'text',
     samples: [textSample('kommander log store\nengine segment\nversion 1\n')],
     decode: (bytes) => readStoreFormat(directoryWith('KOMMANDER', bytes)),
@@ -487,7 +487,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'snapshot-block',
-    covers: ['wal/snapshot-format.ts#decodeBlock'],
+    covers: ['wal/snapshots/snapshot-format.ts#decodeBlock'],
     form: 'bytes',
     samples: [joined(encodeBlockHead(3, content), content)],
     decode: (bytes) => decodeBlock(3, bytes, content.byteLength),
@@ -497,7 +497,7 @@ export const storeDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'snapshot-foot',
-    covers: ['wal/snapshot-format.ts#decodeFoot'],
+    covers: ['wal/snapshots/snapshot-format.ts#decodeFoot'],
     form: 'bytes',
     samples: [encodeFoot(contentFacts)],
     decode: decodeFoot,

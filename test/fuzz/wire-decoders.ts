@@ -14,6 +14,13 @@ import { Lane } from '../../src/ports/transport.ts';
 import type { PeerMessage } from '../../src/raft/types.ts';
 import { sampleEntries, sampleItems } from '../../src/testing/sample-frames.ts';
 import { parseJoin, parseLeave } from '../../src/transport/calls/node-routes.ts';
+import { unanswered } from '../../src/transport/direct/pending-requests.ts';
+import {
+  decodeFailure,
+  encodeFailure,
+  introductionHeaders,
+  readIntroduction,
+} from '../../src/transport/direct/request-wire.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import { FrameEncoder } from '../../src/transport/frames/frame-encoder.ts';
 import {
@@ -28,16 +35,8 @@ import {
   readProof,
   refusedEvent,
 } from '../../src/transport/grpc/grpc-framing.ts';
-import { nonceBytes } from '../../src/transport/handshake/challenge.ts';
-import { handshakeWith, protocolVersionMax } from '../../src/transport/handshake/handshake.ts';
-import { malformed } from '../../src/transport/malformed.ts';
-import { unanswered } from '../../src/transport/questions/open-questions.ts';
-import {
-  decodeFailure,
-  encodeFailure,
-  introductionHeaders,
-  readIntroduction,
-} from '../../src/transport/questions/question-wire.ts';
+import { handshakeWith, protocolVersionMax } from '../../src/transport/protocol/handshake.ts';
+import { malformed } from '../../src/transport/protocol/malformed.ts';
 import { decodeItems, encodeItems, routeOf } from '../../src/transport/rest/frame-json.ts';
 import {
   decodeAnswer,
@@ -47,6 +46,7 @@ import {
   encodeHandshake,
   encodeProof,
 } from '../../src/transport/rest/handshake-json.ts';
+import { nonceBytes } from '../../src/transport/security/challenge.ts';
 import { BrokenRuleError, type Decoder, decoderOf, textSample } from './decoder.ts';
 
 const frameDecoder = new FrameDecoder();
@@ -278,7 +278,7 @@ export const wireDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'question-introduction',
-    covers: ['transport/questions/question-wire.ts#readIntroduction'],
+    covers: ['transport/direct/request-wire.ts#readIntroduction'],
     form: 'text',
     samples: [undefined, new Uint8Array(nonceBytes)].map((nonce) =>
       headerLines(introductionHeaders({ nodeId: 'node-a', nonce })),
@@ -291,7 +291,7 @@ export const wireDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'question-failure',
-    covers: ['transport/questions/question-wire.ts#decodeFailure'],
+    covers: ['transport/direct/request-wire.ts#decodeFailure'],
     form: 'json',
     samples: [encodeFailure(unanswered('[::1]:8001', 'the link is cut'))],
     decode: decodeFailure,

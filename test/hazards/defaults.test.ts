@@ -11,7 +11,7 @@ import type { NodeOptions } from '../../src/node/option-types.ts';
 import { checkOptions } from '../../src/node/options.ts';
 import { serveOptionTable } from '../../src/server/serve-options.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
-import { checkedOptions } from '../../src/transport/transport-options.ts';
+import { checkedOptions } from '../../src/transport/shared/transport-options.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { nodeCluster, text } from '../support/node-cluster.ts';
 

@@ -1,5 +1,5 @@
 // Who notices that a node has failed, and how often. How connections are watched is tested in
-// src/transport/session-monitor.test.ts.
+// src/transport/shared/session-monitor.test.ts.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

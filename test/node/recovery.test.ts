@@ -7,7 +7,7 @@ import { staticDiscovery } from '../../src/discovery/static.ts';
 import { type OldStore, prepareRecovery, type Recovery } from '../../src/node/recovery/recovery.ts';
 import type { StoreItem } from '../../src/ports/store-items.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { wholeDamage } from '../../src/wal/store-reader.ts';
+import { wholeDamage } from '../../src/wal/closed/store-reader.ts';
 import { opened, textsOf, write } from '../support/backups.ts';
 import {
   type CounterCluster,

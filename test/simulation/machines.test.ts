@@ -26,7 +26,7 @@ import {
 import type { MachineKind } from '../../src/testing/simulation/options.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/simulate.ts';
 import { watchedLog } from '../../src/testing/simulation/watched-log.ts';
-import { fileSnapshots } from '../../src/wal/snapshot-files.ts';
+import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';
 
 function entryAt(index: number, text = `${index}`): CommittedEntry {

@@ -7,9 +7,9 @@ import { seededRandom } from '../../src/base/random.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Wal, WalBatch } from '../../src/ports/wal.ts';
 import { diskFiles } from '../../src/testing/simulation/disk-files.ts';
-import type { Files } from '../../src/wal/files.ts';
+import type { Files } from '../../src/wal/files/files.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
-import { fileSnapshots } from '../../src/wal/snapshot-files.ts';
+import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
 
 export interface NodeDisk {
   /** The store as the next node sees it. A store that was handed out before does nothing any more. */

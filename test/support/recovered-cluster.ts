@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { type OldStore, prepareRecovery, type Recovery } from '../../src/node/recovery/recovery.ts';
 import type { StoreItem } from '../../src/ports/store-items.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { copyStore } from '../../src/wal/store-copy.ts';
-import { surveyStore } from '../../src/wal/store-survey.ts';
+import { copyStore } from '../../src/wal/closed/store-copy.ts';
+import { surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { type Counters, counters } from './counter-cluster.ts';
 import type { NodeCluster } from './node-cluster.ts';
 

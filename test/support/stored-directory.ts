@@ -16,7 +16,7 @@ import {
   type WalModel,
   writeToModel,
 } from '../../src/testing/wal-model.ts';
-import { importRocksDb, type RocksDbOperation } from '../../src/wal/rocksdb-library.ts';
+import { importRocksDb, type RocksDbOperation } from '../../src/wal/rocksdb/library.ts';
 import { durableEngines } from './durable-engines.ts';
 
 /** A directory that is gone after the test. */

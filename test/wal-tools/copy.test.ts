@@ -23,12 +23,12 @@ import {
   type WalModel,
   writeToModel,
 } from '../../src/testing/wal-model.ts';
+import { copyStore } from '../../src/wal/closed/store-copy.ts';
+import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
+import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
+import { readRocksDbStore } from '../../src/wal/rocksdb/reader.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
-import { readRocksDbStore } from '../../src/wal/rocksdb-reader.ts';
-import { copyStore } from '../../src/wal/store-copy.ts';
-import type { StoreItem } from '../../src/wal/store-reader.ts';
-import { type StoreSurvey, surveyStore } from '../../src/wal/store-survey.ts';
 import { durableEngines } from '../support/durable-engines.ts';
 import {
   batchOf,

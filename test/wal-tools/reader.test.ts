@@ -9,12 +9,12 @@ import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { encodeRuns } from '../../src/ports/run.ts';
 import { membersOf } from '../../src/testing/wal-model.ts';
+import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
+import { damagesMax, type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
+import { KeyKind, metaKey, partitionKey, runKey } from '../../src/wal/rocksdb/keys.ts';
+import type { RocksDbOperation } from '../../src/wal/rocksdb/library.ts';
+import { readRocksDbStore } from '../../src/wal/rocksdb/reader.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
-import { KeyKind, metaKey, partitionKey, runKey } from '../../src/wal/rocksdb-keys.ts';
-import type { RocksDbOperation } from '../../src/wal/rocksdb-library.ts';
-import { readRocksDbStore } from '../../src/wal/rocksdb-reader.ts';
-import type { StoreItem } from '../../src/wal/store-reader.ts';
-import { damagesMax, type StoreSurvey, surveyStore } from '../../src/wal/store-survey.ts';
 import {
   batchOf,
   damageFile,

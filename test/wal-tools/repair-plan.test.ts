@@ -12,8 +12,8 @@ import {
   peerFor,
 } from '../../src/server/wal-repair-plan.ts';
 import { membersOf } from '../../src/testing/wal-model.ts';
-import type { StoreDamage } from '../../src/wal/store-reader.ts';
-import type { StoreSurvey, SurveyedPartition } from '../../src/wal/store-survey.ts';
+import type { StoreDamage } from '../../src/wal/closed/store-reader.ts';
+import type { StoreSurvey, SurveyedPartition } from '../../src/wal/closed/store-survey.ts';
 
 /** Partition 1 with entries 1 … 100 of terms 2 and 5, of which 60 are committed as far as it knows. */
 function surveyWith(

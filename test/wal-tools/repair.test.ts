@@ -20,15 +20,15 @@ import { fetchEntries, type LogPeer, parsePeerUrls } from '../../src/server/wal-
 import { repairStore } from '../../src/server/wal-repair.ts';
 import { repairedItems } from '../../src/server/wal-repair-entries.ts';
 import { factsOf } from '../../src/testing/wal-model.ts';
-import { runKey } from '../../src/wal/rocksdb-keys.ts';
-import { namePattern } from '../../src/wal/segment-open.ts';
-import { StreamKind, tryReadRecord } from '../../src/wal/segment-record.ts';
-import type { StoreItem } from '../../src/wal/store-reader.ts';
+import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import {
   type StoreSurvey,
   type SurveyedPartition,
   surveyStore,
-} from '../../src/wal/store-survey.ts';
+} from '../../src/wal/closed/store-survey.ts';
+import { runKey } from '../../src/wal/rocksdb/keys.ts';
+import { namePattern } from '../../src/wal/segment/open.ts';
+import { StreamKind, tryReadRecord } from '../../src/wal/segment/record.ts';
 import { fakeService } from '../server-fake-node.ts';
 import { eventually, isReady, serveOptions, statusOf } from '../server-support.ts';
 import { freePorts } from '../support/ports.ts';

@@ -19,14 +19,14 @@ import {
   type WalModel,
   writeToModel,
 } from '../../src/testing/wal-model.ts';
+import { copyStore } from '../../src/wal/closed/store-copy.ts';
+import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
+import { segmentName } from '../../src/wal/segment/open.ts';
+import { readSegmentStore } from '../../src/wal/segment/reader.ts';
+import { readTrailer, trailerBytes } from '../../src/wal/segment/summary.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
-import { segmentName } from '../../src/wal/segment-open.ts';
-import { readSegmentStore } from '../../src/wal/segment-reader.ts';
-import { readTrailer, trailerBytes } from '../../src/wal/segment-summary.ts';
-import { copyStore } from '../../src/wal/store-copy.ts';
-import { type StoreSurvey, surveyStore } from '../../src/wal/store-survey.ts';
 import {
   batchOf,
   entriesFrom,

@@ -12,12 +12,12 @@ import { seededRandom } from '../../src/base/random.ts';
 import { encodeRuns } from '../../src/ports/run.ts';
 import { differences } from '../../src/server/wal-build.ts';
 import { membersOf } from '../../src/testing/wal-model.ts';
-import { encodeBase } from '../../src/wal/record.ts';
+import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
+import { encodeBase } from '../../src/wal/engine/record.ts';
+import { readSqliteStore } from '../../src/wal/sqlite/reader.ts';
+import { gapsMax, runSteps } from '../../src/wal/sqlite/steps.ts';
+import { databaseName, journalName } from '../../src/wal/sqlite/store.ts';
 import { sqliteWal } from '../../src/wal/sqlite.ts';
-import { readSqliteStore } from '../../src/wal/sqlite-reader.ts';
-import { gapsMax, runSteps } from '../../src/wal/sqlite-steps.ts';
-import { databaseName, journalName } from '../../src/wal/sqlite-store.ts';
-import { type StoreSurvey, surveyStore } from '../../src/wal/store-survey.ts';
 import { flipBlob, flipFile, tamper } from '../support/sqlite-files.ts';
 import {
   batchOf,

@@ -7,7 +7,7 @@ import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { silentObserver } from '../../ports/observer.ts';
-import { dataNamesIn } from '../../wal/ignored-names.ts';
+import { dataNamesIn } from '../../wal/directory/ignored-names.ts';
 import { isIdList, withoutPassword } from '../discovery-option.ts';
 import { readServeOptions, serveOptionTable } from '../serve-options.ts';
 import { checkDirectory } from '../written-file.ts';

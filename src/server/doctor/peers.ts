@@ -3,7 +3,7 @@
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
 import { durationText } from '../../node/diagnosis/wording.ts';
-import { portAdvice } from '../../transport/questions/question-client.ts';
+import { portAdvice } from '../../transport/direct/request-client.ts';
 import type { ServeOptions } from '../serve-options.ts';
 import type { Reply } from './asking.ts';
 import { type Check, failed, ok, warning } from './check.ts';

@@ -3,9 +3,9 @@
 import { readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { StateSize } from '../../index.ts';
-import { isMissing } from '../../wal/files.ts';
-import { snapshotFileOf } from '../../wal/snapshot-copy.ts';
-import { finishedEnd } from '../../wal/snapshot-files.ts';
+import { snapshotFileOf } from '../../wal/closed/snapshot-copy.ts';
+import { isMissing } from '../../wal/files/files.ts';
+import { finishedEnd } from '../../wal/snapshots/snapshot-files.ts';
 
 /** The newest snapshot of each partition that holds keys, largest first. @throws an error of the file system */
 export async function storedStates(data: string): Promise<StateSize[]> {

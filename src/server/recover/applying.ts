@@ -5,7 +5,7 @@ import { rm } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
-import { lockStoreForReading } from '../../wal/store-lock.ts';
+import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
 import { answerTo, canAsk } from '../cli/confirmation.ts';
 import { show } from '../cli/output.ts';
 import { withProgress } from '../cli/progress.ts';

@@ -8,7 +8,7 @@ import type { RestoreOptions } from '../../index.ts';
 import type { Recovery } from '../../node/recovery/recovery.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
-import type { StoreSurvey } from '../../wal/store-survey.ts';
+import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
 import { isIdList } from '../discovery-option.ts';
 
 const format = 'kommander recovery plan 1';

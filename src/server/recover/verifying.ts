@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { describeFacts } from '../../index.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { StoreSurvey } from '../../wal/store-survey.ts';
+import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
 import { show } from '../cli/output.ts';
 import { withProgress } from '../cli/progress.ts';
 import { jsonOf } from '../cli/requests.ts';

@@ -2,7 +2,7 @@
 
 import { must } from '../../base/assert.ts';
 import type { Random } from '../../base/random.ts';
-import type { Files } from '../../wal/files.ts';
+import type { Files } from '../../wal/files/files.ts';
 import type { ProcessClock } from './process-clock.ts';
 import {
   type FilesOwner,

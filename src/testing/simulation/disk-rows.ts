@@ -4,7 +4,7 @@
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
-import type { RocksDbOperation, RocksDbRow } from '../../wal/rocksdb-library.ts';
+import type { RocksDbOperation, RocksDbRow } from '../../wal/rocksdb/library.ts';
 
 /** Length and checksum. */
 const recordHeaderBytes = 8;

@@ -5,17 +5,17 @@
 import { KommanderError } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
 import type { Wal } from '../../ports/wal.ts';
-import type { Files } from '../../wal/files.ts';
-import { rocksdbWal } from '../../wal/rocksdb.ts';
-import type { RocksDbDirectory } from '../../wal/rocksdb-directory.ts';
+import type { Files } from '../../wal/files/files.ts';
+import type { RocksDbDirectory } from '../../wal/rocksdb/directory.ts';
 import type {
   RocksDbHandle,
   RocksDbLibrary,
   RocksDbOperation,
   RocksDbRange,
   RocksDbScan,
-} from '../../wal/rocksdb-library.ts';
-import { marksIn } from '../../wal/rocksdb-recovery.ts';
+} from '../../wal/rocksdb/library.ts';
+import { marksIn } from '../../wal/rocksdb/recovery.ts';
+import { rocksdbWal } from '../../wal/rocksdb.ts';
 import { diskFiles } from './disk-files.ts';
 import {
   applyOperations,

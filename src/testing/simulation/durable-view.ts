@@ -3,7 +3,7 @@
 
 import type { PartitionId, StoredPartition, Wal, WalBatch } from '../../ports/wal.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
-import { afterBatch } from '../../wal/stored-partition.ts';
+import { afterBatch } from '../../wal/engine/stored-partition.ts';
 
 export interface DurableView {
   readonly partitions: Map<PartitionId, StoredPartition>;

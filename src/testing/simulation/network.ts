@@ -23,7 +23,7 @@ import {
   isPostponed,
   protocolVersionMax,
   reportRefusal,
-} from '../../transport/handshake/handshake.ts';
+} from '../../transport/protocol/handshake.ts';
 import type { Coverage } from './coverage.ts';
 import { joined } from './disk-rows.ts';
 import type { ProcessClock } from './process-clock.ts';

@@ -3,8 +3,8 @@
 
 import { must } from '../../base/assert.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
+import { type ReadRecord, tryReadRecord } from '../../wal/segment/record.ts';
 import { segmentWal } from '../../wal/segment.ts';
-import { type ReadRecord, tryReadRecord } from '../../wal/segment-record.ts';
 import {
   type CrashKind,
   provenBehind,

@@ -4,8 +4,8 @@
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { Files, StoredFile } from '../../wal/files.ts';
-import { nameError } from '../../wal/memory-files.ts';
+import type { Files, StoredFile } from '../../wal/files/files.ts';
+import { nameError } from '../../wal/files/memory-files.ts';
 
 /** What happened to the bytes that were not synced. */
 export type UnsyncedFate = 'none' | 'lost' | 'kept' | 'torn';

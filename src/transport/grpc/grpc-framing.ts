@@ -12,9 +12,9 @@ import {
   type StreamEvent,
   StreamEventSchema,
 } from '../generated/kommander/v1/raft_pb.ts';
-import { type ProvenHandshake, withoutNonce } from '../handshake/challenge.ts';
-import type { Handshake } from '../handshake/handshake.ts';
-import { malformed } from '../malformed.ts';
+import type { Handshake } from '../protocol/handshake.ts';
+import { malformed } from '../protocol/malformed.ts';
+import { type ProvenHandshake, withoutNonce } from '../security/challenge.ts';
 import { type ServerAnswer, serverProof } from '../security/secret-proof.ts';
 
 export const streamPath = '/kommander.v1.Raft/Stream';

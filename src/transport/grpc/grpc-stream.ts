@@ -10,15 +10,15 @@ import {
 import { must } from '../../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { setDeadline } from '../deadline.ts';
-import { Challenge, type ProvenHandshake } from '../handshake/challenge.ts';
-import { commonVersion, type Handshake } from '../handshake/handshake.ts';
 import { answerAndClose } from '../inbound/answer-and-close.ts';
 import type { InboundLane } from '../inbound/inbound-lanes.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
-import { malformed } from '../malformed.ts';
-import { FrameChecker, signatureFieldBytes } from '../security/frame-signature.ts';
+import { setDeadline } from '../protocol/deadline.ts';
+import { commonVersion, type Handshake } from '../protocol/handshake.ts';
+import { malformed } from '../protocol/malformed.ts';
+import { Challenge, type ProvenHandshake } from '../security/challenge.ts';
 import { frameKey } from '../security/secret-proof.ts';
+import { FrameChecker, signatureFieldBytes } from './frame-signature.ts';
 import {
   acceptedEvent,
   challengedEvent,

@@ -23,9 +23,9 @@ import { writeCertificates } from '../../server/certificates.ts';
 import { type BenchNode, transportBench } from '../../testing/transport-bench.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport, type NetworkTransport } from '../grpc.ts';
-import { handshakeWith } from '../handshake/handshake.ts';
+import { handshakeWith } from '../protocol/handshake.ts';
 import { encodeHandshake } from '../rest/handshake-json.ts';
-import type { NetworkTransportOptions } from '../transport-options.ts';
+import type { NetworkTransportOptions } from '../shared/transport-options.ts';
 
 const timeout = 20_000;
 const secret = { mode: 'shared-secret', secrets: ['the secret of this cluster, long'] } as const;

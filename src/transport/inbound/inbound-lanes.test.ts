@@ -5,7 +5,7 @@ import type { Http2Session } from 'node:http2';
 import { test } from 'node:test';
 import { Lane } from '../../ports/transport.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
-import { handshakeWith } from '../handshake/handshake.ts';
+import { handshakeWith } from '../protocol/handshake.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
 
 function openLanes() {

@@ -7,8 +7,8 @@ import { assert } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import { Lane, type NodeId } from '../../ports/transport.ts';
-import { setDeadline } from '../deadline.ts';
-import { copiedNode, type Handshake } from '../handshake/handshake.ts';
+import { setDeadline } from '../protocol/deadline.ts';
+import { copiedNode, type Handshake } from '../protocol/handshake.ts';
 import type { Secret } from '../security/secret-ring.ts';
 
 /** Milliseconds that a replaced lane has to deliver what is in flight. */

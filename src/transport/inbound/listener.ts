@@ -13,10 +13,10 @@ import {
 import { formatEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Endpoint } from '../../ports/transport.ts';
-import { setDeadline } from '../deadline.ts';
-import { firstHttp2Settings, type NetworkNode, sessionMemory } from '../network-node.ts';
+import { setDeadline } from '../protocol/deadline.ts';
 import type { TlsMaterial } from '../security/tls-material.ts';
-import { idleTurnsMax } from '../session-monitor.ts';
+import { firstHttp2Settings, type NetworkNode, sessionMemory } from '../shared/network-node.ts';
+import { idleTurnsMax } from '../shared/session-monitor.ts';
 import { AcceptLimiter, type WaitingConnection } from './accept-limiter.ts';
 import { listenAt } from './listen-at.ts';
 

@@ -6,11 +6,11 @@ import { formatEndpoint } from '../../base/endpoint.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import { type DecodedFrame, FrameDecoder } from '../frames/frame-decoder.ts';
-import { notProven } from '../handshake/challenge.ts';
-import { type Handshake, handshakeProblem, isPostponed } from '../handshake/handshake.ts';
-import { type NetworkNode, widen } from '../network-node.ts';
+import { type Handshake, handshakeProblem, isPostponed } from '../protocol/handshake.ts';
+import { notProven } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { tlsSocketOf } from '../security/security.ts';
+import { type NetworkNode, widen } from '../shared/network-node.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
 
 export interface PeerGateOptions {

@@ -1,19 +1,19 @@
 // One lane to one peer, over gRPC or REST. It connects, does the handshake, and reconnects with growing pauses until it is
 // closed. When the node's credentials change, a new connection replaces the present one without a gap. The link sends the
-// frames (grpc/grpc-link.ts, rest/rest-link.ts).
+// frames (grpc/grpc-connection.ts, rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Endpoint, Frame, Lane, NodeId } from '../../ports/transport.ts';
-import { setDeadline } from '../deadline.ts';
+import { setDeadline } from '../protocol/deadline.ts';
 import {
   type AcceptedHandshake,
   isPostponed,
   protocolVersionMin,
   sameClusterAdvice,
   wrongNode,
-} from '../handshake/handshake.ts';
-import type { NetworkNode } from '../network-node.ts';
+} from '../protocol/handshake.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
 import type { PeerAddresses } from './peer-addresses.ts';
 
 export interface LaneTarget {

@@ -9,10 +9,10 @@ import { test } from 'node:test';
 import { freePorts } from '../../../test/support/ports.ts';
 import { Lane } from '../../ports/transport.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { NetworkNode } from '../network-node.ts';
 import type { Secret } from '../security/secret-ring.ts';
-import { SessionMonitor } from '../session-monitor.ts';
-import { checkedOptions } from '../transport-options.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
+import { SessionMonitor } from '../shared/session-monitor.ts';
+import { checkedOptions } from '../shared/transport-options.ts';
 import { PeerAddresses } from './peer-addresses.ts';
 import { openPeerSession } from './peer-session.ts';
 

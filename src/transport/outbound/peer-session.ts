@@ -7,9 +7,14 @@ import { connect as connectTls } from 'node:tls';
 import { parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { firstHttp2Settings, type NetworkNode, sessionMemory, widen } from '../network-node.ts';
-import { bodyBytesMax } from '../rest/requests.ts';
 import { tlsSocketOf } from '../security/security.ts';
+import {
+  bodyBytesMax,
+  firstHttp2Settings,
+  type NetworkNode,
+  sessionMemory,
+  widen,
+} from '../shared/network-node.ts';
 import type { LaneTarget } from './peer-lane.ts';
 
 /** Callbacks of a session. Its end can be reported several times. */

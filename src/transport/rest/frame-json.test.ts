@@ -14,7 +14,7 @@ import { type Entry, EntryKind, type PeerMessage, proposedEntry } from '../../ra
 import { plainFrame, sampleEntries, sampleItems } from '../../testing/sample-frames.ts';
 import { FrameDecoder } from '../frames/frame-decoder.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
-import { protocolVersionMax } from '../handshake/handshake.ts';
+import { protocolVersionMax } from '../protocol/handshake.ts';
 import { decodeItems, encodeItems, itemRoutes, routeOf } from './frame-json.ts';
 import {
   decodeAnswer,

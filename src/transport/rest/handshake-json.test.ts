@@ -7,7 +7,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { isKommanderError } from '../../base/errors.ts';
 import { Lane } from '../../ports/transport.ts';
-import { type AcceptedHandshake, handshakeWith } from '../handshake/handshake.ts';
+import { type AcceptedHandshake, handshakeWith } from '../protocol/handshake.ts';
 import { clientProof, frameKey, serverProof } from '../security/secret-proof.ts';
 import {
   decodeAnswer,

@@ -5,7 +5,7 @@
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { type ErrorDetails, isErrorDetails } from '../../base/errors.ts';
 import { Lane } from '../../ports/transport.ts';
-import type { AcceptedHandshake, Handshake } from '../handshake/handshake.ts';
+import type { AcceptedHandshake, Handshake } from '../protocol/handshake.ts';
 import {
   choice,
   type FieldCodecs,

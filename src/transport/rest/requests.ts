@@ -8,11 +8,6 @@ export const requestsUnderWayMax = 32;
 /** Bytes of their bodies together; a larger body is sent alone. */
 export const bytesUnderWayMax = 4_194_304;
 
-/** Bytes of one body. Small entries take eight times as many bytes in JSON as in a frame. */
-export function bodyBytesMax(frameBytesMax: number): number {
-  return 8 * frameBytesMax;
-}
-
 export interface ItemRequest {
   /** 0 for the first request of a connection, then counting up. */
   readonly sequence: number;

@@ -4,12 +4,12 @@
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { must } from '../../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
-import { setDeadline } from '../deadline.ts';
-import { Challenge, type ProvenHandshake, withoutNonce } from '../handshake/challenge.ts';
-import { commonVersion, type Handshake } from '../handshake/handshake.ts';
 import { answerAndClose } from '../inbound/answer-and-close.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
-import { malformed } from '../malformed.ts';
+import { setDeadline } from '../protocol/deadline.ts';
+import { commonVersion, type Handshake } from '../protocol/handshake.ts';
+import { malformed } from '../protocol/malformed.ts';
+import { Challenge, type ProvenHandshake, withoutNonce } from '../security/challenge.ts';
 import { type ServerAnswer, serverProof } from '../security/secret-proof.ts';
 import { itemRoutes } from './frame-json.ts';
 import { decodeHandshake, decodeProof, encodeAnswer, handshakeRoute } from './handshake-json.ts';

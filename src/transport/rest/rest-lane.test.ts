@@ -8,7 +8,7 @@ import { Lane } from '../../ports/transport.ts';
 import { numberedFrame } from '../../testing/sample-frames.ts';
 import { type BenchNode, transportBench } from '../../testing/transport-bench.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { handshakeWith } from '../handshake/handshake.ts';
+import { handshakeWith } from '../protocol/handshake.ts';
 import { restTransport } from '../rest.ts';
 import { encodeItems, itemRoutes } from './frame-json.ts';
 import { encodeHandshake, handshakeRoute } from './handshake-json.ts';

@@ -9,16 +9,16 @@ import {
 } from 'node:http2';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
-import type { ProvenHandshake } from '../handshake/challenge.ts';
-import type { Handshake } from '../handshake/handshake.ts';
 import type { InboundLane } from '../inbound/inbound-lanes.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
-import { malformed } from '../malformed.ts';
+import type { Handshake } from '../protocol/handshake.ts';
+import { malformed } from '../protocol/malformed.ts';
+import type { ProvenHandshake } from '../security/challenge.ts';
 import { frameKey, isSameProof } from '../security/secret-proof.ts';
 import type { Secret } from '../security/secret-ring.ts';
+import { bodyBytesMax } from '../shared/network-node.ts';
 import { decodeItems } from './frame-json.ts';
 import {
-  bodyBytesMax,
   bytesUnderWayMax,
   type ItemRequest,
   requestSignature,

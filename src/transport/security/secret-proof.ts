@@ -5,7 +5,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { ByteWriter, utf8Bytes } from '../../base/bytes.ts';
 import type { Accepted, Refusal } from '../generated/kommander/v1/raft_pb.ts';
-import type { Handshake } from '../handshake/handshake.ts';
+import type { Handshake } from '../protocol/handshake.ts';
 import type { Secret, SecretRing } from './secret-ring.ts';
 
 /** Bytes of every proof, key and signature. */

@@ -1,0 +1,215 @@
+// The asking side of a question (request-wire.ts): whom it believes, and what it tells the user about a failure. Nothing is
+// logged here, since a node that joins repeats its question until it is answered.
+
+import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import type { Clock } from '../../ports/clock.ts';
+import {
+  type Endpoint,
+  type NodeAnswer,
+  type NodeId,
+  questionBytesMax,
+} from '../../ports/transport.ts';
+import { PeerAddresses } from '../outbound/peer-addresses.ts';
+import { openPeerSession } from '../outbound/peer-session.ts';
+import { malformed } from '../protocol/malformed.ts';
+import { readWhole } from '../rest/streams.ts';
+import { drawProofNonce } from '../security/challenge.ts';
+import type { Secret } from '../security/secret-ring.ts';
+import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
+import {
+  earlierVersion,
+  OpenQuestions,
+  openQuestionsMax,
+  type Settle,
+  unanswered,
+} from './pending-requests.ts';
+import {
+  askRoute,
+  decodeFailure,
+  digestHeader,
+  digestOf,
+  hasProof,
+  introduceRoute,
+  introductionHeaders,
+  nodeIdHeader,
+  notAuthenticated,
+  proofHeader,
+  type QuestionTranscript,
+  questionProof,
+  questionTimeoutMs,
+  type Reply,
+  readIntroduction,
+  replyProof,
+} from './request-wire.ts';
+
+/** The other side closes the connection without a word in all these cases. */
+export const portAdvice =
+  "check that it is a node's own port (listen) and not its HTTP API, that both nodes have the same security, and with mtls that it trusts this node's certificate";
+/** Codes with which Node.js says that one side did not accept the other's certificate. */
+const certificateCodes = /CERT|UNABLE_TO_VERIFY|(?:UNKNOWN|INVALID)_CA|INVALID_PURPOSE/;
+/** Codes with which it says that no connection was made. */
+const unreachedCodes = /^E(?:CONNREFUSED|NOTFOUND|AI_AGAIN|HOSTUNREACH|NETUNREACH|TIMEDOUT)$/;
+
+/** What it takes to ask: no port of one's own, and no cluster. */
+interface AskingNode extends Pick<NetworkNode, 'settings' | 'security' | 'sessions'> {
+  readonly context: { readonly clock: Clock; readonly identity: { readonly nodeId: NodeId } };
+}
+
+/** Asks the questions of one transport. */
+export class QuestionClient {
+  readonly #node: AskingNode;
+  readonly #questions: OpenQuestions;
+  /** Kept between questions, so that a name has one lookup at a time and its addresses take turns. */
+  readonly #addresses: Map<Endpoint, PeerAddresses> = new Map();
+
+  constructor(node: AskingNode) {
+    this.#node = node;
+    this.#questions = new OpenQuestions(node.context.clock, questionTimeoutMs(node.settings));
+  }
+
+  /** See `Transport.ask`. */
+  async ask(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer> {
+    let session: ClientHttp2Session | undefined;
+    try {
+      return await this.#questions.ask(endpoint, question, (settle) => {
+        session = this.#connect(endpoint, question, settle);
+      });
+    } finally {
+      session?.destroy();
+      // Also after an answer: a name may stand for several nodes, of which this one is the asking node itself.
+      this.#addresses.get(endpoint)?.noteFailure();
+    }
+  }
+
+  /** Ends all questions, and refuses new ones. */
+  close(): void {
+    this.#questions.close();
+  }
+
+  #connect(endpoint: Endpoint, question: Uint8Array, settle: Settle): ClientHttp2Session {
+    const node = this.#node;
+    const addresses = this.#addresses.get(endpoint) ?? new PeerAddresses();
+    if (this.#addresses.size >= openQuestionsMax) this.#addresses.clear();
+    this.#addresses.set(endpoint, addresses);
+    const [secret] = node.security.secrets?.current() ?? [];
+    const fail = (error: Error): void => settle(explained(endpoint, error));
+    const target = { peer: undefined, endpoint, addresses };
+    const session = openPeerSession(node, target, {
+      connected: () =>
+        void converse({ node, session, endpoint, secret }, question).then(settle, fail),
+      refused: fail,
+      retiring() {},
+      lost: (reason, cause) => fail(cause ?? new Error(reason)),
+    });
+    return session;
+  }
+}
+
+interface Conversation {
+  readonly node: AskingNode;
+  readonly session: ClientHttp2Session;
+  readonly endpoint: Endpoint;
+  readonly secret: Secret | undefined;
+}
+
+/** Resolves with what the authenticated node said, which may be an error. */
+async function converse(
+  conversation: Conversation,
+  question: Uint8Array,
+): Promise<NodeAnswer | KommanderError> {
+  const { session, endpoint, secret } = conversation;
+  const transcript = { ...(await introduce(conversation)), digest: digestOf(question) };
+  const proof = secret && {
+    [digestHeader]: transcript.digest,
+    [proofHeader]: questionProof(secret, transcript),
+  };
+  const reply = await post(session, { ':path': askRoute, ...proof }, question);
+  if (secret !== undefined && !hasProof(reply.headers, replyProof(secret, transcript, reply))) {
+    throw notAuthenticated(
+      `the node at ${endpoint} did not prove that it has the shared secret: give all nodes the same one`,
+    );
+  }
+  if (reply.status !== 200) return decodeFailure(reply.body);
+  return { nodeId: transcript.server.nodeId, bytes: reply.body };
+}
+
+async function introduce({
+  node,
+  session,
+  endpoint,
+  secret,
+}: Conversation): Promise<Omit<QuestionTranscript, 'digest'>> {
+  const client = { nodeId: node.context.identity.nodeId, nonce: secret && drawProofNonce() };
+  const channelBinding = channelBindingOf(session);
+  const reply = await post(session, { ':path': introduceRoute, ...introductionHeaders(client) });
+  const who = `the node at ${endpoint}`;
+  if (reply.headers[nodeIdHeader] === undefined)
+    throw isOfEarlierVersion(reply)
+      ? earlierVersion(who)
+      : malformed(`a server that is not a node answered with status ${reply.status}`);
+  if (reply.status !== 200)
+    throw notAuthenticated(`${who} refused: ${decodeFailure(reply.body).message}`);
+  const server = readIntroduction(reply.headers);
+  const socket = tlsSocketOf(session.socket);
+  const problem = socket && node.security.tls?.peerProblem(socket, server.nodeId);
+  if (problem !== undefined) throw problem;
+  if (secret !== undefined && server.nonce === undefined)
+    throw notAuthenticated(`${who} has no shared secret: give all nodes the same security`);
+  return { client, server, channelBinding };
+}
+
+/** Such a node takes the request for the call of a client: to an unknown path, or without a signature. */
+function isOfEarlierVersion({ body }: Reply): boolean {
+  try {
+    const { code } = decodeFailure(body);
+    return code === 'ROUTE_NOT_FOUND' || code === 'NOT_AUTHENTICATED';
+  } catch (error) {
+    if (!isKommanderError(error, 'MALFORMED_MESSAGE')) throw error;
+    return false;
+  }
+}
+
+function post(
+  session: ClientHttp2Session,
+  sent: OutgoingHttpHeaders,
+  content: Uint8Array = new Uint8Array(),
+): Promise<Reply & { readonly headers: IncomingHttpHeaders }> {
+  return new Promise((resolve, reject) => {
+    const stream = session.request({
+      ':method': 'POST',
+      'content-length': content.byteLength,
+      ...sent,
+    });
+    const closed = (): void => reject(new Error('the connection was closed'));
+    const mayHold = (_: number, bytes: number): boolean => {
+      if (bytes <= questionBytesMax) return true;
+      reject(malformed(`an answer has at most ${questionBytesMax} bytes`));
+      return false;
+    };
+    stream.on('error', reject).on('close', closed);
+    stream.on('response', (headers) =>
+      readWhole(stream, mayHold, (body) => {
+        // A stream that is cut off ends too.
+        if (body.byteLength < Number(headers['content-length'])) closed();
+        else resolve({ status: Number(headers[':status']), headers, body });
+      }),
+    );
+    stream.end(content);
+  });
+}
+
+/** The error of the port `Transport` for a failure on the way. */
+function explained(endpoint: Endpoint, error: Error): KommanderError {
+  const code = 'code' in error ? String(error.code) : '';
+  // The whole message of OpenSSL includes file names and lines of its source.
+  const reason = ('reason' in error ? String(error.reason) : error.message) || code;
+  if (certificateCodes.test(code)) {
+    return notAuthenticated(
+      `TLS with ${endpoint} failed: ${reason}; check the certificates, authorities and pins of both nodes`,
+    );
+  }
+  if (isKommanderError(error) && code !== 'MALFORMED_MESSAGE') return error;
+  return unanswered(endpoint, unreachedCodes.test(code) ? reason : `${reason}; ${portAdvice}`);
+}

@@ -1,0 +1,159 @@
+// The called side of a question (request-wire.ts). The caller is authenticated from its headers, before the question is
+// read: one that is not takes neither memory nor a place from other nodes, and gets no proof to test guesses on.
+
+import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
+import { must } from '../../base/assert.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { questionBytesMax } from '../../ports/transport.ts';
+import type { PeerGate } from '../inbound/peer-gate.ts';
+import { setDeadline } from '../protocol/deadline.ts';
+import { malformed } from '../protocol/malformed.ts';
+import { readWhole } from '../rest/streams.ts';
+import { drawProofNonce, notProven, withoutNonce } from '../security/challenge.ts';
+import type { Secret } from '../security/secret-ring.ts';
+import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
+import { widen } from '../shared/network-node.ts';
+import { answerOf } from './pending-requests.ts';
+import {
+  digestHeader,
+  digestOf,
+  encodeFailure,
+  hasProof,
+  introduceRoute,
+  introductionHeaders,
+  nodeIdHeader,
+  notAuthenticated,
+  proofHeader,
+  type QuestionTranscript,
+  questionProof,
+  questionTimeoutMs,
+  readIntroduction,
+  replyProof,
+} from './request-wire.ts';
+
+/** Questions that one node receives or answers at a time. */
+export const answeringMax = 64;
+
+/** One request. */
+interface Exchange {
+  readonly session: Http2Session;
+  readonly stream: ServerHttp2Stream;
+  readonly headers: IncomingHttpHeaders;
+  /** Set once the caller is authenticated. */
+  readonly transcript?: QuestionTranscript;
+  /** The secret that it proved to have. */
+  readonly secret?: Secret | undefined;
+}
+
+/** Handles the requests of nodes that ask. */
+export class QuestionHandler {
+  readonly #gate: PeerGate;
+  /** Undefined once the connection has had its one question. */
+  readonly #introduced: WeakMap<Http2Session, Omit<QuestionTranscript, 'digest'> | undefined> =
+    new WeakMap();
+  #answeringCount = 0;
+
+  constructor(gate: PeerGate) {
+    this.#gate = gate;
+  }
+
+  /** Handles a request to `introduceRoute` or `askRoute`. */
+  take(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+    const session = must(stream.session, 'a stream that is open has its session');
+    const exchange: Exchange = { session, stream, headers };
+    try {
+      if (headers[':method'] !== 'POST') throw malformed('only POST is taken here');
+      if (headers[':path'] === introduceRoute) this.#introduce(exchange);
+      else this.#receive(this.#authenticated(exchange));
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      this.#refuse(exchange, error);
+    }
+  }
+
+  #introduce({ session, stream, headers }: Exchange): void {
+    const { context, security, settings } = this.#gate.node;
+    if (this.#introduced.has(session)) throw malformed('a connection has one introduction');
+    const client = readIntroduction(headers);
+    const socket = tlsSocketOf(session.socket);
+    const problem = socket && security.tls?.peerProblem(socket, client.nodeId);
+    if (problem !== undefined) throw notAuthenticated(problem.message);
+    if (security.secrets !== undefined && client.nonce === undefined) throw withoutNonce();
+    const server = { nodeId: context.identity.nodeId, nonce: security.secrets && drawProofNonce() };
+    this.#introduced.set(session, { client, server, channelBinding: channelBindingOf(session) });
+    const deadline = setDeadline(context.clock, questionTimeoutMs(settings), () =>
+      this.#gate.drop(session),
+    );
+    session.once('close', () => deadline.cancel());
+    stream.respond({ ':status': 200, ...introductionHeaders(server) }, { endStream: true });
+  }
+
+  #authenticated(exchange: Exchange): Required<Exchange> {
+    const { session, headers } = exchange;
+    const introduced = this.#introduced.get(session);
+    if (introduced === undefined) throw malformed(`send a request to ${introduceRoute} first`);
+    this.#introduced.set(session, undefined);
+    const transcript = { ...introduced, digest: String(headers[digestHeader]) };
+    const secrets = this.#gate.node.security.secrets?.current();
+    const secret = secrets?.find((each) => hasProof(headers, questionProof(each, transcript)));
+    if (secrets !== undefined && secret === undefined) throw notProven(transcript.client.nodeId);
+    return { ...exchange, transcript, secret };
+  }
+
+  #receive(exchange: Required<Exchange>): void {
+    const { session, stream } = exchange;
+    const { context, settings } = this.#gate.node;
+    if (this.#answeringCount >= answeringMax) {
+      const message = `node ${context.identity.nodeId} is answering ${answeringMax} other questions: ask again`;
+      return this.#reply(exchange, new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
+    }
+    this.#answeringCount += 1;
+    let answering = Promise.resolve();
+    // The node goes on working on the question of a caller that has left.
+    stream.once('close', () => {
+      void answering.then(() => {
+        this.#answeringCount -= 1;
+      });
+    });
+    widen(session, settings);
+    const mayHold = (_: number, bytes: number): boolean => {
+      if (bytes <= questionBytesMax) return true;
+      this.#refuse(exchange, malformed(`a question has at most ${questionBytesMax} bytes`));
+      return false;
+    };
+    readWhole(stream, mayHold, (question) => {
+      if (!this.#gate.isClosed && !stream.closed) answering = this.#answer(exchange, question);
+    });
+  }
+
+  async #answer(exchange: Required<Exchange>, question: Uint8Array): Promise<void> {
+    const { secret, transcript } = exchange;
+    const { nodeId } = transcript.client;
+    if (this.#gate.isRemoved(secret)) return this.#refuse(exchange, notProven(nodeId));
+    if (secret !== undefined && digestOf(question) !== transcript.digest)
+      return this.#refuse(exchange, notAuthenticated('the question was changed on the way'));
+    this.#reply(exchange, await answerOf(this.#gate.node.context, nodeId, question));
+  }
+
+  #refuse(exchange: Exchange, error: KommanderError): void {
+    this.#gate.countRefused(exchange.session, exchange.transcript?.client.nodeId, error);
+    this.#reply(exchange, error);
+  }
+
+  #reply({ stream, secret, transcript }: Exchange, outcome: Uint8Array | KommanderError): void {
+    if (stream.destroyed || stream.closed) return;
+    const reply = isKommanderError(outcome)
+      ? { status: 403, type: 'application/json', body: encodeFailure(outcome) }
+      : { status: 200, type: 'application/octet-stream', body: outcome };
+    this.#gate.closeAfter(stream);
+    stream.respond({
+      ':status': reply.status,
+      'content-type': reply.type,
+      'content-length': reply.body.byteLength,
+      [nodeIdHeader]: this.#gate.node.context.identity.nodeId,
+      ...(secret && transcript && { [proofHeader]: replyProof(secret, transcript, reply) }),
+    });
+    // The response to HEAD has no body, and Node.js ends the stream itself.
+    if (!stream.writableEnded) stream.end(reply.body);
+  }
+}

@@ -1,0 +1,133 @@
+// A question on the network, for the gRPC and the REST transport alike: two requests on a connection of their own. In the
+// first the nodes introduce themselves, so that the question is sent, and read, only once the other side can be checked.
+// See "Questions" in docs/internals/wire-format.md.
+
+import { createHash } from 'node:crypto';
+import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
+import { isNodeId } from '../../base/endpoint.ts';
+import { FreeKommanderError, isErrorCode, KommanderError } from '../../base/errors.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { malformed } from '../protocol/malformed.ts';
+import { refusalFields } from '../rest/handshake-json.ts';
+import { flag, readBody, record } from '../rest/json-codec.ts';
+import { isSameProof, proofOf } from '../security/secret-proof.ts';
+import type { Secret } from '../security/secret-ring.ts';
+import type { NetworkSettings } from '../shared/transport-options.ts';
+
+export const introduceRoute = '/v1/raft/introduce';
+export const askRoute = '/v1/raft/ask';
+
+/** Every response of these routes has it, which tells a node that knows them from any other server. */
+export const nodeIdHeader = 'kommander-node-id';
+export const digestHeader = 'kommander-digest';
+export const proofHeader = 'kommander-proof';
+const nonceHeader = 'kommander-nonce';
+
+/** Milliseconds for a question, on both sides: as long again for the answer as for connecting. */
+export function questionTimeoutMs({ connectTimeoutMs }: NetworkSettings): number {
+  return 2 * connectTimeoutMs;
+}
+
+/** What each side says of itself. */
+export interface Introduction {
+  readonly nodeId: NodeId;
+  /** 16 random bytes; only with a shared secret. */
+  readonly nonce: Uint8Array | undefined;
+}
+
+/** An introduction as headers of a request or a response. */
+export function introductionHeaders({ nodeId, nonce }: Introduction): OutgoingHttpHeaders {
+  return { [nodeIdHeader]: nodeId, ...(nonce && { [nonceHeader]: hexOf(nonce) }) };
+}
+
+/** @throws MALFORMED_MESSAGE */
+export function readIntroduction(headers: IncomingHttpHeaders): Introduction {
+  const { [nodeIdHeader]: nodeId, [nonceHeader]: nonce } = headers;
+  if (typeof nodeId !== 'string' || !isNodeId(nodeId))
+    throw malformed(`the header ${nodeIdHeader} is missing or invalid`);
+  if (nonce === undefined) return { nodeId, nonce };
+  if (typeof nonce !== 'string' || !/^[0-9a-f]{32}$/.test(nonce))
+    throw malformed(`the header ${nonceHeader} is invalid`);
+  return { nodeId, nonce: Buffer.from(nonce, 'hex') };
+}
+
+/** What ties the proofs to one question on one connection. */
+export interface QuestionTranscript {
+  readonly client: Introduction;
+  readonly server: Introduction;
+  /** Undefined without TLS. */
+  readonly channelBinding: Uint8Array | undefined;
+  /** `digestOf` the question. */
+  readonly digest: string;
+}
+
+/** The response to a question: the answer with status 200, otherwise an error. */
+export interface Reply {
+  readonly status: number;
+  readonly body: Uint8Array;
+}
+
+/** SHA-256 in hexadecimal. */
+export function digestOf(bytes: Uint8Array): string {
+  return createHash('sha256').update(bytes).digest('hex');
+}
+
+/** Proves that a question comes from a node with the secret; in hexadecimal. */
+export function questionProof(secret: Secret, transcript: QuestionTranscript): string {
+  return hexOf(proofOf(secret, ['kommander question', ...fieldsOf(transcript)]));
+}
+
+/** Proves that a node with the secret gave this reply to this question; in hexadecimal. */
+export function replyProof(secret: Secret, transcript: QuestionTranscript, reply: Reply): string {
+  const said = [String(reply.status), digestOf(reply.body)];
+  return hexOf(proofOf(secret, ['kommander answer', ...fieldsOf(transcript), ...said]));
+}
+
+/** Whether a request or a response carries this proof. */
+export function hasProof(headers: IncomingHttpHeaders, proof: string): boolean {
+  return isSameProof(Buffer.from(proof), Buffer.from(String(headers[proofHeader])));
+}
+
+const failureCodec = record({ ...refusalFields, mayHaveCommitted: flag });
+
+/** The body of a reply that is an error. */
+export function encodeFailure(error: KommanderError): Uint8Array {
+  return Buffer.from(JSON.stringify(failureCodec.write(error)));
+}
+
+/**
+ * The error in a reply. A code of a later version becomes TRANSPORT_FAILED.
+ *
+ * @throws MALFORMED_MESSAGE
+ */
+export function decodeFailure(bytes: Uint8Array): KommanderError {
+  const { code, message, ...rest } = readBody(bytes, 'an error', (json) =>
+    failureCodec.read(json, 'the body'),
+  );
+  return new FreeKommanderError(message, {
+    ...rest,
+    code: isErrorCode(code) ? code : 'TRANSPORT_FAILED',
+  });
+}
+
+/** The error for every failure of certificates or secrets. */
+export function notAuthenticated(message: string): KommanderError {
+  return new KommanderError(message, { code: 'NOT_AUTHENTICATED' });
+}
+
+function fieldsOf({
+  client,
+  server,
+  channelBinding,
+  digest,
+}: QuestionTranscript): (string | Uint8Array)[] {
+  return [
+    ...[client, server].flatMap(({ nodeId, nonce }) => [nodeId, nonce ?? '']),
+    ...(channelBinding === undefined ? ['cleartext'] : ['tls', channelBinding]),
+    digest,
+  ];
+}
+
+function hexOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('hex');
+}

@@ -1,0 +1,301 @@
+// The calling side of the REST transport: an HTTP/2 session with a handshake, and then requests with items, several of them
+// sent before the first is answered. It sends the same as gRPC in a readable form, and is slower.
+
+import type { ClientHttp2Session, OutgoingHttpHeaders } from 'node:http2';
+import { must } from '../../base/assert.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { Frame, FrameItem } from '../../ports/transport.ts';
+import { HandshakeClient } from '../outbound/handshake-client.ts';
+import {
+  type LaneTarget,
+  type Link,
+  type LinkEvents,
+  reportOversized,
+} from '../outbound/peer-lane.ts';
+import { openPeerSession } from '../outbound/peer-session.ts';
+import { malformed } from '../protocol/malformed.ts';
+import type { ServerAnswer } from '../security/secret-proof.ts';
+import type { NetworkNode } from '../shared/network-node.ts';
+import { encodeItems, itemBytes, routeOf } from './frame-json.ts';
+import {
+  decodeAnswer,
+  encodeHandshake,
+  encodeProof,
+  type HandshakeAnswer,
+  handshakeRoute,
+} from './handshake-json.ts';
+import { bytesUnderWayMax, requestSignature, requestsUnderWayMax } from './requests.ts';
+
+/** Bytes of an answer. */
+const answerBytesMax = 65_536;
+
+/** Connects to a peer over REST. */
+export function openRestLink(node: NetworkNode, target: LaneTarget, events: LinkEvents): Link {
+  const client = new HandshakeClient(node, target);
+  const authority = { ':authority': target.endpoint };
+  let requests: RequestQueue | undefined;
+  let isOver = false;
+
+  const session = openPeerSession(node, target, {
+    ...events,
+    connected: () => void greet(),
+    // Every frame needs a new request.
+    retiring: () => events.lost('the peer is going away'),
+  });
+
+  return {
+    trySend: (frame, sent) => requests?.trySend(frame, sent) ?? false,
+    get waitingCount() {
+      return requests?.waitingCount ?? 0;
+    },
+    finish() {
+      isOver = true;
+      if (requests === undefined) session.destroy();
+      else requests.finish();
+    },
+    close() {
+      isOver = true;
+      session.destroy();
+    },
+  };
+
+  async function greet(): Promise<void> {
+    try {
+      const { handshake, nonce } = client;
+      const first = await ask(encodeHandshake({ ...handshake, nonce: nonce && hexOf(nonce) }));
+      const { challenged } = first;
+      accept(challenged === undefined ? first : await ask(proofFor(challenged.nonce)));
+    } catch (error) {
+      if (isKommanderError(error, 'MALFORMED_MESSAGE') || isKommanderError(error, 'ABORTED'))
+        events.lost(error.message);
+      else if (isKommanderError(error)) events.refused(error);
+      else throw error;
+    }
+  }
+
+  async function ask(body: string): Promise<HandshakeAnswer> {
+    const { status, bytes } = await post(session, authority, { route: handshakeRoute, body });
+    if (status === 200 || status === 403) return decodeAnswer(bytes);
+    throw malformed(`answered with HTTP status ${status}: not a node that speaks REST`);
+  }
+
+  function proofFor(nonce: string): string {
+    return encodeProof(hexOf(client.prove(session, Buffer.from(nonce, 'hex'))));
+  }
+
+  function accept({ accepted, refused, proof: proofText = '' }: HandshakeAnswer): void {
+    if (isOver) return;
+    const proof = Buffer.from(proofText, 'hex');
+    if (refused !== undefined) return events.refused(client.errorOf(refusedAnswer(refused), proof));
+    if (accepted === undefined) throw malformed('the answer neither accepts nor refuses');
+    const value = { ...accepted, incarnation: BigInt(accepted.incarnation) };
+    client.checkAccepted({ case: 'accepted', value }, proof);
+    requests = new RequestQueue({
+      node,
+      target,
+      session,
+      key: client.frameKey(),
+      lose: (reason) => events.lost(reason),
+    });
+    events.accepted(accepted);
+  }
+}
+
+function refusedAnswer({
+  code,
+  message,
+  details,
+}: NonNullable<HandshakeAnswer['refused']>): ServerAnswer & { readonly case: 'refused' } {
+  return { case: 'refused', value: { code, message, detailsJson: JSON.stringify(details) } };
+}
+
+function hexOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('hex');
+}
+
+interface RequestQueueOptions {
+  readonly node: NetworkNode;
+  readonly target: LaneTarget;
+  readonly session: ClientHttp2Session;
+  /** Signs requests; undefined without a shared secret. */
+  readonly key: Uint8Array | undefined;
+  readonly lose: (reason: string) => void;
+}
+
+interface QueuedRequest {
+  readonly route: string;
+  readonly body: Buffer;
+}
+
+/** The requests of one connection, sent and queued, with limits for both. */
+class RequestQueue {
+  readonly #options: RequestQueueOptions;
+  #waiting: QueuedRequest[] = [];
+  #waitingBytes = 0;
+  #underWayCount = 0;
+  #underWayBytes = 0;
+  #sequence = 0;
+  #isFinishing = false;
+
+  constructor(options: RequestQueueOptions) {
+    this.#options = options;
+  }
+
+  get waitingCount(): number {
+    return this.#waiting.length;
+  }
+
+  trySend(frame: Frame, sent: (() => void) | undefined): boolean {
+    const { node, target } = this.#options;
+    const { counters, settings, context } = node;
+    if (this.#isFull) {
+      counters.framesDropped += 1;
+      return false;
+    }
+    const { frameBytesMax } = settings;
+    const fitting = frame.items.filter((item) => itemBytes(item) <= frameBytesMax);
+    const oversizedCount = frame.items.length - fitting.length;
+    let droppedCount = oversizedCount;
+    for (const items of runsOfOneKind(fitting, frameBytesMax)) {
+      if (this.#isFull) droppedCount += 1;
+      else this.#push(frame.timestamp, items);
+    }
+    counters.framesSent += 1;
+    counters.framesDropped += droppedCount;
+    if (oversizedCount > 0) reportOversized(node, target, oversizedCount);
+    if (droppedCount > 0) return false;
+    // The body is a copy, so the frame is free now. The callback must not run inside of this call.
+    if (sent !== undefined) context.clock.defer(sent);
+    return true;
+  }
+
+  /** Closes the session when every request is answered. */
+  finish(): void {
+    this.#isFinishing = true;
+    this.#flush();
+  }
+
+  get #isFull(): boolean {
+    const { outboxFramesMax, outboxBytesMax } = this.#options.node.settings;
+    const bytes = this.#waitingBytes + this.#underWayBytes;
+    return this.#waiting.length >= outboxFramesMax || bytes >= outboxBytesMax;
+  }
+
+  #push(timestamp: Timestamp, items: readonly FrameItem[]): void {
+    const route = routeOf(must(items[0], 'a run has an item'));
+    const body = Buffer.from(encodeItems(timestamp, items));
+    this.#waiting.push({ route, body });
+    this.#waitingBytes += body.byteLength;
+    this.#flush();
+  }
+
+  #flush(): void {
+    let count = 0;
+    for (const next of this.#waiting) {
+      const bytes = next.body.byteLength;
+      const hasRoom =
+        this.#underWayCount < requestsUnderWayMax &&
+        (this.#underWayCount === 0 || this.#underWayBytes + bytes <= bytesUnderWayMax);
+      if (!hasRoom) break;
+      count += 1;
+      this.#waitingBytes -= bytes;
+      void this.#post(next);
+    }
+    if (count > 0) this.#waiting = this.#waiting.slice(count);
+    if (this.#isFinishing && this.#underWayCount === 0) this.#options.session.close();
+  }
+
+  async #post({ route, body }: QueuedRequest): Promise<void> {
+    const { node, target, session, key } = this.#options;
+    const sequence = this.#sequence++;
+    const headers = {
+      ':authority': target.endpoint,
+      'kommander-sequence': String(sequence),
+      ...(key && { 'kommander-signature': requestSignature(key, { sequence, route, body }) }),
+    };
+    this.#underWayCount += 1;
+    this.#underWayBytes += body.byteLength;
+    node.counters.bytesSent += body.byteLength;
+    try {
+      const { status, bytes } = await post(session, headers, { route, body });
+      if (status !== 204)
+        return this.#fail(`${route} was answered with HTTP status ${status}: ${shown(bytes)}`);
+      this.#underWayCount -= 1;
+      this.#underWayBytes -= body.byteLength;
+      this.#flush();
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      this.#fail(error.message);
+    }
+  }
+
+  /** A link that finishes does not report its end. */
+  #fail(reason: string): void {
+    const { node, session, lose } = this.#options;
+    if (!this.#isFinishing) return lose(reason);
+    node.counters.framesDropped += this.#waiting.length;
+    this.#waiting = [];
+    session.destroy();
+  }
+}
+
+/** Groups consecutive items with the same route, up to the size of a frame: the peer accepts no larger body. */
+function runsOfOneKind(items: readonly FrameItem[], frameBytesMax: number): FrameItem[][] {
+  const runs: FrameItem[][] = [];
+  let route = '';
+  let bytes = 0;
+  for (const item of items) {
+    bytes += itemBytes(item);
+    if (routeOf(item) === route && bytes <= frameBytesMax) runs.at(-1)?.push(item);
+    else {
+      runs.push([item]);
+      route = routeOf(item);
+      bytes = itemBytes(item);
+    }
+  }
+  return runs;
+}
+
+interface HttpAnswer {
+  readonly status: number;
+  readonly bytes: Uint8Array;
+}
+
+/** @throws ABORTED the connection was lost, or the answer is too long */
+function post(
+  session: ClientHttp2Session,
+  headers: OutgoingHttpHeaders,
+  { route, body }: { readonly route: string; readonly body: string | Buffer },
+): Promise<HttpAnswer> {
+  return new Promise((resolve, reject) => {
+    const fail = (reason: string): void =>
+      reject(new KommanderError(`${route}: ${reason}`, { code: 'ABORTED' }));
+    if (session.destroyed || session.closed) return fail('the connection was closed');
+    const request = session.request({
+      ':method': 'POST',
+      ':path': route,
+      'content-type': 'application/json',
+      ...headers,
+    });
+    let status = 0;
+    const chunks: Uint8Array[] = [];
+    let answerBytes = 0;
+    request.on('response', (answer) => {
+      status = Number(answer[':status']);
+    });
+    request.on('data', (chunk: Uint8Array) => {
+      answerBytes += chunk.byteLength;
+      if (answerBytes <= answerBytesMax) chunks.push(chunk);
+      else request.destroy();
+    });
+    request.on('end', () => resolve({ status, bytes: Buffer.concat(chunks) }));
+    request.on('error', (error: Error) => fail(error.message));
+    request.on('close', () => fail('the connection was closed'));
+    request.end(body);
+  });
+}
+
+function shown(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('utf8', 0, 256);
+}

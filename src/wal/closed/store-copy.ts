@@ -1,0 +1,148 @@
+// Fills a new store with the content of another one, as given by its reader. It works partition by partition, so that
+// memory does not grow with the log. If old entries were removed, the new log begins at the compaction mark, gets its
+// entries, and then its base. The metadata of the node is written last.
+
+import { KommanderError } from '../../base/errors.ts';
+import type { LogBase, PartitionId, PartitionWrite, Wal } from '../../ports/wal.ts';
+import { type Entry, emptyConfState, type HardState, payloadBytesOf } from '../../raft/types.ts';
+import type { CompactionMark } from '../engine/record.ts';
+import type { StoreItem } from './store-reader.ts';
+
+/** Maximum size of the payloads in one batch. */
+const batchBytesMax = 1_048_576;
+
+/** Records of a partition whose entries are not all written yet. */
+interface PendingPartition {
+  readonly partitionId: PartitionId;
+  hardState: HardState | undefined;
+  base: LogBase | undefined;
+  mark: CompactionMark | undefined;
+  isBegun: boolean;
+}
+
+interface Copy {
+  readonly wal: Wal;
+  readonly pending: Map<PartitionId, PendingPartition>;
+  readonly metadata: Map<string, Uint8Array>;
+  /** Entries of the current partition. */
+  entries: Entry[];
+  entryBytes: number;
+  partition: PendingPartition | undefined;
+}
+
+/**
+ * Writes all `items` to `wal`, which is open and empty. They are durable when this resolves.
+ *
+ * @throws WAL_CORRUPT something is damaged: a copy would look intact
+ */
+export async function copyStore(items: AsyncIterable<StoreItem>, wal: Wal): Promise<void> {
+  const copy: Copy = {
+    wal,
+    pending: new Map(),
+    metadata: new Map(),
+    entries: [],
+    entryBytes: 0,
+    partition: undefined,
+  };
+  for await (const item of items) {
+    if (item.kind === 'damage') throw damaged(item.damage.what);
+    if (item.kind === 'metadata') copy.metadata.set(item.name, item.value.slice());
+    else if (item.kind === 'run') await takeRun(copy, item.partitionId, item.entries);
+    else {
+      const partition = pendingPartition(copy, item.partitionId);
+      if (item.kind === 'hardState') partition.hardState = item.hardState;
+      else if (item.kind === 'base') partition.base = item.base;
+      else partition.mark = item.mark;
+    }
+  }
+  await endPartition(copy);
+  for (const partition of copy.pending.values()) {
+    copy.partition = partition;
+    await endPartition(copy);
+  }
+  await wal.write({ writes: [], meta: copy.metadata, sync: true });
+}
+
+function damaged(what: string): KommanderError {
+  return new KommanderError(`the log store is damaged (${what}): repair it first`, {
+    code: 'WAL_CORRUPT',
+  });
+}
+
+function pendingPartition(copy: Copy, partitionId: PartitionId): PendingPartition {
+  const known = copy.pending.get(partitionId);
+  if (known !== undefined) return known;
+  const made = {
+    partitionId,
+    hardState: undefined,
+    base: undefined,
+    mark: undefined,
+    isBegun: false,
+  };
+  copy.pending.set(partitionId, made);
+  return made;
+}
+
+async function takeRun(
+  copy: Copy,
+  partitionId: PartitionId,
+  entries: readonly Entry[],
+): Promise<void> {
+  if (copy.partition?.partitionId !== partitionId) {
+    await endPartition(copy);
+    copy.partition = pendingPartition(copy, partitionId);
+    await begin(copy, copy.partition);
+  }
+  const compactedIndex = copy.partition.mark?.index ?? 0;
+  for (const entry of entries) if (entry.index > compactedIndex) copy.entries.push(entry);
+  copy.entryBytes += payloadBytesOf(entries);
+  if (copy.entryBytes >= batchBytesMax) await flush(copy);
+}
+
+/** Lets the log begin after the removed entries. */
+async function begin(copy: Copy, partition: PendingPartition): Promise<void> {
+  partition.isBegun = true;
+  const { mark, base } = partition;
+  if (mark === undefined) return;
+  const confState = base?.confState ?? emptyConfState;
+  await writePart(copy, partition.partitionId, {
+    base: { ...mark, confState, data: undefined },
+    resetLog: true,
+  });
+}
+
+async function flush(copy: Copy): Promise<void> {
+  const { partition, entries } = copy;
+  copy.entries = [];
+  copy.entryBytes = 0;
+  if (partition === undefined || entries.length === 0) return;
+  await writePart(copy, partition.partitionId, { entries });
+}
+
+async function endPartition(copy: Copy): Promise<void> {
+  await flush(copy);
+  const { partition } = copy;
+  copy.partition = undefined;
+  if (partition === undefined) return;
+  if (!partition.isBegun) await begin(copy, partition);
+  const { partitionId, hardState, base } = partition;
+  await writePart(copy, partitionId, { hardState, base });
+  copy.pending.delete(partitionId);
+}
+
+function writePart(
+  copy: Copy,
+  partitionId: PartitionId,
+  part: Partial<PartitionWrite>,
+): Promise<void> {
+  const write: PartitionWrite = {
+    partitionId,
+    hardState: undefined,
+    base: undefined,
+    resetLog: false,
+    entries: [],
+    compactThroughIndex: undefined,
+    ...part,
+  };
+  return copy.wal.write({ writes: [write], meta: new Map(), sync: false });
+}

@@ -1,0 +1,112 @@
+// The files of a store in a real directory: its lock and its names. `node-file.ts` reads, writes and syncs one of them.
+
+import { randomInt } from 'node:crypto';
+import * as fs from 'node:fs';
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { hasDirectWrites } from '../files/direct-writes.ts';
+import { type DiskPace, newPace } from '../files/disk-pace.ts';
+import { type FileEntry, type Files, isMissing } from '../files/files.ts';
+import { freeBytesGauge } from '../files/free-bytes.ts';
+import { type Disk, openStoredFile } from '../files/node-file.ts';
+import { importSqlite } from './node-sqlite.ts';
+import { claimStoreDirectory, type StoreFormat, syncDirectory } from './store-directory.ts';
+import { lockStore, type WriterLock } from './store-lock.ts';
+
+/** @throws MISSING_DEPENDENCY, WAL_VERSION, WAL_FAILED, WAL_LOCKED, DISK_FULL from `claim` */
+export function nodeFiles(path: string, format: StoreFormat): Files {
+  let lock: WriterLock | undefined;
+  const pace = newPace();
+  return {
+    async claim() {
+      // Checks that the lock can work before anything is written.
+      await importSqlite();
+      await claimStoreDirectory(path, format);
+      lock = await lockStore(path);
+      pace.blockedMs = 0;
+    },
+    checkClaim: () => lock?.check(),
+    async release() {
+      lock?.release();
+      lock = undefined;
+    },
+    secretNumber: () => randomInt(2 ** 47) * 32,
+    freeBytes: freeBytesGauge(path),
+    blockedMs: () => pace.blockedMs,
+    ...filesIn(path, pace),
+  };
+}
+
+/**
+ * The files in directory `name` of the store at `storePath`. They need no lock of their own. Their syncs write much
+ * data and run in the thread pool.
+ */
+export function directoryFiles(storePath: string, name: string): Files {
+  const path = join(storePath, name);
+  return {
+    async claim() {
+      const isNew = (await mkdir(path, { recursive: true, mode: 0o700 })) !== undefined;
+      // An earlier process may have ended between a rename and its sync. The log store syncs its own directory.
+      await syncDirectory(isNew ? storePath : path);
+    },
+    async release() {},
+    ...filesIn(path, undefined),
+  };
+}
+
+/** The same files of a closed store, for reading only. Creates nothing and works on read-only files. */
+export function closedDirectoryFiles(storePath: string, name: string): Files {
+  return {
+    async claim() {},
+    async release() {},
+    ...filesIn(join(storePath, name), undefined, fs.constants.O_RDONLY),
+  };
+}
+
+function filesIn(
+  path: string,
+  pace: DiskPace | undefined,
+  access: number = fs.constants.O_RDWR,
+): Omit<Files, 'claim' | 'release'> {
+  const disk: Disk = { pace, buffers: [] };
+  let canBeDirect: boolean | undefined;
+  async function names(): Promise<string[]> {
+    const entries = await readdir(path, { withFileTypes: true });
+    return entries.filter((entry) => entry.isFile()).map(({ name }) => name);
+  }
+  return {
+    names,
+    async list() {
+      const found: FileEntry[] = [];
+      for (const name of await names()) {
+        const byteLength = await byteLengthOf(join(path, name));
+        if (byteLength !== undefined) found.push({ name, byteLength });
+      }
+      return found;
+    },
+    async open(name, { create, isAppended = false }) {
+      const flags = access | (create ? fs.constants.O_CREAT | fs.constants.O_EXCL : 0);
+      if (isAppended) canBeDirect ??= hasDirectWrites(path);
+      const isDirect = isAppended && canBeDirect === true;
+      return openStoredFile(disk, join(path, name), { flags, isDirect });
+    },
+    rename: (from, to) => rename(join(path, from), join(path, to)),
+    async remove(name) {
+      const file = join(path, name);
+      // On a busy node, every call of the thread pool waits for a whole turn of the event loop.
+      if (fs.lstatSync(file, { throwIfNoEntry: false }) !== undefined)
+        await rm(file, { force: true });
+    },
+    syncNames: () => syncDirectory(path),
+  };
+}
+
+/** Undefined if it is gone: some file systems keep removed files under other names for as long as they are open. */
+async function byteLengthOf(file: string): Promise<number | undefined> {
+  try {
+    return (await stat(file)).size;
+  } catch (error) {
+    if (isMissing(error)) return undefined;
+    throw error;
+  }
+}

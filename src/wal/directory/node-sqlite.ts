@@ -1,0 +1,54 @@
+// Loads `node:sqlite` when it is needed. Node.js prints a warning that the module is experimental. The parts used here
+// (open, exec, prepare, blobs) have been stable since it exists, so the warning is suppressed.
+
+import process from 'node:process';
+import { KommanderError } from '../../base/errors.ts';
+
+type Sqlite = typeof import('node:sqlite');
+
+let loading: Promise<Sqlite> | undefined;
+
+/**
+ * The module, without its warning.
+ *
+ * @throws MISSING_DEPENDENCY this Node.js does not have it, or only with a flag
+ */
+export function importSqlite(): Promise<Sqlite> {
+  loading ??= load();
+  return loading;
+}
+
+/** Deno's `exec` gives only SQLite's text for a result. These are the ones that the stores tell apart. */
+const codesOfTexts: ReadonlyMap<string, number> = new Map([
+  ['database is locked', 5],
+  ['database disk image is malformed', 11],
+  ['database or disk is full', 13],
+  ['file is not a database', 26],
+]);
+
+/** The extended result code in an error of SQLite; undefined for any other value. */
+export function sqliteCodeOf(cause: unknown): number | undefined {
+  if (!(cause instanceof Error)) return undefined;
+  const { errcode } = cause as { readonly errcode?: unknown };
+  return typeof errcode === 'number' ? errcode : codesOfTexts.get(cause.message);
+}
+
+async function load(): Promise<Sqlite> {
+  const warn = process.emitWarning.bind(process);
+  const quiet = (warning: string | Error, ...rest: unknown[]): void => {
+    if (String(warning).includes('SQLite is an experimental feature')) return;
+    Reflect.apply(warn, process, [warning, ...rest]);
+  };
+  process.emitWarning = quiet;
+  try {
+    return await import('node:sqlite');
+  } catch (cause) {
+    throw new KommanderError(
+      `this Node.js (${process.version}) has no SQLite, which the segment and the SQLite log store need, for their lock at ` +
+        'least: use Node.js 22.18 or newer (not 23 or 25), without --no-experimental-sqlite',
+      { code: 'MISSING_DEPENDENCY', details: { reason: 'node:sqlite is missing' }, cause },
+    );
+  } finally {
+    process.emitWarning = warn;
+  }
+}

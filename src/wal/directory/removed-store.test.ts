@@ -1,0 +1,50 @@
+// Stores whose directory is removed while they are open: the system still accepts writes that no later start can read.
+
+import assert from 'node:assert/strict';
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { batchOf, entriesFrom } from '../../../test/support/sqlite-files.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import { durableEngines } from '../durable.ts';
+
+for (const [name, { wal: walIn }] of Object.entries(durableEngines)) {
+  for (const isMadeAgain of [false, true]) {
+    const again = isMadeAgain ? ' and made again' : '';
+    test(`${name}: a store whose directory is removed${again} soon stops acknowledging writes`, async () => {
+      const parent = await mkdtemp(join(tmpdir(), 'kommander-removed-'));
+      const path = join(parent, 'store');
+      const wal = walIn(path);
+      try {
+        await wal.open();
+        let index = 1;
+        /** Without entries, as most batches of a follower are. */
+        const write = (): Promise<void> =>
+          wal.write(batchOf({ hardState: { term: index, votedFor: 1, commitIndex: 0 } }, true));
+        await wal.write(batchOf({ entries: entriesFrom(1, 1, 3) }, true));
+        for (; index < 20; index++) await write();
+        await rm(path, { recursive: true });
+        if (isMadeAgain) {
+          await mkdir(path);
+          await writeFile(join(path, 'LOCK'), '');
+        }
+        let failure: unknown;
+        for (const endMs = performance.now() + 3_000; performance.now() < endMs; index++) {
+          failure = await write().then(
+            () => undefined,
+            (error: unknown) => error,
+          );
+          if (failure !== undefined) break;
+          await sleep(50);
+        }
+        assert.ok(isKommanderError(failure, 'WAL_FAILED'), String(failure));
+        await assert.rejects(write(), { code: 'WAL_FAILED' });
+      } finally {
+        await wal.close().catch(() => {});
+        await rm(parent, { recursive: true, force: true });
+      }
+    });
+  }
+}

@@ -1,0 +1,268 @@
+// The directory of a durable log store. Only its owner has access to it. The file `KOMMANDER` names the engine and the
+// version that wrote it, so that no engine mistakes the files of another one for an empty store.
+
+import { closeSync, fsync, openSync } from 'node:fs';
+import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import process from 'node:process';
+import { promisify } from 'node:util';
+import { KommanderError } from '../../base/errors.ts';
+import { isMissing, isOutOfSpace } from '../files/files.ts';
+import { dataNamesIn } from './ignored-names.ts';
+
+const markName = 'KOMMANDER';
+const draftName = 'KOMMANDER.draft';
+const unfinishedName = 'KOMMANDER.unfinished';
+
+/** Which engine wrote a store. */
+export interface StoreFormat {
+  readonly engine: string;
+  /** Increased with every change that older programs cannot read. */
+  readonly version: number;
+}
+
+/**
+ * The directory in the options of a log store. It is checked because programs in JavaScript may pass anything.
+ *
+ * @throws INVALID_OPTION
+ */
+export function storePath(options: { readonly path: string }): string {
+  const path: unknown = (options as Partial<typeof options> | undefined)?.path;
+  if (typeof path === 'string' && path !== '' && !path.includes('\0')) return path;
+  throw new KommanderError(
+    "option path names no directory: give that of the store, such as { path: './data/a' }",
+    { code: 'INVALID_OPTION', details: { option: 'path' } },
+  );
+}
+
+/**
+ * Creates the store's directory, or checks that `path` is one.
+ *
+ * @throws WAL_VERSION it is a store of another engine or version, or it has other files
+ * @throws DISK_FULL there is no space for the file `KOMMANDER`
+ * @throws WAL_FAILED the directory cannot be created, read or synced
+ */
+export async function claimStoreDirectory(path: string, format: StoreFormat): Promise<void> {
+  try {
+    // If the working directory was removed, Node.js would try forever. This call fails instead.
+    const firstMade = await mkdir(resolve(path), { recursive: true, mode: 0o700 });
+    if (await holdsStore(path, format)) return;
+    await writeMark(path, markOf(format));
+    if (firstMade !== undefined) await syncParents(path, firstMade);
+  } catch (cause) {
+    if (cause instanceof KommanderError) throw cause;
+    throw unusable(path, cause);
+  }
+}
+
+/**
+ * Whether the existing directory `path` holds a store; false if one can begin there. Writes nothing.
+ *
+ * @throws WAL_VERSION, WAL_FAILED as `claimStoreDirectory`
+ */
+export async function holdsStore(path: string, format: StoreFormat): Promise<boolean> {
+  try {
+    await access(path, constants.R_OK | constants.W_OK | constants.X_OK);
+    const names = await dataNamesIn(path);
+    if (names.includes(markName)) {
+      checkMark(path, { found: await readFile(join(path, markName), 'utf8'), format });
+      return true;
+    }
+    if (names.includes(unfinishedName)) throw unfinished(path);
+    const foreign = names.filter((name) => name !== draftName);
+    if (foreign.length > 0) throw notOurs(path, foreign);
+    return false;
+  } catch (cause) {
+    throw cause instanceof KommanderError ? cause : unusable(path, cause);
+  }
+}
+
+function markOf({ engine, version }: StoreFormat): string {
+  return `kommander log store\nengine ${engine}\nversion ${version}\n`;
+}
+
+/** Advice for common errors. The system's own message explains the others. */
+const advice: Readonly<Record<string, string>> = {
+  EROFS: 'its file system is mounted read-only',
+  EACCES: 'the user of this process has no read and write access to it',
+  EPERM: 'the user of this process has no read and write access to it',
+  ERR_ACCESS_DENIED: 'start Node.js with --allow-fs-read and --allow-fs-write for it',
+  ENOTDIR: 'a part of the path is a file',
+  EEXIST: 'it is a file, or a link to something that does not exist: is its volume mounted?',
+  ENOENT: 'it cannot be created there: is its volume mounted, and not read-only?',
+  uv_cwd: 'the working directory was removed: start in another one, or give the full path',
+  ENAMETOOLONG: 'its path is too long for the system',
+};
+
+function unusable(path: string, cause: unknown): KommanderError {
+  const { code = '', syscall = '' }: NodeJS.ErrnoException =
+    cause instanceof Error ? cause : Error();
+  const reason = advice[syscall] ?? advice[code];
+  const why = reason === undefined ? String(cause) : `${reason} (${String(cause)})`;
+  return new KommanderError(`the directory ${path} cannot be used: ${why}`, {
+    code: isOutOfSpace(cause) ? 'DISK_FULL' : 'WAL_FAILED',
+    details: { path },
+    cause,
+  });
+}
+
+/**
+ * Which engine wrote the store in `path`. Writes nothing.
+ *
+ * @throws WAL_VERSION there is no log store, or an unfinished one
+ * @throws WAL_FAILED it cannot be read
+ */
+export async function readStoreFormat(path: string): Promise<StoreFormat> {
+  const text = await readMark(path).catch((cause: unknown) => {
+    throw unreadable(path, cause);
+  });
+  if (text === undefined) throw wrongVersion(path, 'no log store');
+  return markedFormat(path, text);
+}
+
+/**
+ * The same, but undefined if there is no log store or no directory.
+ *
+ * @throws WAL_VERSION, WAL_FAILED
+ */
+export async function findStoreFormat(path: string): Promise<StoreFormat | undefined> {
+  const text = await readMark(path).catch((cause: unknown) => {
+    if (isMissing(cause)) return undefined;
+    throw unreadable(path, cause);
+  });
+  return text === undefined ? undefined : markedFormat(path, text);
+}
+
+async function readMark(path: string): Promise<string | undefined> {
+  const names = await readdir(path);
+  if (names.includes(unfinishedName)) throw unfinished(path);
+  return names.includes(markName) ? await readFile(join(path, markName), 'utf8') : undefined;
+}
+
+function unreadable(path: string, cause: unknown): KommanderError {
+  if (cause instanceof KommanderError) return cause;
+  return new KommanderError(`the directory ${path} cannot be read: ${String(cause)}`, {
+    code: 'WAL_FAILED',
+    details: { path },
+    cause,
+  });
+}
+
+function markedFormat(path: string, text: string): StoreFormat {
+  const format = formatIn(text);
+  if (format === undefined) throw wrongVersion(path, 'an invalid file KOMMANDER');
+  return format;
+}
+
+function formatIn(text: string): StoreFormat | undefined {
+  const match = /^kommander log store\nengine ([a-z]+)\nversion (\d{1,9})\n$/.exec(text);
+  const [, engine, version] = match ?? [];
+  return engine === undefined ? undefined : { engine, version: Number(version) };
+}
+
+/** Marks a store as unfinished while it is filled. Until `publishMark`, it cannot be opened. */
+export async function withholdMark(path: string): Promise<void> {
+  await rename(join(path, markName), join(path, unfinishedName));
+  await syncDirectory(path);
+}
+
+/** Marks the store as finished. After this, it survives a power loss as a whole. */
+export async function publishMark(path: string): Promise<void> {
+  await rename(join(path, unfinishedName), join(path, markName));
+  await syncDirectory(path);
+}
+
+function unfinished(path: string): KommanderError {
+  return new KommanderError(
+    `${path} holds an unfinished log store: remove it and run the command that creates it again`,
+    { code: 'WAL_VERSION', details: { path, found: 'an unfinished log store' } },
+  );
+}
+
+function checkMark(
+  path: string,
+  mark: { readonly found: string; readonly format: StoreFormat },
+): void {
+  if (mark.found === markOf(mark.format)) return;
+  const found = mark.found.trim().split('\n').join(', ');
+  const engine = formatIn(mark.found)?.engine;
+  if (engine === undefined || engine === mark.format.engine) throw wrongVersion(path, found);
+  throw new KommanderError(
+    `${path} holds a log store of engine ${engine}, not ${mark.format.engine}: open it with --wal ${engine}, or without ` +
+      `--wal (in a program: ${engine}Wal or durableWal), or copy it with \`kommander wal convert\``,
+    { code: 'WAL_VERSION', details: { path, found } },
+  );
+}
+
+/** Maximum number of file names in a message. */
+const shownNamesMax = 3;
+
+function notOurs(path: string, names: readonly string[]): KommanderError {
+  const shown =
+    names.slice(0, shownNamesMax).join(', ') + (names.length > shownNamesMax ? ', …' : '');
+  return new KommanderError(
+    `${path} holds other files and no log store (${shown}): choose an empty or a new directory`,
+    { code: 'WAL_VERSION', details: { path, found: 'no log store' } },
+  );
+}
+
+function wrongVersion(path: string, found: string): KommanderError {
+  return new KommanderError(`${path} holds ${found}: open it with the program that wrote it`, {
+    code: 'WAL_VERSION',
+    details: { path, found },
+  });
+}
+
+/** Writes the file under a temporary name, so that it is never incomplete. */
+async function writeMark(path: string, text: string): Promise<void> {
+  const draft = join(path, draftName);
+  const file = await open(draft, 'w', 0o600);
+  try {
+    await file.writeFile(text);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+  await rename(draft, join(path, markName));
+  await syncDirectory(path);
+}
+
+/**
+ * Syncs the parents of new directories, up to the first one that existed before. Otherwise a power loss could remove
+ * them.
+ */
+async function syncParents(path: string, firstMade: string): Promise<void> {
+  const top = dirname(resolve(firstMade));
+  for (let at = dirname(resolve(path)); ; at = dirname(at)) {
+    // Under the permission model the parent may be out of reach. The usual file systems store the name of a new
+    // directory with its first sync.
+    if ('permission' in process && !process.permission.has('fs.read', at)) return;
+    await syncDirectory(at);
+    if (at === top || at === dirname(at)) return;
+  }
+}
+
+/** After this, earlier creations, renames and removals in the directory survive a power loss. */
+export async function syncDirectory(path: string): Promise<void> {
+  // Windows cannot open directories. NTFS journals their changes.
+  if (process.platform === 'win32') return;
+  // The permission model lets only a handle sync.
+  if ('permission' in process) return syncFile(path);
+  // Only the sync waits for the disk.
+  const fd = openSync(path, 'r');
+  try {
+    await promisify(fsync)(fd);
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** After this, the content of the file survives a power loss. */
+export async function syncFile(path: string): Promise<void> {
+  const file = await open(path, 'r');
+  try {
+    await file.sync();
+  } finally {
+    await file.close();
+  }
+}

@@ -1,0 +1,158 @@
+// Which runs of a partition are stored, and where: what an engine looks up in memory to read, truncate and compact a
+// log. All engines share it. RocksDB finds a run by its first index; the others add the numbers that they need to find
+// it. A run ends where the next one begins, and the last one at the partition's last index.
+
+import { assert } from '../../base/assert.ts';
+import type { LogIndex } from '../../raft/types.ts';
+
+/** One run. `Place` names the numbers that say where the engine stores it. */
+export type IndexedRun<Place extends string = never> = {
+  readonly [Column in 'firstIndex' | Place]: number;
+};
+
+export interface RunIndex<Place extends string = never> {
+  readonly names: readonly ('firstIndex' | Place)[];
+  /**
+   * One list for each number of a run, in the order of the log: eight bytes a number, where objects take several times
+   * that.
+   */
+  readonly columns: { [Column in 'firstIndex' | Place]: number[] };
+  /** Position of the oldest run. The ones before it are removed. */
+  head: number;
+}
+
+/** The index of any engine. */
+type Positions = Pick<RunIndex, 'columns' | 'head'>;
+
+/** Removed runs are cut from the lists when there are more than this, and more than runs that are left. */
+const removedCountMax = 1_024;
+/** Lists up to this length have no spare room, which adds up over thousands of partitions. */
+export const exactCountMax = 4;
+
+export function emptyRunIndex<Place extends string = never>(
+  ...places: readonly Place[]
+): RunIndex<Place> {
+  const names = (['firstIndex'] as ('firstIndex' | Place)[]).concat(places);
+  const columns = Object.fromEntries(names.map((name) => [name, []]));
+  return { names, columns: columns as unknown as RunIndex<Place>['columns'], head: 0 };
+}
+
+/** An independent copy. */
+export function copyRunIndex<Place extends string>(runs: RunIndex<Place>): RunIndex<Place> {
+  const columns = { ...runs.columns };
+  for (const name of runs.names) columns[name] = columns[name].slice();
+  return { ...runs, columns };
+}
+
+/** Adds a run at the end. */
+export function addRun<Place extends string>(runs: RunIndex<Place>, run: IndexedRun<Place>): void {
+  assert(run.firstIndex > (lastRun(runs) ?? 0), 'runs ascend');
+  for (const name of runs.names) {
+    const column = runs.columns[name];
+    if (column.length < exactCountMax) runs.columns[name] = column.concat(run[name]);
+    else column.push(run[name]);
+  }
+}
+
+/** First index of the last run. */
+export function lastRun({ columns, head }: Positions): LogIndex | undefined {
+  const { firstIndex } = columns;
+  return firstIndex.length > head ? firstIndex.at(-1) : undefined;
+}
+
+/** The run that contains `index`, provided that the log reaches that far. */
+export function runOf<Place extends string>(
+  runs: RunIndex<Place>,
+  index: LogIndex,
+): IndexedRun<Place> | undefined {
+  const end = positionAfter(runs, index);
+  return end > runs.head ? runAt(runs, end - 1) : undefined;
+}
+
+/** Positions in the columns of the runs that contain a range. None if the oldest one begins after `fromIndex`. */
+export function positionsOf(
+  runs: Positions,
+  range: { readonly fromIndex: LogIndex; readonly endIndex: LogIndex },
+): { readonly from: number; readonly end: number } {
+  const from = positionAfter(runs, range.fromIndex) - 1;
+  if (from < runs.head) return { from: runs.head, end: runs.head };
+  return { from, end: positionAfter(runs, range.endIndex - 1) };
+}
+
+/** Replaces the run with the same first index, which must exist. Returns the old one. */
+export function replaceRun<Place extends string>(
+  runs: RunIndex<Place>,
+  run: IndexedRun<Place>,
+): IndexedRun<Place> {
+  const position = positionAfter(runs, run.firstIndex) - 1;
+  assert(position >= runs.head, 'the run is there');
+  const replaced = runAt(runs, position);
+  assert(replaced.firstIndex === run.firstIndex, 'the run is there');
+  for (const name of runs.names) runs.columns[name][position] = run[name];
+  return replaced;
+}
+
+/** Removes the runs that begin at or after `firstIndex` (0: all). Returns them. */
+export function removeFrom<Place extends string>(
+  runs: RunIndex<Place>,
+  firstIndex: LogIndex,
+): readonly IndexedRun<Place>[] {
+  // Usually there is nothing to remove, because entries are added at the end.
+  if ((lastRun(runs) ?? -1) < firstIndex) return [];
+  const from = positionAfter(runs, firstIndex - 1);
+  const removed = runsBetween(runs, from, runs.columns.firstIndex.length);
+  for (const name of runs.names) runs.columns[name].length = from;
+  return removed;
+}
+
+/** Removes the runs that end at or before `throughIndex`. Returns them. */
+export function removeThrough<Place extends string>(
+  runs: RunIndex<Place>,
+  range: { readonly throughIndex: LogIndex; readonly lastIndex: LogIndex },
+): readonly IndexedRun<Place>[] {
+  const { firstIndex } = runs.columns;
+  const from = runs.head;
+  while (runs.head < firstIndex.length) {
+    const endIndex = firstIndex[runs.head + 1] ?? range.lastIndex + 1;
+    if (endIndex > range.throughIndex + 1) break;
+    runs.head += 1;
+  }
+  const removed = runsBetween(runs, from, runs.head);
+  if (runs.head > removedCountMax && runs.head * 2 > firstIndex.length) {
+    for (const name of runs.names) runs.columns[name].splice(0, runs.head);
+    runs.head = 0;
+  }
+  return removed;
+}
+
+/** Position after the last run that begins at or before `index`; `head` if none does. */
+function positionAfter({ columns, head }: Positions, index: LogIndex): number {
+  const { firstIndex } = columns;
+  let low = head;
+  let high = firstIndex.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((firstIndex[middle] as LogIndex) <= index) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function runsBetween<Place extends string>(
+  runs: RunIndex<Place>,
+  from: number,
+  end: number,
+): IndexedRun<Place>[] {
+  const found: IndexedRun<Place>[] = [];
+  for (let position = from; position < end; position++) found.push(runAt(runs, position));
+  return found;
+}
+
+function runAt<Place extends string>(
+  { names, columns }: RunIndex<Place>,
+  position: number,
+): IndexedRun<Place> {
+  const run: Partial<Record<'firstIndex' | Place, number>> = {};
+  for (const name of names) run[name] = columns[name][position] as number;
+  return run as IndexedRun<Place>;
+}

@@ -1,0 +1,164 @@
+// On which machines RocksDB works. Its package has binaries for two kinds of machines and does not check for others: on
+// an old processor the process would crash in the middle of a write. One function describes the machine and another one
+// judges the description, so that tests can judge machines other than their own.
+
+import { readdirSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
+import { KommanderError } from '../../base/errors.ts';
+
+/** Not a literal type: the package has no types, and programs that compile against ours must not need them. */
+export const packageName: string = '@nxtedition/rocksdb';
+export const installCommand: string = `npm install ${packageName}`;
+
+export interface Machine {
+  /** As in `process.platform` and `process.arch`. */
+  readonly platform: string;
+  readonly architecture: string;
+  /** Only set on Linux. Undefined: another C library. */
+  readonly glibcVersion: string | undefined;
+  /** The flags that Linux reports for the processor. Undefined: unknown. */
+  readonly cpuFeatures: ReadonlySet<string> | undefined;
+  /** `own`: compiled on this machine, for this machine. */
+  readonly packageBuild: 'brought' | 'own' | 'missing';
+}
+
+/** Why RocksDB should not be used. */
+export interface RocksDbObstacle {
+  readonly reason: string;
+  /** `never`: it does not run. `newStores`: it runs, but no new store should use it. `install`: it can be installed. */
+  readonly bars: 'never' | 'newStores' | 'install';
+}
+
+/** The oldest glibc with which the binary for Linux loads. */
+const glibcMin = [2, 34] as const;
+/**
+ * The binary for Linux was compiled for processors with this feature. It also uses features of the same generation
+ * (BMI2, FMA, LZCNT). Those are not checked, because virtual machines often hide them from Linux although they work.
+ */
+const cpuFeatureNeeded = 'avx2';
+
+/** Why RocksDB cannot be used on `machine`. Undefined: it can. */
+export function rocksDbObstacle(machine: Machine): RocksDbObstacle | undefined {
+  const { platform, packageBuild } = machine;
+  const never =
+    (packageBuild === 'own' ? undefined : whyNoBinary(machine)) ?? whyNoProcessor(machine);
+  if (never !== undefined) return { reason: never, bars: 'never' };
+  if (packageBuild === 'missing')
+    return { reason: `the package ${packageName} is not installed`, bars: 'install' };
+  if (platform === 'darwin') {
+    const reason =
+      'on macOS RocksDB does not make the disk write, and a power loss may take acknowledged writes';
+    return { reason, bars: 'newStores' };
+  }
+  if (isPlainLinux(machine) && machine.cpuFeatures === undefined) {
+    const reason = 'the features of the processor are not known: /proc/cpuinfo cannot be read';
+    return { reason, bars: 'newStores' };
+  }
+  return undefined;
+}
+
+function isPlainLinux({ platform, architecture }: Machine): boolean {
+  return platform === 'linux' && architecture === 'x64';
+}
+
+function whyNoBinary(machine: Machine): string | undefined {
+  const { platform, architecture, glibcVersion } = machine;
+  if (platform === 'darwin' && architecture === 'arm64') return undefined;
+  if (!isPlainLinux(machine))
+    return `RocksDB has no build for ${platform} ${architecture}, only for Linux x64 and macOS arm64`;
+  const needed = `RocksDB needs glibc ${glibcMin.join('.')} or newer`;
+  if (glibcVersion === undefined) return `${needed}, and this Linux has another C library (musl?)`;
+  const [major = 0, minor = 0] = glibcVersion.split('.').map(Number);
+  const isOld = major < glibcMin[0] || (major === glibcMin[0] && minor < glibcMin[1]);
+  return isOld ? `${needed}, and this Linux has ${glibcVersion}` : undefined;
+}
+
+/** Also required when the package is compiled on the machine itself. */
+function whyNoProcessor(machine: Machine): string | undefined {
+  const { cpuFeatures } = machine;
+  if (!isPlainLinux(machine) || cpuFeatures === undefined) return undefined;
+  return cpuFeatures.has(cpuFeatureNeeded)
+    ? undefined
+    : `RocksDB needs a processor with ${cpuFeatureNeeded.toUpperCase()}, which this one does not have`;
+}
+
+/**
+ * Checks that RocksDB works here before it is loaded.
+ *
+ * @param use `beginStore`: it will be used for a new store
+ * @throws MISSING_DEPENDENCY
+ */
+export function checkRocksDb(use: 'open' | 'beginStore', machine: Machine = thisMachine()): void {
+  const obstacle = rocksDbObstacle(machine);
+  if (obstacle === undefined || (obstacle.bars === 'newStores' && use === 'open')) return;
+  const advice = obstacle.bars === 'install' ? `install it (${installCommand}), or use` : 'use';
+  throw new KommanderError(
+    `the RocksDB log store cannot be used here: ${obstacle.reason}; ${advice} another engine: --wal segment, or none ` +
+      'named (in a program: segmentWal, or durableWal)',
+    {
+      code: 'MISSING_DEPENDENCY',
+      details:
+        obstacle.bars === 'install' ? { install: installCommand } : { reason: obstacle.reason },
+    },
+  );
+}
+
+let present: Omit<Machine, 'packageBuild'> | undefined;
+
+/** The machine that runs this process. */
+export function thisMachine(): Machine {
+  const { platform, arch: architecture } = process;
+  const isLinux = platform === 'linux';
+  present ??= {
+    platform,
+    architecture,
+    glibcVersion: isLinux ? glibcVersion() : undefined,
+    cpuFeatures: isLinux ? cpuFeatures() : undefined,
+  };
+  return { ...present, packageBuild: packageBuild() };
+}
+
+function glibcVersion(): string | undefined {
+  const report: typeof process.report & { excludeNetwork?: boolean } = process.report;
+  // Without this, the report does a reverse DNS look-up for every open connection.
+  const { excludeNetwork = false } = report;
+  report.excludeNetwork = true;
+  try {
+    const found = report.getReport() as {
+      readonly header?: { readonly glibcVersionRuntime?: string };
+    };
+    return found.header?.glibcVersionRuntime;
+  } finally {
+    report.excludeNetwork = excludeNetwork;
+  }
+}
+
+function cpuFeatures(): ReadonlySet<string> | undefined {
+  let text: string;
+  try {
+    text = readFileSync('/proc/cpuinfo', 'utf8');
+  } catch {
+    // A sandbox may hide this file.
+    return undefined;
+  }
+  const [, flags] = /^flags\s*:(.*)$/m.exec(text) ?? [];
+  return flags === undefined ? undefined : new Set(flags.trim().split(/\s+/));
+}
+
+function packageBuild(): Machine['packageBuild'] {
+  let directory: string;
+  try {
+    // A bundle in the format CommonJS has no `import.meta.url`.
+    const here = (import.meta.url as string | undefined) ?? __filename;
+    directory = dirname(createRequire(here).resolve(packageName));
+  } catch {
+    return 'missing';
+  }
+  try {
+    const names = readdirSync(join(directory, 'build', 'Release'));
+    return names.some((name) => name.endsWith('.node')) ? 'own' : 'brought';
+  } catch {
+    return 'brought';
+  }
+}

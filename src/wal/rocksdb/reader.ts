@@ -1,0 +1,255 @@
+// Reads a closed RocksDB store and continues after each damaged place (`store-reader.ts`). It exists beside the engine
+// because the engine refuses to open a store with one damaged record. A mirror of the directory is read row by row. If
+// RocksDB refuses a block of a table, the reader searches for the next key that can be read. After damage in the middle
+// of a log, the rest of it is lost.
+
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { decodeRun } from '../../ports/run.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import {
+  damagedRun,
+  type StoreDamage,
+  type StoreItem,
+  type StoreReader,
+  wholeDamage,
+} from '../closed/store-reader.ts';
+import { decoded } from '../engine/damage.ts';
+import { lostLogName } from './directory.ts';
+import { KeyKind, keysEnd, keysFrom, type ParsedKey, parseKey, runKey } from './keys.ts';
+import {
+  importRocksDb,
+  type RocksDbHandle,
+  type RocksDbLibrary,
+  type RocksDbRow,
+} from './library.ts';
+import { mirrorStore } from './mirror.ts';
+import { decodeRecord, type RocksDbRecord, recordName } from './record.ts';
+import { keepLogsAside, provingLog } from './recovery.ts';
+import { stepsIn } from './steps.ts';
+
+const partitionIdEnd = 0x8000_0000;
+
+/**
+ * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
+ *
+ * @throws MISSING_DEPENDENCY
+ * @throws WAL_FAILED the directory cannot be read, or there is no space for a copy of its logs
+ */
+export async function readRocksDbStore(
+  path: string,
+  library?: RocksDbLibrary,
+): Promise<StoreReader> {
+  const opener = library ?? (await importRocksDb());
+  const mirror = await mirrorStore(path).catch((error: unknown) => {
+    throw unreadable(path, error);
+  });
+  try {
+    if (mirror.lacksCurrentFile) {
+      return readerOfDamage(mirror.remove, wholeDamage('the file is missing', 'CURRENT'));
+    }
+    await keepLogsAside(mirror.path);
+    const handle = await opener.open(mirror.path);
+    return {
+      async *items(only) {
+        if (mirror.hasLostLog)
+          yield { kind: 'damage', damage: wholeDamage('the file is missing', lostLogName) };
+        yield* itemsOf(handle, { path: mirror.path, only });
+      },
+      async close() {
+        await handle.close();
+        await mirror.remove();
+      },
+    };
+  } catch (error) {
+    if (isKommanderError(error, 'WAL_CORRUPT'))
+      return readerOfDamage(
+        mirror.remove,
+        wholeDamage(plainly(error.message), fileIn(error.message)),
+      );
+    await mirror.remove();
+    throw isKommanderError(error) ? error : unreadable(path, error);
+  }
+}
+
+function unreadable(path: string, cause: unknown): KommanderError {
+  return new KommanderError(`the log store ${path} cannot be read: ${String(cause)}`, {
+    code: 'WAL_FAILED',
+    details: { path },
+    cause,
+  });
+}
+
+/** A reader for a store that RocksDB cannot open at all. */
+function readerOfDamage(close: () => Promise<void>, damage: StoreDamage): StoreReader {
+  return {
+    async *items() {
+      yield { kind: 'damage', damage };
+    },
+    close,
+  };
+}
+
+/** The message of RocksDB without the path of the mirror, which no longer exists when the message is read. */
+function plainly(message: string): string {
+  return message
+    .replace(/^the log store is damaged: /, '')
+    .replaceAll(/\S*\/(?=\d+\.|MANIFEST)/g, '');
+}
+
+/** RocksDB names the file in its messages. */
+function fileIn(message: string): string | undefined {
+  return /(?:\d{6,}\.(?:sst|blob|log)|MANIFEST-\d+|OPTIONS-\d+|CURRENT)/.exec(message)?.[0];
+}
+
+interface Scope {
+  readonly path: string;
+  readonly only: PartitionId | undefined;
+}
+
+async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<StoreItem> {
+  const { only } = scope;
+  /** In ascending order, like their keys. */
+  const known = new Set<PartitionId>();
+  let lastBatch = 0;
+  for await (const step of stepsIn(handle, { from: keysFrom, end: runKey(0, 0) })) {
+    if (step.kind === 'gap') {
+      yield damageItem(wholeDamage(plainly(step.what), fileIn(step.what)));
+      continue;
+    }
+    const item = recordAt(step.row);
+    if (item.kind === 'batch') {
+      lastBatch = item.batchNumber;
+      continue;
+    }
+    const partitionId = item.kind === 'damage' ? item.damage.partitionId : partitionOf(item);
+    if (partitionId !== undefined) known.add(partitionId);
+    if (only === undefined || partitionId === undefined || partitionId === only) yield item;
+  }
+  const proven = await provingLog(scope.path, handle.identity);
+  if (proven.batchNumber > lastBatch) {
+    const what = `acknowledged batches ${lastBatch + 1} … ${proven.batchNumber} are lost: the log is damaged in the middle`;
+    yield damageItem(wholeDamage(what, proven.file));
+  }
+  const ids = [...known].filter((id) => only === undefined || id === only).sort((a, b) => a - b);
+  yield* runsOf(handle, only, ids);
+}
+
+function partitionOf(item: Exclude<StoreItem, { kind: 'damage' }>): PartitionId | undefined {
+  return item.kind === 'metadata' ? undefined : item.partitionId;
+}
+
+/** A row that is not a run. */
+function recordAt(row: RocksDbRow): StoreItem | RocksDbRecord {
+  const key = keyOf(row);
+  if (key === undefined || key.kind === KeyKind.run)
+    return damageItem(wholeDamage('a row with an unknown key', undefined));
+  try {
+    return decoded({}, () => decodeRecord(key, row.value));
+  } catch (error) {
+    if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
+    const partitionId = 'partitionId' in key ? key.partitionId : undefined;
+    const what = `the ${recordName(key)} is damaged: ${error.message}`;
+    return damageItem({ ...wholeDamage(what, undefined), partitionId });
+  }
+}
+
+function keyOf({ key }: RocksDbRow): ParsedKey | undefined {
+  try {
+    return parseKey(key);
+  } catch (error) {
+    if (error instanceof MalformedBytesError) return undefined;
+    throw error;
+  }
+}
+
+function damageItem(damage: StoreDamage): StoreItem {
+  return { kind: 'damage', damage };
+}
+
+/** The current position among the runs. */
+interface Position {
+  readonly partitionId: PartitionId;
+  /** Index after the last run that was read. */
+  readonly nextIndex: LogIndex;
+}
+
+async function* runsOf(
+  handle: RocksDbHandle,
+  only: PartitionId | undefined,
+  ids: readonly PartitionId[],
+): AsyncGenerator<StoreItem> {
+  const range =
+    only === undefined
+      ? { from: runKey(0, 0), end: keysEnd }
+      : { from: runKey(only, 0), end: runKey(only + 1, 0) };
+  let position: Position | undefined;
+  /** The message of RocksDB about the last unreadable place. */
+  let gap: string | undefined;
+  for await (const step of stepsIn(handle, range)) {
+    if (step.kind === 'gap') {
+      gap = plainly(step.what);
+      continue;
+    }
+    const key = keyOf(step.row);
+    if (key?.kind !== KeyKind.run) {
+      yield damageItem(wholeDamage('a row with an unknown key', undefined));
+      continue;
+    }
+    if (gap !== undefined) {
+      const to = { partitionId: key.partitionId, nextIndex: key.firstIndex };
+      yield* lostBetween(gap, ids, position, to);
+      gap = undefined;
+    }
+    const item = runAt(key, step.row.value);
+    yield item;
+    const lastIndex = item.kind === 'run' ? item.entries.at(-1)?.index : item.damage.lastIndex;
+    position = { partitionId: key.partitionId, nextIndex: (lastIndex ?? key.firstIndex) + 1 };
+  }
+  if (gap !== undefined) yield* lostBetween(gap, ids, position, undefined);
+}
+
+function runAt(
+  key: { readonly partitionId: PartitionId; readonly firstIndex: LogIndex },
+  value: Uint8Array,
+): Extract<StoreItem, { kind: 'run' | 'damage' }> {
+  const { partitionId, firstIndex } = key;
+  const damaged = (what: string): Extract<StoreItem, { kind: 'damage' }> => ({
+    kind: 'damage',
+    damage: damagedRun({ partitionId, firstIndex, bytes: value, file: undefined, what }),
+  });
+  try {
+    const entries = decodeRun(value);
+    if (entries[0]?.index !== firstIndex) return damaged(`a run of index ${entries[0]?.index}`);
+    return { kind: 'run', partitionId, entries, byteLength: value.byteLength };
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return damaged(error.message);
+  }
+}
+
+/**
+ * What may be lost at an unreadable place, which may have held the end of one partition, others as a whole, and the
+ * start of one.
+ */
+function* lostBetween(
+  what: string,
+  ids: readonly PartitionId[],
+  from: Position | undefined,
+  to: Position | undefined,
+): Generator<StoreItem> {
+  const damage = { file: fileIn(what), what, lost: 'entries' } as const;
+  const fromId = from?.partitionId ?? 0;
+  const toId = to?.partitionId ?? partitionIdEnd;
+  for (const partitionId of ids) {
+    if (partitionId < fromId || partitionId >= toId) continue;
+    const index = partitionId === from?.partitionId ? from.nextIndex : undefined;
+    yield damageItem({ ...damage, partitionId, index, lastIndex: undefined });
+  }
+  if (to === undefined) return;
+  // What was lost before this row may not have mattered, but a node does not read past the place either.
+  const index = to.partitionId === from?.partitionId ? from.nextIndex : undefined;
+  const lastIndex = Math.max(index ?? 0, to.nextIndex - 1);
+  yield damageItem({ ...damage, partitionId: to.partitionId, index, lastIndex });
+}

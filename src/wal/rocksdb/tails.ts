@@ -1,0 +1,62 @@
+// Keeps the short logs that `open` has read anyway, until the node asks for them. A node that starts reads every log from
+// its base on, and with thousands of partitions an iterator for each would take a fifth of the start.
+
+import type { PartitionId, ReadRange, WalBatch } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import type { PartitionScan } from '../engine/partition-scan.ts';
+
+export const tailLimits = {
+  /** Smaller stores keep nothing. */
+  partitionsMin: 256,
+  tailBytesMax: 65_536,
+  totalBytesMax: 16_777_216,
+} as const;
+/** What a run takes in memory beyond its bytes. */
+const runOverheadBytes = 256;
+
+/** All runs of a partition, from the one with `fromIndex` to the last one. */
+interface Tail {
+  readonly fromIndex: LogIndex;
+  readonly runs: Uint8Array[];
+  bytes: number;
+}
+
+export interface Tails {
+  readonly kept: Map<PartitionId, Tail>;
+  /** Of all runs that were ever kept. */
+  bytes: number;
+}
+
+/** Keeps the run that was just added to the scan, if it is after the base. A tail beyond the limits is dropped whole. */
+export function keepRun(
+  tails: Tails,
+  { stored: { partitionId, base }, lastIndex }: PartitionScan,
+  run: { readonly firstIndex: LogIndex; readonly value: Uint8Array },
+): void {
+  const fromIndex = base.index + 1;
+  if (lastIndex < fromIndex) return;
+  if (run.firstIndex <= fromIndex) tails.kept.set(partitionId, { fromIndex, runs: [], bytes: 0 });
+  const tail = tails.kept.get(partitionId);
+  if (tail === undefined) return;
+  const bytes = run.value.byteLength + runOverheadBytes;
+  tail.bytes += bytes;
+  if (tail.bytes > tailLimits.tailBytesMax || tails.bytes + bytes > tailLimits.totalBytesMax) {
+    tails.kept.delete(partitionId);
+    return;
+  }
+  tails.bytes += bytes;
+  tail.runs.push(run.value);
+}
+
+/** Drops all tails if the batch has entries: only these can replace what was kept, and they show that the start is over. */
+export function dropTails({ kept }: Tails, { writes }: WalBatch): void {
+  if (kept.size > 0 && writes.some(({ entries }) => entries.length > 0)) kept.clear();
+}
+
+/** Runs that contain the range, if they were kept. Each tail is given out once. */
+export function takeTail({ kept }: Tails, range: ReadRange): readonly Uint8Array[] | undefined {
+  const tail = kept.get(range.partitionId);
+  if (tail === undefined || range.fromIndex < tail.fromIndex) return undefined;
+  kept.delete(range.partitionId);
+  return tail.runs;
+}

@@ -1,0 +1,261 @@
+// Frees disk space that is held by segments with little live data. When more than half of the data is dead, the live
+// data of the oldest segment is copied to the end of the stream, a portion with each batch, and then the segment is
+// removed. So a partition that is rarely written cannot keep old segments on the disk forever.
+
+import { must } from '../../base/assert.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import { decodeRun } from '../../ports/run.ts';
+import type { PartitionId, WalEvents } from '../../ports/wal.ts';
+import { decoded } from '../engine/damage.ts';
+import { decodeBase, encodeCompactionMark, encodeHardState } from '../engine/record.ts';
+import { runOf } from '../engine/run-index.ts';
+import { readingAhead } from '../files/files.ts';
+import { segmentName } from './open.ts';
+import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './record.ts';
+import { freeBytesMin, releaseOldest } from './room.ts';
+import { readFrom, type Segment, type SegmentStore } from './store.ts';
+
+/** Number of segments of dead data that are always allowed. */
+const deadSegmentsMax = 2;
+/**
+ * The same, while the oldest segment is wholly dead: it waits to be used again. That is half the traffic of a new file,
+ * and a checkpoint of the default size frees this many at once. None waits on a disk that is nearly full.
+ */
+const idleSegmentsMax = 5;
+/** Bytes moved with one batch: as many as the batch has, but within these limits. */
+const movedBytesMin = 65_536;
+const movedBytesMax = 1_048_576;
+
+/** A live run or base of the segment that is being emptied. */
+interface Survivor {
+  readonly kind: typeof StreamKind.run | typeof StreamKind.base;
+  readonly partitionId: PartitionId;
+  /** First index of the run, or index of the base. */
+  readonly index: number;
+  readonly offset: number;
+  readonly byteLength: number;
+}
+
+interface Move {
+  readonly survivor: Survivor;
+  readonly bytes: Uint8Array;
+}
+
+export interface Cleaner {
+  /** The segment that is being emptied: the oldest one. */
+  victim: Segment | undefined;
+  /** What was live in it at the beginning and has not been read yet. In reverse order: the last element is next. */
+  waiting: Survivor[];
+  /**
+   * The next survivor, if it is damaged. Copying it would hide the damage, so the victim stays until it is no longer
+   * needed.
+   */
+  damaged: Survivor | undefined;
+  /** What was read and can be written with the next batch. */
+  moves: Move[];
+  /** The read in progress. */
+  reading: Promise<void> | undefined;
+  /** The batch with the last copy. Once it is synced, the victim is removed. */
+  emptyAtBatch: number | undefined;
+  /** The file of the last victim is being removed or made the spare one. */
+  isReleasing: boolean;
+}
+
+export function newCleaner(): Cleaner {
+  return {
+    victim: undefined,
+    waiting: [],
+    damaged: undefined,
+    moves: [],
+    reading: undefined,
+    emptyAtBatch: undefined,
+    isReleasing: false,
+  };
+}
+
+export interface CleanerEvents extends WalEvents {
+  /** A read or a change of the directory failed. */
+  failed(cause: unknown): void;
+}
+
+/** Takes the next step. Called after each batch. */
+export function clean(store: SegmentStore, cleaner: Cleaner, events: CleanerEvents): void {
+  const { emptyAtBatch } = cleaner;
+  if (emptyAtBatch !== undefined && emptyAtBatch <= store.syncedBatch) {
+    cleaner.isReleasing = true;
+    releaseOldest(store).then(
+      () => {
+        cleaner.isReleasing = false;
+      },
+      (cause: unknown) => events.failed(cause),
+    );
+    cleaner.victim = undefined;
+    cleaner.emptyAtBatch = undefined;
+  }
+  if (cleaner.victim === undefined) {
+    if (!isWorthCleaning(store, cleaner)) return;
+    const victim = must(store.segments[0], 'a store that is worth cleaning has segments');
+    cleaner.victim = victim;
+    cleaner.waiting = survivorsOf(store, victim);
+  }
+  const isIdle = cleaner.reading === undefined && cleaner.moves.length === 0;
+  if (!isIdle || cleaner.waiting.length === 0 || isHeldUp(store, cleaner)) return;
+  cleaner.reading = readPortion(store, cleaner, events)
+    .catch((cause: unknown) => events.failed(cause))
+    .finally(() => {
+      cleaner.reading = undefined;
+    });
+}
+
+/** Whether the damaged survivor is still needed. */
+function isHeldUp(store: SegmentStore, cleaner: Cleaner): boolean {
+  const { damaged, victim } = cleaner;
+  if (damaged === undefined || victim === undefined) return false;
+  if (isAlive(store, damaged, victim.number)) return true;
+  cleaner.damaged = undefined;
+  return false;
+}
+
+function isWorthCleaning(store: SegmentStore, { isReleasing }: Cleaner): boolean {
+  const { segments, segmentBytes, totalBytes, liveBytes, hasSpare } = store;
+  const oldest = segments[0];
+  if (oldest === undefined || segments.length < 2) return false;
+  const deadBytes = totalBytes - liveBytes;
+  if (oldest.liveBytes > 0) return deadBytes > liveBytes + (deadSegmentsMax + 1) * segmentBytes;
+  if (!hasSpare && !isReleasing) return true;
+  const idleBytesMax = (idleSegmentsMax + 1) * segmentBytes;
+  const isDiskTight = (store.files.freeBytes?.() ?? Infinity) < freeBytesMin + idleBytesMax;
+  return isDiskTight || deadBytes > liveBytes + idleBytesMax;
+}
+
+function survivorsOf(
+  store: SegmentStore,
+  { number: segmentNumber, liveBytes }: Segment,
+): Survivor[] {
+  const survivors: Survivor[] = [];
+  for (const [partitionId, { runs, base }] of store.partitions) {
+    if (base?.segmentNumber === segmentNumber) {
+      survivors.push({ kind: StreamKind.base, partitionId, ...base });
+    }
+    if (liveBytes === 0) continue;
+    const { firstIndex, segmentNumber: numbers, offset, byteLength } = runs.columns;
+    for (let at = runs.head; at < numbers.length; at++) {
+      if (numbers[at] !== segmentNumber) continue;
+      survivors.push({
+        kind: StreamKind.run,
+        partitionId,
+        index: firstIndex[at] as number,
+        offset: offset[at] as number,
+        byteLength: byteLength[at] as number,
+      });
+    }
+  }
+  return survivors.sort((a, b) => b.offset - a.offset);
+}
+
+async function readPortion(
+  store: SegmentStore,
+  cleaner: Cleaner,
+  events: WalEvents,
+): Promise<void> {
+  const { number } = must(cleaner.victim, 'something is being emptied');
+  let bytes = 0;
+  // One read for many survivors: on a busy node each takes a turn of the event loop.
+  const readNext = readingAhead((range) => readFrom(store, number, range), movedBytesMax);
+  while (cleaner.waiting.length > 0 && bytes < movedBytesMax) {
+    const survivor = must(cleaner.waiting.pop(), 'there is one');
+    if (!isAlive(store, survivor, number)) continue;
+    const { partitionId, offset, byteLength } = survivor;
+    const read = await readNext({ position: offset, byteLength });
+    try {
+      checkSurvivor(survivor, read, segmentName(number));
+    } catch (error) {
+      if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
+      cleaner.waiting.push(survivor);
+      cleaner.damaged = survivor;
+      events.damaged(partitionId, error);
+      return;
+    }
+    // A copy, because a view would keep the dead bytes around it in memory.
+    cleaner.moves.push({ survivor, bytes: read.slice() });
+    bytes += byteLength;
+  }
+}
+
+/** Damaged data must not be copied: the new record would have a correct checksum. @throws WAL_CORRUPT */
+function checkSurvivor(survivor: Survivor, bytes: Uint8Array, file: string): void {
+  const { kind, partitionId, index, offset } = survivor;
+  const isRun = kind === StreamKind.run;
+  const where = { partitionId, index, record: isRun ? 'run' : 'base', file, offset };
+  decoded(where, () => (isRun ? decodeRun(bytes) : decodeBase(bytes)));
+}
+
+/** Copies that are written with a batch, before it in the stream. */
+export interface PlannedMoves {
+  readonly records: readonly StreamRecord[];
+  /** How many of the cleaner's moves are done, or no longer needed. */
+  readonly doneCount: number;
+  /** After these copies, nothing in the victim is needed. */
+  readonly isLast: boolean;
+}
+
+const noMoves: PlannedMoves = { records: [], doneCount: 0, isLast: false };
+
+/** Selects the copies for a batch of `batchBytes`. Changes nothing, because the batch may be refused. */
+export function planMoves(store: SegmentStore, cleaner: Cleaner, batchBytes: number): PlannedMoves {
+  const { victim } = cleaner;
+  if (victim === undefined || cleaner.reading !== undefined) return noMoves;
+  if (cleaner.emptyAtBatch !== undefined) return noMoves;
+  const budget = Math.min(Math.max(movedBytesMin, batchBytes), movedBytesMax);
+  const records: StreamRecord[] = [];
+  let bytes = 0;
+  let doneCount = 0;
+  const add = (record: StreamRecord): void => {
+    records.push(record);
+    bytes += recordBytes(record.body.byteLength);
+  };
+  for (const { survivor, bytes: body } of cleaner.moves) {
+    if (bytes >= budget) return { records, doneCount, isLast: false };
+    doneCount += 1;
+    const { kind, partitionId } = survivor;
+    if (!isAlive(store, survivor, victim.number)) continue;
+    add({ kind, partitionId, body, isMoved: kind === StreamKind.run });
+  }
+  if (cleaner.waiting.length > 0) return { records, doneCount, isLast: false };
+  for (const record of pinnedRecords(store, victim.number)) {
+    if (bytes >= budget) return { records, doneCount, isLast: false };
+    add(record);
+  }
+  return { records, doneCount, isLast: true };
+}
+
+/** Notes that the copies were written with the last batch. */
+export function noteMoved(store: SegmentStore, cleaner: Cleaner, planned: PlannedMoves): void {
+  if (planned.doneCount > 0) cleaner.moves.splice(0, planned.doneCount);
+  if (planned.isLast) cleaner.emptyAtBatch = store.lastBatch;
+}
+
+function isAlive(store: SegmentStore, survivor: Survivor, segmentNumber: number): boolean {
+  const { kind, partitionId, index, offset } = survivor;
+  const partition = must(store.partitions.get(partitionId), 'partitions stay');
+  const { runs } = partition;
+  const place = kind === StreamKind.base ? partition.base : runOf(runs, index);
+  return place?.segmentNumber === segmentNumber && place.offset === offset;
+}
+
+/** The newest hard states, marks and metadata that only this segment has. */
+function* pinnedRecords(store: SegmentStore, segmentNumber: number): Iterable<StreamRecord> {
+  for (const [name, { record, segmentNumber: at }] of store.metadata) {
+    if (at !== segmentNumber) continue;
+    yield metadataRecord(name, record);
+  }
+  for (const [partitionId, { stored, hardStateAt, compactionAt }] of store.partitions) {
+    if (hardStateAt === segmentNumber) {
+      yield { kind: StreamKind.hardState, partitionId, body: encodeHardState(stored.hardState) };
+    }
+    if (compactionAt === segmentNumber) {
+      const mark = { index: stored.compactedIndex, term: stored.compactedTerm };
+      yield { kind: StreamKind.compaction, partitionId, body: encodeCompactionMark(mark) };
+    }
+  }
+}

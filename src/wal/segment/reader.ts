@@ -1,0 +1,302 @@
+// Reads a closed segment store and continues after each damaged place (`store-reader.ts`). It exists beside the engine
+// because the engine refuses to open a store with one damaged record. It reads every record and ignores the footers. If
+// only the body of a run is damaged, the record's header still says which entries are lost. After any other damage it
+// continues at the next intact record.
+
+import { type FileHandle, open, readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { crc32 } from 'node:zlib';
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { decodeRun } from '../../ports/run.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import {
+  type StoreDamage,
+  type StoreItem,
+  type StoreReader,
+  wholeDamage,
+} from '../closed/store-reader.ts';
+import { decodeBase, decodeMeta } from '../engine/record.ts';
+import {
+  firstNumber,
+  liveEnd,
+  type MergedPartition,
+  type MergedRun,
+  mergeSegment,
+  namePattern,
+  type PlacedMetadata,
+  segmentName,
+} from './open.ts';
+import { tryReadRecord } from './record.ts';
+import { type ChainEnd, leftoversIn, wholeBatches } from './scan.ts';
+import { emptySummary, noteRecord, readTrailer, trailerBytes } from './summary.ts';
+
+const recordAlignment = 8;
+
+/**
+ * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
+ *
+ * @throws WAL_FAILED (from `items`) the directory cannot be read
+ */
+export async function readSegmentStore(path: string): Promise<StoreReader> {
+  return {
+    items: (only) => itemsOf(path, only),
+    async close() {},
+  };
+}
+
+interface MergedStore {
+  readonly partitions: Map<PartitionId, MergedPartition>;
+  readonly metadata: Map<string, PlacedMetadata>;
+  readonly damages: StoreDamage[];
+}
+
+async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGenerator<StoreItem> {
+  const { partitions, metadata, damages } = await mergedStore(path);
+  for (const damage of damages) yield { kind: 'damage', damage };
+  for (const [name, { record, segmentNumber }] of metadata) {
+    yield read(() => ({ kind: 'metadata', name, value: decodeMeta(record) }), {
+      ...wholeDamage(`the metadata "${name}" is damaged`, segmentName(segmentNumber)),
+    });
+  }
+  const wanted = [...partitions.values()]
+    .filter(({ partitionId }) => only === undefined || partitionId === only)
+    .sort((a, b) => a.partitionId - b.partitionId);
+  const pieces = piecesOf(path);
+  try {
+    for (const partition of wanted) yield* partitionItems(pieces, partition);
+  } finally {
+    await pieces.close();
+  }
+}
+
+/** Reads all segments, starting with the oldest. */
+async function mergedStore(path: string): Promise<MergedStore> {
+  const store: MergedStore = { partitions: new Map(), metadata: new Map(), damages: [] };
+  const numbers = await segmentNumbers(path);
+  let join: ChainEnd = { crc: undefined, batch: undefined };
+  const [oldest = firstNumber] = numbers;
+  let expected = oldest;
+  let isSealed = false;
+  for (const [position, number] of numbers.entries()) {
+    for (; expected < number; expected++) {
+      store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
+      join = { crc: undefined, batch: undefined };
+    }
+    expected = number + 1;
+    const bytes = await segmentBytes(path, number);
+    const later = async function* (): AsyncGenerator<{ number: number; bytes: Uint8Array }> {
+      for (const each of numbers.slice(position + 1))
+        yield { number: each, bytes: await segmentBytes(path, each) };
+    };
+    const after = await readSegment(store, { number, bytes, join, later });
+    isSealed = after !== undefined && recordsEnd(bytes, number) < bytes.byteLength;
+    if (after === undefined) break;
+    join = after;
+  }
+  // The same proofs as in `open`: a footer is followed by another file, and if older files are gone, there are records.
+  if (isSealed) store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
+  const hasNothing = store.partitions.size + store.metadata.size + store.damages.length === 0;
+  if (hasNothing && oldest > firstNumber)
+    store.damages.push(wholeDamage('the records are missing', segmentName(oldest)));
+  return store;
+}
+
+async function segmentNumbers(path: string): Promise<number[]> {
+  return (await readdir(path))
+    .flatMap((name) => {
+      const match = namePattern.exec(name);
+      return match === null ? [] : [Number(match[1])];
+    })
+    .sort((a, b) => a - b);
+}
+
+async function segmentBytes(path: string, number: number): Promise<Uint8Array> {
+  const file = join(path, segmentName(number));
+  try {
+    return new Uint8Array(await readFile(file));
+  } catch (cause) {
+    throw new KommanderError(`the log store ${path} cannot be read: ${String(cause)}`, {
+      code: 'WAL_FAILED',
+      details: { path, file },
+      cause,
+    });
+  }
+}
+
+interface SegmentWalk {
+  readonly number: number;
+  readonly bytes: Uint8Array;
+  readonly join: ChainEnd;
+  /** The later segments. */
+  readonly later: () => AsyncGenerator<{ readonly number: number; readonly bytes: Uint8Array }>;
+}
+
+/** @returns what the next segment must follow; undefined when the stream ends here */
+async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<ChainEnd | undefined> {
+  const { number, bytes } = walk;
+  const file = segmentName(number);
+  const end = recordsEnd(bytes, number);
+  const records = bytes.subarray(0, end);
+  const summary = emptySummary();
+  let { join } = walk;
+  let from = 0;
+  let isEnd = false;
+  for (;;) {
+    let offset = from;
+    const start = { number, from, before: join, areRunsChecked: false };
+    for (const batch of wholeBatches(records, start)) {
+      for (const record of batch.records) {
+        const { bodyOffset, bodyBytes } = record;
+        try {
+          noteRecord(summary, record, records.subarray(bodyOffset, bodyOffset + bodyBytes));
+        } catch (error) {
+          if (!(error instanceof MalformedBytesError)) throw error;
+          store.damages.push(wholeDamage(`the record at ${bodyOffset}: ${error.message}`, file));
+        }
+      }
+      offset = batch.endOffset;
+      join = batch.end;
+    }
+    const broken = { offset, lastBatch: join.batch };
+    const isSealedEnd = broken.offset === end && end < bytes.byteLength;
+    const next = nextRecord(records, broken.offset, number);
+    if (isSealedEnd || (next === undefined && (await isFollowed(walk, join)))) break;
+    if (!(await isProven(walk, records, broken))) {
+      isEnd = true;
+      break;
+    }
+    const what = `a batch that was acknowledged cannot be read at ${broken.offset}`;
+    store.damages.push(wholeDamage(what, file));
+    join = { crc: undefined, batch: undefined };
+    if (next === undefined) break;
+    from = next;
+  }
+  mergeSegment(store.partitions, store.metadata, { number, summary });
+  return isEnd ? undefined : join;
+}
+
+/** Where the records end: at the footer, if it is intact. Records may have been written over the rest of an old one. */
+function recordsEnd(bytes: Uint8Array, number: number): number {
+  if (bytes.byteLength < trailerBytes) return bytes.byteLength;
+  const trailer = readTrailer(bytes.subarray(bytes.byteLength - trailerBytes), number);
+  if (trailer === undefined) return bytes.byteLength;
+  const body = bytes.subarray(trailer.offset, trailer.offset + trailer.byteLength);
+  return crc32(body) === trailer.crc ? trailer.offset : bytes.byteLength;
+}
+
+/** Offset of the first intact record after `offset`. */
+function nextRecord(bytes: Uint8Array, offset: number, number: number): number | undefined {
+  for (let at = offset + recordAlignment; at < bytes.byteLength; at += recordAlignment) {
+    if (tryReadRecord(bytes, at, number) !== undefined) return at;
+  }
+  return undefined;
+}
+
+/**
+ * Whether the next segment continues this one, which had no space for another record or a footer. A segment without
+ * records is always the last one.
+ */
+async function isFollowed(walk: SegmentWalk, join: ChainEnd): Promise<boolean> {
+  for await (const { number, bytes } of walk.later()) {
+    const first = tryReadRecord(bytes, 0, number);
+    return first !== undefined && join.crc !== undefined && first.previousCrc === join.crc;
+  }
+  return false;
+}
+
+/** Whether a later record says that the batch was synced, so that it was acknowledged. */
+async function isProven(
+  walk: SegmentWalk,
+  records: Uint8Array,
+  { offset, lastBatch }: { readonly offset: number; readonly lastBatch: number | undefined },
+): Promise<boolean> {
+  if (
+    leftoversIn(records, offset, { number: walk.number, lastBatch }).syncedBatch > (lastBatch ?? 0)
+  )
+    return true;
+  for await (const { number, bytes } of walk.later()) {
+    if (leftoversIn(bytes, 0, { number, lastBatch }).syncedBatch > (lastBatch ?? 0)) return true;
+  }
+  return false;
+}
+
+interface Pieces {
+  read(piece: { segmentNumber: number; offset: number; byteLength: number }): Promise<Uint8Array>;
+  close(): Promise<void>;
+}
+
+/** Reads parts of segments, with one open file at a time. */
+function piecesOf(path: string): Pieces {
+  let opened: { readonly number: number; readonly file: FileHandle } | undefined;
+  return {
+    async read({ segmentNumber, offset, byteLength }) {
+      if (opened?.number !== segmentNumber) {
+        await opened?.file.close();
+        opened = undefined;
+        const file = await open(join(path, segmentName(segmentNumber)), 'r');
+        opened = { number: segmentNumber, file };
+      }
+      const bytes = new Uint8Array(byteLength);
+      const { bytesRead } = await opened.file.read(bytes, 0, byteLength, offset);
+      return bytes.subarray(0, bytesRead);
+    },
+    async close() {
+      await opened?.file.close();
+    },
+  };
+}
+
+async function* partitionItems(
+  pieces: Pieces,
+  partition: MergedPartition,
+): AsyncGenerator<StoreItem> {
+  const { partitionId, hardState, hardStateAt, base, compaction, compactionAt } = partition;
+  if (hardStateAt !== undefined) yield { kind: 'hardState', partitionId, hardState };
+  if (base !== undefined) {
+    const bytes = await pieces.read(base);
+    const damage = wholeDamage('the base is damaged', segmentName(base.segmentNumber));
+    yield read(() => ({ kind: 'base', partitionId, base: decodeBase(bytes) }), {
+      ...damage,
+      partitionId,
+    });
+  }
+  if (compactionAt !== undefined) yield { kind: 'compaction', partitionId, mark: compaction };
+  const { runs } = partition;
+  for (const [position, run] of runs.entries()) {
+    const endIndex = liveEnd(run, { next: runs[position + 1], compaction });
+    if (endIndex > compaction.index + 1) yield await runItem(pieces, partitionId, run, endIndex);
+  }
+}
+
+/** Entries from `endIndex` on were replaced by the next run. */
+async function runItem(
+  pieces: Pieces,
+  partitionId: PartitionId,
+  run: MergedRun,
+  endIndex: number,
+): Promise<StoreItem> {
+  const bytes = await pieces.read(run);
+  const damage: StoreDamage = {
+    partitionId,
+    index: run.firstIndex,
+    // Taken from the header, which the record's checksum covers.
+    lastIndex: endIndex - 1,
+    file: segmentName(run.segmentNumber),
+    what: 'the run is damaged',
+    lost: 'entries',
+  };
+  return read(() => {
+    const entries = decodeRun(bytes).filter(({ index }) => index < endIndex);
+    return { kind: 'run', partitionId, entries, byteLength: bytes.byteLength };
+  }, damage);
+}
+
+function read(decode: () => StoreItem, damage: StoreDamage): StoreItem {
+  try {
+    return decode();
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return { kind: 'damage', damage: { ...damage, what: `${damage.what}: ${error.message}` } };
+  }
+}

@@ -1,0 +1,165 @@
+// The files of a segment store: the reserve for a full disk, and files that are used again.
+
+import assert from 'node:assert/strict';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { isKommanderError } from '../../base/errors.ts';
+import { seededRandom } from '../../base/random.ts';
+import type { PartitionWrite, WalBatch } from '../../ports/wal.ts';
+import { EntryKind } from '../../raft/types.ts';
+import { type FileStep, simulatedFiles } from '../../testing/simulation/simulated-files.ts';
+import { laidOut, membersOf, numbered } from '../../testing/wal-model.ts';
+import { segmentWal } from '../segment.ts';
+import { readSegmentStore } from './reader.ts';
+import { encodeBatchRecords, StreamKind } from './record.ts';
+import { freeBytesMin } from './room.ts';
+
+const segmentBytes = 65_536;
+
+function batchOf(part: Partial<PartitionWrite>): WalBatch {
+  const nothing = { hardState: undefined, base: undefined, compactThroughIndex: undefined };
+  const write = { ...nothing, partitionId: 1, resetLog: false, entries: [], ...part };
+  return { writes: [write], meta: new Map(), sync: true };
+}
+
+function appending(index: number, bytes: Uint8Array, partitionId = 1): WalBatch {
+  const entries = numbered(laidOut([{ kind: EntryKind.normal, bytes }]), { index, term: 1 });
+  return batchOf({ partitionId, entries });
+}
+
+function compacting(index: number): WalBatch {
+  const base = { index, term: 1, confState: membersOf([1]), data: undefined };
+  return batchOf({ base, compactThroughIndex: index });
+}
+
+function voting(term: number): WalBatch {
+  return batchOf({ hardState: { term, votedFor: 1, commitIndex: 0 } });
+}
+
+async function openOnCountingDisk() {
+  const disk = {
+    isDead: false,
+    isFull: false,
+    grownBytes: 0,
+    readCount: 0,
+    async before(step: FileStep, growthBytes: number) {
+      if (disk.isFull && growthBytes > 0)
+        throw Object.assign(new Error('full'), { code: 'ENOSPC' });
+      disk.grownBytes += growthBytes;
+      if (step === 'read') disk.readCount += 1;
+    },
+    async after() {},
+  };
+  const files = simulatedFiles(seededRandom(1));
+  const wal = segmentWal({ path: 'simulated', segmentBytes, files: files.attach(disk) });
+  await wal.open();
+  const write = async (batch: WalBatch): Promise<void> => {
+    await wal.write(batch);
+    await setImmediate();
+  };
+  return { disk, files, wal, write };
+}
+
+test('a store that entries have filled still opens and stores votes', async () => {
+  const { disk, wal, write } = await openOnCountingDisk();
+  await write(voting(1));
+  disk.isFull = true;
+  const fill = async (): Promise<void> => {
+    for (let index = 1; index < 1_000; index++) await write(appending(index, new Uint8Array(100)));
+  };
+  await assert.rejects(fill(), { code: 'DISK_FULL' });
+  await wal.close();
+  await wal.open();
+  for (let term = 2; term < 50; term++) await write(voting(term));
+  await wal.close();
+});
+
+test('a log that is compacted every four segments needs no new files, and a long one gives them back', async () => {
+  const { disk, files, wal, write } = await openOnCountingDisk();
+  let index = 0;
+  const cycle = async (segmentCount: number): Promise<void> => {
+    for (let i = 0; i < 8 * segmentCount; i++)
+      await write(appending(++index, new Uint8Array(7_800)));
+    await write(compacting(index));
+  };
+  for (let count = 0; count < 3; count++) await cycle(4);
+  const { grownBytes } = disk;
+  for (let count = 0; count < 3; count++) await cycle(4);
+  assert.equal(disk.grownBytes, grownBytes);
+  await cycle(16);
+  for (let term = 1; term < 20; term++) await write(voting(term));
+  assert.ok(files.contents().size <= 8, `${files.contents().size} files`);
+  await wal.close();
+});
+
+test('the short runs of a segment that is emptied are read together', async () => {
+  const { disk, files, wal, write } = await openOnCountingDisk();
+  for (let id = 2; id < 102; id++) await write(appending(1, new Uint8Array(16), id));
+  for (let index = 1; index < 20; index++) {
+    await write(appending(index, new Uint8Array(20_000)));
+    await write(compacting(index));
+  }
+  assert.ok(!files.contents().has('0000000001.segment'));
+  assert.ok(disk.readCount < 30, `${disk.readCount} reads`);
+  await wal.close();
+});
+
+test('old entries in a reused file are not taken for records, even if they hold those of another store', async (t) => {
+  const path = await mkdtemp(join(tmpdir(), 'kommander-reused-'));
+  t.after(() => rm(path, { recursive: true }));
+  const record = { kind: StreamKind.closed, partitionId: 0, body: new Uint8Array(0) };
+  const payload = new Uint8Array(10_000);
+  // Records of the first segments, each at every alignment.
+  for (let i = 0; i < 80; i++) {
+    const place = { segmentNumber: i >> 3, batchNumber: 101, syncedBatch: 100 };
+    payload.set(Buffer.concat(encodeBatchRecords([record], place, 0).parts), 41 * i);
+  }
+  const wal = segmentWal({ path, segmentBytes });
+  await wal.open();
+  for (let index = 1; index <= 27; index++) {
+    await wal.write(appending(index, payload));
+    await wal.write(compacting(index));
+  }
+  await wal.close();
+  for await (const item of (await readSegmentStore(path)).items())
+    assert.notEqual(item.kind, 'damage');
+  assert.equal((await wal.open()).partitions[0]?.lastIndex, 27);
+  await wal.close();
+});
+
+test('a store on a full disk gives back the files that it no longer needs', async () => {
+  const { disk, files, wal: first } = await openOnCountingDisk();
+  await first.close();
+  let diskBytes = Number.POSITIVE_INFINITY;
+  const usedBytes = (): number => files.contents().size * segmentBytes;
+  const limited = { ...files.attach(disk), freeBytes: () => diskBytes - usedBytes() };
+  const wal = segmentWal({ path: 'simulated', segmentBytes, files: limited });
+  await wal.open();
+  await wal.write(appending(1, new Uint8Array(16), 2));
+  for (let index = 1; index <= 36; index++)
+    await wal.write(appending(index, new Uint8Array(7_800)));
+  await wal.write(compacting(36));
+  // Room for the store, but only without its dead files.
+  diskBytes = freeBytesMin + 3.5 * segmentBytes;
+  let refusalCount = 0;
+  const isWritten = (): Promise<boolean> =>
+    wal.write(appending(37, new Uint8Array(10))).then(
+      () => true,
+      (error: unknown) => {
+        assert.ok(isKommanderError(error, 'DISK_FULL'));
+        return false;
+      },
+    );
+  for (; !(await isWritten()); await setImmediate()) assert.ok(++refusalCount < 20);
+  assert.ok(refusalCount > 0);
+  await wal.close();
+  const { partitions } = await wal.open();
+  assert.deepEqual(
+    partitions.map(({ lastIndex }) => lastIndex),
+    [37, 1],
+  );
+  await wal.close();
+});

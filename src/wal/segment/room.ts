@@ -1,0 +1,246 @@
+// Makes room in a segment store: prepares the next file, seals the last one, and releases the oldest. Files are
+// allocated before records go into them, and some allocated space is kept for what a node needs to start and vote on a
+// full disk (`reserve.ts`).
+
+import { assert, must } from '../../base/assert.ts';
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { noRoom } from '../engine/reserve.ts';
+import type { StoreEvents } from '../engine/store-shell.ts';
+import { isOutOfSpace } from '../files/files.ts';
+import { segmentName, spareName } from './open.ts';
+import { recordBytes, StreamKind, type StreamRecord } from './record.ts';
+import {
+  closeFile,
+  fileOf,
+  nextNumber,
+  type Segment,
+  type SegmentStore,
+  segmentOf,
+} from './store.ts';
+import { emptySummary, encodeFooter, footerBytesLikely, trailerBytes } from './summary.ts';
+import { removeWitness } from './witness.ts';
+
+const draftName = 'spare.draft';
+/** Zeros are synced in pieces of this size, because the sync of a batch waits behind them. */
+const zerosBytesMax = 2_097_152;
+/**
+ * For short batches through the page cache they are written in pieces of this size. Linux caches a file in the pieces of its
+ * first writes, and every later write and sync walks through a whole piece.
+ */
+const zerosBytesMin = 65_536;
+/** A new store starts sooner with a short file. */
+const firstBytesMax = 4_194_304;
+/** The reserve is an eighth of a segment, up to this size. */
+const reserveBytesMax = 2_097_152;
+/** What batches and snapshots leave free on the disk: a copy-on-write file system needs space even to overwrite. */
+export const freeBytesMin = 8_388_608;
+/** What a record adds to the footer at most, unless it is metadata. */
+const footerBytesPerRecord = 148;
+
+let zeros: Uint8Array | undefined;
+
+/** The space that a batch needs. */
+export interface Need {
+  readonly byteLength: number;
+  /** With its likely share of the footer. */
+  readonly roomBytes: number;
+  readonly mayUseReserve: boolean;
+}
+
+export function needOf(records: readonly StreamRecord[], mayUseReserve: boolean): Need {
+  let byteLength = 0;
+  let footerBytes = 0;
+  for (const { kind, body } of records) {
+    const bytes = recordBytes(body.byteLength);
+    byteLength += bytes;
+    footerBytes += kind === StreamKind.metadata ? bytes : Math.min(bytes / 2, footerBytesPerRecord);
+  }
+  return { byteLength, roomBytes: byteLength + footerBytes, mayUseReserve };
+}
+
+/** @throws DISK_FULL `byteLength` more bytes would leave too little of the disk */
+export function checkFreeSpace(
+  { files, path }: Pick<SegmentStore, 'files' | 'path'>,
+  byteLength: number,
+): void {
+  const freeBytes = files.freeBytes?.();
+  const neededBytes = freeBytesMin + byteLength;
+  if (freeBytes !== undefined && freeBytes < neededBytes)
+    throw noRoom(path, { freeBytes, neededBytes });
+}
+
+/** Runs `task` after the earlier changes of the directory. */
+function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promise<void> {
+  const done = store.directoryChanges.then(task);
+  store.directoryChanges = done.catch(() => {});
+  return done;
+}
+
+/** Whether the last segment can take the batch. Its end is the reserve until the next file is there. */
+export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: Need): boolean {
+  const keptBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
+  return roomBytes + keptBytes <= leftBytesOf(store);
+}
+
+/**
+ * Makes sure that the last segment can take the batch.
+ *
+ * @throws DISK_FULL nothing was changed
+ */
+export async function makeRoom(store: SegmentStore, need: Need): Promise<void> {
+  if (hasRoom(store, need)) return;
+  const { segmentBytes } = store;
+  if (need.roomBytes <= leftBytesOf(store)) return prepare(store, segmentBytes);
+  const last = store.segments.at(-1);
+  const fresh = emptySummary();
+  const neededBytes = need.roomBytes + footerBytesLikely(fresh) + reserveBytesOf(store);
+  const usualBytes = last === undefined ? Math.min(segmentBytes, firstBytesMax) : segmentBytes;
+  await prepare(store, Math.max(usualBytes, neededBytes));
+  if (last !== undefined && !store.isSealed) await seal(store, last);
+  const next = must(store.prepared, 'it was prepared');
+  next.summary = fresh;
+  store.prepared = undefined;
+  store.segments.push(next);
+  store.totalBytes += next.byteLength;
+  store.isSealed = false;
+  store.endOffset = 0;
+  store.witness = { unprovenBatch: undefined, isWritten: false };
+}
+
+function reserveBytesOf({ segmentBytes }: SegmentStore): number {
+  return Math.min(segmentBytes >>> 3, reserveBytesMax);
+}
+
+/** The space for more records in the last segment. */
+function leftBytesOf(store: SegmentStore): number {
+  const last = store.segments.at(-1);
+  if (last === undefined || store.isSealed) return 0;
+  const summary = must(last.summary, 'the current segment has a summary');
+  return last.byteLength - store.endOffset - footerBytesLikely(summary);
+}
+
+/**
+ * Starts to prepare the next segment when the last one is a third full, so that no write has to wait for it. A full disk
+ * is ignored: the write that needs the segment tries again and reports it. Any other error makes the store fail.
+ */
+export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
+  const last = must(store.segments.at(-1), 'something was written');
+  if (store.endOffset * 3 < last.byteLength || store.prepared !== undefined) return;
+  if (store.preparing !== undefined) return;
+  prepare(store, store.segmentBytes).catch((error: unknown) => {
+    if (!isKommanderError(error, 'DISK_FULL')) events.failed(error);
+  });
+}
+
+/** @throws DISK_FULL */
+async function prepare(store: SegmentStore, byteLength: number): Promise<void> {
+  if (store.preparing !== undefined) await store.preparing.catch(() => {});
+  // A second file with the same number could replace the first one after records were written to it.
+  assert(store.preparing === undefined, 'one file is prepared at a time');
+  const { prepared } = store;
+  if (prepared !== undefined && prepared.byteLength >= byteLength) return;
+  const preparing = changeDirectory(store, async () => {
+    try {
+      await nameNext(store, byteLength);
+    } catch (cause) {
+      throw isOutOfSpace(cause) ? diskFull(store, byteLength, cause) : cause;
+    }
+    await store.files.syncNames();
+    store.prepared = segmentOf(nextNumber(store), byteLength, undefined);
+  });
+  store.preparing = preparing.finally(() => {
+    store.preparing = undefined;
+  });
+  await store.preparing;
+}
+
+/** Gives the name of the next segment to a file of the right size. Can be repeated after a failure. */
+async function nameNext(store: SegmentStore, byteLength: number): Promise<void> {
+  const { files, prepared } = store;
+  const isRecycled = byteLength === store.segmentBytes && store.hasSpare;
+  if (!isRecycled) await fillDraft(store, byteLength);
+  if (prepared !== undefined) {
+    store.prepared = undefined;
+    await closeFile(store, prepared);
+  }
+  // Replaces a prepared file that is too short, so that there is always a file after a footer.
+  await files.rename(isRecycled ? spareName : draftName, segmentName(nextNumber(store)));
+  if (isRecycled) store.hasSpare = false;
+}
+
+/** Fills the file with zeros to allocate its blocks. So only this step can find the disk full. */
+async function fillDraft(store: SegmentStore, byteLength: number): Promise<void> {
+  await store.files.remove(draftName);
+  try {
+    const file = await store.files.open(draftName, { create: true, isAppended: true });
+    try {
+      const isShort = file.isDirect !== true && store.batchBytes < zerosBytesMin;
+      const pieceBytes = isShort ? zerosBytesMin : zerosBytesMax;
+      zeros ??= new Uint8Array(zerosBytesMax);
+      for (let at = 0; at < byteLength; at += pieceBytes) {
+        const end = Math.min(at + pieceBytes, byteLength);
+        await file.write([zeros.subarray(0, end - at)], at);
+        if (end % zerosBytesMax === 0 || end === byteLength) await file.sync();
+      }
+    } finally {
+      await file.close();
+    }
+  } catch (cause) {
+    // Gives the space back, because others need it too. The next attempt starts from the beginning.
+    await store.files.remove(draftName).catch(() => {});
+    throw cause;
+  }
+}
+
+function diskFull(store: SegmentStore, byteLength: number, cause: unknown): KommanderError {
+  const { path } = store;
+  return new KommanderError(
+    `the disk of the log store ${path} has no space for the next segment of ${byteLength} bytes: free some space, and the store continues`,
+    { code: 'DISK_FULL', details: { path, byteLength }, cause },
+  );
+}
+
+/** Closes the last segment with a footer. Its records are synced first, because the footer will be trusted. */
+async function seal(store: SegmentStore, last: Segment): Promise<void> {
+  const file = await fileOf(store, last);
+  if (store.syncedBatch < store.lastBatch) {
+    await file.sync();
+    store.syncedBatch = store.lastBatch;
+  }
+  const summary = must(last.summary, 'the current segment has a summary');
+  const { endOffset: offset, lastCrc, lastBatch } = store;
+  const place = { segmentNumber: last.number, offset, lastCrc, lastBatch };
+  const { body, trailer } = encodeFooter(summary, place);
+  // The footer only makes `open` faster. Without it, the records are read.
+  const hasFooter = offset + body.byteLength + trailerBytes <= last.byteLength;
+  if (hasFooter) await file.write([body], offset);
+  if (store.witness.isWritten)
+    await removeWitness(file, hasFooter ? offset + body.byteLength : offset);
+  if (!hasFooter) return;
+  await file.write([trailer], last.byteLength - trailerBytes);
+  last.summary = undefined;
+}
+
+/** Removes the oldest segment. Nothing in it is needed, and all copies are synced. */
+export function releaseOldest(store: SegmentStore): Promise<void> {
+  const [oldest] = store.segments;
+  assert(oldest !== undefined && oldest !== store.segments.at(-1), 'the last segment is written');
+  assert(oldest.liveBytes === 0, 'what is needed was moved');
+  store.segments.shift();
+  store.totalBytes -= oldest.byteLength;
+  return changeDirectory(store, async () => {
+    while (oldest.readerCount > 0) {
+      await new Promise<void>((resolve) => {
+        oldest.idle = resolve;
+      });
+    }
+    await closeFile(store, oldest);
+    const isKept = oldest.byteLength === store.segmentBytes && !store.hasSpare;
+    if (isKept) await store.files.rename(segmentName(oldest.number), spareName);
+    else await store.files.remove(segmentName(oldest.number));
+    store.hasSpare ||= isKept;
+    // Must be durable before a newer segment is removed: a gap would look like a lost file, and replaced entries would
+    // come back.
+    await store.files.syncNames();
+  });
+}

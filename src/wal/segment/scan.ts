@@ -1,0 +1,223 @@
+// Reads a segment without a footer, record by record, while the records are intact and follow each other. After the
+// last one there is either nothing, a torn write, or damage. Later records tell which, because every record says which
+// batch was synced before it.
+
+import { crc32 } from 'node:zlib';
+import { ByteReader, MalformedBytesError } from '../../base/bytes.ts';
+import { readRunHeader } from '../../ports/run.ts';
+import type { LogIndex } from '../../raft/types.ts';
+import { corrupt, decoded, type RecordPlace } from '../engine/damage.ts';
+import { type ReadRecord, StreamKind, tryReadRecord } from './record.ts';
+import { emptySummary, noteRecord, type SegmentEnd, type SegmentSummary } from './summary.ts';
+import { witnessOffset } from './witness.ts';
+
+const alignment = 8;
+
+export interface ScannedSegment extends SegmentEnd {
+  readonly summary: SegmentSummary;
+  /** After the last record of the last whole batch. */
+  readonly endOffset: number;
+  /** Where the batches begin of which no record says that they were synced. */
+  readonly unsyncedOffset: number;
+}
+
+/** What a segment must follow. `crc` is undefined for the oldest one, because the segment before it is gone. */
+export interface ChainEnd {
+  readonly crc: number | undefined;
+  readonly batch: number | undefined;
+}
+
+/**
+ * Reads all batches up to the first one that is damaged or does not follow the previous one.
+ *
+ * @throws WAL_CORRUPT an intact record has no valid content
+ */
+export function scanSegment(
+  bytes: Uint8Array,
+  segment: { readonly number: number; readonly name: string; readonly before: ChainEnd },
+): ScannedSegment {
+  const { number, name, before } = segment;
+  const summary = emptySummary();
+  let endOffset = 0;
+  let end = before;
+  const startOffsets: number[] = [];
+  let unsyncedCount = 0;
+  for (const batch of wholeBatches(bytes, { number, from: 0, before, areRunsChecked: true })) {
+    for (const record of batch.records) {
+      decoded(placeOf(bytes, record, name), () =>
+        noteRecord(summary, record, bodyOf(bytes, record)),
+      );
+      unsyncedCount = record.batchNumber - record.syncedBatch;
+    }
+    startOffsets.push(endOffset);
+    ({ endOffset, end } = batch);
+  }
+  const unsyncedOffset = startOffsets.at(-unsyncedCount) ?? 0;
+  return { summary, endOffset, unsyncedOffset, lastCrc: end.crc ?? 0, lastBatch: end.batch ?? 0 };
+}
+
+export interface WholeBatch {
+  readonly records: readonly ReadRecord[];
+  /** After its last record. */
+  readonly endOffset: number;
+  /** What the next batch must follow. */
+  readonly end: ChainEnd;
+}
+
+/**
+ * The whole batches from offset `from` on, up to the first record that is damaged or does not follow the previous one.
+ *
+ * @param start `areRunsChecked`: also stop at a run whose header is intact, but not its entries
+ */
+export function* wholeBatches(
+  bytes: Uint8Array,
+  start: {
+    readonly number: number;
+    readonly from: number;
+    readonly before: ChainEnd;
+    readonly areRunsChecked: boolean;
+  },
+): Generator<WholeBatch> {
+  const { number, from, before, areRunsChecked } = start;
+  let { crc } = before;
+  let batch = before.batch === undefined ? undefined : before.batch + 1;
+  let records: ReadRecord[] = [];
+  for (let offset = from; ; ) {
+    const record = tryReadRecord(bytes, offset, number);
+    if (record === undefined) return;
+    if (crc !== undefined && record.previousCrc !== crc) return;
+    if (batch !== undefined && record.batchNumber !== batch) return;
+    const isRun = record.kind === StreamKind.run;
+    if (areRunsChecked && isRun && !isWholeRun(bodyOf(bytes, record))) return;
+    records.push(record);
+    crc = record.crc;
+    batch = record.batchNumber;
+    offset = record.endOffset;
+    if (!record.isLast) continue;
+    yield { records, endOffset: offset, end: { crc, batch } };
+    records = [];
+    batch += 1;
+  }
+}
+
+function bodyOf(bytes: Uint8Array, { bodyOffset, bodyBytes }: ReadRecord): Uint8Array {
+  return bytes.subarray(bodyOffset, bodyOffset + bodyBytes);
+}
+
+/** Whether the body of a run is intact. Its header was checked with the record. */
+function isWholeRun(run: Uint8Array): boolean {
+  return new ByteReader(run, 4).uint32() === crc32(run.subarray(8));
+}
+
+/** Records found after a certain place. */
+export interface Leftovers {
+  /** The highest batch that one of them says was synced, or 0. */
+  readonly syncedBatch: number;
+  /** After the last of them that is not the witness, or the place itself if there are none. */
+  readonly endOffset: number;
+}
+
+/**
+ * Searches for intact records at every possible offset. The rest of a reused file holds old entries, whose data may look
+ * like records. So only those count whose batch can follow the known ones: each store begins at a random number.
+ */
+export function leftoversIn(
+  bytes: Uint8Array,
+  fromOffset: number,
+  { number, lastBatch }: { readonly number: number; readonly lastBatch: number | undefined },
+): Leftovers {
+  // The data of an entry is never at the start of a file.
+  const knownBatch = tryReadRecord(bytes, 0, number)?.batchNumber ?? lastBatch;
+  // As many as fit into five files of this size.
+  const batchesMax = bytes.byteLength / alignment;
+  let syncedBatch = 0;
+  let endOffset = fromOffset;
+  for (let offset = fromOffset; offset < bytes.byteLength; offset += alignment) {
+    const record = tryReadRecord(bytes, offset, number);
+    if (record === undefined) continue;
+    if (knownBatch !== undefined && Math.abs(record.batchNumber - knownBatch) > batchesMax)
+      continue;
+    syncedBatch = Math.max(syncedBatch, record.syncedBatch);
+    const isWitness = record.kind === StreamKind.closed && offset === witnessOffset(bytes.length);
+    if (!isWitness) endOffset = Math.max(endOffset, record.endOffset);
+  }
+  return { syncedBatch, endOffset };
+}
+
+/** Whether the bytes at `offset`, intact or not, begin like a record that follows the one with checksum `crc`. */
+export function beginsRecord(bytes: Uint8Array, offset: number, crc: number | undefined): boolean {
+  if (offset + headerBytes > bytes.byteLength) return false;
+  return new ByteReader(bytes, offset + previousCrcOffset).uint32() === crc;
+}
+
+/** The error for an acknowledged batch that cannot be read. */
+export function lostBatch(
+  bytes: Uint8Array,
+  place: { readonly name: string; readonly number: number; readonly offset: number },
+): Error {
+  const { name, offset } = place;
+  const damaged = firstDamage(bytes, place);
+  return corrupt('a batch that was acknowledged cannot be read', {
+    ...damaged,
+    file: name,
+    offset,
+  });
+}
+
+/** Describes the first damaged record of the batch, as far as its header is valid. */
+function firstDamage(
+  bytes: Uint8Array,
+  place: { readonly name: string; readonly number: number; readonly offset: number },
+): RecordPlace {
+  let { offset } = place;
+  for (;;) {
+    const record = tryReadRecord(bytes, offset, place.number);
+    if (record === undefined) return headerSays(bytes, offset);
+    const isDamaged = record.kind === StreamKind.run && !isWholeRun(bodyOf(bytes, record));
+    if (isDamaged) return placeOf(bytes, record, place.name);
+    offset = record.endOffset;
+  }
+}
+
+const previousCrcOffset = 16;
+const partitionOffset = 20;
+const kindOffset = 5;
+const headerBytes = 40;
+
+function headerSays(bytes: Uint8Array, offset: number): RecordPlace {
+  if (offset + headerBytes > bytes.byteLength) return {};
+  const kind = bytes[offset + kindOffset] as StreamKind;
+  if (kind < StreamKind.hardState || kind > StreamKind.run || kind === StreamKind.metadata)
+    return {};
+  return {
+    partitionId: new ByteReader(bytes, offset + partitionOffset).uint32(),
+    record: kindNames[kind],
+  };
+}
+
+const kindNames = {
+  [StreamKind.closed]: 'end of a session',
+  [StreamKind.hardState]: 'hard state',
+  [StreamKind.base]: 'base',
+  [StreamKind.compaction]: 'compaction mark',
+  [StreamKind.metadata]: 'metadata',
+  [StreamKind.run]: 'run',
+} as const;
+
+function placeOf(bytes: Uint8Array, record: ReadRecord, file: string): RecordPlace {
+  const { kind, partitionId, bodyOffset: offset } = record;
+  const place = { record: kindNames[kind], file, offset };
+  if (kind === StreamKind.metadata || kind === StreamKind.closed) return place;
+  if (kind !== StreamKind.run) return { partitionId, ...place };
+  return { partitionId, ...indexOf(bodyOf(bytes, record)), ...place };
+}
+
+/** First index of the run, if its header is valid. */
+function indexOf(run: Uint8Array): { readonly index?: LogIndex } {
+  try {
+    return { index: readRunHeader(run).firstIndex };
+  } catch (error) {
+    if (error instanceof MalformedBytesError) return {};
+    throw error;
+  }
+}

@@ -1,0 +1,242 @@
+// The state of an open segment store, and access to its files. Segments form a queue: records are added
+// to the last one, and the first one is removed once nothing in it is needed. They are never removed out of order,
+// because what a segment says (entries replaced, a log dropped) applies to all older ones. Only the copy of a run may
+// outlive the run that replaced its end: see `liveEnd` in `segment/open.ts`.
+
+import { must } from '../../base/assert.ts';
+import type { PartitionId, StoredPartition } from '../../ports/wal.ts';
+import { emptyRunIndex } from '../engine/run-index.ts';
+import { emptyPartition } from '../engine/stored-partition.ts';
+import type { Files, StoredFile } from '../files/files.ts';
+import {
+  type FoundStore,
+  firstNumber,
+  type PlacedBase,
+  type PlacedMetadata,
+  type PlacedRun,
+  type PlacedRuns,
+  segmentName,
+} from './open.ts';
+import type { SegmentSummary } from './summary.ts';
+import type { Witness } from './witness.ts';
+
+/** How many sealed segments stay open for reading. */
+const openFilesMax = 64;
+
+export interface Segment {
+  readonly number: number;
+  readonly byteLength: number;
+  /** Open, or being opened. */
+  file: Promise<StoredFile> | undefined;
+  /** Total size of the runs in it that are needed. */
+  liveBytes: number;
+  /** Reads in progress. */
+  readerCount: number;
+  /** Called when the last read has ended. */
+  idle: (() => void) | undefined;
+  /** For the current segment, and for one without a footer. */
+  summary: SegmentSummary | undefined;
+}
+
+export interface SegmentPartition {
+  stored: StoredPartition;
+  /** The batch that has set `stored`; 0 if none has since `open`. */
+  storedBatch: number;
+  readonly runs: PlacedRuns;
+  /** Numbers of the segments with the newest records. */
+  hardStateAt: number | undefined;
+  base: PlacedBase | undefined;
+  compactionAt: number | undefined;
+}
+
+export interface SegmentStore {
+  readonly files: Files;
+  readonly path: string;
+  readonly segmentBytes: number;
+  readonly partitions: Map<PartitionId, SegmentPartition>;
+  readonly metadata: Map<string, PlacedMetadata>;
+  /** Oldest first, without gaps in their numbers. Records are added to the last one unless `isSealed` is set. */
+  readonly segments: Segment[];
+  isSealed: boolean;
+  /** The sums of `byteLength` and `liveBytes` over `segments`. */
+  totalBytes: number;
+  liveBytes: number;
+  /** Whether there is a spare file of `segmentBytes`. */
+  hasSpare: boolean;
+  /** Where the next record begins in the last segment. */
+  endOffset: number;
+  /** The average size of recent batches. */
+  batchBytes: number;
+  /** Where batches are encoded. A new buffer for each would cost page faults and garbage collections. */
+  readonly staging: Uint8Array;
+  lastCrc: number;
+  lastBatch: number;
+  /** Invariant: syncedBatch <= lastBatch */
+  syncedBatch: number;
+  witness: Witness;
+  /** The next segment, ready for use. */
+  prepared: Segment | undefined;
+  preparing: Promise<void> | undefined;
+  /** Changes of the directory, one after another. */
+  directoryChanges: Promise<void>;
+  /** Segments with an open file, the least recently used first. */
+  readonly openFiles: Set<Segment>;
+}
+
+export function newStore(
+  files: Files,
+  found: FoundStore,
+  options: { readonly path: string; readonly segmentBytes: number },
+): SegmentStore {
+  const last = found.segments.at(-1);
+  const store: SegmentStore = {
+    files,
+    ...options,
+    partitions: new Map(),
+    metadata: new Map(found.metadata),
+    segments: found.segments.map(({ number, byteLength, summary }) =>
+      segmentOf(number, byteLength, summary),
+    ),
+    isSealed: last?.endOffset === undefined,
+    totalBytes: found.segments.reduce((sum, { byteLength }) => sum + byteLength, 0),
+    liveBytes: 0,
+    hasSpare: found.spareBytes === options.segmentBytes,
+    endOffset: last?.endOffset ?? 0,
+    batchBytes: 0,
+    staging: new Uint8Array(options.segmentBytes >>> 4),
+    lastCrc: last?.lastCrc ?? 0,
+    // `leftoversIn` tells the records of this store from other data by their numbers.
+    lastBatch: last?.lastBatch ?? files.secretNumber?.() ?? 0,
+    syncedBatch: last?.lastBatch ?? 0,
+    witness: { unprovenBatch: last?.lastBatch, isWritten: true },
+    prepared: undefined,
+    preparing: undefined,
+    directoryChanges: Promise.resolve(),
+    openFiles: new Set(),
+  };
+  if (found.prepared !== undefined && found.prepared.number === nextNumber(store)) {
+    store.prepared = segmentOf(found.prepared.number, found.prepared.byteLength, undefined);
+  }
+  for (const { stored, runs, hardStateAt, base, compactionAt } of found.partitions) {
+    store.partitions.set(stored.partitionId, {
+      stored,
+      storedBatch: 0,
+      runs,
+      hardStateAt,
+      base,
+      compactionAt,
+    });
+    const { segmentNumber, byteLength } = runs.columns;
+    for (let at = 0; at < segmentNumber.length; at++)
+      noteLive(store, {
+        segmentNumber: segmentNumber[at] as number,
+        byteLength: byteLength[at] as number,
+      });
+  }
+  return store;
+}
+
+export function partitionOf(store: SegmentStore, partitionId: PartitionId): SegmentPartition {
+  const known = store.partitions.get(partitionId);
+  if (known !== undefined) return known;
+  const made: SegmentPartition = {
+    stored: emptyPartition(partitionId),
+    storedBatch: 0,
+    runs: emptyRunIndex('segmentNumber', 'offset', 'byteLength'),
+    hardStateAt: undefined,
+    base: undefined,
+    compactionAt: undefined,
+  };
+  store.partitions.set(partitionId, made);
+  return made;
+}
+
+export function segmentOf(
+  number: number,
+  byteLength: number,
+  summary: SegmentSummary | undefined,
+): Segment {
+  const idle = { readerCount: 0, idle: undefined, file: undefined };
+  return { number, byteLength, liveBytes: 0, summary, ...idle };
+}
+
+export function nextNumber(store: SegmentStore): number {
+  const last = store.segments.at(-1);
+  return last === undefined ? firstNumber : last.number + 1;
+}
+
+function segmentAt(store: SegmentStore, number: number): Segment {
+  const first = must(store.segments[0], 'a place is in a segment').number;
+  return must(store.segments[number - first], 'segments that are needed are kept');
+}
+
+export function noteLive(
+  store: SegmentStore,
+  run: Pick<PlacedRun, 'segmentNumber' | 'byteLength'>,
+): void {
+  segmentAt(store, run.segmentNumber).liveBytes += run.byteLength;
+  store.liveBytes += run.byteLength;
+}
+
+export function noteDead(store: SegmentStore, runs: readonly PlacedRun[]): void {
+  for (const { segmentNumber, byteLength } of runs) {
+    segmentAt(store, segmentNumber).liveBytes -= byteLength;
+    store.liveBytes -= byteLength;
+  }
+}
+
+/** The segment's file. Opens it if necessary. */
+export function fileOf(store: SegmentStore, segment: Segment): Promise<StoredFile> {
+  // The last one is never closed, so its place in the order does not matter.
+  if (segment !== store.segments.at(-1)) store.openFiles.delete(segment);
+  store.openFiles.add(segment);
+  segment.file ??= store.files.open(segmentName(segment.number), {
+    create: false,
+    isAppended: true,
+  });
+  return segment.file;
+}
+
+/** Closes the least recently used files. */
+async function closeOldest(store: SegmentStore): Promise<void> {
+  const last = store.segments.at(-1);
+  for (const segment of store.openFiles) {
+    if (store.openFiles.size <= openFilesMax) return;
+    if (segment.readerCount === 0 && segment !== last) await closeFile(store, segment);
+  }
+}
+
+export async function closeFile(store: SegmentStore, segment: Segment): Promise<void> {
+  store.openFiles.delete(segment);
+  const { file } = segment;
+  segment.file = undefined;
+  // If it could not be opened, the caller that needed it has got the error.
+  const opened = await file?.catch(() => undefined);
+  await opened?.close();
+}
+
+/** Reads from a segment. It is not removed meanwhile. */
+export async function readFrom(
+  store: SegmentStore,
+  segmentNumber: number,
+  range: { readonly position: number; readonly byteLength: number },
+): Promise<Uint8Array> {
+  const segment = segmentAt(store, segmentNumber);
+  segment.readerCount += 1;
+  try {
+    const file = await fileOf(store, segment);
+    return await file.read(range);
+  } finally {
+    segment.readerCount -= 1;
+    if (segment.readerCount === 0) segment.idle?.();
+    if (store.openFiles.size > openFilesMax) await closeOldest(store);
+  }
+}
+
+/** Makes all written batches durable. Those of earlier segments are. */
+export async function syncLast(store: SegmentStore): Promise<void> {
+  const last = store.segments.at(-1);
+  if (last === undefined) return;
+  await (await fileOf(store, last)).sync();
+  store.syncedBatch = store.lastBatch;
+}

@@ -1,0 +1,269 @@
+// Reads a closed SQLite store and continues after each damaged place (`store-reader.ts`). It exists beside the engine
+// because the engine refuses to open a store with one damaged record. The rows of the runs are listed first, because
+// the table has them in the order in which they were written, for all partitions. Pages have no checksums: rows on a
+// damaged page are missed by the last index of their partition, and by SQLite's own check of its pages.
+
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import { decodeRun } from '../../ports/run.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Entry, LogIndex } from '../../raft/types.ts';
+import {
+  damagedRun,
+  type StoreDamage,
+  type StoreItem,
+  type StoreReader,
+  wholeDamage,
+} from '../closed/store-reader.ts';
+import { decoded } from '../engine/damage.ts';
+import {
+  decodeBase,
+  decodeBatchMark,
+  decodeCompactionMark,
+  decodeHardState,
+  decodeMeta,
+} from '../engine/record.ts';
+import { openMirror } from './mirror.ts';
+import { provenBatch } from './recovery.ts';
+import { partitionIdOf } from './scan.ts';
+import { runSteps, type SqliteRow, type SqliteSource, type SqliteStep, stepsOf } from './steps.ts';
+import { blob, databaseName, journalName, schemaVersion } from './store.ts';
+
+/** How many problems SQLite may report about its pages. */
+const pageFindingsMax = 100;
+
+/**
+ * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
+ *
+ * @throws WAL_FAILED the directory cannot be read, or there is no space for a copy of the database
+ */
+export async function readSqliteStore(path: string): Promise<StoreReader> {
+  const { database, hasOnlyJournal, close } = await openMirror(path);
+  return {
+    async *items(only) {
+      if (database !== undefined) yield* itemsOf({ path, database }, only);
+      else if (hasOnlyJournal) yield lost('the file is empty or missing, but its journal is there');
+    },
+    close,
+  };
+}
+
+/** The limits of a partition's log, from its row. */
+interface LogBounds {
+  compactedIndex: LogIndex;
+  lastIndex: LogIndex;
+}
+
+function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generator<StoreItem> {
+  const schema = schemaOf(source);
+  if (schema !== 'known') {
+    if (schema !== 'none') yield schema;
+    return;
+  }
+  yield* batchItems(source);
+  yield* itemsInRows(stepsOf(source, 'SELECT name, value FROM facts'), metadataItems);
+  const bounds = new Map<PartitionId, LogBounds>();
+  const isWanted = (partitionId: PartitionId): boolean =>
+    only === undefined || partitionId === only;
+  for (const sql of [
+    'SELECT partition_id, last_index, hard_state, compaction FROM partitions ORDER BY partition_id',
+    'SELECT partition_id, base FROM bases ORDER BY partition_id',
+  ])
+    yield* itemsInRows(stepsOf(source, sql), (row) => {
+      const partitionId = partitionIdOf(row);
+      if (!isWanted(partitionId)) return [];
+      return 'base' in row ? [baseOf(partitionId, row)] : partitionItems(partitionId, row, bounds);
+    });
+  const rowIds = new Map<PartitionId, number[]>();
+  yield* itemsInRows(runSteps(source), (row) => {
+    const partitionId = partitionIdOf(row);
+    const known = rowIds.get(partitionId);
+    if (known === undefined) rowIds.set(partitionId, [Number(row.id)]);
+    else known.push(Number(row.id));
+    return [];
+  });
+  const ids = [...new Set([...bounds.keys(), ...rowIds.keys()])].filter(isWanted);
+  for (const partitionId of ids.sort((a, b) => a - b)) {
+    const place = { partitionId, rowIds: rowIds.get(partitionId) ?? [] };
+    yield* logItems(source, place, bounds.get(partitionId));
+  }
+  // Unlike `quick_check`, it compares the names of metadata, which have no checksum, with their index. It reads all
+  // pages, so it comes last: a caller that needs only some entries does not have to wait for it.
+  for (const step of stepsOf(source, `PRAGMA integrity_check(${pageFindingsMax})`)) {
+    if (step.kind === 'gap') yield lost(step.what);
+    else if (step.row.integrity_check !== 'ok') yield lost(String(step.row.integrity_check));
+  }
+}
+
+/** A damaged place that may have affected anything. */
+function lost(what: string, file: string = databaseName): StoreItem {
+  return { kind: 'damage', damage: wholeDamage(what, file) };
+}
+
+/** Whether the tables are those of this program. `none`: the node was killed before it had created them. */
+function schemaOf(source: SqliteSource): 'known' | 'none' | StoreItem {
+  const sql =
+    'SELECT user_version AS version, (SELECT count(*) FROM sqlite_schema) AS count FROM pragma_user_version';
+  const [step] = stepsOf(source, sql);
+  if (step?.kind !== 'row') return lost(step?.what ?? 'it has no version');
+  const { version, count } = step.row;
+  if (version === BigInt(schemaVersion)) return 'known';
+  if (version === 0n && count === 0n) return 'none';
+  return lost(`it has ${String(count)} tables of version ${String(version)}`);
+}
+
+/** Compares the last batch with the one that the journal proves to have been acknowledged. */
+function* batchItems(source: SqliteSource): Generator<StoreItem> {
+  let isFound = false;
+  yield* itemsInRows(stepsOf(source, 'SELECT mark FROM batch'), function* (row) {
+    isFound = true;
+    const { identity, batchNumber } = decoded({ record: 'batch mark in table batch' }, () =>
+      decodeBatchMark(blob(row.mark)),
+    );
+    const proven = provenBatch(source.path, identity);
+    if (proven <= batchNumber) return;
+    const batches = `acknowledged batches ${batchNumber + 1} … ${proven} are lost`;
+    yield lost(`${batches}: the journal is damaged in the middle`, journalName);
+  });
+  if (!isFound) yield lost('the row of table batch is missing');
+}
+
+/** The items in the rows. A row without valid content may have been anything. */
+function* itemsInRows(
+  steps: Iterable<SqliteStep>,
+  findsIn: (row: SqliteRow) => Iterable<StoreItem>,
+): Generator<StoreItem> {
+  for (const step of steps) {
+    if (step.kind === 'gap') {
+      yield lost(step.what);
+      continue;
+    }
+    try {
+      yield* findsIn(step.row);
+    } catch (error) {
+      if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
+      yield lost(error.message);
+    }
+  }
+}
+
+function metadataItems({ name, value }: SqliteRow): StoreItem[] {
+  const read = (): StoreItem => ({
+    kind: 'metadata',
+    name: String(name),
+    value: decodeMeta(blob(value)),
+  });
+  return [recordItem(undefined, `metadata "${String(name)}" in table facts`, read)];
+}
+
+function baseOf(partitionId: PartitionId, row: SqliteRow): StoreItem {
+  const read = (): StoreItem => ({ kind: 'base', partitionId, base: decodeBase(blob(row.base)) });
+  return recordItem(partitionId, 'base in table bases', read);
+}
+
+/** Also stores the limits of the log in `bounds`. */
+function* partitionItems(
+  partitionId: PartitionId,
+  row: SqliteRow,
+  bounds: Map<PartitionId, LogBounds>,
+): Generator<StoreItem> {
+  const own: LogBounds = { compactedIndex: 0, lastIndex: Number(row.last_index) };
+  bounds.set(partitionId, own);
+  if (row.hard_state !== null)
+    yield recordItem(partitionId, 'hard state in table partitions', () => {
+      const hardState = decodeHardState(blob(row.hard_state));
+      return { kind: 'hardState', partitionId, hardState };
+    });
+  if (row.compaction !== null)
+    yield recordItem(partitionId, 'compaction mark in table partitions', () => {
+      const mark = decodeCompactionMark(blob(row.compaction));
+      own.compactedIndex = mark.index;
+      return { kind: 'compaction', partitionId, mark };
+    });
+}
+
+function recordItem(
+  partitionId: PartitionId | undefined,
+  record: string,
+  read: () => StoreItem,
+): StoreItem {
+  try {
+    return decoded({}, read);
+  } catch (error) {
+    if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
+    const damage = wholeDamage(`the ${record} is damaged: ${error.message}`, databaseName);
+    return { kind: 'damage', damage: { ...damage, partitionId } };
+  }
+}
+
+/** The runs of a partition, and whether they end where its row says. */
+function* logItems(
+  source: SqliteSource,
+  log: { readonly partitionId: PartitionId; readonly rowIds: readonly number[] },
+  bounds: LogBounds | undefined,
+): Generator<StoreItem> {
+  const { partitionId, rowIds } = log;
+  const place = { partitionId, file: databaseName };
+  if (bounds === undefined) {
+    const what = 'its row in table partitions is missing';
+    yield { kind: 'damage', damage: { ...wholeDamage(what, databaseName), partitionId } };
+  }
+  let lastIndex = bounds?.compactedIndex ?? 0;
+  for (const [position, rowId] of rowIds.entries()) {
+    const item = runOf(source, partitionId, rowId);
+    if (item.kind === 'run') {
+      yield item;
+      lastIndex = Math.max(lastIndex, (item.entries.at(-1) as Entry).index);
+      continue;
+    }
+    // The next run tells how far a damaged one reaches. For the last run, the row of the partition does.
+    const isLast = position === rowIds.length - 1;
+    const reach = item.damage.lastIndex ?? (isLast ? bounds?.lastIndex : undefined);
+    yield { kind: 'damage', damage: { ...item.damage, lastIndex: reach } };
+    lastIndex = Math.max(lastIndex, reach ?? 0);
+  }
+  if (bounds === undefined || lastIndex === bounds.lastIndex) return;
+  yield lastIndex < bounds.lastIndex
+    ? {
+        kind: 'damage',
+        damage: {
+          ...{ ...place, index: lastIndex + 1, lastIndex: bounds.lastIndex },
+          ...{ what: 'the entries are missing', lost: 'entries' },
+        },
+      }
+    : {
+        kind: 'damage',
+        damage: {
+          ...{ ...place, index: bounds.lastIndex + 1, lastIndex },
+          ...{ what: `the log should end at ${bounds.lastIndex}`, lost: 'anything' },
+        },
+      };
+}
+
+function runOf(
+  source: SqliteSource,
+  partitionId: PartitionId,
+  rowId: number,
+): Extract<StoreItem, { kind: 'run' | 'damage' }> {
+  const [step] = stepsOf(source, 'SELECT first_index, run FROM runs WHERE id = ?', rowId);
+  const row = `row ${rowId} of table runs`;
+  const unplaced = (what: string): { kind: 'damage'; damage: StoreDamage } => ({
+    kind: 'damage',
+    damage: { ...wholeDamage(`${row}: ${what}`, databaseName), partitionId, lost: 'entries' },
+  });
+  if (step?.kind !== 'row') return unplaced(step?.what ?? 'it is missing');
+  const { first_index: firstIndex, run: bytes } = step.row;
+  if (!(bytes instanceof Uint8Array)) return unplaced('the run is not a blob');
+  try {
+    const entries = decodeRun(bytes);
+    // The checksum of the run covers its own index, so the index in the column is wrong.
+    if (BigInt(entries[0]?.index ?? 0) !== firstIndex)
+      return unplaced(`a run of index ${entries[0]?.index} under index ${String(firstIndex)}`);
+    return { kind: 'run', partitionId, entries, byteLength: bytes.byteLength };
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    const what = `${row}: ${error.message}`;
+    const run = { partitionId, firstIndex: Number(firstIndex), bytes, file: databaseName, what };
+    return { kind: 'damage', damage: damagedRun(run) };
+  }
+}

@@ -1,0 +1,198 @@
+// Reads a whole SQLite log store when it is opened. Records and the last run of each partition are checked in full,
+// other runs by their headers (`partition-scan.ts`). SQLite's pages have no checksums, so a damaged page may lose rows
+// silently: the rows are therefore compared with each other, and SQLite checks the structure of its pages.
+
+import { decodeRun } from '../../ports/run.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { corrupt, decoded, missing } from '../engine/damage.ts';
+import {
+  addScannedRun,
+  finishScan,
+  newPartitionScan,
+  type PartitionScan,
+  type ScannedPartition,
+} from '../engine/partition-scan.ts';
+import {
+  type BatchMark,
+  decodeBase,
+  decodeBatchMark,
+  decodeCompactionMark,
+  decodeHardState,
+  decodeMeta,
+} from '../engine/record.ts';
+import { emptyRunIndex, runOf } from '../engine/run-index.ts';
+import { blob, databaseName, type SqliteStore, sqliteCall } from './store.ts';
+
+export interface ScannedSqliteStore {
+  /** Ascending by id. */
+  readonly partitions: readonly ScannedPartition<'rowId'>[];
+  readonly meta: ReadonlyMap<string, Uint8Array>;
+  /** Row id of the last run; 0 if there is none. */
+  readonly lastRowId: number;
+}
+
+interface SqlitePartitionScan {
+  readonly partition: PartitionScan<'rowId'>;
+  /** From the row of the partition. */
+  readonly lastIndex: number;
+}
+
+type Row = Readonly<Record<string, unknown>>;
+
+const partitionsInOrder =
+  'SELECT partition_id, last_index, hard_state, compaction FROM partitions ORDER BY partition_id';
+const runsInOrder = 'SELECT id, partition_id, first_index, run FROM runs ORDER BY id';
+
+/**
+ * Reads the store.
+ *
+ * @throws WAL_CORRUPT a record is damaged, a run is missing or in the wrong place, or SQLite finds its file damaged
+ */
+export function scanSqlite(store: SqliteStore): ScannedSqliteStore {
+  try {
+    return sqliteCall(store.path, () => scan(store));
+  } catch (error) {
+    // Such a large number was not written by this program.
+    const isIgnored = error instanceof Error && 'cause' in error && isOutOfRange(error.cause);
+    throw isIgnored ? corrupt(String(error.cause), { file: databaseName }) : error;
+  }
+}
+
+/**
+ * The mark of the last batch that was recovered.
+ *
+ * @throws WAL_CORRUPT it is damaged or missing
+ */
+export function readBatchMark({ path, database }: SqliteStore): BatchMark {
+  return sqliteCall(path, () => {
+    const batch = database.prepare('SELECT mark FROM batch').get();
+    if (batch === undefined)
+      throw corrupt('the row is missing', { record: 'batch mark', file: databaseName });
+    return decoded({ record: 'batch mark', file: databaseName }, () =>
+      decodeBatchMark(blob(batch.mark)),
+    );
+  });
+}
+
+function scan({ database }: SqliteStore): ScannedSqliteStore {
+  const rows = (sql: string): Iterable<Row> => database.prepare(sql).iterate();
+  const gathered = new Map<PartitionId, SqlitePartitionScan>();
+  for (const row of rows(partitionsInOrder)) {
+    const partitionId = partitionIdOf(row);
+    gathered.set(partitionId, scanOfRow(partitionId, row));
+  }
+  for (const row of rows('SELECT partition_id, base FROM bases')) {
+    const { partition } = owner(gathered, partitionIdOf(row));
+    const where = { partitionId: partition.stored.partitionId, record: 'base', file: databaseName };
+    partition.stored = {
+      ...partition.stored,
+      base: decoded(where, () => decodeBase(blob(row.base))),
+    };
+  }
+  const lastRowId = addRuns(gathered, rows(runsInOrder));
+  const meta = new Map<string, Uint8Array>();
+  for (const row of rows('SELECT name, value FROM facts')) {
+    const { name } = row;
+    if (typeof name !== 'string') throw corrupt('metadata without a name', { file: databaseName });
+    const where = { record: `metadata ${name}`, file: databaseName };
+    meta.set(
+      name,
+      decoded(where, () => decodeMeta(blob(row.value))),
+    );
+  }
+  const partitions = [...gathered.values()].map(scannedPartition);
+  const runBytes = database.prepare('SELECT run FROM runs WHERE id = ?');
+  for (const partition of partitions) checkLastRun(partition, (id) => runBytes.get(id)?.run);
+  checkPages(rows('PRAGMA integrity_check(1)'));
+  return { partitions, meta, lastRowId };
+}
+
+function scanOfRow(partitionId: PartitionId, row: Row): SqlitePartitionScan {
+  const partition = newPartitionScan(partitionId, emptyRunIndex('rowId'));
+  if (row.hard_state !== null) {
+    const where = { partitionId, record: 'hard state', file: databaseName };
+    const hardState = decoded(where, () => decodeHardState(blob(row.hard_state)));
+    partition.stored = { ...partition.stored, hardState };
+  }
+  if (row.compaction !== null) {
+    const where = { partitionId, record: 'compaction mark', file: databaseName };
+    const { index, term } = decoded(where, () => decodeCompactionMark(blob(row.compaction)));
+    partition.stored = { ...partition.stored, compactedIndex: index, compactedTerm: term };
+    partition.lastIndex = index;
+  }
+  return { partition, lastIndex: Number(row.last_index) };
+}
+
+/** @returns the last row id */
+function addRuns(
+  gathered: ReadonlyMap<PartitionId, SqlitePartitionScan>,
+  rows: Iterable<Row>,
+): number {
+  let rowId: number | undefined;
+  for (const row of rows) {
+    const previous = rowId;
+    rowId = Number(row.id);
+    if (previous !== undefined && rowId <= previous)
+      throw corrupt(`row ${rowId} of table runs after row ${previous}`, { file: databaseName });
+    const { partition } = owner(gathered, partitionIdOf(row));
+    addScannedRun(partition, { firstIndex: Number(row.first_index), rowId }, blob(row.run));
+  }
+  return rowId ?? 0;
+}
+
+function scannedPartition({
+  partition,
+  lastIndex,
+}: SqlitePartitionScan): ScannedPartition<'rowId'> {
+  const scanned = finishScan(partition);
+  const { stored } = scanned;
+  const { partitionId } = stored;
+  if (stored.lastIndex < lastIndex) throw missing(partitionId, stored.lastIndex + 1);
+  if (stored.lastIndex > lastIndex)
+    throw corrupt(`the log should end at ${lastIndex}`, { partitionId, index: stored.lastIndex });
+  return scanned;
+}
+
+/**
+ * Checks the last run in full. Elections compare the terms of last entries. If its header is damaged, only its checksum
+ * shows that, because there is no later run to compare with.
+ */
+function checkLastRun(
+  { stored, runs }: ScannedPartition<'rowId'>,
+  bytesOf: (rowId: number) => unknown,
+): void {
+  const { partitionId, lastIndex } = stored;
+  const last = runOf(runs, lastIndex);
+  if (last === undefined) return;
+  const where = { partitionId, index: last.firstIndex, record: 'run', file: databaseName };
+  decoded(where, () => decodeRun(blob(bytesOf(last.rowId))));
+}
+
+/** @throws WAL_CORRUPT it is not a valid partition id */
+export function partitionIdOf(row: Row): PartitionId {
+  const partitionId = Number(row.partition_id);
+  const isId = Number.isInteger(partitionId) && partitionId >= 0 && partitionId <= 0x7fff_ffff;
+  if (!isId) throw corrupt(`partition ${partitionId}`, { file: databaseName });
+  return partitionId;
+}
+
+function owner(
+  gathered: ReadonlyMap<PartitionId, SqlitePartitionScan>,
+  partitionId: PartitionId,
+): SqlitePartitionScan {
+  const found = gathered.get(partitionId);
+  if (found === undefined)
+    throw corrupt('the row of the partition is missing', { partitionId, file: databaseName });
+  return found;
+}
+
+/** Also compares the names of metadata and the partition ids, which have no checksum, with their indexes. */
+function checkPages(rows: Iterable<Row>): void {
+  for (const { integrity_check: finding } of rows) {
+    if (finding !== 'ok') throw corrupt(String(finding), { file: databaseName });
+  }
+}
+
+function isOutOfRange(cause: unknown): boolean {
+  return cause instanceof Error && 'code' in cause && cause.code === 'ERR_OUT_OF_RANGE';
+}
