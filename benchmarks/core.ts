@@ -13,7 +13,7 @@ import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { assert } from '../src/base/assert.ts';
 import { seededRandom } from '../src/base/random.ts';
-import { recordingBytesFor } from '../src/node/partition.ts';
+import { recordingBytesFor } from '../src/node/replica/state/partition.ts';
 import {
   advance,
   campaign,

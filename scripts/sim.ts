@@ -8,7 +8,7 @@ import process from 'node:process';
 import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { encodeCrashReport } from '../src/node/crash-reports/crash-report-file.ts';
+import { encodeCrashReport } from '../src/node/replica/crash-reports/crash-report-file.ts';
 import {
   addCoverage,
   type Coverage,

@@ -8,6 +8,65 @@ export {
   FreeKommanderError as KommanderError,
   isKommanderError,
 } from './base/errors.ts';
+export {
+  type CrashReport as EvidenceBundle,
+  type CrashReportFailure as EvidenceFailure,
+  parseCrashReport as parseEvidence,
+} from './node/replica/crash-reports/crash-report-file.ts';
+export {
+  type BackupLog,
+  type BackupManifest,
+  type BackupPartition,
+  type BackupState,
+  backupFailure,
+} from './node/services/backup/format.ts';
+export { hashOfKey } from './node/services/routing/route.ts';
+export type { CommandEntry, MachineDefinition } from './node/services/typed/definition.ts';
+export { defineMachine, type Machine } from './node/services/typed/machine.ts';
+export type {
+  BalanceReport,
+  BalanceSettings,
+  BalanceStep,
+  NodeLoad,
+  PlacementOptions,
+} from './node/shared/api/balance.ts';
+export type { TicketOptions, TicketResult, WriteOptions } from './node/shared/api/calls.ts';
+export type { FindingCause } from './node/shared/api/causes.ts';
+export type {
+  Comparison,
+  ComparisonOutcome,
+  RebuildOptions,
+  Verdict,
+  Verification,
+} from './node/shared/api/comparison.ts';
+export type {
+  BugReport,
+  ClusterOverview,
+  ConnectionReport,
+  ExplainOptions,
+  Explanation,
+  Finding,
+  NodeOverview,
+  NodeReport,
+  PartitionExplanation,
+  PartitionOverview,
+  RangeChangeReport,
+  ReplicaReport,
+  StateReport,
+} from './node/shared/api/diagnosis.ts';
+export type { FeedEntry, FeedOptions, KeyMove } from './node/shared/api/feed.ts';
+export type {
+  Hashes,
+  KeyRouting,
+  PartitionChange,
+  PartitionChangeOptions,
+  PartitionInfo,
+  PartitionMapInfo,
+  RangeChange,
+  SplitOptions,
+} from './node/shared/api/map.ts';
+export type { MemoryLimit, MemoryStatus, StateSize } from './node/shared/api/memory.ts';
+export type { Metric, MetricPoint } from './node/shared/api/metrics.ts';
 export type {
   ClusterMember,
   CommitResult,
@@ -33,87 +92,10 @@ export type {
   WaitOptions,
   WantedMembers,
   WantedRole,
-} from './node/api.ts';
-export { saveBackup } from './node/backup/backup-directory.ts';
-export {
-  type BackupLog,
-  type BackupManifest,
-  type BackupPartition,
-  type BackupState,
-  backupFailure,
-} from './node/backup/backup-format.ts';
-export {
-  type RestoreOptions,
-  type RestoreResult,
-  restoreBackup,
-} from './node/backup/backup-restore.ts';
-export type {
-  BalanceReport,
-  BalanceSettings,
-  BalanceStep,
-  NodeLoad,
-  PlacementOptions,
-} from './node/balance/api.ts';
-export type { TicketOptions, TicketResult, WriteOptions } from './node/call-types.ts';
-export type {
-  Comparison,
-  ComparisonOutcome,
-  RebuildOptions,
-  Verdict,
-  Verification,
-} from './node/comparison/api.ts';
-export {
-  type CrashReport as EvidenceBundle,
-  type CrashReportFailure as EvidenceFailure,
-  parseCrashReport as parseEvidence,
-} from './node/crash-reports/crash-report-file.ts';
-export {
-  type CrashReportOutcome as EvidenceOutcome,
-  type CrashReportRound as EvidenceRound,
-  type CrashReportStep as EvidenceStep,
-  replayCrashReport as replayEvidence,
-} from './node/crash-reports/crash-report-replay.ts';
-export type {
-  BugReport,
-  ClusterOverview,
-  ConnectionReport,
-  ExplainOptions,
-  Explanation,
-  Finding,
-  NodeOverview,
-  NodeReport,
-  PartitionExplanation,
-  PartitionOverview,
-  RangeChangeReport,
-  ReplicaReport,
-  StateReport,
-} from './node/diagnosis/api.ts';
-export type { FindingCause } from './node/diagnosis/causes.ts';
-export type { FeedEntry, FeedOptions, KeyMove } from './node/feed/api.ts';
-export {
-  type BaseFacts,
-  describeBase,
-  describeEntry,
-  describeFacts,
-  type EntryFacts,
-  type NodeFacts,
-} from './node/inspection.ts';
-export type { OpenTicket } from './node/ledger/api.ts';
-export type {
-  Hashes,
-  KeyRouting,
-  PartitionChange,
-  PartitionChangeOptions,
-  PartitionInfo,
-  PartitionMapInfo,
-  RangeChange,
-  SplitOptions,
-} from './node/map/api.ts';
-export type { MemoryLimit, MemoryStatus, StateSize } from './node/memory/api.ts';
-export type { NodeOptions } from './node/option-types.ts';
-export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/routing/api.ts';
-export { hashOfKey } from './node/routing/route.ts';
-export type { Metric, MetricPoint } from './node/telemetry/api.ts';
+} from './node/shared/api/node.ts';
+export type { NodeOptions } from './node/shared/api/options.ts';
+export type { QueryOptions, Route, RoutedAnswer, RoutedCommit } from './node/shared/api/routing.ts';
+export type { OpenTicket } from './node/shared/api/tickets.ts';
 export type {
   Ticket,
   TypedCommit,
@@ -121,9 +103,7 @@ export type {
   TypedPartition,
   TypedRoute,
   TypedTicket,
-} from './node/typed/api.ts';
-export type { CommandEntry, MachineDefinition } from './node/typed/definition.ts';
-export { defineMachine, type Machine } from './node/typed/machine.ts';
+} from './node/shared/api/typed.ts';
 export type {
   FeatureName,
   FeatureObstacle,
@@ -132,7 +112,27 @@ export type {
   RestartVerdict,
   UpgradeStatus,
   WayBack,
-} from './node/upgrade/api.ts';
+} from './node/shared/api/upgrade.ts';
+export { saveBackup } from './offline/backup/directory.ts';
+export {
+  type RestoreOptions,
+  type RestoreResult,
+  restoreBackup,
+} from './offline/backup/restore.ts';
+export {
+  type BaseFacts,
+  describeBase,
+  describeEntry,
+  describeFacts,
+  type EntryFacts,
+  type NodeFacts,
+} from './offline/inspection.ts';
+export {
+  type CrashReportOutcome as EvidenceOutcome,
+  type CrashReportRound as EvidenceRound,
+  type CrashReportStep as EvidenceStep,
+  replayCrashReport as replayEvidence,
+} from './offline/replay.ts';
 export type {
   ChangeMembershipCall,
   Consistency,

@@ -13,11 +13,11 @@ import { checkedMulticastOptions } from '../src/discovery/multicast.ts';
 import { redisDiscovery } from '../src/discovery/redis.ts';
 import { registrySettings } from '../src/discovery/registry-options.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
-import { metaKeys } from '../src/node/meta.ts';
 import { openNode } from '../src/node/node.ts';
-import type { NodeOptions } from '../src/node/option-types.ts';
-import { checkOptions } from '../src/node/options.ts';
-import { decodePayload } from '../src/node/proposals/payload.ts';
+import type { NodeOptions } from '../src/node/shared/api/options.ts';
+import { metaKeys } from '../src/node/shared/formats/meta.ts';
+import { decodePayload } from '../src/node/shared/formats/payload.ts';
+import { checkOptions } from '../src/node/shared/options.ts';
 import { decodeRun, readRunHeader } from '../src/ports/run.ts';
 import { Lane } from '../src/ports/transport.ts';
 import { flagOf, type OptionTable, variableOf } from '../src/server/option-table.ts';
@@ -197,7 +197,7 @@ test('the reference has a heading for every method of a node, with the errors th
   const node = await openNode(someOptions);
   await node.close();
   const page = section(read(reference), '## Methods');
-  const source = read('src/node/api.ts');
+  const source = read('src/node/shared/api/node.ts');
   for (const name of Object.keys(node)) {
     if (name === 'nodeId') continue;
     const body = section(page, new RegExp(`^### ${name}\\(`, 'm'));
@@ -214,7 +214,7 @@ test('the reference has a heading for every method of a node, with the errors th
 
 test('the reference has every event, every field of the status, and everything that is exported', () => {
   const page = read(reference);
-  const source = read('src/node/api.ts');
+  const source = read('src/node/shared/api/node.ts');
   const events = rowsOf(section(page, '## Events'));
   assert.deepEqual([...events.keys()].sort(), membersOf(source, 'NodeEvents').sort());
   const status = rowsOf(section(page, '## Status'));

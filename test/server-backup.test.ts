@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { must } from '../src/base/assert.ts';
-import { saveBackup } from '../src/node/backup/backup-directory.ts';
+import { saveBackup } from '../src/offline/backup/directory.ts';
 import { type HttpApi, openHttpApi } from '../src/server/http-api.ts';
 import type { HttpLimits } from '../src/server/http-limits.ts';
 import { openServer, type Server } from '../src/server/serve.ts';

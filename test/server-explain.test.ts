@@ -14,8 +14,8 @@ import {
   type NodeOptions,
   openNode,
 } from '../src/index.ts';
-import { findingCauses } from '../src/node/diagnosis/causes.ts';
-import { isNearlyFull } from '../src/node/diagnosis/thresholds.ts';
+import { isNearlyFull } from '../src/node/services/diagnosis/thresholds.ts';
+import { findingCauses } from '../src/node/shared/api/causes.ts';
 import { writeCertificates } from '../src/server/certificates.ts';
 import { lineageOf, pathOf, treeOf } from '../src/server/cli/command.ts';
 import { buildProgram } from '../src/server/cli/program.ts';

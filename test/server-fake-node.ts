@@ -3,6 +3,7 @@
 
 import { type ErrorCode, type ErrorDetails, FreeKommanderError } from '../src/base/errors.ts';
 import { evenRanges } from '../src/cluster/hash-ranges.ts';
+import { newMemoryWatch } from '../src/node/replica/state/memory.ts';
 import type {
   CommitResult,
   KommanderNode,
@@ -10,9 +11,8 @@ import type {
   PartitionStatus,
   ProposalInput,
   ReadResult,
-} from '../src/node/api.ts';
-import { newMemoryWatch } from '../src/node/memory/state.ts';
-import type { Route } from '../src/node/routing/api.ts';
+} from '../src/node/shared/api/node.ts';
+import type { Route } from '../src/node/shared/api/routing.ts';
 import type { PartitionId } from '../src/ports/wal.ts';
 import { EntryKind, proposedEntry } from '../src/raft/types.ts';
 import type { KeyValueService } from '../src/server/http-service.ts';

@@ -10,8 +10,8 @@ import { fileURLToPath } from 'node:url';
 import {
   type CrashReport,
   encodeCrashReport,
-} from '../src/node/crash-reports/crash-report-file.ts';
-import { OutgoingPayload, typeBytes } from '../src/node/proposals/payload.ts';
+} from '../src/node/replica/crash-reports/crash-report-file.ts';
+import { OutgoingPayload, typeBytes } from '../src/node/shared/formats/payload.ts';
 import { layOutRun } from '../src/ports/run.ts';
 import { openServer } from '../src/server/serve.ts';
 import { rocksdbWal } from '../src/wal/rocksdb.ts';

@@ -6,7 +6,7 @@ import { readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { must } from '../../src/base/assert.ts';
-import { partitionWrite } from '../../src/node/storage/storage-queue.ts';
+import { partitionWrite } from '../../src/node/replica/storage/queue.ts';
 import { layOutRun } from '../../src/ports/run.ts';
 import type { PartitionWrite, StoredPartition, Wal } from '../../src/ports/wal.ts';
 import { type Entry, LogEntry, payloadOf } from '../../src/raft/types.ts';

@@ -3,5 +3,5 @@
 /** As in package.json. */
 export const releaseVersion = '0.1.0';
 
-/** Counts the releases that have brought features. Raise it with a new row in `node/features.ts`. */
+/** Counts the releases that have brought features. Raise it with a new row in `node/peers/features.ts`. */
 export const ownGeneration = 6;

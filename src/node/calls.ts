@@ -5,17 +5,17 @@
 import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
-import type { KommanderNode } from './api.ts';
-import { checkedRead } from './arguments.ts';
 import { type Host, isGettingReplicas, leaderNode, partitionOf } from './host.ts';
-import { defersToLeader } from './lag/lagging.ts';
-import type { NodeSettings } from './options.ts';
-import type { Partition } from './partition.ts';
-import { noLeader } from './proposals/proposal-errors.ts';
-import { routedVersion } from './ranges/fence.ts';
-import { notOffered, queryHere, refused } from './requests.ts';
-import { jsonOf } from './results.ts';
-import { queryThere } from './routing/remote.ts';
+import { checkedRead } from './replica/calls/arguments.ts';
+import { notOffered, queryHere, refused } from './replica/calls/requests.ts';
+import { defersToLeader } from './replica/lag/lagging.ts';
+import { noLeader } from './replica/proposals/errors.ts';
+import { routedVersion } from './replica/ranges/fence.ts';
+import type { Partition } from './replica/state/partition.ts';
+import { queryThere } from './services/routing/remote.ts';
+import type { KommanderNode } from './shared/api/node.ts';
+import { jsonOf } from './shared/formats/results.ts';
+import type { NodeSettings } from './shared/options.ts';
 
 /** @param node the public interface of `host` */
 export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {

@@ -5,16 +5,16 @@ import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
 import { successors, transferLeadership } from '../raft/raft.ts';
 import { Role } from '../raft/types.ts';
-import { failCallers } from './failure.ts';
 import { type Host, isCrowded, nowMs } from './host.ts';
-import { flushLazyHardStates, writerIdle } from './loop/storage-writer.ts';
-import type { Partition } from './partition.ts';
-import { failCalls } from './peer-calls/calling.ts';
-import { endSnapshotReceives } from './snapshots/snapshot-receiving.ts';
-import { endSnapshotSends } from './snapshots/snapshot-sending.ts';
-import { endSnapshotServes } from './snapshots/snapshot-serving.ts';
-import { leaveProviders } from './telemetry/open-telemetry.ts';
-import { guard, markDirty } from './turns.ts';
+import { failCalls } from './peers/calls.ts';
+import { failCallers } from './replica/loop/failure.ts';
+import { endSnapshotReceives } from './replica/snapshots/receiving.ts';
+import { endSnapshotSends } from './replica/snapshots/sending.ts';
+import { endSnapshotServes } from './replica/snapshots/serving.ts';
+import type { Partition } from './replica/state/partition.ts';
+import { flushLazyHardStates, writerIdle } from './replica/storage/writer.ts';
+import { guard, markDirty } from './replica/turns.ts';
+import { leaveProviders } from './services/metrics/open-telemetry.ts';
 
 const pollMs = 5;
 /** Transfers at a time. Thousands of elections at once would block the peers until they lose their own leaderships. */

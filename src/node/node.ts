@@ -7,15 +7,18 @@ import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
-import type {
-  CommitResult,
-  KommanderNode,
-  ReadmissionResult,
-  ReplicateOptions,
-  SetMembersOptions,
-  SetMembersResult,
-  WaitOptions,
-} from './api.ts';
+import { closeHost } from './closing.ts';
+import { balanceMethods } from './control/balance/balancer.ts';
+import { partitionMethods } from './control/map/changing.ts';
+import {
+  readmissionOf,
+  readmissionPayload,
+  readmissionResult,
+} from './control/members/readmission.ts';
+import { setMembers } from './control/members/set-members.ts';
+import { hasLeft } from './control/roster/adoption.ts';
+import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
+import { openHost } from './opening.ts';
 import {
   checkedKey,
   checkedOptions,
@@ -24,45 +27,46 @@ import {
   checkOpen,
   limitsOf,
   type WriteArguments,
-} from './arguments.ts';
-import { backUp } from './backup/backup.ts';
-import { badArgument } from './bad-argument.ts';
-import { balanceMethods } from './balance/balancer.ts';
-import { closeHost } from './closing.ts';
-import { rebuild } from './comparison/rebuilding.ts';
-import { verify } from './comparison/verifying.ts';
-import { diagnosisMethods } from './diagnosis/methods.ts';
-import { feedOf } from './feed/feed.ts';
-import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
-import { writeOnce } from './ledger/sessions.ts';
-import { deliveredIndex } from './ledger/state.ts';
-import { ticketMethods } from './ledger/tickets.ts';
-import { partitionMethods } from './map/changing.ts';
-import { submitLeaderWait, submitTransfer } from './membership/leadership.ts';
-import { membershipProposal } from './membership/membership.ts';
-import { readmissionOf, readmissionPayload, readmissionResult } from './membership/readmission.ts';
-import { setMembers } from './membership/set-members.ts';
-import { checkRoom } from './memory/admission.ts';
-import { openHost } from './opening.ts';
-import type { NodeOptions } from './option-types.ts';
-import { hasReplica, type Partition } from './partition.ts';
-import { checkpointProposal, LocalOrigin, Proposal } from './proposals/proposal.ts';
-import { submitProposal } from './proposals/proposals.ts';
-import { partitionMoved, routedVersion } from './ranges/fence.ts';
-import { checkServing, readHere, writeHere } from './requests.ts';
-import { hasLeft } from './roster/adoption.ts';
-import { isServedHere, transferThere } from './routing/remote.ts';
-import { queryReplica } from './routing/replica-query.ts';
-import { query, routeOf } from './routing/route.ts';
-import { holdLog } from './snapshots/retention.ts';
+} from './replica/calls/arguments.ts';
+import { checkServing, readHere, writeHere } from './replica/calls/requests.ts';
+import { submitLeaderWait, submitTransfer } from './replica/leadership/leadership.ts';
+import { membershipProposal } from './replica/leadership/membership.ts';
+import { checkRoom } from './replica/memory/admission.ts';
+import { submitProposal } from './replica/proposals/proposals.ts';
+import { partitionMoved, routedVersion } from './replica/ranges/fence.ts';
+import { holdLog } from './replica/snapshots/retention.ts';
+import { deliveredIndex } from './replica/state/ledger.ts';
+import { hasReplica, type Partition } from './replica/state/partition.ts';
+import { checkpointProposal, LocalOrigin, Proposal } from './replica/state/proposals.ts';
+import { guard, markDirty } from './replica/turns.ts';
+import { backUp } from './services/backup/backup.ts';
+import { rebuild } from './services/comparison/rebuilding.ts';
+import { verify } from './services/comparison/verifying.ts';
+import { diagnosisMethods } from './services/diagnosis/methods.ts';
+import { feedOf } from './services/feed/feed.ts';
+import { metricsOf } from './services/metrics/collecting.ts';
+import { isServedHere, transferThere } from './services/routing/remote.ts';
+import { queryReplica } from './services/routing/replica-query.ts';
+import { query, routeOf } from './services/routing/route.ts';
+import { writeOnce } from './services/sessions/sessions.ts';
+import { ticketMethods } from './services/sessions/tickets.ts';
+import { type Owner, typedPartition, typedRoute } from './services/typed/handles.ts';
+import type { Machine } from './services/typed/machine.ts';
+import { upgradeStatus } from './services/upgrade/status.ts';
+import type {
+  CommitResult,
+  KommanderNode,
+  ReadmissionResult,
+  ReplicateOptions,
+  SetMembersOptions,
+  SetMembersResult,
+  WaitOptions,
+} from './shared/api/node.ts';
+import type { NodeOptions } from './shared/api/options.ts';
+import { badArgument } from './shared/bad-argument.ts';
+import { writeProbe } from './shared/telemetry/probes.ts';
+import { type Wait, waited } from './shared/wait.ts';
 import { statusOf } from './status.ts';
-import { metricsOf } from './telemetry/collecting.ts';
-import { writeProbe } from './telemetry/probes.ts';
-import { guard, markDirty } from './turns.ts';
-import { type Owner, typedPartition, typedRoute } from './typed/handles.ts';
-import type { Machine } from './typed/machine.ts';
-import { upgradeStatus } from './upgrade/status.ts';
-import { type Wait, waited } from './wait.ts';
 
 /** Milliseconds for `setMembers` by default: new replicas may need many gigabytes. */
 const setMembersMsMax = 600_000;

@@ -9,57 +9,61 @@ import { hashOfBytes } from '../cluster/hash-ranges.ts';
 import type { Timer, Timestamp } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
-import { guardedTransport, guardedWal } from './adapters.ts';
-import type { KommanderNode, NodeListeners } from './api.ts';
-import { newBackups } from './backup/state.ts';
-import { newBalanceWork } from './balance/state.ts';
 import { nodeCalls } from './calls.ts';
-import { newComparisons } from './comparison/state.ts';
-import { newHistory } from './diagnosis/state.ts';
-import { type EventHub, eventHub } from './events.ts';
-import { failNode, refuseNode, stopPartition } from './failure.ts';
-import { type FirstState, firstStateOf, storedPartitions } from './formation/first-state.ts';
+import {
+  type FirstState,
+  firstStateOf,
+  storedPartitions,
+} from './control/formation/first-state.ts';
+import { releasesMetadata, storedReleases } from './control/formation/releases.ts';
+import { encodeStarts, nextStart, storedStarts } from './control/formation/starts.ts';
+import { findStarts } from './control/formation/untimed-starts.ts';
+import { noteRetired } from './control/map/adoption.ts';
+import { checkJoinOption } from './control/roster/lookups.ts';
+import { newBalanceWork } from './control/state/balance.ts';
+import { newMapWork } from './control/state/map.ts';
+import { newRosterWork } from './control/state/roster.ts';
+import { type Host, ownReplicaId } from './host.ts';
+import { type CoreTrace, openAdded, openStored, stopReplica } from './opening-partitions.ts';
+import { checkOwnStores } from './own-stores.ts';
+import { failUnsentCalls } from './peers/calls.ts';
+import { Outbox } from './peers/outbox.ts';
+import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
+import { restoreAll } from './replaying.ts';
+import { failNode, refuseNode, stopPartition } from './replica/loop/failure.ts';
+import { runTurn } from './replica/loop/ready-loop.ts';
+import { measureMemory } from './replica/memory/measuring.ts';
+import { failUnsent } from './replica/proposals/forwarded.ts';
+import { baseDescriptor } from './replica/snapshots/stored.ts';
+import { newComparisons } from './replica/state/comparison.ts';
+import { newNodeLag } from './replica/state/lag.ts';
+import { newLedgerWork } from './replica/state/ledger.ts';
+import { newMemoryWatch } from './replica/state/memory.ts';
+import { newPacing } from './replica/state/pacing.ts';
+import { storedPromises } from './replica/state/reads.ts';
+import { newCheckpointSchedule, newNodeSnapshots } from './replica/state/transfers.ts';
+import { Worklist } from './replica/state/worklist.ts';
+import { newStorageWriter } from './replica/state/writer.ts';
+import { partitionWrite } from './replica/storage/queue.ts';
+import { followProviders } from './services/metrics/open-telemetry.ts';
+import { newBackups } from './services/state/backup.ts';
+import { newHistory } from './services/state/diagnosis.ts';
+import { guardedTransport, guardedWal } from './shared/adapters.ts';
+import type { KommanderNode, NodeListeners } from './shared/api/node.ts';
+import type { NodeOptions } from './shared/api/options.ts';
+import { type EventHub, eventHub } from './shared/events.ts';
 import {
   clusterIdOf,
   membersMetadata,
   replicaIdsOf,
   storedMap,
-} from './formation/genesis-record.ts';
-import { encodeStarts, nextStart, storedStarts } from './formation/starts.ts';
-import { type Host, ownReplicaId } from './host.ts';
-import { newNodeLag } from './lag/state.ts';
-import { newLedgerWork } from './ledger/state.ts';
-import { runTurn } from './loop/ready-loop.ts';
-import { startTimer } from './loop/ticker.ts';
-import { noteRetired } from './map/adoption.ts';
-import { newMapWork } from './map/state.ts';
-import { measureMemory } from './memory/measuring.ts';
-import { newMemoryWatch } from './memory/state.ts';
-import { decodeNumber, encodeNumber, metaKeys } from './meta.ts';
-import { type CoreTrace, openAdded, openStored, stopReplica } from './opening-partitions.ts';
-import type { NodeOptions } from './option-types.ts';
-import { checkFixedNodes, checkOptions, type NodeSettings } from './options.ts';
-import { Outbox } from './outbox.ts';
-import { newPacing } from './pacing/state.ts';
-import { failUnsentCalls } from './peer-calls/calling.ts';
-import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
-import { failUnsent } from './proposals/forwarded.ts';
-import { storedPromises } from './reads/state.ts';
-import { checkOwnStores } from './recovery/own-stores.ts';
-import { restoreAll } from './replaying.ts';
-import { checkJoinOption } from './roster/lookups.ts';
-import { newRosterWork } from './roster/state.ts';
-import { baseDescriptor } from './snapshots/stored-snapshots.ts';
-import { newCheckpointSchedule, newNodeSnapshots } from './snapshots/transfers.ts';
-import { newStorageWriter } from './storage/requests.ts';
-import { partitionWrite } from './storage/storage-queue.ts';
-import { followProviders } from './telemetry/open-telemetry.ts';
-import { newTelemetry } from './telemetry/probes.ts';
-import { storedTime, writeMark } from './timekeeping/marks.ts';
-import { newTimekeeping } from './timekeeping/state.ts';
-import { releasesMetadata, storedReleases } from './upgrade/releases.ts';
-import { findStarts } from './upgrade/untimed-starts.ts';
-import { Worklist } from './worklist.ts';
+} from './shared/formats/genesis-record.ts';
+import { decodeNumber, encodeNumber, metaKeys } from './shared/formats/meta.ts';
+import { checkFixedNodes, checkOptions, type NodeSettings } from './shared/options.ts';
+import { newTelemetry } from './shared/telemetry/probes.ts';
+import { storedTime, writeMark } from './shared/time/marks.ts';
+import { newTimekeeping } from './shared/time/state.ts';
+import { startTimer } from './ticker.ts';
 
 export type { CoreTrace };
 

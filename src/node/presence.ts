@@ -18,16 +18,21 @@ import {
 import type { Wal } from '../ports/wal.ts';
 import { drawNonce } from '../time/seed.ts';
 import { callsOnceJoined } from './calls.ts';
-import { connectMembers, noteDiscovered } from './formation/endpoints.ts';
-import type { FirstState } from './formation/first-state.ts';
-import { clusterIdOf, formedBy, recoveredFrom } from './formation/genesis-record.ts';
+import { connectMembers, noteDiscovered } from './control/formation/endpoints.ts';
+import type { FirstState } from './control/formation/first-state.ts';
+import { answerAsMember } from './control/joining/admitting.ts';
+import { findCluster } from './control/joining/joining.ts';
+import { answerAsNewcomer, type Newcomer, writePledge } from './control/joining/newcomer.ts';
+import {
+  type Answer,
+  decodeQuestion,
+  encodeAnswer,
+  type Question,
+} from './control/joining/questions.ts';
 import type { Host } from './host.ts';
-import { answerAsMember } from './joining/admitting.ts';
-import { findCluster } from './joining/joining.ts';
-import { answerAsNewcomer, type Newcomer, writePledge } from './joining/newcomer.ts';
-import { type Answer, decodeQuestion, encodeAnswer, type Question } from './joining/questions.ts';
-import { noteReachable, noteRefused, receiveFrame } from './loop/inbox.ts';
-import type { FirstMembers, NodeSettings } from './options.ts';
+import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
+import { clusterIdOf, formedBy, recoveredFrom } from './shared/formats/genesis-record.ts';
+import type { FirstMembers, NodeSettings } from './shared/options.ts';
 
 /** A node as the network sees it. */
 export interface Presence {

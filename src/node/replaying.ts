@@ -4,11 +4,11 @@ import { isKommanderError } from '../base/errors.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { shrink } from '../raft/raft.ts';
 import { type Host, isCrowded } from './host.ts';
-import type { Partition } from './partition.ts';
-import { restoreBase } from './snapshots/restoring.ts';
-import { isBorrowed, type SnapshotDescriptor } from './snapshots/snapshot-descriptor.ts';
-import { openSnapshots } from './snapshots/stored-snapshots.ts';
-import { markDirty } from './turns.ts';
+import { restoreBase } from './replica/snapshots/restoring.ts';
+import { openSnapshots } from './replica/snapshots/stored.ts';
+import type { Partition } from './replica/state/partition.ts';
+import { markDirty } from './replica/turns.ts';
+import { isBorrowed, type SnapshotDescriptor } from './shared/formats/snapshot-descriptor.ts';
 
 /** Partitions whose first entries are read together: one after the other, most of the time would be waiting. */
 const readAheadCount = 64;

@@ -4,17 +4,22 @@ import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import type { RosterMember } from '../cluster/roster.ts';
 import { emptyConfState } from '../raft/types.ts';
-import type { ClusterMember, NodeStatus, PartitionStatus, StatusOptions } from './api.ts';
-import { badArgument } from './bad-argument.ts';
-import { clusterIdOf } from './formation/genesis-record.ts';
+import { partsOf } from './control/members/readmission.ts';
 import type { Host } from './host.ts';
 import { leaderNode, partitionOf } from './host.ts';
-import { isLagging } from './lag/state.ts';
-import { partsOf } from './membership/readmission.ts';
-import { stateBytesOf } from './memory/state-sizes.ts';
-import { hasReplica, type Partition } from './partition.ts';
-import { holdsOf, logKeeper } from './snapshots/retention.ts';
-import { isDiskFull } from './storage/storage-queue.ts';
+import { stateBytesOf } from './replica/memory/state-sizes.ts';
+import { holdsOf, logKeeper } from './replica/snapshots/retention.ts';
+import { isLagging } from './replica/state/lag.ts';
+import { hasReplica, type Partition } from './replica/state/partition.ts';
+import { isDiskFull } from './replica/storage/queue.ts';
+import type {
+  ClusterMember,
+  NodeStatus,
+  PartitionStatus,
+  StatusOptions,
+} from './shared/api/node.ts';
+import { badArgument } from './shared/bad-argument.ts';
+import { clusterIdOf } from './shared/formats/genesis-record.ts';
 
 /** @throws INVALID_ARGUMENT */
 export function statusOf(host: Host, page?: StatusOptions): NodeStatus {

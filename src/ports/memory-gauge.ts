@@ -1,4 +1,4 @@
-// How a node learns of its memory. `node/memory/process-gauge.ts` measures the real process; tests supply their own figures.
+// How a node learns of its memory. `node/shared/memory/process-gauge.ts` measures the real process; tests supply their own figures.
 
 /** All in bytes. */
 export interface MemoryReading {

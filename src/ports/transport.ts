@@ -70,7 +70,7 @@ export interface SnapshotProgressItem {
   readonly isBroken: boolean;
 }
 
-/** Proposals that a node forwards to the leader. `payloads` are encoded entry payloads (node/proposals/payload.ts). */
+/** Proposals that a node forwards to the leader. `payloads` are encoded entry payloads (node/shared/formats/payload.ts). */
 export interface ProposeItem {
   readonly kind: 'propose';
   readonly partitionId: PartitionId;

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { must } from '../base/assert.ts';
-import { badArgument } from '../node/bad-argument.ts';
-import type { MachineQueries } from '../node/typed/definition.ts';
-import { instanceOf, type Machine } from '../node/typed/machine.ts';
+import type { MachineQueries } from '../node/services/typed/definition.ts';
+import { instanceOf, type Machine } from '../node/services/typed/machine.ts';
+import { badArgument } from '../node/shared/bad-argument.ts';
 import type { CommittedEntry, StateMachine } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { findChangingRead, findWritingRead, type Read } from './determinism/changing-reads.ts';

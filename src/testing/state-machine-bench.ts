@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { type Random, seededRandom } from '../base/random.ts';
-import { jsonCodec } from '../node/typed/json-codec.ts';
-import { instanceOf, type Machine as TypedMachine } from '../node/typed/machine.ts';
+import { jsonCodec } from '../node/services/typed/json-codec.ts';
+import { instanceOf, type Machine as TypedMachine } from '../node/services/typed/machine.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { Specimen } from './determinism/differences.ts';

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { areFreeing } from '../node/memory/admission.ts';
+import { areFreeing } from '../node/replica/memory/admission.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import { bytesOfSnapshot } from './snapshot-bytes.ts';
 import { applied, type Rule, restoreOf, snapshotOf } from './state-machine-bench.ts';

@@ -2,7 +2,7 @@
 // in one parcel. The link knows nothing of nodes: `protocol.ts` says what is called.
 
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
-import { badArgument } from '../node/bad-argument.ts';
+import { badArgument } from '../node/shared/bad-argument.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { Packer, type Parcel, Unpacker } from './parcel.ts';
 

@@ -1,8 +1,8 @@
 // Decides in which thread a node runs. The rest of this folder is loaded only for the option `worker`.
 
-import type { KommanderNode } from '../node/api.ts';
 import { openNode as openInThisThread } from '../node/node.ts';
-import type { NodeOptions } from '../node/option-types.ts';
+import type { KommanderNode } from '../node/shared/api/node.ts';
+import type { NodeOptions } from '../node/shared/api/options.ts';
 
 /**
  * Opens a node. Resolves once the node has read its store, applied the entries that were already committed, and

@@ -3,6 +3,9 @@
 
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
+import type { WriteArguments } from '../node/replica/calls/arguments.ts';
+import type { ApplyBug } from '../node/services/typed/instance.ts';
+import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
 import type {
   CommitResult,
   KommanderNode,
@@ -11,14 +14,11 @@ import type {
   ReadOptions,
   ReadResult,
   WaitOptions,
-} from '../node/api.ts';
-import type { WriteArguments } from '../node/arguments.ts';
-import type { FeedEntry, FeedOptions, KeyMove } from '../node/feed/api.ts';
-import type { NodeOptions } from '../node/option-types.ts';
-import type { PackedResult } from '../node/results.ts';
-import type { RoutedAnswer } from '../node/routing/api.ts';
-import type { DurationName, WriteTrace } from '../node/telemetry/state.ts';
-import type { ApplyBug } from '../node/typed/instance.ts';
+} from '../node/shared/api/node.ts';
+import type { NodeOptions } from '../node/shared/api/options.ts';
+import type { RoutedAnswer } from '../node/shared/api/routing.ts';
+import type { PackedResult } from '../node/shared/formats/results.ts';
+import type { DurationName, WriteTrace } from '../node/shared/telemetry/state.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';

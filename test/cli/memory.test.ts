@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { NodeReport } from '../../src/index.ts';
-import { fullnessMarks, memoryShares } from '../../src/node/memory/limits.ts';
+import { fullnessMarks, memoryShares } from '../../src/node/shared/memory/limits.ts';
 import { statusTable } from '../../src/server/cli/status-table.ts';
 import { judgeHeap, judgeMemory, judgeRoom, shares } from '../../src/server/doctor/memory.ts';
 import { storedStates } from '../../src/server/doctor/stored-states.ts';

@@ -9,8 +9,8 @@ import { memoryFigures } from '../../src/dashboard/memory.ts';
 import { verdictOf } from '../../src/dashboard/verdict.ts';
 import { idRuns, sentence, shortId } from '../../src/dashboard/words.ts';
 import { backupFailure, type ClusterOverview, KommanderError } from '../../src/index.ts';
-import { addDuration, bucketBoundsMs } from '../../src/node/telemetry/histogram.ts';
-import { newMeters } from '../../src/node/telemetry/state.ts';
+import { addDuration, bucketBoundsMs } from '../../src/node/shared/telemetry/histogram.ts';
+import { newMeters } from '../../src/node/shared/telemetry/state.ts';
 import { memoryWith, mib, withStates } from './states.ts';
 
 function nodeAfter(nodeId: string, uptimeMs: number, writesMs: readonly number[]) {

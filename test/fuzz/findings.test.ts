@@ -8,22 +8,22 @@ import { crc32 } from 'node:zlib';
 import { MalformedBytesError, writeUint32, writeUint53 } from '../../src/base/bytes.ts';
 import { isErrorDetails } from '../../src/base/errors.ts';
 import { decodeSystemState, genesisState } from '../../src/cluster/system-state.ts';
-import { decodeFailure, decodeManifest } from '../../src/node/backup/backup-format.ts';
 import {
   encodeCrashReport,
   parseCrashReport,
-} from '../../src/node/crash-reports/crash-report-file.ts';
+} from '../../src/node/replica/crash-reports/crash-report-file.ts';
+import { decodeFailure, decodeManifest } from '../../src/node/services/backup/format.ts';
 import {
   decodeGenesis,
   encodeGenesis,
   newGenesis,
-} from '../../src/node/formation/genesis-record.ts';
-import { decodeNumber, encodeNumber } from '../../src/node/meta.ts';
+} from '../../src/node/shared/formats/genesis-record.ts';
+import { decodeNumber, encodeNumber } from '../../src/node/shared/formats/meta.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
   receivedPlace,
-} from '../../src/node/snapshots/snapshot-descriptor.ts';
+} from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { encodeRuns, layOutRun } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
 import { request } from '../../src/server/cli/requests.ts';

@@ -16,6 +16,21 @@ import {
   encodeSystemState,
   genesisState,
 } from '../../src/cluster/system-state.ts';
+import { decodeStarts, encodeStarts } from '../../src/node/control/formation/starts.ts';
+import {
+  decodeAnswer,
+  decodeQuestion,
+  encodeAnswer,
+  encodeQuestion,
+} from '../../src/node/control/joining/questions.ts';
+import {
+  encodeCrashReport,
+  parseCrashReport,
+} from '../../src/node/replica/crash-reports/crash-report-file.ts';
+import {
+  decodeLeaderQuestion,
+  encodeLeaderQuestion,
+} from '../../src/node/replica/leadership/members-answer.ts';
 import {
   type BackupFrame,
   type BackupManifest,
@@ -26,44 +41,29 @@ import {
   FrameKind,
   frameOf,
   framesOf,
-} from '../../src/node/backup/backup-format.ts';
-import {
-  encodeCrashReport,
-  parseCrashReport,
-} from '../../src/node/crash-reports/crash-report-file.ts';
+} from '../../src/node/services/backup/format.ts';
 import {
   decodeGenesis,
   encodeGenesis,
   newGenesis,
   restoredGenesis,
-} from '../../src/node/formation/genesis-record.ts';
-import { decodeStarts, encodeStarts } from '../../src/node/formation/starts.ts';
-import { describeEntry } from '../../src/node/inspection.ts';
-import {
-  decodeAnswer,
-  decodeQuestion,
-  encodeAnswer,
-  encodeQuestion,
-} from '../../src/node/joining/questions.ts';
-import {
-  decodeLeaderQuestion,
-  encodeLeaderQuestion,
-} from '../../src/node/membership/members-answer.ts';
-import { decodeNumber, encodeNumber } from '../../src/node/meta.ts';
+} from '../../src/node/shared/formats/genesis-record.ts';
+import { decodeNumber, encodeNumber } from '../../src/node/shared/formats/meta.ts';
 import {
   decodePayload,
   encodePayload,
   OutgoingPayload,
   outgoingPayloadFrom,
   payloadTimestamp,
-} from '../../src/node/proposals/payload.ts';
+} from '../../src/node/shared/formats/payload.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
   machinePart,
   receivedName,
   receivedPlace,
-} from '../../src/node/snapshots/snapshot-descriptor.ts';
+} from '../../src/node/shared/formats/snapshot-descriptor.ts';
+import { describeEntry } from '../../src/offline/inspection.ts';
 import {
   ConfChangeKind,
   decodeConfChange,
@@ -222,7 +222,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'join-question',
-    covers: ['node/joining/questions.ts#decodeQuestion'],
+    covers: ['node/control/joining/questions.ts#decodeQuestion'],
     form: 'bytes',
     samples: [
       encodeQuestion({ kind: 'lookup', endpoint: 'd:1' }),
@@ -244,8 +244,8 @@ export const hostDecoders: readonly Decoder[] = [
   decoderOf({
     name: 'join-answer',
     covers: [
-      'node/joining/questions.ts#decodeAnswer',
-      'node/formation/genesis-record.ts#readGenesis',
+      'node/control/joining/questions.ts#decodeAnswer',
+      'node/shared/formats/genesis-record.ts#readGenesis',
     ],
     form: 'bytes',
     samples: [
@@ -273,7 +273,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'leader-question',
-    covers: ['node/membership/members-answer.ts#decodeLeaderQuestion'],
+    covers: ['node/replica/leadership/members-answer.ts#decodeLeaderQuestion'],
     form: 'bytes',
     samples: [encodeLeaderQuestion({ settles: true, successor: 'b' })],
     decode: decodeLeaderQuestion,
@@ -303,7 +303,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'genesis',
-    covers: ['node/formation/genesis-record.ts#decodeGenesis'],
+    covers: ['node/shared/formats/genesis-record.ts#decodeGenesis'],
     form: 'bytes',
     samples: [
       encodeGenesis(newGenesis(system, 'a', '1f')),
@@ -325,7 +325,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'starts',
-    covers: ['node/formation/starts.ts#decodeStarts'],
+    covers: ['node/control/formation/starts.ts#decodeStarts'],
     form: 'bytes',
     samples: [
       encodeStarts([
@@ -355,7 +355,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'number',
-    covers: ['node/meta.ts#decodeNumber'],
+    covers: ['node/shared/formats/meta.ts#decodeNumber'],
     form: 'bytes',
     samples: [encodeNumber(0), encodeNumber(Number.MAX_SAFE_INTEGER)],
     decode: decodeNumber,
@@ -366,7 +366,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'payload',
-    covers: ['node/proposals/payload.ts#decodePayload'],
+    covers: ['node/shared/formats/payload.ts#decodePayload'],
     form: 'bytes',
     samples: [encodePayload(payload)],
     decode(bytes) {
@@ -405,7 +405,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'snapshot-descriptor',
-    covers: ['node/snapshots/snapshot-descriptor.ts#decodeDescriptor'],
+    covers: ['node/shared/formats/snapshot-descriptor.ts#decodeDescriptor'],
     form: 'bytes',
     samples: [
       encodeDescriptor(descriptor),
@@ -432,7 +432,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'backup-manifest',
-    covers: ['node/backup/backup-format.ts#decodeManifest'],
+    covers: ['node/services/backup/format.ts#decodeManifest'],
     form: 'json',
     samples: [encodeManifest(manifest)],
     reseal: sealManifest,
@@ -461,7 +461,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'backup-failure',
-    covers: ['node/backup/backup-format.ts#decodeFailure'],
+    covers: ['node/services/backup/format.ts#decodeFailure'],
     form: 'json',
     samples: [backupFailure(decodeFailure(new Uint8Array(0))).subarray(5)],
     decode: decodeFailure,
@@ -471,7 +471,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'evidence',
-    covers: ['node/crash-reports/crash-report-file.ts#parseCrashReport'],
+    covers: ['node/replica/crash-reports/crash-report-file.ts#parseCrashReport'],
     form: 'json',
     samples: [textSample(encodeCrashReport(evidenceSample))],
     decode: (bytes) => parseCrashReport(Buffer.from(bytes).toString()),

@@ -1,14 +1,14 @@
 // The decoders of sessions and tickets.
 
-import { enter } from '../../src/node/ledger/bookkeeping.ts';
+import { enter } from '../../src/node/replica/ledger/bookkeeping.ts';
 import {
   decodeLedgerRequest,
   type LedgerRequest,
   ledgerPayload,
   noCommands,
-} from '../../src/node/ledger/entries.ts';
-import { decodeLedger, encodeLedger } from '../../src/node/ledger/ledger-format.ts';
-import { newLedger } from '../../src/node/ledger/state.ts';
+} from '../../src/node/replica/ledger/entries.ts';
+import { decodeLedger, encodeLedger } from '../../src/node/replica/ledger/ledger-format.ts';
+import { newLedger } from '../../src/node/replica/state/ledger.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 const data = Uint8Array.of(1, 2, 3);
@@ -38,7 +38,7 @@ export const ledgerDecoders: readonly Decoder[] = [
   decoderOf({
     ...shared,
     name: 'ledger-request',
-    covers: ['node/ledger/entries.ts#decodeLedgerRequest'],
+    covers: ['node/replica/ledger/entries.ts#decodeLedgerRequest'],
     samples: requests.map((request) => ledgerPayload(request).data),
     decode: decodeLedgerRequest,
     encode: (request) => ledgerPayload(request).data,
@@ -46,7 +46,7 @@ export const ledgerDecoders: readonly Decoder[] = [
   decoderOf({
     ...shared,
     name: 'ledger',
-    covers: ['node/ledger/ledger-format.ts#decodeLedger'],
+    covers: ['node/replica/ledger/ledger-format.ts#decodeLedger'],
     samples: [Buffer.concat([...encodeLedger(ledger)])],
     decode: (bytes) => [...decodeLedger(bytes)].at(-1) ?? newLedger(),
     encode: (value) => Buffer.concat([...encodeLedger(value)]),

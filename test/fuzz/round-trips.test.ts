@@ -15,19 +15,23 @@ import {
   encodeSystemState,
   genesisState,
 } from '../../src/cluster/system-state.ts';
+import { decodeStarts, encodeStarts } from '../../src/node/control/formation/starts.ts';
 import {
   decodeGenesis,
   encodeGenesis,
   newGenesis,
-} from '../../src/node/formation/genesis-record.ts';
-import { decodeStarts, encodeStarts } from '../../src/node/formation/starts.ts';
-import { decodeNumber, encodeNumber } from '../../src/node/meta.ts';
-import { decodePayload, encodePayload, OutgoingPayload } from '../../src/node/proposals/payload.ts';
+} from '../../src/node/shared/formats/genesis-record.ts';
+import { decodeNumber, encodeNumber } from '../../src/node/shared/formats/meta.ts';
+import {
+  decodePayload,
+  encodePayload,
+  OutgoingPayload,
+} from '../../src/node/shared/formats/payload.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
   machinePart,
-} from '../../src/node/snapshots/snapshot-descriptor.ts';
+} from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { decodeRun, encodeRuns } from '../../src/ports/run.ts';
 import {
   ConfChangeKind,

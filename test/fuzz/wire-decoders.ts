@@ -8,7 +8,7 @@ import {
   decodeAnnouncement,
   encodeAnnouncement,
 } from '../../src/discovery/announcement.ts';
-import { encodePayload, OutgoingPayload } from '../../src/node/proposals/payload.ts';
+import { encodePayload, OutgoingPayload } from '../../src/node/shared/formats/payload.ts';
 import type { Frame, FrameItem } from '../../src/ports/transport.ts';
 import { Lane } from '../../src/ports/transport.ts';
 import type { PeerMessage } from '../../src/raft/types.ts';

@@ -7,7 +7,7 @@ import { crc32 } from 'node:zlib';
 import {
   encodeDescriptor,
   type SnapshotDescriptor,
-} from '../../src/node/snapshots/snapshot-descriptor.ts';
+} from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import type { DiscoveredNode, Discovery } from '../../src/ports/discovery.ts';
 import type { FrameItem } from '../../src/ports/transport.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';

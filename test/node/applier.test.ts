@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { NodeEvents } from '../../src/node/api.ts';
+import type { NodeEvents } from '../../src/node/shared/api/node.ts';
 import type { CommittedEntry, StateMachine } from '../../src/ports/state-machine.ts';
 import { nodeCluster, text } from '../support/node-cluster.ts';
 

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { saveBackup } from '../../src/node/backup/backup-directory.ts';
-import { restoreBackup } from '../../src/node/backup/backup-restore.ts';
+import { saveBackup } from '../../src/offline/backup/directory.ts';
+import { restoreBackup } from '../../src/offline/backup/restore.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import {
   backedUp,

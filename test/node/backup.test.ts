@@ -5,8 +5,8 @@ import { readdir, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { saveBackup } from '../../src/node/backup/backup-directory.ts';
-import { FrameKind, frameOf } from '../../src/node/backup/backup-format.ts';
+import { FrameKind, frameOf } from '../../src/node/services/backup/format.ts';
+import { saveBackup } from '../../src/offline/backup/directory.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import {
   backedUp,

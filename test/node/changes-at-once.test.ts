@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { KommanderNode } from '../../src/node/api.ts';
-import { lostElections } from '../../src/node/balance/survey.ts';
+import { lostElections } from '../../src/node/control/balance/survey.ts';
+import type { KommanderNode } from '../../src/node/shared/api/node.ts';
 import { hasty, placesOf } from '../support/balanced-cluster.ts';
 import { joinAll, rosterOf } from '../support/changing-cluster.ts';
 import { type CounterCluster, counterCluster } from '../support/counter-cluster.ts';

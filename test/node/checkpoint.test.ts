@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { CommitResult, NodeEvents } from '../../src/node/api.ts';
+import type { CommitResult, NodeEvents } from '../../src/node/shared/api/node.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 

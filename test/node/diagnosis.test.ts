@@ -4,11 +4,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import type { Finding } from '../../src/node/diagnosis/api.ts';
-import { partitionIdsMax } from '../../src/node/diagnosis/partition-rules.ts';
-import { thresholds } from '../../src/node/diagnosis/thresholds.ts';
-import { pagePartitionsMax } from '../../src/node/diagnosis/topics.ts';
-import { messageLengthMax } from '../../src/node/diagnosis/wording.ts';
+import { partitionIdsMax } from '../../src/node/services/diagnosis/partition-rules.ts';
+import { thresholds } from '../../src/node/services/diagnosis/thresholds.ts';
+import { pagePartitionsMax } from '../../src/node/services/diagnosis/topics.ts';
+import type { Finding } from '../../src/node/shared/api/diagnosis.ts';
+import { messageLengthMax } from '../../src/node/shared/wording.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import {
   electionMs,

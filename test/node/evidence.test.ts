@@ -2,7 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { encodePayload, OutgoingPayload, typeBytes } from '../../src/node/proposals/payload.ts';
+import {
+  encodePayload,
+  OutgoingPayload,
+  typeBytes,
+} from '../../src/node/shared/formats/payload.ts';
 import { layOutRun } from '../../src/ports/run.ts';
 import type { Wal, WalContents } from '../../src/ports/wal.ts';
 import { memoryWal } from '../../src/wal/memory.ts';

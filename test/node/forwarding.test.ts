@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeOptions } from '../../src/node/option-types.ts';
-import { sharedEntriesMax } from '../../src/node/proposals/forwarding.ts';
+import { sharedEntriesMax } from '../../src/node/replica/proposals/forwarding.ts';
+import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import { ledCluster } from '../support/ledger-cluster.ts';
 import { codeOf, type NodeCluster, text } from '../support/node-cluster.ts';
 

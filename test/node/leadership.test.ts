@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { NodeEvents } from '../../src/node/api.ts';
+import type { NodeEvents } from '../../src/node/shared/api/node.ts';
 import type { Frame, Transport, TransportContext } from '../../src/ports/transport.ts';
 import { codeOf, electionMs, nodeCluster, testSettings, text } from '../support/node-cluster.ts';
 

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
 import { KommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import type { NodeOptions } from '../../src/node/option-types.ts';
+import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import type { WalEvents } from '../../src/ports/wal.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';

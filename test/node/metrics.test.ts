@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KommanderNode, MetricPoint } from '../../src/index.ts';
-import { addDuration, newHistogram } from '../../src/node/telemetry/histogram.ts';
-import { timedPerTick, timedStride } from '../../src/node/telemetry/probes.ts';
+import { addDuration, newHistogram } from '../../src/node/shared/telemetry/histogram.ts';
+import { timedPerTick, timedStride } from '../../src/node/shared/telemetry/probes.ts';
 import { ledCluster } from '../support/ledger-cluster.ts';
 import { electionMs, text } from '../support/node-cluster.ts';
 

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineMachine } from '../../src/index.ts';
-import { bugLogLimits } from '../../src/node/diagnosis/bugs.ts';
-import { thresholds } from '../../src/node/diagnosis/thresholds.ts';
-import { warnedNamesMax } from '../../src/node/unknown-options.ts';
+import { bugLogLimits } from '../../src/node/services/diagnosis/bugs.ts';
+import { thresholds } from '../../src/node/services/diagnosis/thresholds.ts';
+import { warnedNamesMax } from '../../src/node/shared/unknown-options.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
 
 const bank = defineMachine({

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { KommanderNode } from '../../src/node/api.ts';
+import type { KommanderNode } from '../../src/node/shared/api/node.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { nodeCluster, text } from '../support/node-cluster.ts';

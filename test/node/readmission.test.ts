@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import type { KommanderNode, NodeStatus } from '../../src/node/api.ts';
 import { openNode } from '../../src/node/node.ts';
+import type { KommanderNode, NodeStatus } from '../../src/node/shared/api/node.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { journal } from '../support/journal.ts';
 import {

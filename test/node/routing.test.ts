@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
-import type { WantedMembers } from '../../src/node/api.ts';
+import type { WantedMembers } from '../../src/node/shared/api/node.ts';
 import { type CounterCluster, counterCluster, keys } from '../support/counter-cluster.ts';
 import { codeOf, text } from '../support/node-cluster.ts';
 

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { SetMembersResult } from '../../src/node/api.ts';
+import type { SetMembersResult } from '../../src/node/shared/api/node.ts';
 import { beginWrites, membersOf } from '../support/changing-cluster.ts';
 import { withoutType } from '../support/earlier-version.ts';
 import { codeOf, electionMs, nodeCluster, text } from '../support/node-cluster.ts';

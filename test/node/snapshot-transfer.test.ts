@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeOptions } from '../../src/node/option-types.ts';
-import { encodeDescriptor } from '../../src/node/snapshots/snapshot-descriptor.ts';
+import type { NodeOptions } from '../../src/node/shared/api/options.ts';
+import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import type { Frame, Transport, TransportContext } from '../../src/ports/transport.ts';
 import { emptyConfState } from '../../src/raft/types.ts';
 import {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashOfKey } from '../../src/cluster/hash-ranges.ts';
-import { receivedPlace, storedName } from '../../src/node/snapshots/snapshot-descriptor.ts';
+import { receivedPlace, storedName } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { type CounterCluster, type Counters, counterCluster } from '../support/counter-cluster.ts';
 import { codeOf, electionMs, text } from '../support/node-cluster.ts';
 

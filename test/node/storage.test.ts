@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError, KommanderError } from '../../src/base/errors.ts';
-import type { NodeEvents } from '../../src/node/api.ts';
+import type { NodeEvents } from '../../src/node/shared/api/node.ts';
 import type { WalEvents } from '../../src/ports/wal.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { codeOf, electionMs, nodeCluster, text } from '../support/node-cluster.ts';

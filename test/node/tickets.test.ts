@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { WriteOptions } from '../../src/node/call-types.ts';
-import { describeEntry } from '../../src/node/inspection.ts';
-import { ledgerPayload } from '../../src/node/ledger/entries.ts';
-import { ticketLimits } from '../../src/node/ledger/judging.ts';
-import { encodePayload } from '../../src/node/proposals/payload.ts';
+import { ledgerPayload } from '../../src/node/replica/ledger/entries.ts';
+import { ticketLimits } from '../../src/node/replica/ledger/judging.ts';
+import type { WriteOptions } from '../../src/node/shared/api/calls.ts';
+import { encodePayload } from '../../src/node/shared/formats/payload.ts';
+import { describeEntry } from '../../src/offline/inspection.ts';
 import { EntryKind, proposedEntry } from '../../src/raft/types.ts';
 import { timestampAfter } from '../../src/time/timestamp.ts';
 import { textsOf, write } from '../support/backups.ts';

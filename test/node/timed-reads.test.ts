@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ReadOptions } from '../../src/node/api.ts';
-import { promiseMsMax } from '../../src/node/reads/promises.ts';
+import { promiseMsMax } from '../../src/node/replica/reads/promises.ts';
+import type { ReadOptions } from '../../src/node/shared/api/node.ts';
 import type { FrameItem, Transport } from '../../src/ports/transport.ts';
 import { counterCluster } from '../support/counter-cluster.ts';
 import { withoutLevel } from '../support/earlier-version.ts';

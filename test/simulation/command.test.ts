@@ -7,8 +7,8 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
-import { parseCrashReport } from '../../src/node/crash-reports/crash-report-file.ts';
-import { replayCrashReport } from '../../src/node/crash-reports/crash-report-replay.ts';
+import { parseCrashReport } from '../../src/node/replica/crash-reports/crash-report-file.ts';
+import { replayCrashReport } from '../../src/offline/replay.ts';
 
 const root = path.dirname(path.dirname(import.meta.dirname));
 

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../src/base/random.ts';
-import { partitionWrite } from '../../src/node/storage/storage-queue.ts';
+import { partitionWrite } from '../../src/node/replica/storage/queue.ts';
 import type { Wal, WalBatch } from '../../src/ports/wal.ts';
 import { EntryKind } from '../../src/raft/types.ts';
 import {

@@ -1,7 +1,7 @@
 // What tests of placement and balance share.
 
 import assert from 'node:assert/strict';
-import type { BalanceReport, BalanceStep } from '../../src/node/balance/api.ts';
+import type { BalanceReport, BalanceStep } from '../../src/node/shared/api/balance.ts';
 import { membersOf } from './changing-cluster.ts';
 import { electionMs, type NodeCluster } from './node-cluster.ts';
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { NodeOptions } from '../../src/node/option-types.ts';
+import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import { codeOf, type NodeCluster, text } from './node-cluster.ts';
 
 /** The members of each partition, as one of its voters knows them. */

@@ -1,7 +1,7 @@
 // Evidence that is made by hand, so that the form of its file is a fixed text: a follower takes entries, and then a
 // message that it cannot obey.
 
-import type { CrashReport } from '../../src/node/crash-reports/crash-report-file.ts';
+import type { CrashReport } from '../../src/node/replica/crash-reports/crash-report-file.ts';
 import type { CoreState } from '../../src/raft/core-state.ts';
 import { emptyConfState } from '../../src/raft/types.ts';
 

@@ -1,6 +1,6 @@
 // What the tests of sessions and tickets share: each kind of state machine, and answers that get lost.
 
-import type { NodeOptions } from '../../src/node/option-types.ts';
+import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { opened } from './backups.ts';
 import { type Journal, journal } from './journal.ts';

@@ -1,7 +1,7 @@
 // Clusters whose snapshots a test watches: a machine whose state is as many pieces as it is told, and what of them is sent.
 
 import assert from 'node:assert/strict';
-import type { NodeOptions } from '../../src/node/option-types.ts';
+import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import type { SnapshotPieceItem } from '../../src/ports/transport.ts';
 import { type NodeCluster, nodeCluster, testSettings, text } from './node-cluster.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ownGeneration } from '../../src/base/release.ts';
 import { createClient } from '../../src/client/index.ts';
-import { features } from '../../src/node/features.ts';
+import { features } from '../../src/node/peers/features.ts';
 import type { UpgradeJson } from '../../src/server/upgrade/route.ts';
 import { NodeProcess } from '../server-node-process.ts';
 import { eventually, isReady, type StatusJson, statusOf } from '../server-support.ts';

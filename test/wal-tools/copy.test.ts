@@ -8,7 +8,7 @@ import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { encodeDescriptor } from '../../src/node/snapshots/snapshot-descriptor.ts';
+import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import type { SnapshotFacts } from '../../src/ports/snapshot-store.ts';
 import type { Wal } from '../../src/ports/wal.ts';
 import { emptyConfState } from '../../src/raft/types.ts';

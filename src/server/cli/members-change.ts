@@ -217,7 +217,7 @@ async function fulfil(
 }
 
 async function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): Promise<void> {
-  const { twoVotersIn } = await import('../../node/diagnosis/wording.ts');
+  const { twoVotersIn } = await import('../../node/shared/wording.ts');
   // The last step of a partition counts.
   const counts = new Map(steps.map(({ partition, voters }) => [partition, voters.length]));
   const text = twoVotersIn([...counts].flatMap(([id, count]) => (count === 2 ? id : [])));

@@ -1,7 +1,7 @@
 // Judges whether the cluster that peers describe would take a node with these options and this directory.
 
-import { listed, twoVotersAdvice, twoVotersText } from '../../node/diagnosis/wording.ts';
-import type { Heard, MemberAnswer, NewcomerAnswer } from '../../node/joining/questions.ts';
+import type { Heard, MemberAnswer, NewcomerAnswer } from '../../node/control/joining/questions.ts';
+import { listed, twoVotersAdvice, twoVotersText } from '../../node/shared/wording.ts';
 import { isIdList } from '../discovery-option.ts';
 import { idsOf } from '../option-values.ts';
 import { clusterOptionsOf } from '../serve-cluster.ts';

@@ -3,7 +3,7 @@
 
 import { formatEndpoint, isWildcardEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { listed } from '../../node/diagnosis/wording.ts';
+import { listed } from '../../node/shared/wording.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { credentialsOf } from '../cli/http-client.ts';
 import { type Target, targetAt } from '../cli/target.ts';

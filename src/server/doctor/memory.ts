@@ -4,7 +4,7 @@
 import { freemem, totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import type { Finding, NodeReport, StateSize } from '../../index.ts';
-import { listed, sizeText } from '../../node/diagnosis/wording.ts';
+import { listed, sizeText } from '../../node/shared/wording.ts';
 import { memoryText } from '../cli/memory-text.ts';
 import type { ServeOptions } from '../serve-options.ts';
 import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';

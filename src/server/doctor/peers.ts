@@ -2,7 +2,7 @@
 
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
-import { durationText } from '../../node/diagnosis/wording.ts';
+import { durationText } from '../../node/shared/wording.ts';
 import { portAdvice } from '../../transport/direct/request-client.ts';
 import type { ServeOptions } from '../serve-options.ts';
 import type { Reply } from './asking.ts';

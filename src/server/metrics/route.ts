@@ -1,7 +1,7 @@
 // `GET /metrics`. It answers from what this node knows, also before there is a node.
 
-import { measured } from '../../node/telemetry/collecting.ts';
-import { findingsRow } from '../../node/telemetry/table.ts';
+import { measured } from '../../node/services/metrics/collecting.ts';
+import { findingsRow } from '../../node/services/metrics/table.ts';
 import { startingFindings } from '../explain/starting.ts';
 import type { HttpRoute } from '../http-service.ts';
 import { metricsAnswer } from './exposition.ts';

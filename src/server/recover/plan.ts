@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { readFile, writeFile } from 'node:fs/promises';
 import { KommanderError } from '../../base/errors.ts';
 import type { RestoreOptions } from '../../index.ts';
-import type { Recovery } from '../../node/recovery/recovery.ts';
+import type { Recovery } from '../../offline/recovery/recovery.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { StoreSurvey } from '../../wal/closed/store-survey.ts';

@@ -4,7 +4,7 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { assert, must } from '../../base/assert.ts';
-import { type OldStore, prepareRecovery, type Recovery } from '../../node/recovery/recovery.ts';
+import { type OldStore, prepareRecovery, type Recovery } from '../../offline/recovery/recovery.ts';
 import { closedSnapshots } from '../../wal/closed/snapshot-copy.ts';
 import { surveyStore } from '../../wal/closed/store-survey.ts';
 import { show } from '../cli/output.ts';

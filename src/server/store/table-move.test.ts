@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../base/random.ts';
 import { hashEnd, keyRange } from '../../cluster/hash-ranges.ts';
-import { openStateStream } from '../../node/snapshots/snapshot-stream.ts';
+import { openStateStream } from '../../node/replica/snapshots/stream.ts';
 import { bytesOfSnapshot } from '../../testing/snapshot-bytes.ts';
 import { KeyValueMachine } from '../key-value.ts';
 import { commandEntryType, encodeCommand } from '../key-value-command.ts';

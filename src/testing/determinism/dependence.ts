@@ -2,7 +2,7 @@
 // disguises. Reading a source is no mistake in itself, since a machine may measure its time or balance a tree with it.
 
 import { isDeepStrictEqual } from 'node:util';
-import { instanceOf } from '../../node/typed/machine.ts';
+import { instanceOf } from '../../node/services/typed/machine.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import { differenceOf, type Specimen, shown } from './differences.ts';
 import { type Disguise, disguised, newDisguise, type Source } from './disguises.ts';

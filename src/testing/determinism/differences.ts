@@ -1,7 +1,7 @@
 // Looks at the states of machines under test, and says where two of them differ.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
-import { instanceOf } from '../../node/typed/machine.ts';
+import { instanceOf } from '../../node/services/typed/machine.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../snapshot-bytes.ts';
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { test } from 'node:test';
-import { defineMachine, type Machine } from '../../node/typed/machine.ts';
+import { defineMachine, type Machine } from '../../node/services/typed/machine.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { checkMachine } from '../check-machine.ts';
 import { simulate } from '../simulation/simulate.ts';

@@ -4,7 +4,7 @@
 
 import { type ErrorCode, isKommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { CommitResult, KommanderNode, ProposalInput } from '../../node/api.ts';
+import type { CommitResult, KommanderNode, ProposalInput } from '../../node/shared/api/node.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';

@@ -1,8 +1,8 @@
 // The rules of the comparison of replicas: equal states never raise an alarm, whatever happens, and a healed cluster compares all
 // its replicas. Beside the comparisons that nodes begin themselves, an operator asks for one now and then.
 
-import type { KommanderNode } from '../../node/api.ts';
-import type { Verdict } from '../../node/comparison/api.ts';
+import type { Verdict } from '../../node/shared/api/comparison.ts';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { oneOf, streamOf } from './options.ts';

@@ -1,7 +1,7 @@
 // The end of a simulated run: all faults end, and the cluster must come to rest and serve again, on every member.
 
 import { inspect } from 'node:util';
-import type { KommanderNode } from '../../node/api.ts';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Clients } from './clients.ts';
 import { expectEqual, isCompared } from './comparison-checks.ts';

@@ -1,9 +1,9 @@
 // The rules of the sessions and tickets that replicas keep: equal after equal entries, bounded, and forgotten in the end.
 
 import { crc32 } from 'node:zlib';
-import { receiptsOf } from '../../node/ledger/bookkeeping.ts';
-import { isInUse, keyPrefix, type Ledger } from '../../node/ledger/state.ts';
-import type { Partition } from '../../node/partition.ts';
+import { receiptsOf } from '../../node/replica/ledger/bookkeeping.ts';
+import { isInUse, keyPrefix, type Ledger } from '../../node/replica/state/ledger.ts';
+import type { Partition } from '../../node/replica/state/partition.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { partitionRecord } from './safety.ts';
 import { ViolationError } from './violation.ts';

@@ -2,8 +2,8 @@
 // And what becomes of it: a process may die, or a store fail, in the middle of a machine's work.
 
 import { must } from '../../base/assert.ts';
-import type { NodeListeners } from '../../node/api.ts';
-import type { Partition } from '../../node/partition.ts';
+import type { Partition } from '../../node/replica/state/partition.ts';
+import type { NodeListeners } from '../../node/shared/api/node.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { membersOf } from '../../raft/membership.ts';

@@ -3,8 +3,8 @@
 
 import type { KommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
-import type { KommanderNode } from '../../node/api.ts';
-import type { NodeOptions } from '../../node/option-types.ts';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';

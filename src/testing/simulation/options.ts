@@ -4,7 +4,7 @@
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
-import type { NodeOptions } from '../../node/option-types.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';

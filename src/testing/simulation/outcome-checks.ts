@@ -1,9 +1,9 @@
 // What is checked when a run is over: what callers were told against what took effect, the history against the model,
 // and that a healed cluster comes to rest: one leader per partition, equal replicas, new writes (liveness).
 
-import { crashReportOf } from '../../node/crash-reports/crash-report.ts';
-import { replayCrashReport } from '../../node/crash-reports/crash-report-replay.ts';
-import { applicationEntries, ledgerEntryIn } from '../../node/ledger/entries.ts';
+import { crashReportOf } from '../../node/replica/crash-reports/crash-report.ts';
+import { applicationEntries, ledgerEntryIn } from '../../node/replica/ledger/entries.ts';
+import { replayCrashReport } from '../../offline/replay.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { isJoint, isMember } from '../../raft/membership.ts';

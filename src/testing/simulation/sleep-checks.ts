@@ -1,7 +1,7 @@
 // What must hold of partitions that sleep (docs/internals/quiet.md). A replica that sleeps wrongly breaks no rule of
 // safety, and the next write or restart hides it, so it is looked for directly.
 
-import type { Partition } from '../../node/partition.ts';
+import type { Partition } from '../../node/replica/state/partition.ts';
 import { ViolationError } from './violation.ts';
 import type { Life, World } from './world.ts';
 

@@ -2,8 +2,8 @@
 // whether a process or a replica has failed that should not.
 
 import { isKommanderError } from '../../base/errors.ts';
-import type { Partition } from '../../node/partition.ts';
-import { hasLeft } from '../../node/roster/adoption.ts';
+import { hasLeft } from '../../node/control/roster/adoption.ts';
+import type { Partition } from '../../node/replica/state/partition.ts';
 import { lastTerm, termAt } from '../../raft/log.ts';
 import { quorumIndex } from '../../raft/quorum.ts';
 import type { RaftState } from '../../raft/state.ts';

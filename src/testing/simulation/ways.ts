@@ -4,9 +4,14 @@ import { must } from '../../base/assert.ts';
 import { decode, encode, whole } from '../../base/codec.ts';
 import type { Random } from '../../base/random.ts';
 import { hashOfKey, partitionOfKey } from '../../cluster/hash-ranges.ts';
-import type { KommanderNode, ProposalInput, ReadOptions, WaitOptions } from '../../node/api.ts';
-import { hasReplica } from '../../node/partition.ts';
-import type { RoutedCommit } from '../../node/routing/api.ts';
+import { hasReplica } from '../../node/replica/state/partition.ts';
+import type {
+  KommanderNode,
+  ProposalInput,
+  ReadOptions,
+  WaitOptions,
+} from '../../node/shared/api/node.ts';
+import type { RoutedCommit } from '../../node/shared/api/routing.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { contentOf } from './applied-order.ts';

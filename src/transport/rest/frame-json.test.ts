@@ -7,7 +7,11 @@ import path from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { isKommanderError } from '../../base/errors.ts';
-import { decodePayload, encodePayload, OutgoingPayload } from '../../node/proposals/payload.ts';
+import {
+  decodePayload,
+  encodePayload,
+  OutgoingPayload,
+} from '../../node/shared/formats/payload.ts';
 import { decodeRun, encodeRuns, layOutRun } from '../../ports/run.ts';
 import type { FrameItem } from '../../ports/transport.ts';
 import { type Entry, EntryKind, type PeerMessage, proposedEntry } from '../../raft/types.ts';

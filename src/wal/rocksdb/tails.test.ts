@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { partitionWrite } from '../../node/storage/storage-queue.ts';
+import { partitionWrite } from '../../node/replica/storage/queue.ts';
 import type { PartitionWrite } from '../../ports/wal.ts';
 import { type Entry, EntryKind, emptyConfState } from '../../raft/types.ts';
 import { laidOut, numbered } from '../../testing/wal-model.ts';

@@ -3,14 +3,14 @@
 import { isThenable } from '../../base/thenables.ts';
 import { keyRange } from '../../cluster/hash-ranges.ts';
 import { checkAccepted } from '../../node/calls.ts';
-import type { EventHub } from '../../node/events.ts';
-import { areFreeing } from '../../node/memory/admission.ts';
-import { askedMax, usedBy } from '../../node/memory/state-sizes.ts';
 import { applicationMachine } from '../../node/opening-partitions.ts';
-import type { NodeSettings } from '../../node/options.ts';
-import { joined } from '../../node/snapshots/snapshot-stream.ts';
-import type { ApplyBug } from '../../node/typed/instance.ts';
-import { instanceOf } from '../../node/typed/machine.ts';
+import { areFreeing } from '../../node/replica/memory/admission.ts';
+import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
+import { joined } from '../../node/replica/snapshots/stream.ts';
+import type { ApplyBug } from '../../node/services/typed/instance.ts';
+import { instanceOf } from '../../node/services/typed/machine.ts';
+import type { EventHub } from '../../node/shared/events.ts';
+import type { NodeSettings } from '../../node/shared/options.ts';
 import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
 import type {
   KeyRange,

@@ -4,16 +4,25 @@
 import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf } from '../../cluster/partition-map.ts';
-import type { CommitResult, KommanderNode, LogHold, ReadOptions } from '../../node/api.ts';
-import { checkedKey, checkedOptions, type WriteArguments } from '../../node/arguments.ts';
-import { badArgument } from '../../node/bad-argument.ts';
-import type { EventHub } from '../../node/events.ts';
-import type { FeedEntry, FeedOptions, KeyMove } from '../../node/feed/api.ts';
-import type { Route } from '../../node/routing/api.ts';
-import type { Telemetry } from '../../node/telemetry/state.ts';
-import { type Owner, typedPartition, typedRoute } from '../../node/typed/handles.ts';
-import type { Machine } from '../../node/typed/machine.ts';
-import { aborted } from '../../node/wait.ts';
+import {
+  checkedKey,
+  checkedOptions,
+  type WriteArguments,
+} from '../../node/replica/calls/arguments.ts';
+import { type Owner, typedPartition, typedRoute } from '../../node/services/typed/handles.ts';
+import type { Machine } from '../../node/services/typed/machine.ts';
+import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
+import type {
+  CommitResult,
+  KommanderNode,
+  LogHold,
+  ReadOptions,
+} from '../../node/shared/api/node.ts';
+import type { Route } from '../../node/shared/api/routing.ts';
+import { badArgument } from '../../node/shared/bad-argument.ts';
+import type { EventHub } from '../../node/shared/events.ts';
+import type { Telemetry } from '../../node/shared/telemetry/state.ts';
+import { aborted } from '../../node/shared/wait.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';

@@ -1,10 +1,10 @@
 // Opens and closes a node that runs in a thread of its own, and connects to it what stays with the application.
 
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
-import type { KommanderNode, NodeEvents } from '../../node/api.ts';
-import { eventHub } from '../../node/events.ts';
-import type { NodeOptions } from '../../node/option-types.ts';
-import { checkOptions } from '../../node/options.ts';
+import type { KommanderNode, NodeEvents } from '../../node/shared/api/node.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
+import { eventHub } from '../../node/shared/events.ts';
+import { checkOptions } from '../../node/shared/options.ts';
 import type { AdapterName, ApplicationHandlers } from '../protocol.ts';
 import { Machines } from './machines.ts';
 import { distantNode, type Parts } from './node.ts';

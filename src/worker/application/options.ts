@@ -2,8 +2,8 @@
 // is refused.
 
 import { invalidOption } from '../../base/errors.ts';
-import type { NodeEvents } from '../../node/api.ts';
-import type { NodeOptions } from '../../node/option-types.ts';
+import type { NodeEvents } from '../../node/shared/api/node.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { guardedObserver, type Observer } from '../../ports/observer.ts';
 import { blueprintOf } from '../../ports/portable.ts';
 import { systemClock } from '../../time/system-clock.ts';

@@ -1,8 +1,8 @@
 // Keeps what `apply` has returned until the writes that may be answered with it have their answers, so that a caller gets the very
 // object. Only a write that began before an `apply` can get one of its results.
 
-import type { CommitResult } from '../../node/api.ts';
-import { jsonOf, packResult, unpackResults } from '../../node/results.ts';
+import type { CommitResult } from '../../node/shared/api/node.ts';
+import { jsonOf, packResult, unpackResults } from '../../node/shared/formats/results.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ResultReference, SentCommit, SentResults } from '../protocol.ts';

@@ -1,9 +1,9 @@
 // OpenTelemetry stays in the application's thread, where its providers and the caller's context are.
 
-import type { NodeSettings } from '../../node/options.ts';
-import { followProvidersWith, leaveProviders } from '../../node/telemetry/open-telemetry.ts';
-import { newTelemetry } from '../../node/telemetry/probes.ts';
-import type { Telemetry } from '../../node/telemetry/state.ts';
+import { followProvidersWith, leaveProviders } from '../../node/services/metrics/open-telemetry.ts';
+import type { NodeSettings } from '../../node/shared/options.ts';
+import { newTelemetry } from '../../node/shared/telemetry/probes.ts';
+import type { Telemetry } from '../../node/shared/telemetry/state.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Thread } from './thread.ts';
 import type { View } from './view.ts';

@@ -7,8 +7,8 @@ import {
   KommanderError,
   withoutEffect,
 } from '../../base/errors.ts';
-import type { WaitOptions } from '../../node/api.ts';
-import type { NodeOptions } from '../../node/option-types.ts';
+import type { WaitOptions } from '../../node/shared/api/node.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { threadProgram } from '../../ports/thread-program.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type Lent, Link, linkEnds, sharedCounters } from '../link.ts';

@@ -3,7 +3,7 @@
 
 import { unknownPartition } from '../../cluster/map-commands.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
-import type { NodeStatus, StatusOptions } from '../../node/api.ts';
+import type { NodeStatus, StatusOptions } from '../../node/shared/api/node.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Picture } from '../protocol.ts';

@@ -6,7 +6,7 @@ import { staticDiscovery } from '../../discovery/static.ts';
 import { type Host, partitionOf } from '../../node/host.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openHost } from '../../node/opening.ts';
-import { resumeApplying } from '../../node/turns.ts';
+import { resumeApplying } from '../../node/replica/turns.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';

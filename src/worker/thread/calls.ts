@@ -1,12 +1,12 @@
 // Makes the application's asynchronous calls on the node. Most pass as they are; here are those with results of a machine,
 // callbacks or streams, and the signals of all.
 
-import type { KommanderNode } from '../../node/api.ts';
-import type { FeedEntry, KeyMove } from '../../node/feed/api.ts';
 import { type Host, partitionOf } from '../../node/host.ts';
-import { deliveredIndex } from '../../node/ledger/state.ts';
-import { partitionMoved, routedVersion } from '../../node/ranges/fence.ts';
-import type { WriteTrace } from '../../node/telemetry/state.ts';
+import { partitionMoved, routedVersion } from '../../node/replica/ranges/fence.ts';
+import { deliveredIndex } from '../../node/replica/state/ledger.ts';
+import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
+import type { WriteTrace } from '../../node/shared/telemetry/state.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Lent } from '../link.ts';
 import type { LinkToApplication, Methods, ThreadHandlers, TraceStep } from '../protocol.ts';

@@ -3,10 +3,10 @@
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
-import type { KommanderNode } from '../../node/api.ts';
-import type { WriteOptions } from '../../node/call-types.ts';
 import type { Host } from '../../node/host.ts';
-import { instanceKey } from '../../node/typed/machine.ts';
+import { instanceKey } from '../../node/services/typed/machine.ts';
+import type { WriteOptions } from '../../node/shared/api/calls.ts';
+import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type {
   KeyRange,
   SnapshotBytes,

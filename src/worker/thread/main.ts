@@ -4,11 +4,11 @@
 import { workerData } from 'node:worker_threads';
 import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
-import type { KommanderNode, LogHold } from '../../node/api.ts';
-import { noteBug } from '../../node/diagnosis/bugs.ts';
 import type { Host } from '../../node/host.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openHost } from '../../node/opening.ts';
+import { noteBug } from '../../node/services/diagnosis/bugs.ts';
+import type { KommanderNode, LogHold } from '../../node/shared/api/node.ts';
 import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { Transport } from '../../ports/transport.ts';

@@ -1,10 +1,10 @@
 // The application's memory as the node's thread knows it. The node wants its figures at once, so it gets those of the last
 // answer, and each reading asks for the next.
 
-import type { WriteArguments } from '../../node/arguments.ts';
-import type { ProposalInput, WriteOptions } from '../../node/call-types.ts';
 import type { Host } from '../../node/host.ts';
-import { refusalOf } from '../../node/memory/admission.ts';
+import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
+import { refusalOf } from '../../node/replica/memory/admission.ts';
+import type { ProposalInput, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
 import type { MemoryUse } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';

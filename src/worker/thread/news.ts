@@ -2,7 +2,7 @@
 // them, so nothing piles up while it is busy.
 
 import { type Host, leaderNode } from '../../node/host.ts';
-import { hasReplica } from '../../node/partition.ts';
+import { hasReplica } from '../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LinkToApplication, ThreadHandlers } from '../protocol.ts';
 

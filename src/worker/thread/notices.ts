@@ -1,10 +1,10 @@
 // Sends events, lines of the log and durations to the application, and bounds how many wait for it. Entries are never dropped:
 // their partition stops applying instead.
 
-import type { NodeEvents } from '../../node/api.ts';
 import type { Host } from '../../node/host.ts';
-import type { Instruments } from '../../node/telemetry/state.ts';
-import { resumeApplying } from '../../node/turns.ts';
+import { resumeApplying } from '../../node/replica/turns.ts';
+import type { NodeEvents } from '../../node/shared/api/node.ts';
+import type { Instruments } from '../../node/shared/telemetry/state.ts';
 import type { ObservedEvent, Observer } from '../../ports/observer.ts';
 import type { Lent } from '../link.ts';
 import type { LinkToApplication } from '../protocol.ts';

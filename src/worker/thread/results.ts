@@ -1,7 +1,7 @@
 // The results of a state machine stay in the application's thread. Here they have stand-ins, which give the node the bytes and
 // the JSON that it would have made of the real ones.
 
-import type { CommitResult } from '../../node/api.ts';
+import type { CommitResult } from '../../node/shared/api/node.ts';
 import type { Codec } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ResultReference, SentCommit, SentResults } from '../protocol.ts';

@@ -1,8 +1,8 @@
 // Gives the leaderships away when the application does not come back. Otherwise this thread would keep them for ever, for
 // partitions in which nothing is applied, no member can be changed and no leader task runs.
 
-import { electionMs, nowElections } from '../../node/balance/reports.ts';
 import { handLeadershipOver } from '../../node/closing.ts';
+import { electionMs, nowElections } from '../../node/control/balance/reports.ts';
 import type { Host } from '../../node/host.ts';
 import type { LinkToApplication } from '../protocol.ts';
 

@@ -1,7 +1,7 @@
 // The options with which a node of a fleet finds its cluster, and a discovery that follows the machines with a delay.
 
 import { must } from '../../../base/assert.ts';
-import type { NodeOptions } from '../../../node/option-types.ts';
+import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import type { Discovery } from '../../../ports/discovery.ts';
 import { fleetOf, type Life, type World } from '../world.ts';

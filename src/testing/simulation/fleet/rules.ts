@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../../cluster/roster.ts';
 import { type Host, ownReplicaId } from '../../../node/host.ts';
-import type { Partition } from '../../../node/partition.ts';
+import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint, membersOf, votersOf } from '../../../raft/membership.ts';
 import { quorumSize } from '../../../raft/quorum.ts';

@@ -4,7 +4,7 @@
 import { must } from '../../../base/assert.ts';
 import { utf8Bytes } from '../../../base/bytes.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { comparisonDelayMs } from '../../../node/comparison/schedule.ts';
+import { comparisonDelayMs } from '../../../node/replica/comparison/schedule.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -3,7 +3,7 @@
 
 import { assert, must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { FeedEntry, KeyMove } from '../../../node/feed/api.ts';
+import type { FeedEntry, KeyMove } from '../../../node/shared/api/feed.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';

@@ -4,7 +4,7 @@
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { noticeElectionsMax } from '../../../node/memory/measuring.ts';
+import { noticeElectionsMax } from '../../../node/replica/memory/measuring.ts';
 import type { MemoryGauge } from '../../../ports/memory-gauge.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';

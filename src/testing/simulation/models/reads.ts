@@ -5,7 +5,7 @@
 import { must } from '../../../base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { ReadOptions } from '../../../node/api.ts';
+import type { ReadOptions } from '../../../node/shared/api/node.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { type KeyValueMachine, keyValueMachine } from '../key-value-workload.ts';
 import type { Model, ModelProcess, ModelRun } from '../model.ts';

@@ -3,9 +3,9 @@
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { KommanderNode } from '../../../node/api.ts';
-import type { OpenTicket } from '../../../node/ledger/api.ts';
-import { type Decision, ticketMsMax } from '../../../node/ledger/entries.ts';
+import { type Decision, ticketMsMax } from '../../../node/replica/ledger/entries.ts';
+import type { KommanderNode } from '../../../node/shared/api/node.ts';
+import type { OpenTicket } from '../../../node/shared/api/tickets.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import type { Answer, Model, ModelClient, ModelProcess, ModelRun } from '../model.ts';

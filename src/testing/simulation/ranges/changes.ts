@@ -4,7 +4,7 @@
 import type { Random } from '../../../base/random.ts';
 import type { HashRange } from '../../../cluster/hash-ranges.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
-import type { KommanderNode, WaitOptions } from '../../../node/api.ts';
+import type { KommanderNode, WaitOptions } from '../../../node/shared/api/node.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf } from '../options.ts';
 import { checkTyped, isFixed, openLives, rangesOf, type World } from '../world.ts';

@@ -3,8 +3,8 @@
 
 import type { Random } from '../../../base/random.ts';
 import type { MapEntry } from '../../../cluster/partition-map.ts';
-import type { PlacementOptions } from '../../../node/balance/api.ts';
-import type { NodeOptions } from '../../../node/option-types.ts';
+import type { PlacementOptions } from '../../../node/shared/api/balance.ts';
+import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { leaderOf } from '../interventions.ts';

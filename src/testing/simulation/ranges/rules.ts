@@ -4,9 +4,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import { brokenRuleOf, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import { changeAt, isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
-import type { Partition } from '../../../node/partition.ts';
-import { storedVersion } from '../../../node/ranges/fence.ts';
-import { descriptorOf, isBorrowed } from '../../../node/snapshots/snapshot-descriptor.ts';
+import { storedVersion } from '../../../node/replica/ranges/fence.ts';
+import type { Partition } from '../../../node/replica/state/partition.ts';
+import { descriptorOf, isBorrowed } from '../../../node/shared/formats/snapshot-descriptor.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { ViolationError } from '../violation.ts';

@@ -1,9 +1,9 @@
 // Follows each replica through the stages of splits, merges and its release, after every step. They are counted, and told
 // to the faults that wait for them.
 
-import type { Partition } from '../../../node/partition.ts';
-import { storedVersion } from '../../../node/ranges/fence.ts';
-import type { RangeState } from '../../../node/ranges/state.ts';
+import { storedVersion } from '../../../node/replica/ranges/fence.ts';
+import type { Partition } from '../../../node/replica/state/partition.ts';
+import type { RangeState } from '../../../node/replica/state/ranges.ts';
 import { type Life, type Moment, rangesOf, tellMoment, type World } from '../world.ts';
 
 interface Stage {

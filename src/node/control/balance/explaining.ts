@@ -1,0 +1,143 @@
+// Tells what the balancer sees, has done and would do next. The leader of partition 0 answers from a new survey, and
+// changes nothing.
+
+import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import type { Move } from '../../../cluster/balance-layout.ts';
+import { planBalance } from '../../../cluster/balance-plan.ts';
+import { mapLimits } from '../../../cluster/partition-map.ts';
+import { nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.ts';
+import { shortage } from '../../../cluster/placement-repair.ts';
+import { memberCountMax } from '../../../cluster/roster.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import type { Topic } from '../../peers/calls.ts';
+import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/api/balance.ts';
+import { backgroundCall, pause } from '../members/leader-calls.ts';
+import { policyOf } from './policy.ts';
+import { electionMs, nowElections } from './reports.ts';
+import { roundLimits, stepOf } from './rounds.ts';
+import { lostElections, type Survey, sampleElectionsMin, survey, watchOf } from './survey.ts';
+
+const problemsMax = 32;
+/** Partitions that one problem names. */
+const namedMax = 5;
+
+const step = record<BalanceStep>({
+  kind: choice(['leader', 'replica']),
+  partitionId: whole,
+  from: optional(text),
+  to: optional(text),
+  reason: text,
+});
+
+const nodeLoad = record<NodeLoad>({
+  nodeId: text,
+  zone: optional(text),
+  labels: list(text, mapLimits.labelsMax),
+  state: choice(nodeStates),
+  replicas: whole,
+  leaders: whole,
+  writesPerSecond: whole,
+  bytesPerSecond: whole,
+});
+
+export const explainTopic: Topic<void, BalanceReport> = {
+  name: 'explain-balance',
+  request: nothing,
+  response: record<BalanceReport>({
+    state: choice(['off', 'paused', 'moving', 'balanced']),
+    replicationFactor: whole,
+    nodes: list(nodeLoad, memberCountMax),
+    recent: list(step, roundLimits.recentMax),
+    next: list(step, roundLimits.movesMax),
+    problems: list(text, problemsMax),
+  }),
+  async answer(host) {
+    if (watchOf(host).nodes.size === 0) await takeFirstSample(host);
+    const seen = await survey(host);
+    const moves = planBalance(seen, roundLimits.movesMax);
+    const problems = [
+      host.balance.problem ?? [],
+      seen.nodes.flatMap((node) => nodeProblem(host, node) ?? []),
+      partitionProblems(host, seen, moves),
+    ];
+    return {
+      state: stateOf(host, seen, moves),
+      replicationFactor: policyOf(host).replicationFactor ?? 0,
+      nodes: seen.nodes.map((node) => loadOf(host, seen, node)),
+      recent: structuredClone(seen.watch.recent),
+      next: moves.map(stepOf),
+      problems: problems.flat().slice(0, problemsMax),
+    };
+  },
+};
+
+/** Rates need two surveys. */
+async function takeFirstSample(host: Host): Promise<void> {
+  const call = backgroundCall(host);
+  const endAt = nowElections(host) + sampleElectionsMin.partition;
+  await survey(host);
+  while (nowElections(host) <= endAt)
+    await pause(call, partitionOf(host, 0), 'the load is being measured');
+}
+
+function stateOf(
+  host: Host,
+  { nodes, partitions, ledIds }: Survey,
+  moves: readonly Move[],
+): BalanceReport['state'] {
+  const { isBalancing } = policyOf(host);
+  if (!isBalancing) return isBalancing === undefined ? 'off' : 'paused';
+  const isWaiting =
+    ledIds.size < host.map.entries.size ||
+    partitions.some(({ isFixed }) => isFixed) ||
+    nodes.some(({ state }) => state === 'joining');
+  return isWaiting || moves.length > 0 ? 'moving' : 'balanced';
+}
+
+function loadOf(
+  host: Host,
+  { partitions, watch, ledIds }: Survey,
+  { nodeId, zone, labels, state }: PlacedNode,
+): NodeLoad {
+  const led = partitions.filter((each) => each.leader === nodeId && ledIds.has(each.partitionId));
+  const rates = led.flatMap(({ partitionId }) => watch.partitions.get(partitionId)?.rates ?? []);
+  const perSecond = (what: 'writes' | 'bytes'): number =>
+    Math.round((1_000 * rates.reduce((sum, each) => sum + each[what], 0)) / electionMs(host));
+  return {
+    nodeId,
+    zone,
+    labels: [...labels],
+    state,
+    replicas: partitions.filter((each) => roleIn(each, nodeId) !== 'none').length,
+    leaders: led.length,
+    writesPerSecond: perSecond('writes'),
+    bytesPerSecond: perSecond('bytes'),
+  };
+}
+
+function nodeProblem(host: Host, { nodeId, state, isLost }: PlacedNode): string | undefined {
+  if (state === 'slow') return `${nodeId} is slow, or was lately; check its disk and its processor`;
+  if (state !== 'unreachable') return undefined;
+  const since = isLost ? ` for more than ${(lostElections * electionMs(host)) / 1_000} s` : '';
+  return `${nodeId} has not answered${since}; start it, or remove it from the cluster`;
+}
+
+function partitionProblems(host: Host, seen: Survey, moves: readonly Move[]): string[] {
+  const concerned = new Map<string, PartitionId[]>();
+  const note = (partitionId: PartitionId, problem: string | undefined): void => {
+    if (problem === undefined) return;
+    if (!concerned.has(problem)) concerned.set(problem, []);
+    concerned.get(problem)?.push(partitionId);
+  };
+  for (const id of host.map.entries.keys())
+    if (!seen.ledIds.has(id)) note(id, 'no leader has answered');
+  for (const id of new Set(moves.map(({ partition }) => partition.partitionId)))
+    note(id, seen.watch.partitions.get(id)?.failure?.reason);
+  for (const partition of seen.partitions)
+    note(partition.partitionId, shortage(seen.nodes, partition));
+  return [...concerned].map(([problem, ids]) => {
+    const more = ids.length > namedMax ? ` and ${ids.length - namedMax} more` : '';
+    return `partition${ids.length > 1 ? 's' : ''} ${ids.slice(0, namedMax).join(', ')}${more}: ${problem}`;
+  });
+}

@@ -1,0 +1,108 @@
+// Makes one move of the balancer. A replica moves as in any change of the members: the new one catches up as a learner,
+// and the old one stays until that votes. A move ends as soon as what it was planned for is no longer true.
+
+import { nothing, record, text, whole } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { Move } from '../../../cluster/balance-layout.ts';
+import { partitionBusy } from '../../../cluster/map-commands.ts';
+import { lastingMembers } from '../../../cluster/member-plan.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import { demandOf, roleIn } from '../../../cluster/placement.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import { callPeer, ledPartition, type Topic, takesCalls } from '../../peers/calls.ts';
+import { submitTransfer } from '../../replica/leadership/leadership.ts';
+import { waited } from '../../shared/wait.ts';
+import { backgroundCall, type Found, roundTripLimits } from '../members/leader-calls.ts';
+import { changePartitions } from '../members/partition-steps.ts';
+import { hasCaughtUp } from '../members/readmission.ts';
+
+/** Changes with the leadership of partition 0, and with the nodes and their roles. @throws NOT_LEADER */
+export function premisesOf(host: Host): string {
+  const { currentTerm, confIndex } = ledPartition(host, 0).raft;
+  return `${currentTerm} ${confIndex} ${host.roster.version}`;
+}
+
+/**
+ * Takes at most the time of a background call.
+ *
+ * @param premises those with which the move was planned
+ * @throws PARTITION_BUSY, NOT_LEADER the plan is outdated
+ * @throws MEMBERSHIP_TIMEOUT the new replica goes on catching up; the errors of a transfer
+ */
+export async function makeMove(host: Host, move: Move, premises: string): Promise<void> {
+  const { partitionId, leader } = move.partition;
+  const call = backgroundCall(host);
+  const check = (found?: Found): void => {
+    const isOnTrack = found === undefined || hasExpectedMembers(host, move, found);
+    if (!isOnTrack || premisesOf(host) !== premises || !isStillWanted(host, move))
+      throw partitionBusy(partitionId, 'another change came first');
+  };
+  check();
+  if (move.kind === 'leader') {
+    const request = { partitionId, to: move.leader };
+    await callPeer(host, leader, { topic: handOverTopic, request, limits: roundTripLimits(call) });
+    return;
+  }
+  const partition = partitionOf(host, partitionId);
+  partition.leadership.found = leader;
+  await changePartitions(call, {
+    partitions: [partition],
+    replicaIds: new Map(host.replicaIds),
+    roles: move.roles,
+    successors: [move.leader],
+    rolesIn(found) {
+      check(found);
+      // The new voter can take the leadership only once it has its vote.
+      const isEarly = found.leader === move.from && !found.voters.includes(move.leader);
+      return isEarly ? new Map([[move.leader, 'voter']]) : move.roles;
+    },
+  });
+}
+
+function isStillWanted(host: Host, { partition, to }: Move): boolean {
+  const { map, settings } = host;
+  const entry = map.entries.get(partition.partitionId);
+  if (entry === undefined || changeOf(map, entry.partitionId) !== undefined) return false;
+  if (to !== undefined && to !== settings.nodeId && !takesCalls(host, to)) return false;
+  const { factor, labels } = demandOf(map.policy, entry.placement);
+  return factor === partition.factor && labels.join() === partition.labels.join();
+}
+
+/** Whether nothing but this move has changed the members. */
+function hasExpectedMembers(host: Host, { partition, roles, to }: Move, found: Found): boolean {
+  const members = lastingMembers(found);
+  return [...host.replicaIds.keys()].every((nodeId) => {
+    const role = roleIn(members, nodeId);
+    if (nodeId === to && role === 'learner') return true;
+    return role === roleIn(partition, nodeId) || role === roles.get(nodeId);
+  });
+}
+
+interface HandOver {
+  readonly partitionId: PartitionId;
+  readonly to: NodeId;
+}
+
+export const handOverTopic: Topic<HandOver, void> = {
+  name: 'hand-over',
+  request: record<HandOver>({ partitionId: whole, to: text }),
+  response: nothing,
+  async answer(host, { partitionId, to }) {
+    const partition = ledPartition(host, partitionId);
+    const committedBefore =
+      partition.membership.readmissionCommitIndex ?? partition.raft.log.commitIndex;
+    // Writes would wait while it catches up.
+    if (!hasCaughtUp(host, partition, host.replicaIds.get(to) ?? 0, committedBefore)) {
+      const reason = `${to} must catch up first`;
+      throw new KommanderError(reason, {
+        code: 'TRANSFER_REFUSED',
+        details: { partitionId, to, reason },
+      });
+    }
+    await waited<NodeId>(roundTripLimits(backgroundCall(host)), (wait) =>
+      submitTransfer(host, partition, to, wait),
+    );
+  },
+};

@@ -1,0 +1,242 @@
+// Places replicas for a caller on any node: those of a new partition, and those that replace the replicas of a node that
+// goes. This does not need the balancer, so it also works while that is paused.
+
+import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
+import { lastingMembers, membersRefused } from '../../../cluster/member-plan.ts';
+import {
+  type FirstReplicas,
+  isEverywhere,
+  type Placement,
+} from '../../../cluster/partition-map.ts';
+import {
+  addTo,
+  bestVoters,
+  canElect,
+  demandOf,
+  hasReachableMajority,
+  mayVote,
+  type Nodes,
+  type PlacedNode,
+  type PlacedPartition,
+  placedRoles,
+  roleIn,
+  shouldLearn,
+} from '../../../cluster/placement.ts';
+import { memberCountMax, memberNamed } from '../../../cluster/roster.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, nodesOf, partitionOf } from '../../host.ts';
+import { takesCalls } from '../../peers/calls.ts';
+import type { PlacementOptions } from '../../shared/api/balance.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import { areLabels, labelsRule } from '../../shared/options.ts';
+import { type Call, type Found, findMembers } from '../members/leader-calls.ts';
+import {
+  changePartitions,
+  changeWithNewPartitions,
+  type Goal,
+  joinedSteps,
+  type PartitionSteps,
+} from '../members/partition-steps.ts';
+import { policyOf } from './policy.ts';
+import { collectReports, placedNodes } from './reports.ts';
+
+/** @throws INVALID_ARGUMENT */
+export function checkedPlacement({ replicationFactor, labels = [] }: PlacementOptions): Placement {
+  if (!areLabels(labels)) throw badArgument('labels', `expected ${labelsRule}`);
+  return { replicationFactor: checkedFactor(replicationFactor), labels: labels.toSorted() };
+}
+
+/** @throws INVALID_ARGUMENT */
+export function checkedFactor(factor: number | undefined): number | undefined {
+  if (factor === undefined || (Number.isInteger(factor) && factor >= 0 && factor <= memberCountMax))
+    return factor;
+  throw badArgument(
+    'replicationFactor',
+    `${String(factor)}; expected 1 to ${memberCountMax}, or 0 for all nodes`,
+  );
+}
+
+async function findNodes(call: Call): Promise<Nodes> {
+  const { host, limits } = call;
+  const system = await findMembers(call, partitionOf(host, 0));
+  const reports = await collectReports(host, limits, false);
+  const votes = new Map([...reports].map(([nodeId, { voteCount }]) => [nodeId, voteCount]));
+  return { nodes: placedNodes(host, reports, system), votes };
+}
+
+/** The nodes of the cluster. @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER */
+export async function nodesFor(
+  call: Call,
+  partitionId: PartitionId,
+  placement: Placement,
+): Promise<Nodes> {
+  const found = await findNodes(call);
+  const demand = demandOf(policyOf(call.host), placement);
+  const voting = found.nodes.filter(({ role }) => role === 'voter');
+  const able = voting.filter((node) => mayVote(node, demand));
+  const neededCount = Math.min(Math.max(1, demand.factor), voting.length);
+  const which = `voting nodes with the labels ${demand.labels.join(', ')}`;
+  if (able.length < neededCount) {
+    const advice =
+      'start more nodes with them, or choose other labels or a lower replication factor';
+    throw partitionRefused(
+      partitionId,
+      `there are too few ${which}, ${able.length} of ${neededCount}; ${advice}`,
+    );
+  }
+  if (canElect(voting) && !canElect(able))
+    throw partitionRefused(
+      partitionId,
+      `all ${which} have election priority 0; choose other labels`,
+    );
+  return found;
+}
+
+/** The members with which a new partition begins. @throws PARTITION_BUSY, and as `nodesFor` */
+export async function firstReplicas(call: Call, placement: Placement): Promise<FirstReplicas> {
+  const { host } = call;
+  const partitionId = host.map.nextPartitionId;
+  const found = await nodesFor(call, partitionId, placement);
+  const demand = demandOf(policyOf(host), placement);
+  const voters = bestVoters(found, { ...demand, partitionId, voters: [], learners: [] });
+  if (!hasReachableMajority(voters))
+    throw partitionBusy(partitionId, 'too few of the nodes that may hold it are reachable');
+  const idsOf = (nodes: readonly PlacedNode[]): number[] =>
+    nodes.flatMap(({ nodeId }) => host.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
+  return {
+    voters: idsOf(voters),
+    learners: idsOf(found.nodes.filter((node) => shouldLearn(node, demand))),
+  };
+}
+
+/**
+ * Gives a partition that was just created to the nodes that have joined or got their vote since `firstReplicas`. One that is not
+ * in partition 0 yet will find it by itself. @throws as `changePartitions`
+ */
+export async function addLatecomers(call: Call, partitionId: PartitionId): Promise<void> {
+  const { host } = call;
+  const origin = host.map.entries.get(partitionId)?.origin;
+  if (
+    origin?.kind !== 'created' ||
+    !isEverywhere(host.map, partitionId) ||
+    policyOf(host).isBalancing
+  )
+    return;
+  const partitions = [partitionOf(host, partitionId)];
+  const system = lastingMembers(await findMembers(call, partitionOf(host, 0)));
+  const [voters, learners] = [nodesOf(host, origin.voters), nodesOf(host, origin.learners)];
+  const roles = new Map(
+    host.roster.members
+      .filter(({ nodeId, phase }) => phase !== 'leaving' && !voters.includes(nodeId))
+      .map(
+        ({ nodeId, phase }) =>
+          [nodeId, phase === 'joiningAsVoter' ? 'voter' : roleIn(system, nodeId)] as const,
+      )
+      .filter(([nodeId]) => roleIn(system, nodeId) !== 'none')
+      .filter(([nodeId, role]) => role === 'voter' || !learners.includes(nodeId)),
+  );
+  if (roles.size > 0)
+    await changePartitions(call, { partitions, roles, replicaIds: host.replicaIds });
+}
+
+interface PlacedGoal extends Goal {
+  /** The nodes that `rolesIn` has chosen as voters so far, although `roles` does not name them. */
+  readonly substitutes?: ReadonlySet<NodeId>;
+}
+
+/** Makes a goal for all partitions keep their placements. @throws NO_LEADER */
+export async function placedGoal(call: Call, goal: Goal): Promise<PlacedGoal> {
+  const { host } = call;
+  if (goal.roles.size === 0 || policyOf(host).isBalancing === undefined) return goal;
+  const { nodes, votes } = await findNodes(call);
+  const { raft } = partitionOf(host, 0);
+  const firstVoters = nodesOf(host, raft.confState.voters);
+  // Another call may take a node's vote meanwhile. What this node does not see in time, `changePlaced` corrects.
+  const isDemoted = ({ nodeId }: PlacedNode): boolean =>
+    !goal.roles.has(nodeId) &&
+    firstVoters.includes(nodeId) &&
+    !nodesOf(host, raft.confState.voters).includes(nodeId);
+  // A choice stands while its facts do, so that the steps are those of the plan.
+  const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
+  const substitutes = new Set<NodeId>();
+  const rolesIn = (found: Found): Goal['roles'] => {
+    const { partitionId, returning } = found;
+    const { voters, learners } = lastingMembers(found);
+    const placement = host.map.entries.get(partitionId)?.placement;
+    if (placement === undefined || isEverywhere(host.map, partitionId)) return goal.roles;
+    const present = nodes.map((node) =>
+      asOfNow(host, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
+    );
+    const facts = `${voters} ${learners} ${returning} ${present.map(({ state, role }) => state + role)}`;
+    const before = choices.get(partitionId);
+    if (before?.facts === facts) return before.roles;
+    const partition = { ...demandOf(host.map.policy, placement), partitionId, voters, learners };
+    const roles = placedRoles({ nodes: present, votes }, partition, goal.roles);
+    checkVoterRemains(partition, roles);
+    // The call need not wait for the readmissions of other nodes.
+    for (const nodeId of returning) if (!goal.roles.has(nodeId)) roles.delete(nodeId);
+    const isNew = (nodeId: NodeId): boolean =>
+      roles.get(nodeId) === 'voter' && !voters.includes(nodeId);
+    const added = [...roles.keys()].filter(isNew);
+    if (before === undefined) addTo(votes, added, 1);
+    for (const nodeId of added) if (!goal.roles.has(nodeId)) substitutes.add(nodeId);
+    choices.set(partitionId, { facts, roles });
+    return roles;
+  };
+  const successors = nodes.filter((node) => canElect([node])).map(({ nodeId }) => nodeId);
+  return { ...goal, rolesIn, successors, substitutes, isSystemFirst: true };
+}
+
+/** @throws MEMBERSHIP_REFUSED the last voters with the partition's labels would go */
+function checkVoterRemains(
+  { partitionId, voters, labels }: PlacedPartition,
+  roles: Goal['roles'],
+): void {
+  const remains =
+    voters.some((nodeId) => !roles.has(nodeId)) || [...roles.values()].includes('voter');
+  if (remains || labels.length === 0) return;
+  throw membersRefused(
+    partitionId,
+    `it needs a voting node with the labels ${labels.join(', ')} to replace ${voters.join(', ')}; add such a node, or change the partition's placement`,
+  );
+}
+
+/**
+ * Makes the steps to a goal for all partitions, then replaces the substitutes that another call has demoted meanwhile. That
+ * call changes partition 0 first: either that shows here afterwards, or it finds their new votes itself. Every round names
+ * more nodes, so there is at most one per node.
+ *
+ * @throws as `changePartitions`
+ */
+export async function changePlaced(call: Call, first: PlacedGoal): Promise<PartitionSteps> {
+  const { host } = call;
+  const isPlaced = (id: PartitionId): boolean =>
+    host.map.entries.has(id) && !isEverywhere(host.map, id);
+  const rounds = [await changeWithNewPartitions(call, first)];
+  for (let goal = first; (goal.substitutes?.size ?? 0) > 0; ) {
+    const demoted = (await findNodes(call)).nodes
+      .filter(({ nodeId, role }) => role !== 'voter' && goal.substitutes?.has(nodeId))
+      .map(({ nodeId, role }) => [nodeId, role] as const);
+    if (demoted.length === 0) break;
+    const partitions = [...host.partitions.values()].filter(({ id }) => isPlaced(id));
+    goal = await placedGoal(call, {
+      ...goal,
+      partitions,
+      roles: new Map([...goal.roles, ...demoted]),
+    });
+    rounds.push(await changeWithNewPartitions(call, goal, isPlaced));
+  }
+  return joinedSteps(rounds);
+}
+
+/** Nodes may fail or begin to leave during a long call. The call itself waits for those that it names to join. */
+function asOfNow(host: Host, node: PlacedNode, wanted: Goal['roles']): PlacedNode {
+  const { nodeId, state } = node;
+  const phase = memberNamed(host.roster, nodeId)?.phase ?? 'leaving';
+  const isGoing = wanted.has(nodeId) ? wanted.get(nodeId) !== 'voter' : phase === 'leaving';
+  if (isGoing) return { ...node, role: 'none', state: 'leaving' };
+  if (nodeId !== host.settings.nodeId && !takesCalls(host, nodeId))
+    return { ...node, state: 'unreachable' };
+  return state === 'joining' && wanted.has(nodeId) ? { ...node, state: 'healthy' } : node;
+}

@@ -1,0 +1,47 @@
+// Decides whether the cluster is balanced at all, and brings the options of the nodes into the partition map. A cluster
+// that asks for nothing commits nothing, so that earlier releases can still read its data.
+
+import type { Policy, Site } from '../../../cluster/partition-map.ts';
+import { type Host, isLeading, partitionOf } from '../../host.ts';
+import { commitMap } from '../map/committing.ts';
+import type { Call } from '../members/leader-calls.ts';
+
+/** The policy of the map, completed by the options of this node. `isBalancing` is undefined if nothing asks for it. */
+export function policyOf({ map, settings }: Host): Policy {
+  const replicationFactor =
+    map.policy.replicationFactor ?? (settings.replicationFactor || undefined);
+  const isAsked = (): boolean =>
+    settings.balance === true || replicationFactor !== undefined || hasPlacement(map);
+  const isBalancing =
+    map.policy.isBalancing ?? (isAsked() ? (settings.balance ?? true) : undefined);
+  return { replicationFactor, isBalancing };
+}
+
+function hasPlacement({ entries }: Host['map']): boolean {
+  for (const { placement } of entries.values()) {
+    if (placement.replicationFactor !== undefined || placement.labels.length > 0) return true;
+  }
+  return false;
+}
+
+/** Commits what the map lacks of `policyOf`. @throws as `commitMap` */
+export async function commitDefaults({ host, limits }: Call): Promise<void> {
+  const { settings, map } = host;
+  const hasOptions = settings.balance !== undefined || settings.replicationFactor > 0;
+  if (!hasOptions && !isLeading(host, partitionOf(host, 0))) return;
+  const policy = policyOf(host);
+  if (!isSamePolicy(policy, map.policy))
+    await commitMap(host, { kind: 'policy', isDefault: true, ...policy }, limits);
+}
+
+function isSamePolicy(one: Policy, other: Policy): boolean {
+  return one.replicationFactor === other.replicationFactor && one.isBalancing === other.isBalancing;
+}
+
+/** Commits zones and labels that have changed, for the time when their nodes are down. @throws as `commitMap` */
+export async function commitSites({ host, limits }: Call, nodes: readonly Site[]): Promise<void> {
+  const sites = nodes.filter(({ zone, labels }) => zone !== undefined || labels.length > 0);
+  const shown = (all: readonly Site[]): string => JSON.stringify(all, ['nodeId', 'zone', 'labels']);
+  if (shown(sites) !== shown(host.map.sites))
+    await commitMap(host, { kind: 'sites', sites }, limits);
+}

@@ -1,0 +1,171 @@
+// Asks all nodes where they are, how they are doing and what they lead. An answer only reads counters, so it wakes no
+// partition.
+
+import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
+import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
+import { mapLimits, type Site } from '../../../cluster/partition-map.ts';
+import { type PlacedNode, roleIn } from '../../../cluster/placement.ts';
+import { isJoining, memberCountMax, type RosterMember } from '../../../cluster/roster.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { isJoint } from '../../../raft/membership.ts';
+import { priorityMax } from '../../../raft/state.ts';
+import { type Host, isLeading, nowMs } from '../../host.ts';
+import { callPeer, type Topic } from '../../peers/calls.ts';
+import type { LeaderAnswer } from '../../replica/leadership/members-answer.ts';
+import type { Partition } from '../../replica/state/partition.ts';
+import { isDiskFull } from '../../replica/storage/queue.ts';
+import type { WaitLimits } from '../../shared/wait.ts';
+import type { LeaderReport, Meters } from '../state/balance.ts';
+
+export interface NodeReport extends Omit<Site, 'nodeId'> {
+  readonly electionPriority: number;
+  readonly isDiskFull: boolean;
+  /** What is left of its probation. */
+  readonly slowElections: number;
+  /** In how many partitions it votes, as far as it knows. */
+  readonly voteCount: number;
+  readonly meters: Meters;
+  readonly led: readonly LeaderReport[];
+}
+
+export type Reports = ReadonlyMap<NodeId, NodeReport>;
+
+const replicaIds = list(whole, 2 * memberCountMax);
+
+interface ReportRequest {
+  readonly wantsLed: boolean;
+  /** For how long the caller counts the node as slow. */
+  readonly slowElections: number;
+}
+
+export const reportTopic: Topic<ReportRequest, NodeReport> = {
+  name: 'node-report',
+  request: record<ReportRequest>({ wantsLed: flag, slowElections: whole }),
+  response: record<NodeReport>({
+    zone: optional(text),
+    labels: list(text, mapLimits.labelsMax),
+    electionPriority: whole,
+    isDiskFull: flag,
+    slowElections: whole,
+    voteCount: whole,
+    meters: record<Meters>({
+      startId: text,
+      tickCount: whole,
+      latenessMs: whole,
+      syncCount: whole,
+      syncMs: whole,
+    }),
+    led: list(
+      record<LeaderReport>({
+        partitionId: whole,
+        term: whole,
+        voters: replicaIds,
+        learners: replicaIds,
+        isJoint: flag,
+        writes: whole,
+        bytes: whole,
+      }),
+      partitionCountMax,
+    ),
+  }),
+  answer(host, { wantsLed, slowElections }) {
+    const { startId, tickCount, writer, balance } = host;
+    const { zone, labels, electionPriority } = host.settings;
+    if (slowElections > 0) balance.slowUntil = nowElections(host) + slowElections;
+    const partitions = [...host.partitions.values()].filter(({ id }) => host.map.entries.has(id));
+    // A replica that lags would give every leadership back.
+    const isSlow = host.lag.isOutdone && !host.lag.isApplicationSilent;
+    return {
+      zone,
+      labels,
+      electionPriority,
+      isDiskFull: isDiskFull(host),
+      slowElections: Math.max(electionsUntil(host, balance.slowUntil), isSlow ? 1 : 0),
+      voteCount: partitions.filter(({ raft }) => raft.confState.voters.includes(raft.id)).length,
+      meters: {
+        startId,
+        tickCount,
+        latenessMs: Math.round(balance.latenessMs),
+        syncCount: writer.syncCount,
+        syncMs: Math.round(writer.syncMs),
+      },
+      led: wantsLed ? partitions.filter((each) => isLeading(host, each)).map(leaderReport) : [],
+    };
+  },
+};
+
+function leaderReport({ id, raft, applying, retention }: Partition): LeaderReport {
+  return {
+    partitionId: id,
+    term: raft.currentTerm,
+    voters: raft.confState.voters,
+    learners: raft.confState.learners,
+    isJoint: isJoint(raft.confState),
+    writes: applying.lastApplied,
+    bytes: retention.appliedBytes,
+  };
+}
+
+export function electionMs({ settings }: Host): number {
+  return settings.tickMs * settings.electionTicks;
+}
+
+/** The monotonic clock in election timeouts. */
+export function nowElections(host: Host): number {
+  return nowMs(host) / electionMs(host);
+}
+
+function electionsUntil(host: Host, time = -Infinity): number {
+  return Math.max(0, Math.floor(time - nowElections(host)));
+}
+
+/** The reports of the nodes that answer within an election timeout. @throws ABORTED */
+export async function collectReports(
+  host: Host,
+  { deadlineMs, signal }: WaitLimits,
+  wantsLed: boolean,
+): Promise<Reports> {
+  const limits = { deadlineMs: Math.min(deadlineMs, nowMs(host) + electionMs(host)), signal };
+  const reports = new Map<NodeId, NodeReport>();
+  const ask = async ({ nodeId }: RosterMember): Promise<void> => {
+    const { slowUntil } = host.balance.watch?.nodes.get(nodeId)?.health ?? {};
+    const request = { wantsLed, slowElections: electionsUntil(host, slowUntil) };
+    try {
+      reports.set(nodeId, await callPeer(host, nodeId, { topic: reportTopic, request, limits }));
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      if (error.code === 'ABORTED') throw withoutEffect(error);
+    }
+  };
+  await Promise.all(host.roster.members.map(ask));
+  return reports;
+}
+
+/** The members of the cluster. The map knows where those are that have not answered. @param system the members of partition 0 */
+export function placedNodes(host: Host, reports: Reports, system: LeaderAnswer): PlacedNode[] {
+  return host.roster.members.map((member) => {
+    const { nodeId, phase } = member;
+    const report = reports.get(nodeId);
+    const { zone, labels = [] } =
+      report ?? host.map.sites.find((site) => site.nodeId === nodeId) ?? {};
+    const isAboutToVote =
+      system.returning.includes(nodeId) || (phase === 'joiningAsVoter' && report !== undefined);
+    const stayingRole = isAboutToVote ? 'voter' : roleIn(system, nodeId);
+    const role = phase === 'leaving' ? 'none' : stayingRole;
+    const state = stateOf(member, report, system);
+    const electionPriority = report?.electionPriority ?? priorityMax;
+    return { nodeId, zone, labels, role, state, isLost: false, electionPriority };
+  });
+}
+
+function stateOf(
+  member: RosterMember,
+  report: NodeReport | undefined,
+  { readmitting }: LeaderAnswer,
+): PlacedNode['state'] {
+  if (report === undefined) return 'unreachable';
+  if (member.phase === 'leaving') return 'leaving';
+  if (isJoining(member) || readmitting.includes(member.nodeId)) return 'joining';
+  return report.isDiskFull || report.slowElections > 0 ? 'slow' : 'healthy';
+}

@@ -1,0 +1,144 @@
+// The rounds of the balancer: the leader of partition 0 surveys the cluster, plans a few moves, and makes them one after
+// the other (docs/internals/balancer.md). Times are in election timeouts.
+
+import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
+import type { Move } from '../../../cluster/balance-layout.ts';
+import { claimToLead, planBalance } from '../../../cluster/balance-plan.ts';
+import { lowest, type PlacedNode } from '../../../cluster/placement.ts';
+import { type Host, isLeading, partitionOf } from '../../host.ts';
+import type { BalanceStep } from '../../shared/api/balance.ts';
+import { refreshMap } from '../map/committing.ts';
+import { backgroundCall, pause } from '../members/leader-calls.ts';
+import type { Watch, WatchedPartition } from '../state/balance.ts';
+import { handOverTopic, makeMove, premisesOf } from './moving.ts';
+import { commitDefaults, commitSites } from './policy.ts';
+import { nowElections } from './reports.ts';
+import { survey } from './survey.ts';
+
+export const roundLimits = {
+  /** Moves that are made after one survey. */
+  movesMax: 8,
+  recentMax: 32,
+  /** Attempts for which a replica that is catching up keeps other moves waiting. */
+  patientAttemptsMax: 30,
+  /** The pause of a partition after a failed move doubles up to this. */
+  retryElectionsMax: 64,
+  /** A partition stays away for so long from a node that it has left because of load. */
+  awayElections: 300,
+} as const;
+
+/** Never rejects: what has failed is logged, and planned again. */
+export async function runRound(host: Host): Promise<void> {
+  const { balance } = host;
+  let hasMoves = false;
+  balance.isRunning = true;
+  try {
+    await commitDefaults(backgroundCall(host));
+    if (!isLeading(host, partitionOf(host, 0))) balance.watch = undefined;
+    else if (host.map.policy.isBalancing !== undefined) hasMoves = await tryBalance(host);
+    balance.problem = undefined;
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : String(error);
+    if (
+      host.state !== 'running' ||
+      isKommanderError(error, 'NOT_LEADER') ||
+      reason === balance.problem
+    )
+      return;
+    balance.problem = reason;
+    const level = isKommanderError(error) ? 'info' : 'error';
+    host.observe({ level, name: 'balance-waits', fields: { reason } });
+  } finally {
+    // A survey takes time for each partition. This keeps its share of the processor the same for any number.
+    const idleElections = 2 + host.map.entries.size / 500;
+    balance.dueAt = nowElections(host) + (hasMoves ? idleElections / 8 : idleElections);
+    balance.isRunning = false;
+  }
+}
+
+/** @returns whether there was something to do */
+async function tryBalance(host: Host): Promise<boolean> {
+  const premises = premisesOf(host);
+  const { watch, nodes, partitions } = await survey(host);
+  await commitSites(backgroundCall(host), nodes);
+  if (!host.map.policy.isBalancing) return false;
+  const now = nowElections(host);
+  const due = partitions.map((each) => {
+    const retryAt = watch.partitions.get(each.partitionId)?.failure?.retryAt ?? now;
+    return retryAt > now ? { ...each, isFixed: true } : each;
+  });
+  const moves = planBalance({ nodes, partitions: due }, roundLimits.movesMax);
+  if (moves.length === 0) {
+    if (now < host.balance.slowUntil) await resign(host, nodes);
+    return false;
+  }
+  // A new leader may not have applied a pause yet.
+  await refreshMap(host, backgroundCall(host).limits);
+  for (const move of moves) {
+    if (!host.map.policy.isBalancing || !(await tryMove(host, move, { watch, premises }))) break;
+    await pause(backgroundCall(host), partitionOf(host, 0), 'the balancer rests');
+  }
+  return true;
+}
+
+/** A slow node gives up partition 0 last, since that ends its rounds. */
+async function resign(host: Host, nodes: readonly PlacedNode[]): Promise<void> {
+  const from = host.settings.nodeId;
+  const able = nodes.filter(
+    (node) => node.role === 'voter' && node.nodeId !== from && claimToLead(node) > 0,
+  );
+  const to = lowest(able, (node) => [-claimToLead(node)])?.nodeId;
+  if (to === undefined) return;
+  await handOverTopic.answer(host, { partitionId: 0, to }, from);
+  const fields = { kind: 'leader', partitionId: 0, from, to, reason: `${from} is slow` };
+  host.observe({ level: 'info', name: 'balance-step', fields });
+}
+
+async function tryMove(
+  host: Host,
+  move: Move,
+  { watch, premises }: { readonly watch: Watch; readonly premises: string },
+): Promise<boolean> {
+  const step = stepOf(move);
+  const watched = watch.partitions.get(step.partitionId);
+  if (watched === undefined) return false;
+  try {
+    await makeMove(host, move, premises);
+  } catch (error) {
+    if (!isKommanderError(error) || host.state !== 'running') throw error;
+    if (error.code === 'PARTITION_BUSY' || error.code === 'NOT_LEADER') return false;
+    if (watched.failure === undefined)
+      host.observe({
+        level: 'info',
+        name: 'balance-step-waits',
+        fields: { ...step, problem: reasonOf(error) },
+      });
+    noteFailure(watched, error, nowElections(host));
+    return false;
+  }
+  watched.failure = undefined;
+  if (move.cause === 'load' && move.from !== undefined) {
+    const until = nowElections(host) + roundLimits.awayElections;
+    watched.left = [...watched.left, { kind: move.kind, nodeId: move.from, until }];
+  }
+  watch.recent = [...watch.recent, step].slice(-roundLimits.recentMax);
+  host.observe({ level: 'info', name: 'balance-step', fields: { ...step } });
+  return true;
+}
+
+function noteFailure(watched: WatchedPartition, error: KommanderError, now: number): void {
+  const count = (watched.failure?.count ?? 0) + 1;
+  const isPatient = error.code === 'MEMBERSHIP_TIMEOUT' && count < roundLimits.patientAttemptsMax;
+  const elections = isPatient ? 0 : Math.min(2 ** count, roundLimits.retryElectionsMax);
+  watched.failure = { count, retryAt: now + elections, reason: reasonOf(error) };
+}
+
+/** Without the advice to call again, which the balancer does by itself. */
+function reasonOf(error: KommanderError): string {
+  const { message } = error;
+  return isKommanderError(error, 'MEMBERSHIP_TIMEOUT') ? error.details.reason : message;
+}
+
+export function stepOf({ kind, partition: { partitionId }, from, to, reason }: Move): BalanceStep {
+  return { kind, partitionId, from, to, reason };
+}

@@ -1,0 +1,191 @@
+// Makes the layout of the cluster from the nodes' reports, on the leader of partition 0, and keeps what takes several
+// reports to see: the load of partitions, and which nodes are slow or lost.
+
+import type { Layout, LedPartition } from '../../../cluster/balance-layout.ts';
+import {
+  averaged,
+  type Delays,
+  goodHealth,
+  lagOf,
+  nextHealth,
+  nextHeats,
+} from '../../../cluster/load.ts';
+import { lastingMembers } from '../../../cluster/member-plan.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import { demandOf, type PlacedNode } from '../../../cluster/placement.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { ledPartition } from '../../peers/calls.ts';
+import { membersOf } from '../../replica/leadership/members-answer.ts';
+import { backgroundCall } from '../members/leader-calls.ts';
+import { returningNodes } from '../members/readmission.ts';
+import type { LeaderReport, Meters, Watch, WatchedPartition } from '../state/balance.ts';
+import { policyOf } from './policy.ts';
+import { collectReports, electionMs, nowElections, placedNodes, type Reports } from './reports.ts';
+
+/** Election timeouts without an answer after which a node's replicas go to others. A restart should take less. */
+export const lostElections = 300;
+/** The shortest samples, in election timeouts. */
+export const sampleElectionsMin = { partition: 0.5, node: 2 } as const;
+
+export interface Survey extends Layout {
+  readonly watch: Watch;
+  /** The partitions for which a leader has answered. */
+  readonly ledIds: ReadonlySet<PartitionId>;
+}
+
+/** @throws NOT_LEADER */
+export function watchOf(host: Host): Watch {
+  const term = ledPartition(host, 0).raft.currentTerm;
+  if (host.balance.watch?.term !== term)
+    host.balance.watch = {
+      term,
+      nodes: new Map(),
+      partitions: new Map(),
+      sampledAt: -Infinity,
+      recent: [],
+    };
+  return host.balance.watch;
+}
+
+/** @throws NOT_LEADER */
+export async function survey(host: Host): Promise<Survey> {
+  const askedAt = nowElections(host);
+  const reports = await collectReports(host, backgroundCall(host).limits, true);
+  const watch = watchOf(host);
+  watchNodes(host, watch, reports);
+  for (const id of watch.partitions.keys())
+    if (!host.map.entries.has(id)) watch.partitions.delete(id);
+  const ledIds = watchPartitions(watch, reports, askedAt);
+  const placed = placedNodes(host, reports, membersOf(host, ledPartition(host, 0)));
+  const nodes = placed.map((node) => judged(watch, node, askedAt));
+  return { watch, ledIds, nodes, partitions: ledPartitions(host, { watch, ledIds, nodes }) };
+}
+
+function watchNodes(host: Host, watch: Watch, reports: Reports): void {
+  const now = nowElections(host);
+  for (const nodeId of watch.nodes.keys())
+    if (!host.replicaIds.has(nodeId)) watch.nodes.delete(nodeId);
+  for (const nodeId of host.replicaIds.keys()) {
+    const node = watch.nodes.get(nodeId) ?? { heardAt: now, meters: undefined, health: goodHealth };
+    if (reports.has(nodeId)) node.heardAt = now;
+    watch.nodes.set(nodeId, node);
+  }
+  if (now - watch.sampledAt < sampleElectionsMin.node) return;
+  watch.sampledAt = now;
+  const samples = new Map<NodeId, Delays>();
+  for (const [nodeId, node] of watch.nodes) {
+    const meters = reports.get(nodeId)?.meters;
+    if (meters === undefined) continue;
+    if (node.meters?.startId === meters.startId)
+      samples.set(nodeId, delaysOf(host, node.meters, meters));
+    node.meters = meters;
+  }
+  for (const [nodeId, node] of watch.nodes) {
+    if (!samples.has(nodeId)) continue;
+    const part = lagOf(samples, nodeId);
+    const wasSlow = now < node.health.slowUntil;
+    node.health = nextHealth(node.health, part !== undefined, now);
+    if (!wasSlow && now < node.health.slowUntil)
+      host.observe({ level: 'warn', name: 'node-slow', fields: { peer: nodeId, part } });
+  }
+}
+
+function delaysOf(host: Host, before: Meters, after: Meters): Delays {
+  const mean = (ms: number, count: number): number | undefined =>
+    count > 0 ? ms / count / electionMs(host) : undefined;
+  return {
+    disk: mean(after.syncMs - before.syncMs, after.syncCount - before.syncCount),
+    eventLoop: mean(after.latenessMs - before.latenessMs, after.tickCount - before.tickCount),
+  };
+}
+
+function judged(watch: Watch, node: PlacedNode, now: number): PlacedNode {
+  const { heardAt = now, health = goodHealth } = watch.nodes.get(node.nodeId) ?? {};
+  const isSlow = node.state === 'healthy' && now < health.slowUntil;
+  return { ...node, state: isSlow ? 'slow' : node.state, isLost: now - heardAt >= lostElections };
+}
+
+/** @returns the partitions that were reported */
+function watchPartitions({ partitions }: Watch, reports: Reports, now: number): Set<PartitionId> {
+  const ledIds = new Set<PartitionId>();
+  for (const [leader, { led }] of reports) {
+    for (const report of led) {
+      const watched = partitions.get(report.partitionId) ?? firstSeen(leader, report, now);
+      if (report.term < watched.report.term) continue;
+      watched.leader = leader;
+      watched.report = report;
+      if (watched.left.length > 0) watched.left = watched.left.filter(({ until }) => now < until);
+      sample(watched, now);
+      partitions.set(report.partitionId, watched);
+      ledIds.add(report.partitionId);
+    }
+  }
+  const all = [...partitions.values()];
+  const heats = nextHeats(all);
+  for (const [at, watched] of all.entries()) watched.heat = heats[at] ?? 0;
+  return ledIds;
+}
+
+function firstSeen(leader: NodeId, report: LeaderReport, sampledAt: number): WatchedPartition {
+  return {
+    leader,
+    report,
+    sampled: report,
+    sampledAt,
+    rates: undefined,
+    heat: 0,
+    left: [],
+    failure: undefined,
+  };
+}
+
+function sample(watched: WatchedPartition, now: number): void {
+  const { report, sampled } = watched;
+  const elections = now - watched.sampledAt;
+  if (report.term === sampled.term) {
+    if (elections < sampleElectionsMin.partition) return;
+    const rate = (sum: 'writes' | 'bytes'): number =>
+      Math.max(0, report[sum] - sampled[sum]) / elections;
+    watched.rates = averaged(
+      watched.rates,
+      { writes: rate('writes'), bytes: rate('bytes') },
+      elections,
+    );
+  }
+  watched.sampled = report;
+  watched.sampledAt = now;
+}
+
+/** A partition without a leader counts where it was seen last. */
+function ledPartitions(
+  host: Host,
+  { watch, ledIds, nodes }: Omit<Survey, 'partitions'>,
+): LedPartition[] {
+  const isLost = (nodeId: NodeId): boolean =>
+    nodes.some((node) => node.nodeId === nodeId && node.isLost);
+  const policy = policyOf(host);
+  const namesOf = (replicas: readonly ReplicaId[]): NodeId[] =>
+    replicas.map((id) => host.nodeIds.get(id)).filter((nodeId) => nodeId !== undefined);
+  const partitions: LedPartition[] = [];
+  for (const { partitionId, placement } of host.map.entries.values()) {
+    const watched = watch.partitions.get(partitionId);
+    if (watched === undefined) continue;
+    const { report, leader, heat, left } = watched;
+    const named = { voters: namesOf(report.voters), learners: namesOf(report.learners) };
+    // No node has the id of a replica from before a readmission.
+    const hasFormer =
+      named.voters.length < report.voters.length || named.learners.length < report.learners.length;
+    const returning = hasFormer ? returningNodes(host, report) : [];
+    // The readmission of a lost node never ends, so that node is replaced like any lost voter.
+    const isReadmitting = hasFormer && !returning.some(isLost);
+    const { voters, learners } = hasFormer ? lastingMembers({ ...named, returning }) : named;
+    const isChanging = report.isJoint || changeOf(host.map, partitionId) !== undefined;
+    const isFixed = isReadmitting || isChanging || !ledIds.has(partitionId);
+    const { factor, labels } = demandOf(policy, placement);
+    partitions.push({ partitionId, factor, labels, voters, learners, leader, heat, left, isFixed });
+  }
+  return partitions;
+}

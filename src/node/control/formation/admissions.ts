@@ -1,0 +1,125 @@
+// Keeps the data directory and the replica id with which each member takes part, this node included.
+
+import { assert } from '../../../base/assert.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
+import { reopenRaft } from '../../../raft/raft.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
+import { type Host, ownReplicaId } from '../../host.ts';
+import { endTransfers } from '../../lost-peers.ts';
+import type { Partition } from '../../replica/state/partition.ts';
+import { markDirty, scheduleTurn } from '../../replica/turns.ts';
+import { clusterIdOf, membersMetadata } from '../../shared/formats/genesis-record.ts';
+import { tellPeers } from './genesis-message.ts';
+
+/**
+ * Records that a member was admitted with a directory and a replica id, by the genesis, by a readmission applied
+ * here, or according to a peer. Older admissions than the known one are ignored.
+ */
+export function noteAdmission(host: Host, acceptance: GenesisAcceptance): void {
+  const { genesis, settings } = host;
+  const { nodeId, nonce, replicaId } = acceptance;
+  const former = host.replicaIds.get(nodeId);
+  if (former === undefined || replicaId < former) return;
+  const isSelf = nodeId === settings.nodeId;
+  if (replicaId === former) {
+    // While the cluster forms, the list of a peer that has all acceptances is correct. `isOwn` checks this node's own
+    // nonce.
+    if (!genesis.isComplete && !isSelf) genesis.admissions.set(nodeId, { nonce, replicaId });
+    return;
+  }
+  // A directory that took part as one replica cannot become another replica.
+  if (isSelf && (genesis.isComplete || nonce !== genesis.admissions.get(nodeId)?.nonce)) {
+    rejectDirectory(host, undefined);
+    return;
+  }
+  genesis.admissions.set(nodeId, { nonce, replicaId });
+  if (genesis.unknownDirectories.get(nodeId)?.nonce === nonce)
+    genesis.unknownDirectories.delete(nodeId);
+  host.rosterWork.emptied.delete(nodeId);
+  host.replicaIds.set(nodeId, replicaId);
+  host.nodeIds.delete(former);
+  host.nodeIds.set(replicaId, nodeId);
+  // Transfers to and from the former replica are obsolete.
+  endTransfers(host, nodeId);
+  storeMembers(host);
+  host.observe({ level: 'info', name: 'member-readmitted', fields: { nodeId, replicaId } });
+  tellPeers(host);
+}
+
+/**
+ * Whether a member has a directory with which it was not admitted, or not last. What it says about others does not count: a
+ * lone first member that is started on an empty disk forms a cluster with the same id and another history.
+ */
+export function isOtherDirectory(
+  { genesis }: Host,
+  { nodeId, nonce, replicaId }: GenesisAcceptance,
+): boolean {
+  const known = genesis.admissions.get(nodeId);
+  if (!genesis.isComplete || known === undefined) return false;
+  return known.nonce !== nonce && known.replicaId >= replicaId;
+}
+
+/** Stores the admissions and the roster with the next write. */
+export function storeMembers(host: Host): void {
+  // A node that is not admitted may still be restarted with another record, to which this roster would not belong.
+  if (!host.genesis.isComplete && host.roster.version > 0) return;
+  for (const [key, value] of membersMetadata(host)) host.writer.meta.set(key, value);
+  scheduleTurn(host);
+}
+
+/**
+ * Starts to take part in the groups, once all first members have accepted or this node was readmitted.
+ */
+export function takePart(host: Host): void {
+  host.genesis.isComplete = true;
+  const clusterId = clusterIdOf(host.genesis);
+  const replicaId = ownReplicaId(host);
+  host.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });
+  // This is written in the same batch as the replica's first promises, or earlier.
+  storeMembers(host);
+  host.state = 'running';
+  host.failure = undefined;
+  for (const partition of host.partitions.values()) {
+    if (partition.raft.id !== replicaId) replaceReplicaId(partition, replicaId);
+  }
+  for (const partition of host.partitions.values()) markDirty(host, partition);
+}
+
+/** Gives an unused replica the id that its node got by the readmission. */
+function replaceReplicaId(partition: Partition, replicaId: ReplicaId): void {
+  const { log, currentTerm } = partition.raft;
+  assert(
+    log.lastIndex === 0 && currentTerm === 0,
+    'the former replica has neither voted nor stored entries',
+  );
+  partition.raft = reopenRaft(partition.raft, replicaId);
+}
+
+/**
+ * The cluster knows this node by another directory. With an empty directory, the node waits for its readmission;
+ * otherwise it fails.
+ */
+export function rejectDirectory(host: Host, peer: NodeId | undefined): void {
+  const { nodeId } = host.settings;
+  if (host.genesis.isComplete) host.loop.failNode(replaced(nodeId, peer));
+  else host.loop.refuseNode(wiped(nodeId, peer));
+}
+
+export function readmitCommand(nodeId: NodeId): string {
+  return `kommander members readmit ${nodeId}`;
+}
+
+export function wiped(nodeId: NodeId, peer: NodeId | undefined): KommanderError {
+  return new KommanderError(
+    `the data directory of "${nodeId}" is empty, but the cluster knows this node with another directory. The node waits: restore that directory (is its volume mounted?), or run \`${readmitCommand(nodeId)}\` at another node to admit it as a new replica`,
+    { code: 'NODE_WIPED', details: peer === undefined ? { nodeId } : { nodeId, peer } },
+  );
+}
+
+function replaced(nodeId: NodeId, peer: NodeId | undefined): KommanderError {
+  return new KommanderError(
+    `the cluster knows "${nodeId}" with another data directory; use that directory, or empty this one, start the node with the option join (--join) and run \`${readmitCommand(nodeId)}\``,
+    { code: 'NODE_REPLACED', details: peer === undefined ? { nodeId } : { nodeId, peer } },
+  );
+}

@@ -1,0 +1,209 @@
+// What a node begins with: the genesis record and the partitions of its store, or new ones from its options. Options that
+// contradict the store are refused.
+
+import { must } from '../../../base/assert.ts';
+import { utf8Text } from '../../../base/bytes.ts';
+import { invalidOption, KommanderError } from '../../../base/errors.ts';
+import { isRetired, type PartitionMap, partitionIdsOf } from '../../../cluster/partition-map.ts';
+import { decodePledge, type Pledge } from '../../../cluster/pledge.ts';
+import { isRemoved, type Roster } from '../../../cluster/roster.ts';
+import { genesisState } from '../../../cluster/system-state.ts';
+import type { StoredPartition, WalContents } from '../../../ports/wal.ts';
+import { drawNonce } from '../../../time/seed.ts';
+import { baseDescriptor } from '../../replica/snapshots/stored.ts';
+import { newStoredPartition } from '../../replica/state/partition.ts';
+import {
+  acceptedAgain,
+  decodeGenesis,
+  type Genesis,
+  newGenesis,
+  storedRoster,
+} from '../../shared/formats/genesis-record.ts';
+import { checkRestored, decodeMetadata, metaKeys } from '../../shared/formats/meta.ts';
+import type { FirstMembers, NodeSettings } from '../../shared/options.ts';
+import { nodeRemoved } from '../roster/adoption.ts';
+
+/** The cluster that a node belongs to. */
+export interface FirstState {
+  readonly genesis: Genesis;
+  readonly roster: Roster;
+  /** Where members are, according to the options or to the member that admitted this node. */
+  readonly endpoints: FirstMembers;
+}
+
+/**
+ * The cluster that this node has stored, or a new one of the listed members; or the pledge with which it looks for one.
+ *
+ * @throws INVALID_OPTION, WAL_CORRUPT, WAL_VERSION, NODE_REMOVED
+ */
+export function firstStateOf(
+  settings: NodeSettings,
+  members: FirstMembers,
+  contents: WalContents,
+): FirstState | Pledge {
+  const { nodeId } = settings;
+  const stored = storedGenesis(settings, contents);
+  const isFree = stored === undefined || isReplaceable(stored, contents);
+  if (isFree && settings.join !== undefined)
+    return pledgeOf(contents, stored?.admissions.get(nodeId)?.nonce);
+  if (stored === undefined || (isFree && members.has(nodeId))) {
+    const genesis = listedGenesis(settings, members, stored);
+    return { genesis, roster: genesis.record, endpoints: members };
+  }
+  const roster = storedRoster(stored, contents.meta);
+  // Once the members have changed, a list in the options only gives endpoints.
+  if (roster.version === 0)
+    checkFirstMembers(settings, settings.join === undefined ? members : new Map(), stored);
+  const own = must(stored.admissions.get(nodeId), 'a node knows its own nonce');
+  if (isRemoved(roster, own.replicaId)) throw nodeRemoved(nodeId);
+  checkPartitions(settings, stored);
+  return { genesis: stored, roster, endpoints: members };
+}
+
+function storedGenesis(
+  { nodeId }: NodeSettings,
+  { meta, partitions }: WalContents,
+): Genesis | undefined {
+  checkRestored(meta);
+  const stored = meta.get(metaKeys.genesis);
+  if (stored === undefined && partitions.length > 0) {
+    throw new KommanderError(
+      'the store has partitions but no genesis record: it is damaged, or it was not written by a Kommander node',
+      { code: 'WAL_CORRUPT' },
+    );
+  }
+  // Until it has a cluster, the node may get another id: its first one may be taken.
+  if (stored === undefined) return undefined;
+  const owner = meta.get(metaKeys.nodeId);
+  const ownerId =
+    owner === undefined ? undefined : decodeMetadata('a node id', () => utf8Text(owner));
+  if (ownerId !== undefined && ownerId !== nodeId) {
+    // This is another member's log and votes: with them, the node could vote twice or break the promises of both.
+    throw invalidOption('nodeId', `is "${nodeId}", but the data directory belongs to "${ownerId}"`);
+  }
+  return decodeGenesis(stored);
+}
+
+/** @param nonce with which the directory has accepted a list of members; they may have formed their cluster with it */
+function pledgeOf({ meta }: WalContents, nonce: string = drawNonce()): Pledge {
+  const stored = meta.get(metaKeys.pledge);
+  if (stored === undefined) return { nonce, promised: 0, accepted: undefined };
+  return decodeMetadata('the pledge', () => decodePledge(stored));
+}
+
+function listedGenesis(
+  { nodeId, partitions, keyRouting }: NodeSettings,
+  members: FirstMembers,
+  former: Genesis | undefined,
+): Genesis {
+  if (members.size === 0) {
+    throw invalidOption(
+      'members',
+      'is missing: list all first members, the same on every node, or use join or bootstrapExpect; discovery finds endpoints but does not make nodes members',
+    );
+  }
+  if (!members.has(nodeId)) throw invalidOption('members', `does not list this node, "${nodeId}"`);
+  const record = genesisState(members, partitions, keyRouting);
+  return former === undefined
+    ? newGenesis(record, nodeId, drawNonce())
+    : acceptedAgain(former, record, nodeId);
+}
+
+function checkFirstMembers(
+  { nodeId }: NodeSettings,
+  members: FirstMembers,
+  genesis: Genesis,
+): void {
+  const known = genesis.record.members.map((member) => member.nodeId);
+  if (!known.includes(nodeId)) {
+    throw invalidOption(
+      'nodeId',
+      `is "${nodeId}", but the data directory belongs to a cluster of ${known.join(', ')}`,
+    );
+  }
+  const isOther = members.size > 0 && known.join() !== [...members.keys()].sort().join();
+  if (isOther) {
+    const given = [...members.keys()].sort().join(', ');
+    throw invalidOption(
+      'members',
+      `lists ${given}, but the cluster was formed by ${known.join(', ')}`,
+    );
+  }
+}
+
+/** @throws INVALID_OPTION the options name other partitions than the cluster was formed with */
+export function checkPartitions(
+  { partitions, requiresPartitions, keyRouting }: NodeSettings,
+  genesis: Genesis,
+): void {
+  const { map } = genesis.record;
+  const count = map.entries.size;
+  if ((keyRouting ?? map.keyRouting) !== map.keyRouting)
+    throw invalidOption(
+      'keyRouting',
+      `is '${keyRouting}', but the cluster was formed with '${map.keyRouting}'`,
+    );
+  if (requiresPartitions && count !== partitions) {
+    throw invalidOption('partitions', `is ${partitions}, but the cluster was formed with ${count}`);
+  }
+}
+
+/**
+ * Whether the stored record may still be replaced: the node was never admitted with it and its log is empty. A
+ * mistake in the options of the first start can then be corrected with a restart, without emptying the directory. A
+ * restored backup is bound to the members for which it was restored.
+ */
+function isReplaceable({ isComplete, origin }: Genesis, { partitions }: WalContents): boolean {
+  const isUntouched = partitions.every(
+    ({ lastIndex, base, hardState }) => lastIndex === 0 && base.index === 0 && hardState.term === 0,
+  );
+  return !isComplete && origin === undefined && isUntouched;
+}
+
+/**
+ * All partitions of the cluster. They are loaded from the store, or created with all first members as voters if the
+ * store is empty or has another genesis record.
+ *
+ * @throws WAL_CORRUPT a partition is missing
+ */
+export function storedPartitions(
+  genesis: Genesis,
+  map: PartitionMap,
+  contents: WalContents,
+): { readonly partition: StoredPartition; readonly isNew: boolean }[] {
+  const voters = genesis.record.members.map((member) => member.replicaId);
+  const record = contents.meta.get(metaKeys.genesis);
+  const isNewRecord =
+    record === undefined || decodeGenesis(record).recordHash !== genesis.recordHash;
+  if (isNewRecord) {
+    const members = { voters, learners: [] };
+    return partitionIdsOf(map).map((id) => ({
+      partition: newStoredPartition(id, members),
+      isNew: true,
+    }));
+  }
+  const storedIds = new Set(contents.partitions.map(({ partitionId }) => partitionId));
+  const partitionId = partitionIdsOf(map).find((id) => !storedIds.has(id));
+  // A partition is written in one batch with the map that names it, so a missing one was lost. Recreating it could lead
+  // to a second vote in the same term.
+  if (partitionId !== undefined) {
+    throw new KommanderError(
+      `partition ${partitionId} is missing in the store, although it was written together with the partition map; restore the data directory from a copy, or replace the node`,
+      { code: 'WAL_CORRUPT', details: { partitionId } },
+    );
+  }
+  return contents.partitions
+    .filter((partition) => isInUse(map, partition))
+    .sort((a, b) => a.partitionId - b.partitionId)
+    .map((partition) => ({ partition, isNew: false }));
+}
+
+function isInUse(
+  map: PartitionMap,
+  { partitionId, base, lastIndex, hardState }: StoredPartition,
+): boolean {
+  if (isRetired(map, partitionId))
+    return baseDescriptor(partitionId, base)?.range?.isReleased !== true;
+  // A split may be ahead of the map. Without a vote or a log, it is left of a genesis record that was replaced.
+  return partitionId < map.nextPartitionId || lastIndex > 0 || hardState.term > 0;
+}

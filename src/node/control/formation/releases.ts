@@ -1,0 +1,89 @@
+// Nodes tell each other about their releases in the genesis message, and store a part of what they hear.
+
+import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
+import { ownGeneration } from '../../../base/release.ts';
+import { memberNamed } from '../../../cluster/roster.ts';
+import type { Endpoint, GenesisItem, NodeId } from '../../../ports/transport.ts';
+import type { Host } from '../../host.ts';
+import { features } from '../../peers/features.ts';
+import { generationWithoutLevel, levelOf, type Releases } from '../../peers/releases.ts';
+import { decodeMetadata, decodeNumber, encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import type { FoundStarts } from './untimed-starts.ts';
+
+type Metadata = ReadonlyMap<string, Uint8Array>;
+type Opening = Pick<Host, 'settings' | 'genesis' | 'roster'> & { readonly starts: FoundStarts };
+
+/** @throws WAL_CORRUPT */
+export function storedReleases(opening: Opening, meta: Metadata): Releases {
+  return {
+    own: { generation: ownGeneration, holdGeneration: opening.settings.holdGeneration },
+    peers: new Map(),
+    clusterLevel: decodeNumber(meta.get(metaKeys.clusterLevel)),
+    hasLedger: false,
+    inheritedEndpoint: inheritedEndpointOf(opening, meta),
+    startKeys: opening.starts.keys,
+  };
+}
+
+/** What a start must store of them. */
+export function releasesMetadata({ inheritedEndpoint }: Releases): [string, Uint8Array][] {
+  if (inheritedEndpoint === undefined) return [];
+  return [[metaKeys.inheritedEndpoint, utf8Bytes(inheritedEndpoint)]];
+}
+
+/** Generation 1 commits no moves. To make up for one would end the way back by the mere upgrade. */
+function inheritedEndpointOf(
+  { settings, genesis, roster, starts }: Opening,
+  meta: Metadata,
+): Endpoint | undefined {
+  if (roster.version > 0 || !genesis.isComplete || !meta.has(metaKeys.incarnation))
+    return undefined;
+  // A lone node hears no level.
+  const isUpgrade =
+    roster.members.length > 1
+      ? !meta.has(metaKeys.clusterLevel)
+      : starts.own === undefined || starts.changes.length > 0;
+  const endpoint = settings.advertise ?? settings.members?.get(settings.nodeId);
+  if (isUpgrade && endpoint !== memberNamed(roster, settings.nodeId)?.endpoint) return endpoint;
+  const stored = meta.get(metaKeys.inheritedEndpoint);
+  return stored && decodeMetadata('an endpoint', () => utf8Text(stored));
+}
+
+/** This node's part of a genesis message. */
+export function toldRelease({
+  releases: { own, clusterLevel, hasLedger },
+}: Host): Pick<GenesisItem, 'level' | 'clusterLevel' | 'holdGeneration' | 'hasLedger'> {
+  return {
+    level: levelOf(ownGeneration),
+    clusterLevel,
+    holdGeneration: own.holdGeneration < ownGeneration ? own.holdGeneration : undefined,
+    hasLedger: hasLedger || undefined,
+  };
+}
+
+/** Takes what a member says about itself and the others. */
+export function hearRelease(host: Host, peer: NodeId, item: GenesisItem): void {
+  const { releases } = host;
+  const generation = generationOf(item);
+  releases.peers.set(peer, { generation, holdGeneration: item.holdGeneration ?? generation });
+  releases.hasLedger ||= item.hasLedger === true;
+  reviewLevel(host, Math.max(releases.clusterLevel, item.clusterLevel ?? 0));
+}
+
+function generationOf({ roster, mapVersion, level = 0 }: GenesisItem): number {
+  if (roster === undefined) return 1;
+  return mapVersion === undefined ? features.roster.generation : generationWithoutLevel + level;
+}
+
+/** @param unheardLevel counts for the members that this node has not heard itself */
+export function reviewLevel(host: Host, unheardLevel: number): void {
+  const { releases, replicaIds, settings } = host;
+  const levels = [...replicaIds.keys()].map((nodeId) => {
+    const release = nodeId === settings.nodeId ? releases.own : releases.peers.get(nodeId);
+    return release === undefined ? unheardLevel : levelOf(release.generation);
+  });
+  const level = Math.min(levelOf(ownGeneration), ...levels);
+  if (level === releases.clusterLevel) return;
+  releases.clusterLevel = level;
+  host.writer.meta.set(metaKeys.clusterLevel, encodeNumber(level));
+}

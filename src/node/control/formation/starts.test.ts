@@ -1,0 +1,39 @@
+// What a member makes of the starts that another one tells.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { MemberStart, NodeStart } from '../../../ports/transport.ts';
+import type { Host } from '../../host.ts';
+import { noteStarts } from './starts.ts';
+
+const startOf = (nodeId: string, incarnation: number, id: string, earlier: NodeStart[] = []) =>
+  ({ nodeId, nonce: nodeId, incarnation, startId: id, syncedAt: 0, earlier }) satisfies MemberStart;
+
+function hostOfA(): Host {
+  return {
+    ownStart: startOf('a', 1, 'a1'),
+    starts: new Map(),
+    replicaIds: new Map([['b', 2]]),
+    genesis: { admissions: new Map() },
+    writer: { meta: new Map() },
+    releases: { startKeys: { own: 'own', members: 'members' } },
+  } as unknown as Host;
+}
+
+test('a late message of an earlier start does not make an older copy of its sender', () => {
+  const host = hostOfA();
+  const first = startOf('b', 1, 'b1');
+  const second = startOf('b', 2, 'b2', [first]);
+  assert.equal(noteStarts(host, 'b', [first]), 'current');
+  assert.equal(noteStarts(host, 'b', [second]), 'current');
+  assert.equal(noteStarts(host, 'b', [first]), 'late');
+  assert.equal(noteStarts(host, 'b', [second]), 'current');
+});
+
+test('another start with the number of a known one is that of a copy, then and later', () => {
+  const host = hostOfA();
+  noteStarts(host, 'b', [startOf('b', 2, 'b2')]);
+  const copy = startOf('b', 2, 'copy');
+  assert.equal(noteStarts(host, 'b', [copy]), 'outdated');
+  assert.equal(noteStarts(host, 'b', [startOf('b', 3, 'next', [copy])]), 'outdated');
+});

@@ -1,0 +1,208 @@
+// Recognises an older copy of a data directory: a restored machine image, or a volume that was rolled back. It has forgotten
+// votes and acknowledged entries, like an emptied disk, but it looks complete. Every start of a node has a number, which grows
+// with its directory, and a random id. Members keep the last start that they know of each other, with the time of its last
+// synced write. A node takes no part if its directory lacks that start or that write, or has another start with the same
+// number, however often it was started since.
+
+import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { MemberStart, NodeId, NodeStart } from '../../../ports/transport.ts';
+import type { Host } from '../../host.ts';
+import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+
+const formatVersion = 1;
+
+/** What the store has of the starts of other members. @throws WAL_CORRUPT */
+export function storedStarts(bytes: Uint8Array | undefined): Map<NodeId, MemberStart> {
+  const starts = bytes === undefined ? [] : decodeStarts(bytes);
+  return new Map(starts.map((start) => [start.nodeId, start]));
+}
+
+/** The starts that this node knows, including its own. */
+export function knownStarts(host: Host): MemberStart[] {
+  return [...host.starts.values(), { ...host.ownStart, syncedAt: host.writer.syncedAt }];
+}
+
+/** Earlier starts that a directory keeps: enough to outlast a node that is restarted again and again. */
+const earlierMax = 64;
+/** How many are left when a peer has found nothing wrong with them. */
+const earlierKept = 8;
+
+/**
+ * The start that begins now.
+ *
+ * @param stored this node's own starts
+ * @param meta of the directory, as the last start has left it
+ * @throws WAL_CORRUPT
+ */
+export function nextStart(
+  stored: Uint8Array | undefined,
+  meta: ReadonlyMap<string, Uint8Array>,
+  start: Omit<MemberStart, 'earlier'>,
+): MemberStart {
+  const [last] = stored === undefined ? [] : decodeStarts(stored);
+  if (last?.nonce !== start.nonce) return { ...start, earlier: [] };
+  const { earlier, incarnation, startId } = last;
+  // The first one that a peer does not know is what gives an older copy away: it must stay, so the newest one goes.
+  const kept = earlier.slice(0, earlierMax - 1);
+  // Every write stores its mark.
+  const syncedAt = decodeNumber(meta.get(metaKeys.clockFloor));
+  return { ...start, earlier: [...kept, { incarnation, startId, syncedAt }] };
+}
+
+/** A peer has compared the earlier starts with what it knows: most of them have served. */
+function forgetEarlier(host: Host): void {
+  const { ownStart } = host;
+  if (ownStart.earlier.length <= 2 * earlierKept) return;
+  host.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
+  host.writer.meta.set(host.releases.startKeys.own, encodeStarts([host.ownStart]));
+}
+
+/**
+ * Takes the starts that a peer knows.
+ *
+ * @returns whether the peer itself has a directory that is older than the one that this node knows, or may have
+ * @throws NODE_OUTDATED the peer knows a start of this node that is not in its directory
+ */
+export function noteStarts(
+  host: Host,
+  from: NodeId,
+  starts: readonly MemberStart[],
+): 'current' | 'late' | 'outdated' {
+  const { ownStart: own } = host;
+  let isOutdated = false;
+  let isLate = false;
+  for (const start of starts) {
+    if (start.nodeId === own.nodeId) {
+      if (isBehind(own, start)) throw outdated(own, from);
+      if (start.nonce === own.nonce) forgetEarlier(host);
+      continue;
+    }
+    const known = host.starts.get(start.nodeId);
+    if (start.nodeId === from && known !== undefined && isBehind(start, known)) {
+      // With a lower number it may be a late message of an earlier start. If it is none, the peer learns from our answer.
+      if (start.incarnation < known.incarnation && known.incarnation !== voidIncarnation)
+        isLate = true;
+      else isOutdated = true;
+    } else if (isNews(host, start, known, from)) keepStart(host, start);
+  }
+  if (isOutdated) return 'outdated';
+  return isLate ? 'late' : 'current';
+}
+
+/** Whether a directory lacks the start `known`. Two starts with one number began with copies of one directory. */
+export function isBehind(start: MemberStart, known: MemberStart): boolean {
+  if (start.nonce !== known.nonce) return false;
+  if (start.incarnation < known.incarnation) return true;
+  const same = [...start.earlier, start].find(
+    ({ incarnation }) => incarnation === known.incarnation,
+  );
+  if (same === undefined) return false;
+  // Only the time of a start that has ended is final.
+  return same.startId !== known.startId || (same !== start && same.syncedAt < known.syncedAt);
+}
+
+/** Only a member itself says which start it has, for only it can show that its directory has the one before. */
+function isNews(
+  host: Host,
+  start: MemberStart,
+  known: MemberStart | undefined,
+  from: NodeId,
+): boolean {
+  if (!host.replicaIds.has(start.nodeId)) return false;
+  const admitted = host.genesis.admissions.get(start.nodeId)?.nonce;
+  if (start.incarnation === voidIncarnation)
+    return start.nonce === admitted && known?.incarnation !== voidIncarnation;
+  if (start.nodeId !== from) return false;
+  // After a start with an empty directory, an older copy of the admitted one may come next.
+  if (known !== undefined && known.nonce === admitted && start.nonce !== admitted) return false;
+  return (
+    start.nonce !== known?.nonce ||
+    start.incarnation > known.incarnation ||
+    start.syncedAt > known.syncedAt
+  );
+}
+
+/** The number of a start that no directory can have. */
+export const voidIncarnation: number = Number.MAX_SAFE_INTEGER;
+
+/** Makes every later start with a directory that of an older copy. */
+export function voidDirectory(host: Host, nodeId: NodeId, nonce: string): void {
+  keepStart(host, {
+    nodeId,
+    nonce,
+    incarnation: voidIncarnation,
+    startId: '',
+    syncedAt: 0,
+    earlier: [],
+  });
+}
+
+/** A peer runs a release that keeps no starts. After a restart, it must not pass for one that does. */
+export function forgetStarts({ starts, writer, releases }: Host, peer: NodeId): void {
+  if (starts.get(peer)?.incarnation === voidIncarnation || !starts.delete(peer)) return;
+  writer.meta.set(releases.startKeys.members, encodeStarts(starts.values()));
+}
+
+function keepStart({ starts, writer, releases }: Host, start: MemberStart): void {
+  const known = starts.get(start.nodeId);
+  const isOnlyLater = known?.startId === start.startId && known.nonce === start.nonce;
+  starts.set(start.nodeId, { ...start, earlier: [] });
+  const meta =
+    isOnlyLater && !writer.meta.has(releases.startKeys.members) ? writer.lazyMeta : writer.meta;
+  meta.set(releases.startKeys.members, encodeStarts(starts.values()));
+}
+
+function outdated(own: MemberStart, peer: NodeId): KommanderError {
+  const { nodeId, incarnation } = own;
+  return new KommanderError(
+    `the data directory of "${nodeId}" is an older copy: "${peer}" knows a later state of it. It may lack votes and acknowledged writes. Use the newest directory, or empty this one and run \`kommander members readmit ${nodeId}\``,
+    { code: 'NODE_OUTDATED', details: { nodeId, peer, incarnation } },
+  );
+}
+
+export function encodeStarts(starts: Iterable<MemberStart>): Uint8Array {
+  const writer = new ByteWriter();
+  writer.uint8(formatVersion);
+  for (const { nodeId, nonce, incarnation, startId, syncedAt, earlier } of starts) {
+    writer.text(nodeId);
+    writer.text(nonce);
+    writer.varint(incarnation);
+    writer.text(startId);
+    writer.varint(syncedAt);
+    writer.varint(earlier.length);
+    for (const start of earlier) {
+      writer.varint(start.incarnation);
+      writer.text(start.startId);
+      writer.varint(start.syncedAt);
+    }
+  }
+  return writer.finish();
+}
+
+/** @throws WAL_CORRUPT */
+export function decodeStarts(bytes: Uint8Array): MemberStart[] {
+  return decodeMetadata('the starts of the members', () => {
+    const starts: MemberStart[] = [];
+    const reader = new ByteReader(bytes);
+    const version = reader.uint8();
+    if (version !== formatVersion) throw new MalformedBytesError(`starts of version ${version}`);
+    while (reader.remaining > 0) {
+      const nodeId = reader.text();
+      const nonce = reader.text();
+      const incarnation = reader.varint();
+      const startId = reader.text();
+      const syncedAt = reader.varint();
+      const earlier: NodeStart[] = [];
+      for (let count = reader.varint(); count > 0; count--) {
+        earlier.push({
+          incarnation: reader.varint(),
+          startId: reader.text(),
+          syncedAt: reader.varint(),
+        });
+      }
+      starts.push({ nodeId, nonce, incarnation, startId, syncedAt, earlier });
+    }
+    return starts;
+  });
+}

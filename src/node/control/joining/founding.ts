@@ -1,0 +1,110 @@
+// Forms a cluster out of nodes that have found each other (`bootstrapExpect`): the proposer of `cluster/pledge.ts`. Any
+// node may propose, and finishes what a crashed one has begun. They take turns by their ids, so that they rarely compete.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { boundRecord, foundingQuorum } from '../../../cluster/pledge.ts';
+import { genesisState, type SystemState } from '../../../cluster/system-state.ts';
+import { answerAsNewcomer, askAll, type Newcomer } from './newcomer.ts';
+import type { Heard, NewcomerAnswer, Question } from './questions.ts';
+
+type Acceptor = Heard<NewcomerAnswer>;
+
+/** Election timeouts for which the same nodes must have answered. Discovery may be about to find a running cluster. */
+const steadyElections = 2;
+
+/**
+ * Proposes a cluster if enough nodes are there and it is this node's turn. Success shows in `newcomer.chosen`.
+ *
+ * @param others the other nodes without a cluster, each once
+ * @param silentCount endpoints from the options and from discovery that did not answer
+ * @returns what it waits for
+ */
+export async function tryFound(
+  newcomer: Newcomer,
+  others: readonly Acceptor[],
+  silentCount: number,
+): Promise<string> {
+  const {
+    nodeId,
+    bootstrapExpect: expectedCount,
+    partitions,
+    keyRouting = 'key',
+  } = newcomer.settings;
+  const willing = others.filter((other) => other.expectedCount > 0);
+  const odd = willing.find(
+    (other) => other.expectedCount !== expectedCount || other.partitionCount !== partitions,
+  );
+  if (odd !== undefined)
+    return `"${odd.nodeId}" expects ${odd.expectedCount} nodes and ${odd.partitionCount} partitions, this node ${expectedCount} and ${partitions}: give all nodes the same options`;
+  const stranger = willing.find((each) => (each.keyRouting ?? 'key') !== keyRouting);
+  if (stranger !== undefined)
+    return `"${stranger.nodeId}" routes by ${stranger.keyRouting ?? 'key'}, this node by ${keyRouting}: give all nodes the same options`;
+  const names = [nodeId, ...willing.map((other) => other.nodeId)].sort();
+  const quorum = foundingQuorum({ expectedCount, knownCount: names.length + silentCount });
+  const isOwnTurn = takeTurn(newcomer, names);
+  if (names.length < quorum)
+    return `${quorum} nodes are needed to form the cluster; found so far: ${names.join(', ')}`;
+  if (isOwnTurn) await propose(newcomer, willing, quorum);
+  return `${names.join(', ')} are forming the cluster`;
+}
+
+function takeTurn(newcomer: Newcomer, nodeIds: readonly string[]): boolean {
+  const { nodeId, clock, tickMs, electionTicks } = newcomer.settings;
+  const electionMs = tickMs * electionTicks;
+  const nowMs = clock.monotonicMs();
+  const names = nodeIds.join();
+  if (newcomer.candidates?.names !== names) {
+    const dueMs = nowMs + (steadyElections + nodeIds.indexOf(nodeId)) * electionMs;
+    newcomer.candidates = { names, dueMs };
+  }
+  if (nowMs < newcomer.candidates.dueMs) return false;
+  const dueMs = nowMs + newcomer.random.below(2 * nodeIds.length * electionMs);
+  newcomer.candidates = { names, dueMs };
+  return true;
+}
+
+async function propose(
+  newcomer: Newcomer,
+  others: readonly Acceptor[],
+  quorum: number,
+): Promise<void> {
+  const ballot = 1 + Math.max(...[newcomer, ...others].map(({ pledge }) => pledge.promised));
+  const promises = await granting(newcomer, others, { kind: 'prepare', ballot });
+  if (promises.length < quorum) return;
+  const record = boundRecord(promises.map(({ pledge }) => pledge)) ?? recordOf(newcomer, promises);
+  const accepts = await granting(newcomer, others, { kind: 'accept', ballot, record });
+  if (accepts.length < quorum) return;
+  await granting(newcomer, others, { kind: 'chosen', ballot, record });
+}
+
+/** Asks this node and the others. @returns those that agree */
+async function granting(
+  newcomer: Newcomer,
+  others: readonly Acceptor[],
+  question: Question,
+): Promise<Acceptor[]> {
+  const endpoints = others.map(({ askedAt }) => askedAt);
+  const [own, answers] = await Promise.all([
+    answerAsNewcomer(newcomer, question),
+    askAll(newcomer, endpoints, question),
+  ]);
+  // Another node may be at an endpoint by now, and none may count twice.
+  const same = answers.filter(
+    (answer, at): answer is Acceptor =>
+      !isKommanderError(answer) &&
+      answer.kind === 'newcomer' &&
+      answer.pledge.nonce === others[at]?.pledge.nonce,
+  );
+  const self = { ...own, nodeId: newcomer.settings.nodeId, askedAt: newcomer.endpoint };
+  return [self, ...same].filter(({ isGranted }) => isGranted);
+}
+
+/** The nonces give the cluster an id that no other has. Its roster begins with version 1: all of them understand it. */
+function recordOf({ settings }: Newcomer, promises: readonly Acceptor[]): SystemState {
+  const first = promises.slice(0, settings.bootstrapExpect);
+  const endpoints = new Map(first.map((each) => [each.nodeId, each.endpoints.get(each.nodeId)]));
+  const nonces = new Map(first.map((each) => [each.nodeId, each.pledge.nonce]));
+  const state = genesisState(endpoints, settings.partitions, settings.keyRouting);
+  const members = state.members.map((each) => ({ ...each, nonce: nonces.get(each.nodeId) }));
+  return { ...state, version: 1, members };
+}

@@ -1,0 +1,113 @@
+// The state of a node that has no cluster yet, and its answers to other nodes.
+
+import { utf8Bytes } from '../../../base/bytes.ts';
+import type { KommanderError } from '../../../base/errors.ts';
+import type { Random } from '../../../base/random.ts';
+import { afterAccept, afterPrepare, encodePledge, type Pledge } from '../../../cluster/pledge.ts';
+import { memberCountMax } from '../../../cluster/roster.ts';
+import type { SystemState } from '../../../cluster/system-state.ts';
+import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
+import type { Wal } from '../../../ports/wal.ts';
+import { metaKeys } from '../../shared/formats/meta.ts';
+import type { NodeSettings } from '../../shared/options.ts';
+import { aboutSelf, askNode, type Heard, type NewcomerAnswer, type Question } from './questions.ts';
+
+export interface Newcomer {
+  readonly settings: NodeSettings;
+  readonly wal: Wal;
+  readonly transport: Transport;
+  readonly random: Random;
+  readonly endpoint: Endpoint;
+  /** As it is on the disk. */
+  pledge: Pledge;
+  /** The write of the next pledge; it never rejects. */
+  storing: Promise<void> | undefined;
+  /** Why that write failed. */
+  failure: Error | undefined;
+  /** False once it knows that a cluster exists: it helps to form no other. */
+  mayFound: boolean;
+  /** The record that a quorum has accepted. */
+  chosen: SystemState | undefined;
+  /** Endpoints of the nodes that have called, to be asked in the next round. At most `memberCountMax`. */
+  readonly hints: Set<Endpoint>;
+  /** The nodes that answered in the last round. */
+  reached: ReadonlyMap<NodeId, Endpoint>;
+  /** The nodes that could form a cluster, and when this one proposes it unless they change. */
+  candidates: { readonly names: string; readonly dueMs: number } | undefined;
+}
+
+export async function answerAsNewcomer(
+  newcomer: Newcomer,
+  question: Question,
+): Promise<NewcomerAnswer> {
+  const { settings } = newcomer;
+  if (question.kind === 'lookup' && question.endpoint !== undefined)
+    noteHint(newcomer.hints, question.endpoint);
+  if (question.kind === 'chosen') {
+    newcomer.chosen ??= question.record;
+  }
+  const next = nextPledge(newcomer, question);
+  if (next !== undefined) await storePledge(newcomer, next);
+  return {
+    kind: 'newcomer',
+    endpoints: new Map([[settings.nodeId, newcomer.endpoint], ...newcomer.reached]),
+    pledge: newcomer.pledge,
+    expectedCount: settings.bootstrapExpect,
+    partitionCount: settings.partitions,
+    keyRouting: settings.keyRouting ?? 'key',
+    isGranted: newcomer.pledge === next,
+    about: aboutSelf(settings.clock),
+  };
+}
+
+/** To refuse is always safe, so nothing queues behind a write. */
+function nextPledge(newcomer: Newcomer, question: Question): Pledge | undefined {
+  const { pledge, mayFound, storing, failure } = newcomer;
+  if (!mayFound || storing !== undefined || failure !== undefined) return undefined;
+  if (question.kind === 'prepare') return afterPrepare(pledge, question.ballot);
+  return question.kind === 'accept' ? afterAccept(pledge, question) : undefined;
+}
+
+function storePledge(newcomer: Newcomer, pledge: Pledge): Promise<void> {
+  newcomer.storing = writePledge(newcomer.wal, newcomer.settings.nodeId, pledge).then(
+    () => {
+      newcomer.pledge = pledge;
+      newcomer.storing = undefined;
+    },
+    (error: unknown) => {
+      newcomer.failure = error instanceof Error ? error : new Error(String(error));
+    },
+  );
+  return newcomer.storing;
+}
+
+/** @throws errors of the store */
+export function writePledge(wal: Wal, nodeId: NodeId, pledge: Pledge): Promise<void> {
+  const meta = new Map([
+    [metaKeys.nodeId, utf8Bytes(nodeId)],
+    [metaKeys.pledge, encodePledge(pledge)],
+  ]);
+  return wal.write({ writes: [], meta, sync: true });
+}
+
+/** Keeps at most `memberCountMax`. */
+export function noteHint(hints: Set<Endpoint>, endpoint: Endpoint): void {
+  if (hints.size < memberCountMax) hints.add(endpoint);
+}
+
+/** Questions that are under way at a time. */
+const questionsMax = 16;
+
+/** What each endpoint answers, in their order. */
+export async function askAll(
+  { transport }: Newcomer,
+  endpoints: readonly Endpoint[],
+  question: Question,
+): Promise<(Heard | KommanderError)[]> {
+  const answers: (Heard | KommanderError)[] = [];
+  for (let at = 0; at < endpoints.length; at += questionsMax) {
+    const some = endpoints.slice(at, at + questionsMax);
+    answers.push(...(await Promise.all(some.map((each) => askNode(transport, each, question)))));
+  }
+  return answers;
+}

@@ -1,0 +1,222 @@
+// What nodes ask each other outside of a cluster's connections (`Transport.ask`), and its encoding. Every answer is the
+// whole state of the node that gives it, and every question may be repeated.
+
+import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
+import { record, text as textCodec, whole } from '../../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { ownGeneration, releaseVersion } from '../../../base/release.ts';
+import { type KeyRouting, keyRoutings } from '../../../cluster/hash-ranges.ts';
+import { type MemberRole, memberRoles } from '../../../cluster/member-plan.ts';
+import { decodePledge, encodePledge, type Pledge } from '../../../cluster/pledge.ts';
+import {
+  decodeRoster,
+  encodeRoster,
+  memberCountMax,
+  type Roster,
+} from '../../../cluster/roster.ts';
+import {
+  decodeSystemState,
+  encodeSystemState,
+  type SystemState,
+} from '../../../cluster/system-state.ts';
+import type { Clock } from '../../../ports/clock.ts';
+import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
+import { encodeGenesis, type Genesis, readGenesis } from '../../shared/formats/genesis-record.ts';
+
+export interface JoinQuestion {
+  readonly kind: 'join';
+  readonly clusterId: string;
+  /** Of the data directory. */
+  readonly nonce: string;
+  readonly endpoint: Endpoint;
+  readonly role: MemberRole;
+}
+
+export type Question =
+  /** Only asks. The caller adds its endpoint, so that a node without a cluster can ask back. */
+  | { readonly kind: 'lookup'; readonly endpoint: Endpoint | undefined }
+  | JoinQuestion
+  /** The steps by which new nodes agree on a genesis record (`cluster/pledge.ts`). */
+  | { readonly kind: 'prepare'; readonly ballot: number }
+  | { readonly kind: 'accept' | 'chosen'; readonly ballot: number; readonly record: SystemState };
+
+/** What a node of generation 5 or later adds to its answers. */
+interface About {
+  /** The version of its package. */
+  readonly release: string;
+  readonly generation: number;
+  /** Its wall clock. */
+  readonly wallMs: number;
+}
+
+const aboutCodec = record<About>({ release: textCodec, generation: whole, wallMs: whole });
+
+export function aboutSelf(clock: Clock): About {
+  const wallMs = Math.max(0, Math.floor(clock.wallMs()));
+  return { release: releaseVersion, generation: ownGeneration, wallMs };
+}
+
+/** The answer of a node that has a genesis record. */
+export interface MemberAnswer {
+  readonly kind: 'member';
+  /** Its own, and those of the nodes that it reaches. */
+  readonly endpoints: ReadonlyMap<NodeId, Endpoint>;
+  readonly genesis: Genesis;
+  readonly roster: Roster;
+  /** Why it has not admitted the asking node yet. */
+  readonly problem: string | undefined;
+  readonly about?: About;
+}
+
+/** The answer of a node without a cluster. */
+export interface NewcomerAnswer {
+  readonly kind: 'newcomer';
+  /** Its own, and those of the nodes that it reaches. */
+  readonly endpoints: ReadonlyMap<NodeId, Endpoint>;
+  readonly pledge: Pledge;
+  /** Its option `bootstrapExpect`; 0 if it only joins. */
+  readonly expectedCount: number;
+  readonly partitionCount: number;
+  /** Undefined in releases whose partition map cannot change. */
+  readonly keyRouting: KeyRouting | undefined;
+  /** Whether it has stored what `prepare` or `accept` asked for. */
+  readonly isGranted: boolean;
+  readonly about?: About;
+}
+
+export type Answer = MemberAnswer | NewcomerAnswer;
+
+/** An answer, with the node that gave it. */
+export type Heard<Kind extends Answer = Answer> = Kind & {
+  readonly nodeId: NodeId;
+  readonly askedAt: Endpoint;
+};
+
+/** Asks once. Never rejects: a node that does not answer is the usual case here. */
+export async function askNode(
+  transport: Pick<Transport, 'ask'>,
+  endpoint: Endpoint,
+  question: Question,
+): Promise<Heard | KommanderError> {
+  try {
+    if (transport.ask === undefined) throw new Error('the transport has no ask()');
+    const { nodeId, bytes } = await transport.ask(endpoint, encodeQuestion(question));
+    return { ...decodeAnswer(bytes), nodeId, askedAt: endpoint };
+  } catch (cause) {
+    if (isKommanderError(cause)) return cause;
+    return new KommanderError(`${endpoint} gave no valid answer: ${String(cause)}`, {
+      code: 'TRANSPORT_FAILED',
+      details: { endpoint },
+      cause,
+    });
+  }
+}
+
+const formatVersion = 1;
+/** By their encoded numbers. */
+const questionKinds = ['lookup', 'join', 'prepare', 'accept', 'chosen'] as const;
+const answerKinds = ['member', 'newcomer'] as const;
+/** Characters of a nonce or an endpoint that may get into the roster. */
+const textCharsMax = 300;
+
+export function encodeQuestion(question: Question): Uint8Array {
+  const writer = new ByteWriter();
+  writer.uint8(formatVersion);
+  writer.uint8(questionKinds.indexOf(question.kind));
+  if (question.kind === 'lookup') writer.text(question.endpoint ?? '');
+  else if (question.kind === 'join') {
+    for (const text of [question.clusterId, question.nonce, question.endpoint]) writer.text(text);
+    writer.uint8(memberRoles.indexOf(question.role));
+  } else {
+    writer.varint(question.ballot);
+    if (question.kind !== 'prepare') writer.block(encodeSystemState(question.record));
+  }
+  return writer.finish();
+}
+
+/** Bytes after the known fields are ignored, so that later releases can add some. @throws MalformedBytesError */
+export function decodeQuestion(bytes: Uint8Array): Question {
+  const reader = readerOf(bytes);
+  const kind = reader.choice(questionKinds);
+  const text = (charsMin = 1): string => {
+    const value = reader.text();
+    if (value.length >= charsMin && value.length <= textCharsMax) return value;
+    throw new MalformedBytesError(`a text of ${value.length} characters`);
+  };
+  switch (kind) {
+    case 'lookup':
+      return { kind, endpoint: text(0) || undefined };
+    case 'join': {
+      const [clusterId, nonce, endpoint] = [text(), text(), text()];
+      return { kind, clusterId, nonce, endpoint, role: reader.choice(memberRoles) };
+    }
+    case 'prepare':
+      return { kind, ballot: reader.varint() };
+    default:
+      return { kind, ballot: reader.varint(), record: decodeSystemState(reader.block()) };
+  }
+}
+
+export function encodeAnswer(answer: Answer): Uint8Array {
+  const writer = new ByteWriter();
+  writer.uint8(formatVersion);
+  writer.uint8(answerKinds.indexOf(answer.kind));
+  const endpoints = [...answer.endpoints].slice(0, memberCountMax);
+  writer.varint(endpoints.length);
+  for (const text of endpoints.flat()) writer.text(text);
+  if (answer.kind === 'member') {
+    writer.block(encodeGenesis(answer.genesis));
+    writer.block(encodeRoster(answer.roster));
+    writer.text(answer.problem ?? '');
+  } else {
+    writer.block(encodePledge(answer.pledge));
+    writer.varint(answer.expectedCount);
+    writer.varint(answer.partitionCount);
+    writer.uint8(Number(answer.isGranted));
+    if (answer.keyRouting === undefined) return writer.finish();
+    writer.uint8(keyRoutings.indexOf(answer.keyRouting));
+  }
+  if (answer.about !== undefined) aboutCodec.write(writer, answer.about);
+  return writer.finish();
+}
+
+/** As `decodeQuestion`. @throws MalformedBytesError, WAL_VERSION */
+export function decodeAnswer(bytes: Uint8Array): Answer {
+  const reader = readerOf(bytes);
+  const kind = reader.choice(answerKinds);
+  const pairs = reader.list(memberCountMax, () => [reader.text(), reader.text()] as const);
+  const endpoints = new Map(pairs);
+  if (kind === 'member') {
+    const genesis = readGenesis(reader.block());
+    const roster = decodeRoster(reader.block());
+    return {
+      kind,
+      endpoints,
+      genesis,
+      roster,
+      problem: reader.text() || undefined,
+      ...aboutIn(reader),
+    };
+  }
+  return {
+    kind,
+    endpoints,
+    pledge: decodePledge(reader.block()),
+    expectedCount: reader.varint(),
+    partitionCount: reader.varint(),
+    isGranted: reader.choice([false, true]),
+    keyRouting: reader.remaining === 0 ? undefined : reader.choice(keyRoutings),
+    ...aboutIn(reader),
+  };
+}
+
+function aboutIn(reader: ByteReader): Pick<Answer, 'about'> {
+  return reader.remaining === 0 ? {} : { about: aboutCodec.read(reader) };
+}
+
+function readerOf(bytes: Uint8Array): ByteReader {
+  const reader = new ByteReader(bytes);
+  const version = reader.uint8();
+  if (version !== formatVersion) throw new MalformedBytesError(`a message of version ${version}`);
+  return reader;
+}

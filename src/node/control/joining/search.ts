@@ -1,0 +1,116 @@
+// Which endpoints a node without a cluster asks, and whose answers count. Addresses pass from one cluster to another. So
+// a member to which the node's own options have not led counts only if its cluster is likely the one that was meant.
+
+import { must } from '../../../base/assert.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import type { SystemState } from '../../../cluster/system-state.ts';
+import type { Endpoint } from '../../../ports/transport.ts';
+import { chosenGenesis, type Genesis } from '../../shared/formats/genesis-record.ts';
+import { askAll, type Newcomer, noteHint } from './newcomer.ts';
+import type { Heard } from './questions.ts';
+
+/** Where a round begins. */
+export interface Leads {
+  /** By `join` and discovery. */
+  readonly listed: readonly Endpoint[];
+  /** By the answers that counted in the last round. Each round replaces them. */
+  readonly named: Set<Endpoint>;
+}
+
+/**
+ * Asks the leads, the nodes that have called, and the members of the record that this node knows.
+ *
+ * @returns the other nodes, each once, and why listed endpoints did not answer
+ * @throws NODE_ID_TAKEN
+ */
+export async function lookUpAll(
+  newcomer: Newcomer,
+  { listed, named }: Leads,
+): Promise<{ readonly others: readonly Heard[]; readonly errors: readonly KommanderError[] }> {
+  const leads = new Set([...listed, ...named]);
+  const callers = new Set(newcomer.hints);
+  newcomer.hints.clear();
+  named.clear();
+  const recorded = knownRecord(newcomer)?.members.flatMap((each) => each.endpoint ?? []) ?? [];
+  const answers = await askOthers(newcomer, [...leads, ...callers, ...recorded]);
+  const heard = [...answers.values()].filter((each): each is Heard => !isKommanderError(each));
+  const listsOthers = listed.some((each) => answers.has(each));
+  const meant = meantCluster(newcomer, heard, { leads, listsOthers });
+  const others = new Map<string, Heard>();
+  for (const answer of heard) {
+    const cluster = answer.kind === 'member' ? answer.genesis.recordHash : undefined;
+    const isWelcome = cluster === undefined ? callers.has(answer.askedAt) : cluster === meant;
+    if (!isWelcome && !leads.has(answer.askedAt)) continue;
+    if (answer.nodeId === newcomer.settings.nodeId) throw idTaken(answer);
+    others.set(`${answer.nodeId} ${cluster}`, answer);
+    for (const hint of answer.endpoints.values()) noteHint(named, hint);
+  }
+  newcomer.reached = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
+  const ofListed = [...new Set(listed)].map((each) => answers.get(each));
+  return {
+    others: [...others.values()],
+    errors: ofListed.filter((each) => isKommanderError(each)),
+  };
+}
+
+/** Whether the cluster was formed by `bootstrapExpect`, of several nodes. They may have met through one that it lacks. */
+export function isFoundedTogether({ record }: Genesis): boolean {
+  return record.version > 0 && record.members.length > 1;
+}
+
+function knownRecord({ chosen, pledge }: Newcomer): SystemState | undefined {
+  return chosen ?? pledge.accepted?.record;
+}
+
+/** Leaves out this node itself, also under another name of its address. */
+async function askOthers(
+  newcomer: Newcomer,
+  candidates: readonly Endpoint[],
+): Promise<Map<Endpoint, Heard | KommanderError>> {
+  const { endpoint, pledge } = newcomer;
+  const endpoints = [...new Set(candidates)].filter((each) => each !== endpoint);
+  const answers = await askAll(newcomer, endpoints, { kind: 'lookup', endpoint });
+  const others = new Map<Endpoint, Heard | KommanderError>();
+  for (const [at, answer] of answers.entries()) {
+    const isNewcomer = !isKommanderError(answer) && answer.kind === 'newcomer';
+    if (isNewcomer && answer.pledge.nonce === pledge.nonce) continue;
+    others.set(must(endpoints[at], 'each answer has its endpoint'), answer);
+  }
+  return others;
+}
+
+/** The record hash of the cluster with the best evidence, if any has some. */
+function meantCluster(
+  newcomer: Newcomer,
+  heard: readonly Heard[],
+  { leads, listsOthers }: { readonly leads: ReadonlySet<Endpoint>; readonly listsOthers: boolean },
+): string | undefined {
+  const members = heard.filter((each) => each.kind === 'member');
+  const member =
+    members.find(({ askedAt }) => leads.has(askedAt)) ??
+    members.find(({ genesis }) => hasTakenPart(newcomer, genesis)) ??
+    // A node that lists no other one is meant to be found.
+    members.find(({ genesis }) => !listsOthers && fitsOptions(newcomer, genesis));
+  return member?.genesis.recordHash;
+}
+
+function hasTakenPart(newcomer: Newcomer, { admissions, recordHash }: Genesis): boolean {
+  if (admissions.get(newcomer.settings.nodeId)?.nonce === newcomer.pledge.nonce) return true;
+  const record = knownRecord(newcomer);
+  return record !== undefined && chosenGenesis(record).recordHash === recordHash;
+}
+
+function fitsOptions({ settings }: Newcomer, genesis: Genesis): boolean {
+  return (
+    isFoundedTogether(genesis) &&
+    genesis.record.members.length === settings.bootstrapExpect &&
+    genesis.record.map.entries.size === settings.partitions
+  );
+}
+
+function idTaken({ nodeId, askedAt: endpoint }: Heard): KommanderError {
+  return new KommanderError(
+    `the node id "${nodeId}" is taken by the node at ${endpoint}; choose another id, or remove that node first`,
+    { code: 'NODE_ID_TAKEN', details: { nodeId, endpoint } },
+  );
+}

@@ -1,0 +1,83 @@
+// Decides which members the source of a merge gets, so that the replicas of the target have its state. Other changes of the
+// members may be under way in both partitions. So the source loses a voter only for a new one, and keeps its learners.
+
+import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts';
+import type { RangeChange } from '../../../cluster/partition-map.ts';
+import { isJoining, memberNamed } from '../../../cluster/roster.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import { takesCalls } from '../../peers/calls.ts';
+import { type Call, type Found, findMembers } from '../members/leader-calls.ts';
+import type { Goal } from '../members/partition-steps.ts';
+
+export interface Alignment extends Goal {
+  /** Why a merge that can still be refused or cancelled should be. */
+  readonly obstacle: string | undefined;
+}
+
+/** The goal of giving the source the members of the target. @throws as `findMembers` */
+export async function alignment(
+  call: Call,
+  { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
+): Promise<Alignment> {
+  const { host } = call;
+  const target = await findMembers(call, partitionOf(host, targetId));
+  const source = await findMembers(call, partitionOf(host, sourceId));
+  return {
+    partitions: [partitionOf(host, sourceId)],
+    roles: alignedRoles(host, { source, target }),
+    replicaIds: new Map(host.replicaIds),
+    isAlignment: true,
+    obstacle: obstacleOf(host, { source, target }),
+  };
+}
+
+interface Sides {
+  readonly source: Found;
+  readonly target: Found;
+}
+
+function alignedRoles(host: Host, { source, target }: Sides): Map<NodeId, MemberRole> {
+  const wanted = lastingMembers(target);
+  const present = lastingMembers(source).voters;
+  // No leader gives a role to a node that leaves.
+  const voters = wanted.voters.filter((nodeId) => !isLeaving(host, nodeId));
+  const learners = wanted.learners.filter((nodeId) => !isLeaving(host, nodeId));
+  const newCount = voters.filter((nodeId) => !present.includes(nodeId)).length;
+  const others = present.filter(
+    (nodeId) => !voters.includes(nodeId) && !isJoining(memberNamed(host.roster, nodeId)),
+  );
+  const isOfUse = (nodeId: NodeId): boolean =>
+    isConnected(host, nodeId) && !isLeaving(host, nodeId) && source.voters.includes(nodeId);
+  const replaced = others
+    .toSorted((one, other) => Number(isOfUse(other)) - Number(isOfUse(one)))
+    .slice(Math.max(0, others.length - newCount));
+  const roles = new Map<NodeId, MemberRole>(replaced.map((nodeId) => [nodeId, 'none']));
+  for (const nodeId of learners)
+    if (!present.includes(nodeId) || roles.has(nodeId)) roles.set(nodeId, 'learner');
+  for (const nodeId of voters) roles.set(nodeId, 'voter');
+  return roles;
+}
+
+function obstacleOf(host: Host, { source, target }: Sides): string | undefined {
+  const { voters } = lastingMembers(target);
+  // The keys of the source would be one voter short, too.
+  const readmitted = voters.find((nodeId) => target.readmitting.includes(nodeId));
+  if (readmitted !== undefined)
+    return `${readmitted} is being readmitted in partition ${target.partitionId}`;
+  const needed = voters.filter((nodeId) => !source.voters.includes(nodeId));
+  const leaving = needed.find((nodeId) => isLeaving(host, nodeId));
+  if (leaving !== undefined)
+    return `${leaving} is being removed, and still votes in partition ${target.partitionId}`;
+  const missing = needed.filter((nodeId) => !isConnected(host, nodeId));
+  if (missing.length === 0) return undefined;
+  return `it must move to ${missing.join(', ')}, which cannot be reached`;
+}
+
+function isLeaving(host: Host, nodeId: NodeId): boolean {
+  return memberNamed(host.roster, nodeId)?.phase === 'leaving';
+}
+
+function isConnected(host: Host, nodeId: NodeId): boolean {
+  return nodeId === host.settings.nodeId || takesCalls(host, nodeId);
+}

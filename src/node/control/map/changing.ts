@@ -1,0 +1,220 @@
+// Creates, removes, splits and merges partitions for a caller on any node. The caller only begins a change and waits for
+// it: once partition 0 has committed it, the cluster finishes it (`driving.ts`).
+
+import { must } from '../../../base/assert.ts';
+import { FreeKommanderError, isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
+import {
+  handedOver,
+  type MapCommand,
+  nextMap,
+  partitionBusy,
+  partitionRefused,
+} from '../../../cluster/map-commands.ts';
+import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, nodesOf, nowMs, partitionOf } from '../../host.ts';
+import { checkedKey, checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import type {
+  PartitionChange,
+  PartitionChangeOptions,
+  PartitionInfo,
+  PartitionMethods,
+} from '../../shared/api/map.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import type { WaitLimits } from '../../shared/wait.ts';
+import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
+import {
+  backgroundCall,
+  type Call,
+  findMembers,
+  roundTripLimits,
+  writeLimits,
+} from '../members/leader-calls.ts';
+import { planPartitions } from '../members/partition-steps.ts';
+import { backOff } from './adoption.ts';
+import { alignment } from './aligning.ts';
+import { checkNoEarlierMember, commitMap, refreshMap } from './committing.ts';
+import { askReplica } from './range-calls.ts';
+import { checkSameMachine } from './same-machine.ts';
+
+/** Milliseconds for a change by default: a merge may have to move many gigabytes first. */
+const changeMsMax = 600_000;
+
+type Command = Extract<MapCommand, { readonly kind: PartitionChange['kind'] }>;
+
+export function partitionMethods(host: Host): PartitionMethods {
+  return {
+    partitionMap() {
+      const { version, keyRouting, entries, changes } = host.map;
+      const partitions = [...entries.values()].map(infoOf);
+      return { version, keyRouting, partitions, changes: structuredClone(changes) };
+    },
+    createPartition: async (options) => {
+      const placement = checkedPlacement(checkedOptions(options));
+      return change(host, options, async (call) => ({
+        kind: 'create',
+        placement,
+        ...(await firstReplicas(call, placement)),
+      }));
+    },
+    removePartition: (partitionId, options) =>
+      change(host, options, () => ({ kind: 'remove', partitionId })),
+    splitPartition: async (partitionId, options) => {
+      const atHash = splitHash(host, checkedOptions(options).at);
+      return change(host, options, () => ({ kind: 'split', partitionId, atHash }));
+    },
+    mergePartitions: (targetId, sourceId, options) =>
+      change(host, options, () => ({ kind: 'merge', targetId, sourceId })),
+  };
+}
+
+function infoOf({ partitionId, range, rangeVersion, placement }: MapEntry): PartitionInfo {
+  const { replicationFactor, labels } = placement;
+  return {
+    partitionId,
+    range: range && { ...range },
+    rangeVersion,
+    replicationFactor,
+    labels: [...labels],
+  };
+}
+
+function splitHash(host: Host, at: unknown): number | undefined {
+  if (at === undefined) return undefined;
+  if (typeof at !== 'number') return hashOfKey(checkedKey(at, 'at'), host.map.keyRouting);
+  if (Number.isInteger(at) && at >= 0 && at < hashEnd) return at;
+  throw badArgument('at', `${at} is not a hash, 0 to ${hashEnd - 1}`);
+}
+
+async function change(
+  host: Host,
+  options: PartitionChangeOptions | undefined,
+  commandOf: (call: Call) => Command | Promise<Command>,
+): Promise<PartitionChange> {
+  const { plan: isPlan = false, ...given } = checkedOptions(options);
+  if (typeof isPlan !== 'boolean') throw badArgument('plan', isPlan);
+  const limits = limitsOf(host, given, changeMsMax);
+  // A partition without a leader is found out soon, before anything is changed.
+  const asking: Call = { host, limits: writeLimits({ host, limits }), isChanging: false };
+  await refreshMap(host, asking.limits);
+  checkNoEarlierMember(host);
+  const command = await commandOf(asking);
+  const planned = plannedChange(nextMap(host.map, command, host.roster), command);
+  if (command.kind === 'merge') checkSameMachine(host, command);
+  if (command.kind === 'split')
+    checkSameMachine(host, { sourceId: command.partitionId, targetId: planned.partitionId });
+  const members = await plannedMembers(asking, command);
+  if (isPlan) return { ...planned, ...members };
+  const committed = await commitMap(host, command, limits);
+  const ids = resultingIds(committed, command);
+  const partitionId = ids.at(-1) ?? planned.partitionId;
+  await awaitFinished(host, limits, { partitionId, version: committed.version });
+  if (command.kind === 'create') {
+    // The partition exists, so its caller must get the id in any case.
+    await addLatecomers(backgroundCall(host, limits.signal), partitionId).catch(
+      (error: unknown) => {
+        host.observe({ level: 'warn', name: 'replicas-not-added', fields: { partitionId, error } });
+      },
+    );
+  }
+  if (command.kind === 'merge' && host.map.entries.has(command.sourceId))
+    throw partitionBusy(
+      partitionId,
+      'the merge was cancelled, because a node that it needs has failed or is leaving',
+    );
+  const partitions = ids.flatMap((id) => host.map.entries.get(id) ?? []).map(infoOf);
+  return { kind: command.kind, partitionId, partitions, ...members };
+}
+
+/** The partitions that a command leaves behind, the new one last. */
+function resultingIds(
+  { nextPartitionId }: Pick<PartitionMap, 'nextPartitionId'>,
+  command: Command,
+): PartitionId[] {
+  switch (command.kind) {
+    case 'create':
+      return [nextPartitionId - 1];
+    case 'split':
+      return [command.partitionId, nextPartitionId - 1];
+    case 'merge':
+      return [command.targetId];
+    case 'remove':
+      return [];
+  }
+}
+
+function plannedChange(
+  next: PartitionMap,
+  command: Command,
+): Omit<PartitionChange, 'voters' | 'steps'> {
+  const { kind } = command;
+  if (kind === 'remove') return { kind, partitionId: command.partitionId, partitions: [] };
+  const ids = resultingIds(next, command);
+  const begun = changeAt(next, next.version);
+  const entries = begun === undefined ? [...next.entries.values()] : handedOver(next, begun);
+  const partitions = entries.filter(({ partitionId }) => ids.includes(partitionId)).map(infoOf);
+  return { kind, partitionId: must(ids.at(-1), 'a partition remains'), partitions };
+}
+
+async function plannedMembers(
+  call: Call,
+  command: Command,
+): Promise<Pick<PartitionChange, 'voters' | 'steps'>> {
+  // A partition that has lost its quorum can still be removed.
+  if (command.kind === 'remove') return { voters: [], steps: [] };
+  if (command.kind === 'create') return { voters: nodesOf(call.host, command.voters), steps: [] };
+  if (command.kind === 'split')
+    return { voters: await ableVoters(call, command.partitionId), steps: [] };
+  const voters = await ableVoters(call, command.targetId);
+  await ableVoters(call, command.sourceId);
+  const goal = await alignment(call, command);
+  if (goal.obstacle !== undefined) throw partitionBusy(command.sourceId, goal.obstacle);
+  return { voters, steps: (await planPartitions(call, goal)).steps };
+}
+
+/** The voters of a partition. @throws PARTITION_REFUSED the state machine of a connected member could not take part */
+async function ableVoters(call: Call, partitionId: PartitionId): Promise<readonly string[]> {
+  const { host } = call;
+  const { voters, learners } = await findMembers(call, partitionOf(host, partitionId));
+  const question = { request: partitionId, limits: roundTripLimits(call) };
+  const members = [...voters, ...learners];
+  const replicas = await Promise.all(members.map((nodeId) => askReplica(host, nodeId, question)));
+  for (const [at, replica] of replicas.entries()) {
+    if (replica === undefined || replica.missingMethods === '') continue;
+    const reason = `splits and merges need a state machine with ${replica.missingMethods}, which "${members[at]}" lacks`;
+    throw partitionRefused(partitionId, reason);
+  }
+  return voters;
+}
+
+/** Waits until this node's map has `version`, and a change that began with it has ended. */
+export async function awaitFinished(
+  host: Host,
+  limits: WaitLimits,
+  { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
+): Promise<void> {
+  const rest = 'the change has begun, and the cluster finishes it by itself: see the partition map';
+  try {
+    while (host.map.version < version || changeAt(host.map, version) !== undefined) {
+      checkOpen(host);
+      if (nowMs(host) >= limits.deadlineMs) {
+        const details = { partitionId };
+        throw new KommanderError(`the time is over; ${rest}`, {
+          code: 'PARTITION_TIMEOUT',
+          details,
+        });
+      }
+      await backOff(host, limits, Number.POSITIVE_INFINITY);
+    }
+  } catch (cause) {
+    if (!isKommanderError(cause) || cause.mayHaveCommitted) throw cause;
+    const { code, details } = cause;
+    throw new FreeKommanderError(`the wait has ended; ${rest}`, {
+      code,
+      details,
+      cause,
+      mayHaveCommitted: true,
+    });
+  }
+}

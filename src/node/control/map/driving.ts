@@ -1,0 +1,175 @@
+// Takes splits and merges through their phases, on the leader of partition 0. The map says what is left to do, and every step
+// may be repeated, so the next leader continues after any crash (docs/internals/partitions.md).
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { partitionBusy } from '../../../cluster/map-commands.ts';
+import type { RangeStep } from '../../../cluster/map-format.ts';
+import { changeAt, type RangeChange } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, isLeading, nowMs, partitionOf } from '../../host.ts';
+import { callLeader } from '../../peers/calls.ts';
+import { noteChangeProblem } from '../../services/diagnosis/history.ts';
+import {
+  askLeader,
+  backgroundCall,
+  type Call,
+  findMembers,
+  roundTripLimits,
+} from '../members/leader-calls.ts';
+import { changePartitions } from '../members/partition-steps.ts';
+import { backOff } from './adoption.ts';
+import { alignment } from './aligning.ts';
+import { commitMap } from './committing.ts';
+import { askReplica, stepPartitionId, stepTopic } from './range-calls.ts';
+
+/** Begins to drive the changes that this node does not drive yet. */
+export function driveChanges(host: Host): void {
+  for (const { version } of host.map.changes) {
+    if (isDriver(host) && !host.mapWork.driven.has(version)) void drive(host, version);
+  }
+}
+
+function isDriver(host: Host): boolean {
+  return host.state === 'running' && isLeading(host, partitionOf(host, 0));
+}
+
+/** Failed attempts after which a change counts as stuck, and the reason is logged. */
+const silentAttemptsMax = 8;
+
+/** Never rejects. It ends with the change, or with this node's leadership. */
+async function drive(host: Host, version: number): Promise<void> {
+  host.mapWork.driven.add(version);
+  let failures = 0;
+  for (
+    let change = changeAt(host.map, version);
+    change !== undefined && isDriver(host);
+    change = changeAt(host.map, version)
+  ) {
+    const { kind, sourceId, targetId, phase } = change;
+    const fields = { kind, sourceId, targetId };
+    try {
+      const call = backgroundCall(host);
+      const outcome = await runPhase(call, change, failures >= silentAttemptsMax);
+      await commitMap(host, { kind: outcome, version, phase }, call.limits);
+      failures = 0;
+      if (phase === 'settling') host.observe({ level: 'info', name: 'range-moved', fields });
+      if (outcome === 'cancel') host.observe({ level: 'warn', name: 'merge-cancelled', fields });
+    } catch (error) {
+      if (failures >= silentAttemptsMax) noteChangeProblem(host, version, error);
+      if (failures === silentAttemptsMax) {
+        const level = isKommanderError(error) ? 'warn' : 'error';
+        host.observe({ level, name: 'range-change-waits', fields: { ...fields, phase, error } });
+      }
+      await backOff(host, backgroundCall(host).limits, failures++);
+    }
+  }
+  host.mapWork.driven.delete(version);
+}
+
+async function runPhase(
+  call: Call,
+  change: RangeChange,
+  isStuck: boolean,
+): Promise<'advance' | 'cancel'> {
+  const { kind, phase, version, targetId } = change;
+  if (phase === 'aligning') return (await tryAlign(call, change)) ? 'advance' : 'cancel';
+  if (phase === 'settling')
+    await awaitStored(call, await votersOf(call, targetId), { partitionId: targetId, version });
+  else if (kind === 'split') await makeStep(call, { ...change, kind, voters: [], learners: [] });
+  else await sealAndMerge(call, change, isStuck);
+  return 'advance';
+}
+
+async function sealAndMerge(call: Call, change: RangeChange, isStuck: boolean): Promise<void> {
+  const { version, sourceId, targetId } = change;
+  try {
+    // Before the seal, because writes wait from then on.
+    const voters = await votersOf(call, targetId);
+    await makeStep(call, { ...change, kind: 'seal' });
+    const holders = await awaitStored(call, voters, { partitionId: sourceId, version });
+    if (isStuck) await handOverTo(call, targetId, holders);
+    await makeStep(call, { ...change, kind: 'merge', sourceIndex: 0 });
+  } catch (error) {
+    // Replicas lack the source's state: the members may have been changed since they were aligned. If a holder
+    // was lost after the merge was appended, nobody refuses: the entry just finds no quorum.
+    if (isStuck || isKommanderError(error, 'PARTITION_BUSY'))
+      await changePartitions(
+        { ...call, limits: roundTripLimits(call) },
+        await alignment(call, change),
+      );
+    throw error;
+  }
+}
+
+/** A leader that lacks the source's state cannot append the merge. */
+async function handOverTo(
+  call: Call,
+  targetId: PartitionId,
+  holders: readonly NodeId[],
+): Promise<void> {
+  const target = partitionOf(call.host, targetId);
+  const { leader } = await findMembers(call, target);
+  if (!holders.includes(leader))
+    await askLeader(call, target, leader, { settles: false, successor: holders[0] });
+}
+
+/** @returns false if the merge has met an obstacle, which may last */
+async function tryAlign(call: Call, change: RangeChange): Promise<boolean> {
+  const goal = await alignment(call, change);
+  if (goal.obstacle !== undefined) return false;
+  await changePartitions(call, goal);
+  return true;
+}
+
+function makeStep(call: Call, request: RangeStep): Promise<void> {
+  const partition = partitionOf(call.host, stepPartitionId(request));
+  return callLeader(call.host, partition, {
+    topic: stepTopic,
+    request,
+    limits: roundTripLimits(call),
+  });
+}
+
+/** @throws PARTITION_BUSY they are being changed */
+async function votersOf(call: Call, partitionId: PartitionId): Promise<readonly NodeId[]> {
+  const { voters, isJoint } = await findMembers(call, partitionOf(call.host, partitionId));
+  if (isJoint) throw partitionBusy(partitionId, 'its members are being changed');
+  return voters;
+}
+
+/**
+ * Waits until a majority of `voters` have stored the state that a partition has at this version of its range.
+ *
+ * @returns those voters
+ * @throws PARTITION_BUSY they have not for a while
+ */
+async function awaitStored(
+  call: Call,
+  voters: readonly NodeId[],
+  { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
+): Promise<NodeId[]> {
+  const { host } = call;
+  const limits = roundTripLimits(call);
+  const missing = new Set(voters);
+  const isEnough = (): boolean => 2 * missing.size < voters.length;
+  const watch = async (nodeId: NodeId): Promise<void> => {
+    for (
+      let attempt = 0;
+      !isEnough() && nowMs(host) < limits.deadlineMs && isDriver(host);
+      attempt++
+    ) {
+      if (missing.has(nodeId)) {
+        const replica = await askReplica(host, nodeId, { request: partitionId, limits });
+        if (replica !== undefined && replica.storedVersion >= version) missing.delete(nodeId);
+      }
+      // Writes may be waiting, so the pauses grow slowly.
+      if (!isEnough()) await backOff(host, limits, attempt / 4);
+    }
+  };
+  // A silent node must not hold the others up.
+  await Promise.race(voters.map(watch));
+  if (!isEnough())
+    throw partitionBusy(partitionId, `${[...missing].join(', ')} must store its state`);
+  return voters.filter((nodeId) => !missing.has(nodeId));
+}

@@ -1,0 +1,257 @@
+// Frees the disk and memory of replicas that this node no longer needs: the partition has moved to other nodes, or has left
+// the map. A replica that was moved away keeps its term, its vote and the end of its log. It may be added again under the
+// same id, and a member that is behind may ask for its vote, so it must not look like one that never had anything.
+
+import { must } from '../../../base/assert.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { unknownPartition } from '../../../cluster/map-commands.ts';
+import { changeOf, isRetired } from '../../../cluster/partition-map.ts';
+import { lastTerm, termAt } from '../../../raft/log.ts';
+import { compactLog, leaveGroup } from '../../../raft/raft.ts';
+import { emptyConfState } from '../../../raft/types.ts';
+import { type Host, hearsLeader, nowMs } from '../../host.ts';
+import { failCallers, failCallersOfRemoved } from '../../replica/loop/failure.ts';
+import { noReplica, outcomeUnknown } from '../../replica/proposals/errors.ts';
+import { failProposals } from '../../replica/proposals/proposals.ts';
+import { partitionMoved } from '../../replica/ranges/fence.ts';
+import { isLending } from '../../replica/ranges/loans.ts';
+import { dependentTarget } from '../../replica/ranges/merging.ts';
+import { emptyMachine } from '../../replica/ranges/range-machine.ts';
+import { noteCheckpoint } from '../../replica/snapshots/checkpoints.ts';
+import { endSnapshotReceive } from '../../replica/snapshots/receiving.ts';
+import { wantSnapshotFrom } from '../../replica/snapshots/snapshots.ts';
+import { sweepSnapshots } from '../../replica/snapshots/stored.ts';
+import type { MissedRemoval } from '../../replica/state/leadership.ts';
+import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import { firstRangeState, type RangeState } from '../../replica/state/ranges.ts';
+import { enqueueBase } from '../../replica/storage/queue.ts';
+import { guard } from '../../replica/turns.ts';
+import { encodeDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
+import { observeMassEvent } from '../../shared/mass-events.ts';
+import {
+  backgroundCall,
+  type Call,
+  type Found,
+  findMembers,
+  pause,
+  roundTripLimits,
+} from '../members/leader-calls.ts';
+import { earlierMember, refreshMap } from './committing.ts';
+
+/** Replicas whose leaders are asked at a time. */
+const doubtedMax = 16;
+/** Election timeouts before that. A replica without a leader usually gets one by itself. */
+const strayRoundsMin = 2;
+
+const released: RangeState = { ...firstRangeState, isReleased: true };
+const releasedData = encodeDescriptor({
+  stored: undefined,
+  clock: 0,
+  machineIndex: 0,
+  parts: [],
+  range: released,
+});
+
+/** Finds the replicas that were removed, whether or not they have heard of it. Called once per election timeout. */
+export function releaseStrays(host: Host): void {
+  const { doubted } = host.mapWork;
+  const due: Partition[] = [];
+  // The others sleep, which only members with a leader do, or have no data.
+  for (const partition of host.watched) {
+    const { ranging } = partition;
+    ranging.strayRounds = isStray(host, partition) ? ranging.strayRounds + 1 : 0;
+    if (ranging.strayRounds >= strayRoundsMin && !doubted.has(partition)) due.push(partition);
+  }
+  due.sort((a, b) => b.ranging.strayRounds - a.ranging.strayRounds);
+  for (const partition of due.slice(0, doubtedMax - doubted.size)) void examine(host, partition);
+}
+
+/** Whether this node has a replica that leads, or hears from a leader. */
+function isLed(host: Host, partition: Partition): boolean {
+  return hasReplica(partition) && hearsLeader(host, partition);
+}
+
+function isStray(host: Host, partition: Partition): boolean {
+  const { id, raft, ranging } = partition;
+  if (isLed(host, partition) || (id !== 0 && !host.map.entries.has(id))) return false;
+  if (ranging.applied.isReleased || partition.stopped !== undefined) return false;
+  if (mayRelease(host, partition)) return hasReplica(partition) || raft.log.lastIndex > 0;
+  return hasReplica(partition) && earlierMember(host) === undefined;
+}
+
+function mayRelease({ map }: Host, { id, machine }: Partition): boolean {
+  // Without snapshots, nothing could bring it back.
+  if (id === 0 || machine?.snapshot === undefined) return false;
+  // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
+  return map.version > 0 || map.policy.isBalancing === true;
+}
+
+/** Never rejects: without an answer, the replica stays and is examined again. */
+async function examine(host: Host, partition: Partition): Promise<void> {
+  const { log } = partition.raft;
+  const end = { lastIndex: log.lastIndex, lastTerm: lastTerm(log) };
+  host.mapWork.doubted.add(partition);
+  try {
+    const call = { host, limits: roundTripLimits(backgroundCall(host)), isChanging: false };
+    const found = await findRemoval(call, partition);
+    if (found === undefined) return;
+    // An unfinished split or merge may count on this replica's state.
+    await refreshMap(host, call.limits);
+    if (isRetired(host.map, partition.id) || changeOf(host.map, partition.id) !== undefined) return;
+    if (isLending(host, partition) || host.state !== 'running') return;
+    // If its log has grown, it was added again.
+    if (log.lastIndex !== end.lastIndex || lastTerm(log) !== end.lastTerm) return;
+    if (!mayRelease(host, partition)) noteMissedRemoval(host, partition, found, end);
+    else if (isAtRest(partition)) guard(host, partition, () => release(host, partition));
+  } catch (error) {
+    if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
+  } finally {
+    partition.ranging.strayRounds = 0;
+    host.mapWork.doubted.delete(partition);
+  }
+}
+
+/** The members, if this node is not among them, and a quorum of them has stored that. */
+async function findRemoval(call: Call, partition: Partition): Promise<Found | undefined> {
+  // Settling takes an entry, so the first question does without.
+  for (let settles = false; ; settles = true) {
+    const found = await findMembers(call, partition, { settles });
+    const { voters, learners, isJoint, isSettled } = found;
+    if (isJoint || [...voters, ...learners].includes(call.host.settings.nodeId)) return undefined;
+    if (isSettled) return found;
+    if (settles) await pause(call, partition, 'the members are not settled');
+  }
+}
+
+/**
+ * For a replica that keeps its data. Its core keeps the former members too: if it is added again, it applies the changes that it
+ * has missed to those.
+ */
+function noteMissedRemoval(
+  host: Host,
+  partition: Partition,
+  { voters, learners }: Found,
+  end: Omit<MissedRemoval, 'members'>,
+): void {
+  const members = [...voters, ...learners];
+  partition.membership.missedRemoval = { ...end, members };
+  const fields = { partitionId: partition.id, members };
+  observeMassEvent(host, { level: 'info', name: 'replica-found-removed', fields });
+  dismissCallers(host, partition);
+}
+
+/** Those that wait for a leader too: none will turn to this replica. */
+function dismissCallers(host: Host, partition: Partition): void {
+  failCallersOfRemoved(host, partition);
+  partition.leadership.waits.fail(noReplica(host, partition));
+}
+
+function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
+  if (applying.isBusy || applying.units.length > 0 || storage.requests > 0) return false;
+  if (snapshots.taking !== undefined || snapshots.receive !== undefined) return false;
+  return retention.holds.size === 0 && applying.lastApplied === raft.log.commitIndex;
+}
+
+function release(host: Host, partition: Partition): void {
+  const { raft } = partition;
+  const { lastApplied: index } = partition.applying;
+  const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
+  leaveGroup(raft);
+  partition.ranging.applied = released;
+  partition.snapshots.latest = undefined;
+  // The state machine is emptied when this base is durable.
+  const base = { index, term, confState: emptyConfState, data: releasedData };
+  enqueueBase(host, partition, { base, compactThroughIndex: index });
+  compactLog(raft, index);
+  partition.pages.clear();
+  noteCheckpoint(host, partition, index);
+  dismissCallers(host, partition);
+}
+
+/** Deletes the partitions that have left the map, step by step. Called at every tick. */
+export function dropRetired(host: Host): void {
+  for (const partition of host.mapWork.retired) {
+    const { storage, applying, snapshots } = partition;
+    const isBusy = storage.requests > 0 || applying.isBusy || snapshots.taking !== undefined;
+    if (host.partitions.has(partition.id)) {
+      // The source of a merge that is just storing its final state spares its target a transfer.
+      if (isBusy && host.map.mergedIds.includes(partition.id)) continue;
+      if (dependentTarget(host, partition) !== undefined) continue;
+      if (isLending(host, partition)) continue;
+      if (isSealAwaited(host, partition)) {
+        wantSnapshotFrom(host, partition, partition.ranging.sinceIndex);
+        continue;
+      }
+      stopRetired(host, partition);
+    }
+    if (!isLogDropped(partition)) {
+      if (!hasSealedBase(partition) || !isLogRead(host, partition)) dropLog(host, partition);
+    } else if (!isBusy) {
+      host.mapWork.retired.delete(partition);
+      void dropState(host, partition);
+    }
+  }
+}
+
+function stopRetired(host: Host, partition: Partition): void {
+  const { id } = partition;
+  const gone = host.map.mergedIds.includes(id)
+    ? partitionMoved(id)
+    : unknownPartition(host.map, id);
+  host.partitions.delete(id);
+  partition.stopped = gone;
+  const unknown = outcomeUnknown(partition, 'the partition no longer exists');
+  failProposals(host, partition, unknown, gone);
+  partition.membership.waits.fail(unknown);
+  failCallers(host, partition, gone);
+  endSnapshotReceive(partition);
+  partition.snapshots.latest = undefined;
+}
+
+/** Only such a log can be kept for feeds: it needs no other partition at a restart. */
+function hasSealedBase({ storage }: Partition): boolean {
+  return storage.durableBase?.range?.sealedFor !== undefined;
+}
+
+function isSealAwaited(host: Host, partition: Partition): boolean {
+  if (partition.ranging.applied.sealedFor === undefined || partition.stopped !== undefined)
+    return false;
+  return !hasSealedBase(partition) && isLogRead(host, partition);
+}
+
+/** Whether feeds may still want the end of a merged partition. */
+function isLogRead(host: Host, { retention, feeding }: Partition): boolean {
+  return retention.holds.size > 0 || (feeding !== undefined && nowMs(host) < feeding.keptUntilMs);
+}
+
+export function isLogDropped({ storage, raft }: Partition): boolean {
+  return storage.baseIndex > raft.log.lastIndex;
+}
+
+function dropLog(host: Host, partition: Partition): void {
+  const { raft } = partition;
+  // A store cannot forget a partition, so this base remains of it.
+  const base = {
+    index: raft.log.lastIndex + 1,
+    term: raft.currentTerm,
+    confState: emptyConfState,
+    data: releasedData,
+  };
+  enqueueBase(host, partition, { base, resetLog: true });
+}
+
+/** Never rejects. What is left of its snapshots goes at the next start. */
+async function dropState(host: Host, partition: Partition): Promise<void> {
+  const { snapshots } = partition;
+  await snapshots.receiving;
+  if (host.state !== 'running') return;
+  if (snapshots.draft !== undefined) snapshots.names.add(snapshots.draft);
+  sweepSnapshots(host, partition);
+  await emptyMachine(host, partition).catch((error: unknown) => {
+    host.observe({
+      level: 'error',
+      name: 'replica-not-released',
+      fields: { partitionId: partition.id, error },
+    });
+  });
+}

@@ -1,0 +1,44 @@
+// Notices a replica that has lost part of its log: it rejects an append at an index that it has acknowledged to this leader.
+// Its disk lost synced writes, or its directory was replaced by an image. It may have forgotten votes as well, so the directory
+// is not used any more.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { type PeerMessage, Role } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import type { Partition } from '../../replica/state/partition.ts';
+import { rejectForgetful } from '../formation/genesis.ts';
+
+/**
+ * Ticks with a denial, and no acknowledgement between them, until the replica is taken for one that has forgotten. Late
+ * answers from before the acknowledgement look like denials, and many of them may come at once.
+ */
+const denialsMax = 8;
+
+/** Called for each message of a peer before the core handles it. */
+export function noteDenial(
+  host: Host,
+  { raft, membership: { denials } }: Partition,
+  from: NodeId,
+  message: PeerMessage,
+): void {
+  if (message.type !== 'appendEntriesResponse') return;
+  if (!message.rejected) {
+    if (denials.size > 0) denials.delete(from);
+    return;
+  }
+  const progress = raft.progress.get(message.from);
+  if (raft.role !== Role.leader || message.term !== raft.currentTerm || progress === undefined)
+    return;
+  const isDenial =
+    progress.state === 'probe' &&
+    progress.nextIndex === message.index + 1 &&
+    progress.matchIndex === message.index;
+  if (!isDenial) return;
+  const last = denials.get(from);
+  if (last?.tick === host.tickCount) return;
+  const count = (last?.count ?? 0) + 1;
+  denials.set(from, { count, tick: host.tickCount });
+  if (count < denialsMax) return;
+  denials.delete(from);
+  rejectForgetful(host, from);
+}

@@ -1,0 +1,221 @@
+// Finds and asks the leader of a partition for a call that changes members. Any node of the cluster can do this, with or
+// without a replica. Everything ends at the call's deadline, and attempts are separated by pauses.
+
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { unknownPartition } from '../../../cluster/map-commands.ts';
+import type { PartitionMembers } from '../../../cluster/member-plan.ts';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
+import { type Host, leaderNode, nowMs } from '../../host.ts';
+import {
+  answerAsLeader,
+  answerIn,
+  encodeLeaderQuestion,
+  type LeaderAnswer,
+  type LeaderQuestion,
+} from '../../replica/leadership/members-answer.ts';
+import { sendProposal } from '../../replica/proposals/proposals.ts';
+import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import { systemProposal } from '../../replica/state/proposals.ts';
+import { systemTypes } from '../../shared/formats/system-types.ts';
+import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { formingReason } from '../formation/waiting.ts';
+
+/** A running call. */
+export interface Call {
+  readonly host: Host;
+  readonly limits: WaitLimits;
+  /** Before that, the partitions are only asked for their members. */
+  readonly isChanging: boolean;
+}
+
+type Limited = Pick<Call, 'host' | 'limits'>;
+
+/** The present members, and the node that leads them. */
+export interface Found extends Pick<PartitionMembers, 'partitionId'>, LeaderAnswer {
+  readonly leader: NodeId;
+}
+
+/** Election timeouts after which work without a caller ends, to tell why it waits and to begin again. */
+const backgroundElections = 10;
+
+/** A call that the node makes by itself. */
+export function backgroundCall(host: Host, signal?: AbortSignal): Call {
+  const { tickMs, electionTicks } = host.settings;
+  const deadlineMs = nowMs(host) + backgroundElections * tickMs * electionTicks;
+  return { host, limits: { deadlineMs, signal }, isChanging: true };
+}
+
+/** The limits of one write within the call. */
+export function writeLimits(call: Limited): WaitLimits {
+  return within(call, call.host.settings.proposalTimeoutMs);
+}
+
+/** The limits of one question within the call. */
+export function roundTripLimits(call: Limited): WaitLimits {
+  const { tickMs, electionTicks } = call.host.settings;
+  return within(call, 2 * tickMs * electionTicks);
+}
+
+function within({ host, limits: { deadlineMs, signal } }: Limited, timeoutMs: number): WaitLimits {
+  return { deadlineMs: Math.min(deadlineMs, nowMs(host) + timeoutMs), signal };
+}
+
+export const moreSteps = 'not all steps are made';
+
+/**
+ * Asks the leader for the members, and first for the leader where this node does not know it.
+ *
+ * @param options `missing` is what the change waits for: the reason when there is no time left for this question
+ */
+export async function findMembers(
+  call: Call,
+  partition: Partition,
+  options: { readonly missing?: string | undefined; readonly settles?: boolean } = {},
+): Promise<Found> {
+  const { host } = call;
+  const { missing = moreSteps, settles = false } = options;
+  let hint: NodeId | undefined;
+  for (let attempt = 0; ; attempt++) {
+    const peers = [...host.reachable].sort();
+    // A node that was removed may know an earlier leader for ever, so every other question goes to somebody else.
+    const known = attempt % 2 === 0 ? likelyLeader(host, partition) : undefined;
+    const asked = hint ?? known ?? peers[Math.floor(attempt / 2) % peers.length];
+    checkRunning(host);
+    if (isRetired(host.map, partition.id)) throw unknownPartition(host.map, partition.id);
+    const heard =
+      asked === undefined
+        ? { reason: 'no other node is connected' }
+        : await askLeader(call, partition, asked, { settles, successor: undefined });
+    if (!hasReplica(partition))
+      partition.leadership.found =
+        'voters' in heard && asked !== host.settings.nodeId ? asked : undefined;
+    if ('voters' in heard) return heard;
+    if (call.isChanging && attempt === 0 && isOver(call)) throw timedOut(call, partition, missing);
+    hint = heard.leader;
+    // A leader that another node has named is asked at once, but not every time: two nodes may name each other.
+    if (hint === undefined || attempt % 2 === 1) await pause(call, partition, heard.reason);
+  }
+}
+
+function likelyLeader(host: Host, partition: Partition): NodeId | undefined {
+  const { found } = partition.leadership;
+  const isBetter = !hasReplica(partition) && found !== undefined && host.reachable.has(found);
+  return isBetter ? found : leaderNode(host, partition);
+}
+
+/** Why a node did not tell the members, and which leader it knows. */
+interface NoAnswer {
+  readonly reason: string;
+  readonly leader?: NodeId | undefined;
+}
+
+/** @throws MEMBERSHIP_REFUSED the node does not know the question */
+export async function askLeader(
+  call: Call,
+  partition: Partition,
+  asked: NodeId,
+  question: LeaderQuestion,
+): Promise<Found | NoAnswer> {
+  const { host } = call;
+  const limits = roundTripLimits(call);
+  let response: ProposeResponseItem;
+  try {
+    if (asked === host.settings.nodeId)
+      return foundAt(asked, partition, await answerAsLeader(host, partition, question, limits));
+    response = await waited<ProposeResponseItem>(limits, (wait) => {
+      const data = encodeLeaderQuestion(question);
+      sendProposal(
+        host,
+        partition,
+        systemProposal(systemTypes.members, data, { kind: 'response', wait }),
+        asked,
+      );
+    });
+  } catch (error) {
+    return { reason: passing(error).message };
+  }
+  const answer = answerIn(response);
+  if (answer !== undefined) return foundAt(asked, partition, answer);
+  if (response.refused?.code === 'RESERVED_TYPE') throw earlierVersion(partition, asked);
+  const { message: reason = `"${asked}" gave no answer`, details } = response.refused ?? {};
+  return { reason, leader: typeof details?.leader === 'string' ? details.leader : undefined };
+}
+
+export function earlierVersion({ id }: Partition, nodeId: NodeId): KommanderError {
+  const reason = `"${nodeId}" runs an earlier version, which cannot do this: upgrade all nodes first`;
+  return new KommanderError(`the members cannot be changed now: ${reason}`, {
+    code: 'MEMBERSHIP_REFUSED',
+    details: { partitionId: id, reason },
+  });
+}
+
+function foundAt(leader: NodeId, { id: partitionId }: Partition, answer: LeaderAnswer): Found {
+  return { partitionId, leader, ...answer };
+}
+
+/** An error that another attempt may not meet; a leader may not have heard of a new node yet. @throws all others */
+export function passing(error: unknown): KommanderError {
+  if (isKommanderError(error) && (error.retryable || error.code === 'UNKNOWN_NODE')) return error;
+  throw error;
+}
+
+/**
+ * Lets a part of an election timeout pass.
+ *
+ * @param reason what is missing, for the error when the time is over
+ * @throws MEMBERSHIP_TIMEOUT, NO_LEADER the time is over
+ * @throws ABORTED, NODE_CLOSED
+ */
+export async function pause(call: Call, partition: Partition, reason: string): Promise<void> {
+  const { host, limits } = call;
+  const { tickMs, electionTicks, clock } = host.settings;
+  const restMs = Math.max(0, limits.deadlineMs - nowMs(host));
+  const pauseMs = Math.min(restMs, Math.max(tickMs, (tickMs * electionTicks) / 10));
+  await waited<void>(limits, (wait) => {
+    clock.setTimer(pauseMs, () => wait.succeed());
+  });
+  if (isOver(call)) throw timedOut(call, partition, reason);
+  checkRunning(host);
+}
+
+/** A node that has stopped has no timer any more, which would end a wait. */
+function checkRunning(host: Host): void {
+  const { nodeId } = host.settings;
+  if (host.state === 'forming' || host.state === 'running') return;
+  throw (
+    host.failure ??
+    new KommanderError('this node closes; what was done stays, call another node to continue', {
+      code: 'NODE_CLOSED',
+      details: { nodeId },
+    })
+  );
+}
+
+export function isOver({ host, limits }: Call): boolean {
+  return nowMs(host) >= limits.deadlineMs;
+}
+
+export function timedOut(
+  { host, isChanging }: Call,
+  { id }: Partition,
+  reason: string,
+): KommanderError {
+  const lost = [...host.replicaIds.keys()].filter(
+    (nodeId) => nodeId !== host.settings.nodeId && !host.reachable.has(nodeId),
+  );
+  const why =
+    formingReason(host) ??
+    (lost.length === 0
+      ? reason
+      : `${lost.join(', ')} cannot be reached, and a majority of the voters must run`);
+  return isChanging
+    ? new KommanderError(
+        `the members of partition ${id} are not the wanted ones yet: ${reason}; what was done stays, call again to continue`,
+        { code: 'MEMBERSHIP_TIMEOUT', details: { partitionId: id, reason } },
+      )
+    : new KommanderError(
+        `no leader of partition ${id} told its members in time: ${why}; nothing was changed, try again`,
+        { code: 'NO_LEADER', details: { partitionId: id } },
+      );
+}

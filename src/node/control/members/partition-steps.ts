@@ -1,0 +1,342 @@
+// Gives partitions the members that are wanted. `cluster/member-plan.ts` decides the steps; here they are made, each as one
+// membership change. Before every step, the leader is asked what is true now. So a call continues after another one that
+// was interrupted, and a change that somebody else has begun is waited for.
+
+import {
+  type MemberRole,
+  type MemberStep,
+  type MemberWishes,
+  membersRefused,
+  missingMajority,
+  nextMemberStep,
+  type PartitionMembers,
+  planMembers,
+} from '../../../cluster/member-plan.ts';
+import { changeOf, isRetired, partitionIdsOf } from '../../../cluster/partition-map.ts';
+import { isRemoved } from '../../../cluster/roster.ts';
+import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
+import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
+import { partitionOf } from '../../host.ts';
+import { membershipProposal } from '../../replica/leadership/membership.ts';
+import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
+import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import type { SetMembersResult } from '../../shared/api/node.ts';
+import { waited } from '../../shared/wait.ts';
+import { refreshMap } from '../map/committing.ts';
+import {
+  askLeader,
+  type Call,
+  type Found,
+  findMembers,
+  isOver,
+  moreSteps,
+  passing,
+  pause,
+  timedOut,
+  writeLimits,
+} from './leader-calls.ts';
+
+/**
+ * Partitions that are changed at the same time. More would only share the same disks and network, and leave more of
+ * them unfinished after an interruption.
+ */
+const partitionsAtOnceMax = 8;
+
+export interface Goal {
+  readonly partitions: readonly Partition[];
+  /** Nodes that are not named keep their roles. */
+  readonly roles: ReadonlyMap<NodeId, MemberRole>;
+  /** Replaces `roles` for a partition with these members. It is asked before every step; what it throws ends the call. */
+  readonly rolesIn?: (found: Found) => ReadonlyMap<NodeId, MemberRole>;
+  /** Preferred when a leader loses its vote. */
+  readonly successors?: readonly NodeId[];
+  /** The balancer follows the roles in partition 0, and would undo what is done before those have changed. */
+  readonly isSystemFirst?: boolean;
+  /** The number of voters that a partition would have kept, had no other change come between. */
+  readonly keptCounts?: ReadonlyMap<PartitionId, number>;
+  /** The goal is that of a merge for its source. */
+  readonly isAlignment?: boolean;
+  /** Which nodes the names mean. One that joins under the name of a removed node does not lose its replicas. */
+  readonly replicaIds: ReadonlyMap<NodeId, ReplicaId>;
+  /**
+   * Set when nodes are about to stop for good: the version of the roster that says so. A partition is then done only when
+   * its leader knows that version, and its members are settled.
+   */
+  readonly leavingVersion?: number | undefined;
+}
+
+/** Steps, and the members of the partitions. */
+export type PartitionSteps = Pick<SetMembersResult, 'steps' | 'partitions'>;
+
+interface Run extends Call, Goal {
+  readonly steps: MemberStep[];
+  /** What the leaders have said last. */
+  readonly found: Map<PartitionId, Found>;
+  /** One partition has failed: the others begin nothing new. */
+  isFailed: boolean;
+}
+
+/** The steps to the goal, and the present members. @throws MEMBERSHIP_REFUSED, NO_LEADER */
+export async function planPartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
+  const run = newRun(call, goal);
+  await eachOf(run, goal.partitions, (partition) => findMembers(run, partition));
+  const steps = groupsOf(goal)
+    .flatMap((group) => group.toSorted((a, b) => a.id - b.id))
+    .flatMap(({ id }) => run.found.get(id) ?? [])
+    .flatMap((found) => planMembers([found], wishesOf(run, found)));
+  return { steps, partitions: shownMembers(run) };
+}
+
+/** Makes the steps to the goal. @throws MEMBERSHIP_REFUSED, MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED */
+export async function changePartitions(call: Call, goal: Goal): Promise<PartitionSteps> {
+  const run = newRun(call, goal);
+  for (const group of groupsOf(goal))
+    await eachOf(run, group, (partition) => changePartition(run, partition));
+  return { steps: run.steps, partitions: shownMembers(run) };
+}
+
+/**
+ * As `changePartitions`, and then for the partitions that were made in the meantime, with the former members.
+ *
+ * @param isMeant which of those to change
+ */
+export async function changeWithNewPartitions(
+  call: Call,
+  goal: Goal,
+  isMeant: (partitionId: PartitionId) => boolean = () => true,
+): Promise<PartitionSteps> {
+  const { host } = call;
+  const done = new Set<PartitionId>();
+  const rounds: PartitionSteps[] = [];
+  for (let { partitions } = goal; partitions.length > 0; ) {
+    rounds.push(await changePartitions(call, { ...goal, partitions }));
+    for (const { id } of partitions) done.add(id);
+    await refreshMap(host, call.limits).catch((error: unknown) => {
+      throw timedOut(call, partitionOf(host, 0), passing(error).message);
+    });
+    const rest = partitionIdsOf(host.map).filter((id) => !done.has(id) && isMeant(id));
+    partitions = rest.map((id) => partitionOf(host, id));
+  }
+  return joinedSteps(rounds);
+}
+
+/** The steps of all rounds, and the last members of each partition. */
+export function joinedSteps(rounds: readonly PartitionSteps[]): PartitionSteps {
+  const members = rounds.flatMap((each) => each.partitions);
+  return {
+    steps: rounds.flatMap((each) => each.steps),
+    partitions: [...new Map(members.map((each) => [each.partitionId, each])).values()],
+  };
+}
+
+/** The system partition and the others, in the order in which they are changed. */
+function groupsOf({ partitions, isSystemFirst }: Goal): Partition[][] {
+  const system = partitions.filter(({ id }) => id === 0);
+  const others = partitions.filter(({ id }) => id !== 0);
+  return isSystemFirst ? [system, others] : [others, system];
+}
+
+function newRun(call: Call, goal: Goal): Run {
+  return { ...call, ...goal, steps: [], found: new Map(), isFailed: false };
+}
+
+function shownMembers({ partitions, found }: Run): PartitionMembers[] {
+  return partitions
+    .flatMap(({ id }) => found.get(id) ?? [])
+    .map(({ partitionId, voters, learners, isJoint, readmitting }) => ({
+      partitionId,
+      voters,
+      learners,
+      isJoint,
+      ...(readmitting.length > 0 && { readmitting }),
+    }));
+}
+
+function wishesOf(run: Run, found: Found): MemberWishes {
+  const { host, replicaIds } = run;
+  const roles = run.rolesIn?.(found) ?? run.roles;
+  const isMeant = (nodeId: NodeId): boolean => !isRemoved(host.roster, replicaIds.get(nodeId) ?? 0);
+  return {
+    wanted: new Map([...roles].filter(([nodeId, role]) => role !== 'none' || isMeant(nodeId))),
+    // A node with an emptied or outdated directory is connected, but cannot vote.
+    isReachable: (nodeId) =>
+      nodeId === host.settings.nodeId ||
+      (host.reachable.has(nodeId) && !host.genesis.unknownDirectories.has(nodeId)),
+    isCaughtUp: (_, nodeId) => found.caughtUp.includes(nodeId),
+  };
+}
+
+/** Makes the steps of one partition, until its members are the wanted ones. */
+async function changePartition(run: Run, partition: Partition): Promise<Found> {
+  const settles = run.leavingVersion !== undefined;
+  const handedOver = new Set<NodeId>();
+  let tried: MemberStep | undefined;
+  let reason: string | undefined;
+  for (;;) {
+    const found = await findMembers(run, partition, { missing: reason, settles });
+    const wishes = wishesOf(run, found);
+    const step = nextMemberStep(found, wishes);
+    if (tried !== undefined && isDone(tried, found)) {
+      run.steps.push(tried);
+      tried = undefined;
+    }
+    if (run.isFailed || (step === undefined && isFinal(run, found))) return found;
+    // Callers that want different members could change them for ever.
+    if (isOver(run)) throw timedOut(run, partition, reason ?? moreSteps);
+    reason = obstacle(found, step, wishes) ?? mergeObstacle(run, found, step);
+    if (step !== undefined && reason === undefined) {
+      checkKeepsVoters(run, found, step);
+      tried = step;
+      reason =
+        (await tryHandOver(run, partition, { found, step, handedOver })) ??
+        (await tryChange(run, partition, found, step.changes));
+    }
+    if (reason !== undefined) await pause(run, partition, reason);
+  }
+}
+
+function isFinal({ leavingVersion }: Run, { isJoint, isSettled, rosterVersion }: Found): boolean {
+  if (isJoint) return false;
+  return leavingVersion === undefined || (isSettled && rosterVersion >= leavingVersion);
+}
+
+/** Why the next step cannot be made yet. */
+function obstacle(
+  { isJoint, voters }: Found,
+  step: MemberStep | undefined,
+  wishes: MemberWishes,
+): string | undefined {
+  if (step === undefined || isJoint) return 'a change that was under way is not complete';
+  const { waitsFor } = step;
+  // Nodes may have failed since the plan was made.
+  const losesVoter = voters.some((nodeId) => !step.voters.includes(nodeId));
+  if (waitsFor.length === 0) return losesVoter ? missingMajority(step.voters, wishes) : undefined;
+  const lost = waitsFor.filter((nodeId) => !wishes.isReachable(nodeId));
+  const hint = lost.length === 0 ? '' : `, and ${lost.join(', ')} cannot be reached`;
+  return `${waitsFor.join(', ')} must catch up first${hint}`;
+}
+
+/**
+ * A merge replaces voters of its source, which the caller may not have seen: what was meant as a move would only take a vote.
+ * A removal does not wait, because the merge may need its end.
+ */
+function mergeObstacle(run: Run, found: Found, step: MemberStep | undefined): string | undefined {
+  if (run.isAlignment || run.leavingVersion !== undefined) return undefined;
+  const change = changeOf(run.host.map, found.partitionId);
+  if (change?.kind !== 'merge' || change.sourceId !== found.partitionId) return undefined;
+  const losesVote = step !== undefined && step.voters.length < found.voters.length;
+  return losesVote ? `it is being merged into partition ${change.targetId}` : undefined;
+}
+
+/** @throws MEMBERSHIP_REFUSED another change has taken the node that was to replace a voter */
+function checkKeepsVoters({ keptCounts }: Run, found: Found, step: MemberStep): void {
+  const { partitionId, voters } = found;
+  if (step.voters.length >= Math.min(voters.length, keptCounts?.get(partitionId) ?? 0)) return;
+  const leaving = voters.filter((nodeId) => !step.voters.includes(nodeId));
+  throw membersRefused(
+    partitionId,
+    `another change came first, so ${leaving.join(', ')} would go without a substitute; its voters are ${voters.join(', ')} now`,
+  );
+}
+
+function isDone(step: MemberStep, { voters, learners }: PartitionMembers): boolean {
+  return JSON.stringify([step.voters, step.learners]) === JSON.stringify([voters, learners]);
+}
+
+/**
+ * Before a leader loses its vote, a voter that stays takes over. Otherwise writes would wait for an election. Each leader
+ * is asked once; if that does not work, the step is made anyway.
+ *
+ * @returns what the step waits for
+ */
+async function tryHandOver(
+  run: Run,
+  partition: Partition,
+  {
+    found,
+    step,
+    handedOver,
+  }: { readonly found: Found; readonly step: MemberStep; readonly handedOver: Set<NodeId> },
+): Promise<string | undefined> {
+  const { leader, voters } = found;
+  if (step.voters.includes(leader) || handedOver.has(leader)) return undefined;
+  handedOver.add(leader);
+  const { isReachable } = wishesOf(run, found);
+  const staying = voters.filter((nodeId) => step.voters.includes(nodeId) && isReachable(nodeId));
+  const preferred = staying.filter((nodeId) => run.successors?.includes(nodeId));
+  const choice = preferred.length > 0 ? preferred : staying;
+  // Not all partitions get the same leader.
+  const successor = choice[partition.id % choice.length];
+  if (successor === undefined) return undefined;
+  await askLeader(run, partition, leader, { settles: false, successor });
+  return `${leader} hands the leadership over`;
+}
+
+/**
+ * Makes one membership change. What became of it after a problem shows in the members that the leader has next.
+ *
+ * @returns the problem, when it may pass
+ */
+async function tryChange(
+  run: Run,
+  partition: Partition,
+  { leader, voters, learners, index }: Found,
+  changes: readonly MembershipChange[],
+): Promise<string | undefined> {
+  const { host } = run;
+  const own = host.settings.nodeId;
+  const ownLimits = writeLimits(run);
+  const request = { changes, plannedAtIndex: index };
+  // A replica that is removed may never hear that the change is complete.
+  const isStaying =
+    [...voters, ...learners].includes(own) &&
+    !changes.some(({ kind, nodeId }) => kind === 'remove' && nodeId === own);
+  try {
+    if (leader === own || (hasReplica(partition) && isStaying)) {
+      await waited<MembershipResult>(ownLimits, (wait) => {
+        const proposal = membershipProposal(host, request, {
+          origin: { kind: 'membership', wait },
+          mayForward: true,
+        });
+        submitProposal(host, partition, proposal);
+      });
+      return undefined;
+    }
+    const { refused } = await waited<ProposeResponseItem>(ownLimits, (wait) => {
+      const proposal = membershipProposal(host, request, {
+        origin: { kind: 'response', wait },
+        mayForward: true,
+      });
+      sendProposal(host, partition, proposal, leader);
+    });
+    return refused?.message ?? 'the change is not complete';
+  } catch (error) {
+    return passing(error).message;
+  }
+}
+
+/** Does `work` for all partitions, a few at a time. @throws the first error, when none is at work any more */
+async function eachOf(
+  run: Run,
+  partitions: readonly Partition[],
+  work: (partition: Partition) => Promise<Found>,
+): Promise<void> {
+  const rest = partitions.values();
+  const errors: unknown[] = [];
+  const workers = Array.from({ length: partitionsAtOnceMax }, async () => {
+    for (const partition of rest) {
+      if (run.isFailed) return;
+      try {
+        run.found.set(partition.id, await work(partition));
+      } catch (error) {
+        if (isRetired(run.host.map, partition.id)) continue;
+        run.isFailed = true;
+        errors.push(error);
+      }
+    }
+  });
+  await Promise.all(workers);
+  if (errors.length > 0) throw errors[0];
+}

@@ -1,0 +1,176 @@
+// Gives the cluster the members that a caller wants. A node is removed in three steps: the roster marks it as leaving, so
+// that no leader gives it a role any more; the partitions let it go (`partition-steps.ts`); the roster drops it, and it
+// stops. Each step begins with what is true then, so the same call continues after any interruption.
+
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import {
+  isJoining,
+  memberNamed,
+  type Roster,
+  type RosterMember,
+  withoutMembers,
+  withPhases,
+} from '../../../cluster/roster.ts';
+import { checkedWanted, rolesAmong, type WantedRole } from '../../../cluster/wanted-members.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import type { SetMembersResult } from '../../shared/api/node.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import type { WaitLimits } from '../../shared/wait.ts';
+import { changePlaced, placedGoal } from '../balance/placing.ts';
+import { refreshMap } from '../map/committing.ts';
+import { checkUpgraded, commitRoster, refreshRoster } from '../roster/committing.ts';
+import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
+import {
+  changePartitions,
+  type Goal,
+  type PartitionSteps,
+  planPartitions,
+} from './partition-steps.ts';
+
+export interface SetMembersCall extends WaitLimits {
+  readonly wanted: unknown;
+  readonly partitionIds: readonly PartitionId[];
+  /** Only the steps are wanted. */
+  readonly isPlan: boolean;
+}
+
+type Roles = ReadonlyMap<NodeId, WantedRole>;
+
+/**
+ * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, MEMBERSHIP_REFUSED, NO_LEADER nothing was changed
+ * @throws MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED what was done stays
+ */
+export async function setMembers(host: Host, request: SetMembersCall): Promise<SetMembersResult> {
+  const wanted = checkedWanted(request.wanted);
+  const partitions = request.partitionIds.map((id) => partitionOf(host, id));
+  const removes = wanted.removesOthers || [...wanted.named.values()].includes('removed');
+  const isForAll = partitions.length > host.map.entries.size;
+  if (removes && !isForAll)
+    throw badArgument(
+      'partitions',
+      "a node is removed from all of them; the role 'none' takes it out of some",
+    );
+  const call: Call = { host, limits: request, isChanging: true };
+  // A partition without a leader is found out soon, before anything is changed.
+  const asking: Call = { host, limits: writeLimits(call), isChanging: false };
+  const hasUnknown = [...wanted.named.keys()].some((nodeId) => !host.replicaIds.has(nodeId));
+  if (removes || hasUnknown) await refreshRoster(asking);
+  const roles = rolesAmong(
+    wanted,
+    host.roster.members.map(({ nodeId }) => nodeId),
+  );
+  const leaving = host.roster.members.filter(({ nodeId }) => roles.get(nodeId) === 'removed');
+  const removed = leaving.map(({ nodeId }) => nodeId);
+  if (removed.length > 0) checkUpgraded(host, removed);
+  const exact: Goal = {
+    partitions,
+    replicaIds: new Map(host.replicaIds),
+    roles: new Map(
+      [...roles].map(([nodeId, role]) => [nodeId, role === 'removed' ? 'none' : role]),
+    ),
+  };
+  // A placement that was just committed counts too.
+  if (isForAll && roles.size > 0) await refreshMap(host, asking.limits);
+  const goal = isForAll ? await placedGoal(asking, exact) : exact;
+  const plan = await planPartitions(asking, goal);
+  if (request.isPlan) return { ...plan, removed };
+  try {
+    await awaitJoins(call, roles);
+    const marked = await markLeaving(call, roles, leaving);
+    const leavingVersion = marked.length === 0 ? undefined : host.roster.version;
+    const change = isForAll ? changePlaced : changePartitions;
+    const made = await change(call, { ...goal, leavingVersion, keptCounts: keptCounts(plan) });
+    await dropLeaving(call, marked);
+    return { ...made, removed };
+  } catch (error) {
+    throw unfinished(error);
+  }
+}
+
+/** The present number of voters of each partition in which the plan does not lower it. */
+function keptCounts({ partitions, steps }: PartitionSteps): Map<PartitionId, number> {
+  const lastCounts = new Map(steps.map(({ partitionId, voters }) => [partitionId, voters.length]));
+  return new Map(
+    partitions
+      .filter(({ partitionId, voters }) => (lastCounts.get(partitionId) ?? 0) >= voters.length)
+      .map(({ partitionId, voters }) => [partitionId, voters.length]),
+  );
+}
+
+/** A node that is still getting its replicas would undo another role. */
+async function awaitJoins(call: Call, roles: Roles): Promise<void> {
+  const { host } = call;
+  for (const [nodeId, role] of roles) {
+    while (role !== 'removed' && isJoining(memberNamed(host.roster, nodeId)))
+      await pause(
+        call,
+        partitionOf(host, 0),
+        `another change is under way: ${nodeId} is still joining`,
+      );
+  }
+}
+
+/** Any other role takes back a removal that was not finished. @returns the entries of `leaving` after that */
+async function markLeaving(
+  call: Call,
+  roles: Roles,
+  leaving: readonly RosterMember[],
+): Promise<RosterMember[]> {
+  // By number: another call may remove a node meanwhile, and a new one may take its name.
+  const isLeaving = (member: RosterMember): boolean =>
+    leaving.some(({ firstReplicaId }) => firstReplicaId === member.firstReplicaId);
+  const isKept = ({ nodeId, phase }: RosterMember): boolean =>
+    phase === 'leaving' && (roles.get(nodeId) ?? 'removed') !== 'removed';
+  await commitRoster(call, (roster) =>
+    withPhases(roster, (member) => {
+      if (isLeaving(member)) return 'leaving';
+      return isKept(member) ? 'member' : member.phase;
+    }),
+  );
+  return call.host.roster.members.filter(isLeaving);
+}
+
+async function dropLeaving(call: Call, marked: readonly RosterMember[]): Promise<void> {
+  const without = (roster: Roster): Roster | undefined => {
+    const left = marked.flatMap(({ nodeId, firstReplicaId, phaseVersion }) => {
+      const member = memberNamed(roster, nodeId);
+      if (member?.firstReplicaId !== firstReplicaId) return [];
+      if (member.phase === 'leaving' && member.phaseVersion === phaseVersion) return nodeId;
+      // It may have replicas again.
+      throw timedOut(
+        call,
+        partitionOf(call.host, 0),
+        `another caller has kept ${nodeId} in the cluster`,
+      );
+    });
+    return withoutMembers(roster, left);
+  };
+  try {
+    await commitRoster(call, without);
+  } catch (error) {
+    // A node that removes itself stops when it has succeeded.
+    if (without(call.host.roster) !== undefined) throw error;
+  }
+}
+
+/** The error for a call that may have changed something. */
+function unfinished(error: unknown): unknown {
+  if (isKommanderError(error, 'ABORTED')) {
+    return new KommanderError(
+      'the caller aborted the change of the members; what was done stays, call again to continue',
+      { code: 'ABORTED', cause: error.cause },
+    );
+  }
+  if (!isKommanderError(error, 'MEMBERSHIP_REFUSED')) return error;
+  const { partitionId, reason } = error.details;
+  return new KommanderError(
+    `the change of the members stopped at partition ${partitionId}: ${reason}; what was done stays`,
+    {
+      code: 'MEMBERSHIP_REFUSED',
+      details: { partitionId, reason },
+      mayHaveCommitted: true,
+    },
+  );
+}

@@ -1,0 +1,87 @@
+// What a node keeps for balancing. None of it is stored: a new leader of partition 0 begins with what the nodes report.
+// Times without a unit are in election timeouts, on the monotonic clock.
+
+import type { MoveKind } from '../../../cluster/balance-layout.ts';
+import type { Health, Rates } from '../../../cluster/load.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ReplicaId, Term } from '../../../raft/types.ts';
+import type { BalanceStep } from '../../shared/api/balance.ts';
+
+/** Sums since the start of a node. */
+export interface Meters {
+  readonly startId: string;
+  readonly tickCount: number;
+  readonly latenessMs: number;
+  readonly syncCount: number;
+  readonly syncMs: number;
+}
+
+/** What a leader says about its partition. */
+export interface LeaderReport {
+  readonly partitionId: PartitionId;
+  readonly term: Term;
+  readonly voters: readonly ReplicaId[];
+  readonly learners: readonly ReplicaId[];
+  readonly isJoint: boolean;
+  /** Sums, which can be compared within one term. */
+  readonly writes: number;
+  readonly bytes: number;
+}
+
+export interface WatchedPartition {
+  leader: NodeId;
+  report: LeaderReport;
+  /** The report with which the present sample began, and when. */
+  sampled: LeaderReport;
+  sampledAt: number;
+  rates: Rates | undefined;
+  heat: number;
+  left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId; readonly until: number }[];
+  /** Its moves that have failed in a row. It is left alone until `retryAt`. */
+  failure:
+    | { readonly count: number; readonly retryAt: number; readonly reason: string }
+    | undefined;
+}
+
+export interface WatchedNode {
+  /** When it last answered, or was first missed. */
+  heardAt: number;
+  /** With which the present sample began. */
+  meters: Meters | undefined;
+  health: Health;
+}
+
+/** What the leader of partition 0 has learned in its term. */
+export interface Watch {
+  readonly term: Term;
+  readonly nodes: Map<NodeId, WatchedNode>;
+  readonly partitions: Map<PartitionId, WatchedPartition>;
+  /** When the nodes' present sample began. */
+  sampledAt: number;
+  recent: readonly BalanceStep[];
+}
+
+export interface BalanceWork {
+  /** Of all ticks together. */
+  latenessMs: number;
+  /** The end of this node's probation, as it was told. It passes that on to the next leader of partition 0. */
+  slowUntil: number;
+  isRunning: boolean;
+  /** When the next round is due. */
+  dueAt: number;
+  /** Why the last round failed, as it was logged. */
+  problem: string | undefined;
+  watch: Watch | undefined;
+}
+
+export function newBalanceWork(): BalanceWork {
+  return {
+    latenessMs: 0,
+    slowUntil: -Infinity,
+    isRunning: false,
+    dueAt: 0,
+    problem: undefined,
+    watch: undefined,
+  };
+}

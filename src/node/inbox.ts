@@ -1,0 +1,205 @@
+// Dispatches what arrives from peers to the partitions. An invalid item does not affect the others in its frame.
+// Before the cluster is formed, and from peers with an unknown data directory, only genesis messages are accepted.
+
+import { MalformedBytesError } from '../base/bytes.ts';
+import { KommanderError } from '../base/errors.ts';
+import { isClusterRecovered } from '../base/recovered.ts';
+import type { Frame, FrameItem, NodeId } from '../ports/transport.ts';
+import type { PeerMessage } from '../raft/types.ts';
+import { handleGenesis } from './control/formation/genesis.ts';
+import { isUnheard, sendGenesis } from './control/formation/genesis-message.ts';
+import { noteDenial } from './control/members/denials.ts';
+import { lookUp } from './control/roster/lookups.ts';
+import { noteFrameTime } from './control/time/frames.ts';
+import type { Host } from './host.ts';
+import { releasePeer } from './lost-peers.ts';
+import { handleCallResponse } from './peers/calls.ts';
+import { noteLeaderPosition } from './replica/lag/lagging.ts';
+import {
+  handlePropose,
+  handleProposeResponse,
+  refuseStray,
+} from './replica/proposals/forwarded.ts';
+import { screenAppend } from './replica/ranges/screening.ts';
+import { breaksPromise } from './replica/reads/promises.ts';
+import {
+  beginSnapshotReceive,
+  endSnapshotReceive,
+  handleSnapshotPiece,
+} from './replica/snapshots/receiving.ts';
+import { handleSnapshotProgress } from './replica/snapshots/sending.ts';
+import { handleSnapshotPieceRequest } from './replica/snapshots/serving.ts';
+import type { Partition } from './replica/state/partition.ts';
+import { isDiskFull, isQueueFull } from './replica/storage/queue.ts';
+import { tryOutbid } from './replica/ticks/campaigns.ts';
+import { handlePulse } from './replica/ticks/pulses.ts';
+import { noteCandidate } from './replica/ticks/sleeping.ts';
+import { markIfWorking, stepPartition } from './replica/turns.ts';
+import { noteHeard } from './services/diagnosis/history.ts';
+import { handleCall } from './topics.ts';
+
+/** Processes a frame. */
+export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
+  if (host.state === 'closed' || host.state === 'failed') return;
+  noteFrameTime(host, from, frame);
+  noteHeard(host, from);
+  for (const item of frame.items) {
+    try {
+      receiveItem(host, from, item);
+    } catch (error) {
+      handleItemError(host, from, item, error);
+    }
+  }
+}
+
+/**
+ * Handles an error caused by an item. Malformed bytes are the peer's fault and are only logged; every other error is
+ * a bug of this node and stops the replica.
+ */
+function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unknown): void {
+  const partition = 'partitionId' in item ? host.partitions.get(item.partitionId) : undefined;
+  if (!(error instanceof MalformedBytesError) && partition !== undefined) {
+    host.loop.stopPartition(partition, error);
+    return;
+  }
+  const { kind } = item;
+  host.observe({ level: 'warn', name: 'item-refused', fields: { from, kind, error } });
+}
+
+function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
+  if (item.kind === 'genesis') {
+    handleGenesis(host, from, item);
+    return;
+  }
+  // Knowing the cluster id is not enough: only members are accepted.
+  if (!host.replicaIds.has(from)) return;
+  if (!host.genesis.isComplete || host.genesis.unknownDirectories.has(from)) return;
+  if (item.kind === 'call') void handleCall(host, from, item);
+  else if (item.kind === 'callResponse') handleCallResponse(host, from, item);
+  else if (item.kind === 'pulse') handlePulse(host, from, item);
+  else receiveForPartition(host, from, item);
+}
+
+function receiveForPartition(
+  host: Host,
+  from: NodeId,
+  item: Extract<FrameItem, { partitionId: number }>,
+): void {
+  const partition = host.partitions.get(item.partitionId);
+  if (partition === undefined) {
+    if (item.kind === 'propose') refuseStray(host, from, item);
+    return;
+  }
+  // A stopped replica ignores its messages, but callers still get their responses.
+  const isForReplica = item.kind !== 'propose' && item.kind !== 'proposeResponse';
+  if (isForReplica && partition.stopped !== undefined) {
+    endSnapshotReceive(partition);
+    return;
+  }
+  switch (item.kind) {
+    case 'raft':
+      receiveMessage(host, partition, from, item);
+      break;
+    case 'propose':
+      handlePropose(host, partition, from, item);
+      break;
+    case 'proposeResponse':
+      handleProposeResponse(host, partition, item);
+      break;
+    case 'snapshotPiece':
+      handleSnapshotPiece(host, partition, item);
+      break;
+    case 'snapshotPieceRequest':
+      handleSnapshotPieceRequest(host, partition, from, item);
+      break;
+    case 'snapshotProgress':
+      handleSnapshotProgress(host, partition, from, item);
+      break;
+  }
+}
+
+function receiveMessage(
+  host: Host,
+  partition: Partition,
+  from: NodeId,
+  item: Extract<FrameItem, { kind: 'raft' }>,
+): void {
+  const { message } = item;
+  const isAddressed =
+    message.to === partition.raft.id && message.from === host.replicaIds.get(from);
+  // A peer may send messages only for its own replica.
+  if (!isAddressed) return;
+  noteLeaderPosition(host, partition, message);
+  if (!canTake(host, partition, message)) return;
+  const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
+  if (isVote && isUnheard(host, from)) return;
+  if (isVote && breaksPromise(host, partition, message)) return;
+  // The core answers the announcement of a deposed leader; the current leader's transfer continues.
+  if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {
+    beginSnapshotReceive(host, partition, from, message);
+    return;
+  }
+  if (message.type === 'requestVote') {
+    noteCandidate(host, partition, message.from);
+    if (tryOutbid(host, partition, message)) return;
+  }
+  noteDenial(host, partition, from, message);
+  const taken =
+    message.type === 'appendEntries' ? screenAppend(host, partition, from, message) : message;
+  if (taken !== undefined) stepPartition(host, partition, taken);
+  markIfWorking(host, partition);
+}
+
+/** Whether the store has room for what the message leads to. Raft repeats dropped messages. */
+function canTake(host: Host, partition: Partition, message: PeerMessage): boolean {
+  if (isQueueFull(host, partition)) return false;
+  return !isDiskFull(host) || !needsStorage(message);
+}
+
+/**
+ * Entries, snapshots and votes must become durable, which a full disk prevents. Heartbeats and reads continue.
+ */
+function needsStorage({ type }: PeerMessage): boolean {
+  switch (type) {
+    case 'appendEntries':
+    case 'installSnapshot':
+    case 'requestVote':
+    case 'timeoutNow':
+      return true;
+    default:
+      return false;
+  }
+}
+
+/**
+ * Handles the refusal of a connection by a peer. Two processes with the same identity could vote twice, so the
+ * process that learns of the other one stops.
+ */
+export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
+  if (host.state === 'closing') return;
+  const endpoint = host.endpoints.get(peer);
+  // The refusal goes by the id, which another cluster may share. The peer's record tells which one was recovered.
+  if (isClusterRecovered(error) && endpoint !== undefined) lookUp(host, endpoint);
+  if (error.code !== 'NODE_COPIED') return;
+  const { nodeId } = host.settings;
+  const message = `another process with the identity of "${nodeId}" is connected to "${peer}": the data directory was copied, or the node was started twice. This process stops; remove the copy`;
+  host.loop.failNode(
+    new KommanderError(message, { code: 'NODE_COPIED', details: { nodeId, peer }, cause: error }),
+  );
+}
+
+/** Handles a new or a lost connection. */
+export function noteReachable(host: Host, peer: NodeId, isReachable: boolean): void {
+  if (host.state === 'closed' || host.state === 'failed') return;
+  if (isReachable) {
+    if (host.reachable.has(peer) || !host.replicaIds.has(peer)) return;
+    host.rosterWork.emptied.delete(peer);
+    host.reachable.add(peer);
+    host.observe({ level: 'info', name: 'peer-connected', fields: { peer } });
+    sendGenesis(host, peer);
+    return;
+  }
+  if (!host.reachable.has(peer)) return;
+  host.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
+  releasePeer(host, peer);
+}

@@ -1,0 +1,7 @@
+// What a node keeps of its calls to peers.
+
+import type { NodeId } from '../../ports/transport.ts';
+import type { Wait } from '../shared/wait.ts';
+
+/** The calls that wait for their responses, by request id. At most `queuedEntriesMax`, and some for upkeep. */
+export type PeerCalls = Map<number, { readonly peer: NodeId; readonly wait: Wait<Uint8Array> }>;

@@ -1,0 +1,185 @@
+// Gives the application's entries to its state machine and its listeners, and collects the results. One call of `apply` takes
+// plain entries and the commands of sessions and tickets alike.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
+import { isThenable } from '../../../base/thenables.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Entry, LogIndex, Term } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { payloadDataStart, payloadTimestamp, payloadType } from '../../shared/formats/payload.ts';
+import { applicationEntries, ledgerEntryIn } from '../ledger/entries.ts';
+import { applyToLedger } from '../ledger/replica.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** Takes one result per entry, or nothing. It is not called once the node is closed. */
+type Done = (results: readonly unknown[] | undefined) => void;
+
+/** For entries of the application alone. @returns a promise if the state machine does @throws APPLY_FAILED */
+export function deliverPlain(
+  host: Host,
+  partition: Partition,
+  entries: readonly Entry[],
+  done: Done,
+): Promise<void> | undefined {
+  const isWanted = partition.machine !== undefined || hasListeners(host);
+  const committed = isWanted ? committedEntries(partition, entries) : [];
+  return deliver(host, partition, committed, done);
+}
+
+/** The same, with entries of the ledger among them. The result of each of those is an `Outcome`. */
+export function deliverWithLedger(
+  host: Host,
+  partition: Partition,
+  entries: readonly Entry[],
+  done: Done,
+): Promise<void> | undefined {
+  const { machineIndex, restoreThroughIndex } = partition.applying;
+  const committed: CommittedEntry[] = [];
+  const opened = entries.map((entry) => {
+    const content = ledgerEntryIn(entry);
+    const commands = applicationEntries(entry, content);
+    const start = committed.length;
+    const restored = entry.index <= restoreThroughIndex;
+    for (const { index, term, timestamp, type, data } of commands) {
+      // A machine with its own store may have some of them already.
+      if (index > machineIndex)
+        committed.push(new PlainEntry(partition.id, index, term, timestamp, type, data, restored));
+    }
+    return {
+      entry,
+      content,
+      commands,
+      start,
+      isWhole: committed.length - start === commands.length,
+    };
+  });
+  return deliver(host, partition, committed, (results) =>
+    done(
+      opened.map(({ entry, content, commands, start, isWhole }) => {
+        const ownResults = isWhole ? commands.map((_, at) => results?.[start + at]) : undefined;
+        return content === undefined
+          ? ownResults?.[0]
+          : applyToLedger(host, partition, { entry, content, ownResults });
+      }),
+    ),
+  );
+}
+
+function deliver(
+  host: Host,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+  done: Done,
+): Promise<void> | undefined {
+  const lastIndex = entries.at(-1)?.index;
+  if (lastIndex === undefined) {
+    done(undefined);
+    return undefined;
+  }
+  const settle = (results: readonly unknown[] | void): void => {
+    if (host.state === 'closed') return;
+    const checked = checkResults(partition, entries, results ?? undefined);
+    // Emit the entries before `done`, which may emit `restoreFinished`.
+    if (hasListeners(host)) emitEntries(host, entries);
+    partition.applying.machineIndex = lastIndex;
+    done(checked);
+  };
+  let outcome: ReturnType<NonNullable<Partition['machine']>['apply']>;
+  try {
+    // It gets a list of its own, which it may empty.
+    outcome = partition.machine?.apply([...entries]);
+  } catch (error) {
+    throw applyFailed(partition, entries, error);
+  }
+  if (!isThenable(outcome)) {
+    settle(outcome);
+    return undefined;
+  }
+  return Promise.resolve(outcome).then(settle, (error: unknown) => {
+    throw applyFailed(partition, entries, error);
+  });
+}
+
+function hasListeners({ events }: Host): boolean {
+  return events.has('entryReplicated') || events.has('entryRestored');
+}
+
+function committedEntries(
+  { id, applying }: Partition,
+  entries: readonly Entry[],
+): CommittedEntry[] {
+  const committed = new Array<CommittedEntry>(entries.length);
+  for (let at = 0; at < entries.length; ) {
+    // `subarray` would look these up for every entry of a run.
+    const { bytes } = entries[at] as Entry;
+    const { buffer, byteOffset } = bytes;
+    for (; at < entries.length && entries[at]?.bytes === bytes; at++) {
+      const entry = entries[at] as Entry;
+      const { index, term, end } = entry;
+      const start = payloadDataStart(entry);
+      const data = new Uint8Array(buffer, byteOffset + start, end - start);
+      const restored = index <= applying.restoreThroughIndex;
+      committed[at] = new PlainEntry(
+        id,
+        index,
+        term,
+        payloadTimestamp(entry),
+        payloadType(entry),
+        data,
+        restored,
+      );
+    }
+  }
+  return committed;
+}
+
+const PlainEntry = plainConstructor(function (
+  this: Unfinished<CommittedEntry>,
+  partitionId: PartitionId,
+  index: LogIndex,
+  term: Term,
+  timestamp: Timestamp,
+  type: string,
+  data: Uint8Array,
+  restored: boolean,
+) {
+  this.partitionId = partitionId;
+  this.index = index;
+  this.term = term;
+  this.timestamp = timestamp;
+  this.type = type;
+  this.data = data;
+  this.restored = restored;
+});
+
+function checkResults(
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+  results: readonly unknown[] | undefined,
+): readonly unknown[] | undefined {
+  if (results === undefined || results.length === entries.length) return results;
+  const problem = `apply returned ${results.length} results for ${entries.length} entries; it must return one per entry, or nothing`;
+  throw applyFailed(partition, entries, new Error(problem));
+}
+
+function emitEntries(host: Host, committed: readonly CommittedEntry[]): void {
+  for (const entry of committed) {
+    host.events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
+  }
+}
+
+function applyFailed(
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+  cause: unknown,
+): KommanderError {
+  const from = entries[0]?.index;
+  const to = entries.at(-1)?.index;
+  return new KommanderError(
+    `the state machine of partition ${partition.id} failed on entries ${from} to ${to}, and the replica stopped; fix the state machine, then restart the node`,
+    { code: 'APPLY_FAILED', details: { partitionId: partition.id, from, to }, cause },
+  );
+}

@@ -1,0 +1,41 @@
+// Lets other components work on a replica's state at one exact index: the applier pauses there until the work is done.
+
+import type { Entry, LogIndex } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import type { Applying, Pause } from '../state/apply.ts';
+import type { Partition } from '../state/partition.ts';
+import { scheduleTurn } from '../turns.ts';
+
+/** The caller bounds the number of its pauses, and cancels one that it no longer waits for. */
+export function addPause(host: Host, partition: Partition, pause: Pause): void {
+  const { applying } = partition;
+  applying.pauses = [...(applying.pauses ?? []), pause].sort((a, b) => a.index - b.index);
+  host.toApply.add(partition);
+  scheduleTurn(host);
+}
+
+/** Does nothing once the work has begun. */
+export function cancelPause(applying: Applying, pause: Pause): void {
+  const rest = applying.pauses?.filter((each) => each !== pause) ?? [];
+  applying.pauses = rest.length === 0 ? undefined : rest;
+}
+
+/** Begins the work that is due at the applied index, if there is any. */
+export function runDuePause({ applying, ranging }: Partition): Promise<void> | undefined {
+  for (;;) {
+    const pause = applying.pauses?.[0];
+    if (pause === undefined || pause.index > applying.lastApplied) return undefined;
+    cancelPause(applying, pause);
+    // After a restart, a machine with its own store may be ahead of the log.
+    const isPast = pause.index < Math.max(applying.lastApplied, applying.machineIndex);
+    if (!isPast && !ranging.applied.isReleased) return pause.run();
+    pause.miss();
+  }
+}
+
+/** How many of these entries may be applied before the next pause. */
+export function countBeforePause({ pauses }: Applying, entries: readonly Entry[]): number {
+  const index: LogIndex | undefined = pauses?.[0]?.index;
+  const count = index === undefined ? 0 : entries.findIndex((entry) => entry.index > index);
+  return count > 0 ? count : entries.length;
+}

@@ -1,0 +1,187 @@
+// Checks what callers pass to the methods of a node. They may be written in JavaScript, so types are checked too.
+
+import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { listOf } from '../../../base/plain-object.ts';
+import { type Host, nowMs } from '../../host.ts';
+import type { WriteOptions } from '../../shared/api/calls.ts';
+import type {
+  ProposalInput,
+  ReadOptions,
+  ReplicateOptions,
+  WaitOptions,
+} from '../../shared/api/node.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import { type OutgoingPayload, typeBytes, typeBytesMax } from '../../shared/formats/payload.ts';
+import { reservedPrefix } from '../../shared/formats/system-types.ts';
+import { checkOptionNames } from '../../shared/unknown-options.ts';
+import type { WaitLimits } from '../../shared/wait.ts';
+import { commandsMax } from '../ledger/entries.ts';
+import { notEncoded } from '../proposals/errors.ts';
+import { copiedPayload } from '../proposals/staging.ts';
+import { checkFreshness, type Freshness } from '../reads/consistency.ts';
+import { checkedOnce, type Once } from './write-options.ts';
+
+/** A checked write. Its data is copied, so it can be submitted again. */
+export interface Write extends WaitLimits {
+  readonly payloads: readonly OutgoingPayload[];
+  readonly isBatch: boolean;
+  readonly mayForward: boolean;
+  readonly key: string | Uint8Array | undefined;
+  readonly once: Once | undefined;
+  readonly isFreeing: boolean;
+  trace: WaitLimits['trace'];
+}
+
+/** A type and data, or a list of entries; then the options. */
+export type WriteArguments = [
+  first: string | readonly ProposalInput[],
+  second?: Uint8Array | WriteOptions | undefined,
+  third?: WriteOptions | undefined,
+];
+
+/** @throws INVALID_ARGUMENT, RESERVED_TYPE, ENTRY_TOO_LARGE, NODE_CLOSED */
+export function checkedWrite(
+  host: Host,
+  first: WriteArguments[0],
+  second?: WriteArguments[1],
+  third?: WriteArguments[2],
+): Write {
+  const isBatch = typeof first !== 'string';
+  const options = checkedOptions(isBatch ? (second as WriteOptions | undefined) : third);
+  checkOpen(host);
+  if (options !== noOptions) checkOptionNames(host, options);
+  const { frees: isFreeing = false } = options;
+  if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
+  const once = options === noOptions ? undefined : checkedOnce(options);
+  const { deadlineMs, signal } = limitsOf(host, options, once && retryingMs(host));
+  const payloads = isBatch
+    ? checkedBatch(host, first)
+    : listOf(checkedPayload(host, first, second as Uint8Array));
+  if (payloads.length > 1) checkBatchBytes(host, payloads);
+  if (once !== undefined && payloads.length > commandsMax)
+    throw badArgument('entries', `a write with a session has at most ${commandsMax}; split it`);
+  return {
+    payloads,
+    isBatch,
+    mayForward: options.forward ?? true,
+    key: options.key,
+    once,
+    isFreeing,
+    trace: undefined,
+    deadlineMs,
+    signal,
+  };
+}
+
+function checkBatchBytes(host: Host, payloads: readonly OutgoingPayload[]): void {
+  const { entryBytesMax, appendBytesMax } = host.settings;
+  const batchBytesMax = Math.max(appendBytesMax, entryBytesMax);
+  const bytes = payloads.reduce((sum, { byteLength }) => sum + byteLength, 0);
+  if (bytes > batchBytesMax) throw tooLarge(bytes, batchBytesMax);
+}
+
+function checkedBatch(host: Host, entries: readonly ProposalInput[]): readonly OutgoingPayload[] {
+  if (!Array.isArray(entries)) throw badArgument('type', entries);
+  if (entries.length === 0) throw badArgument('entries', 'an empty list');
+  return entries.map((entry: ProposalInput | null | undefined) => {
+    if (typeof entry !== 'object' || entry === null) throw badArgument('entries', `has ${entry}`);
+    return checkedPayload(host, entry.type, entry.data);
+  });
+}
+
+function checkedPayload(host: Host, type: string, data: Uint8Array): OutgoingPayload {
+  if (typeof type !== 'string' || type === '') throw badArgument('type', type);
+  if (type.startsWith(reservedPrefix)) {
+    throw new KommanderError(
+      `the entry type "${type}" starts with "_", which is reserved for the library; choose another type`,
+      { code: 'RESERVED_TYPE', details: { type } },
+    );
+  }
+  const bytes = typeBytes(type);
+  if (bytes.byteLength > typeBytesMax) throw badArgument('type', `${bytes.byteLength} bytes long`);
+  if (!(data instanceof Uint8Array)) throw badArgument('data', typeof data);
+  const { entryBytesMax } = host.settings;
+  const { byteLength } = data;
+  if (byteLength > entryBytesMax) throw tooLarge(byteLength, entryBytesMax);
+  if (byteLength === 0 && data.buffer instanceof ArrayBuffer && data.buffer.detached) {
+    throw badArgument('data', 'its buffer was transferred');
+  }
+  try {
+    return copiedPayload(bytes, data);
+  } catch (error) {
+    throw notEncoded(error);
+  }
+}
+
+/** A checked read. */
+export interface Read extends WaitLimits, Freshness {
+  readonly mayForward: boolean;
+}
+
+/** @throws INVALID_ARGUMENT, NODE_CLOSED */
+export function checkedRead(host: Host, given: ReadOptions | undefined): Read {
+  const options = checkedOptions(given);
+  const { consistency = 'linearizable', maxStalenessMs, forward: mayForward = true } = options;
+  checkOpen(host);
+  checkFreshness(consistency, maxStalenessMs);
+  const { deadlineMs, signal } = limitsOf(host, options);
+  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal };
+}
+
+/** @throws INVALID_ARGUMENT */
+export function checkedKey(key: unknown, argument = 'key'): string | Uint8Array {
+  if (typeof key === 'string' || key instanceof Uint8Array) return key;
+  throw badArgument(argument, key);
+}
+
+/** @throws INVALID_ARGUMENT */
+export function limitsOf(
+  host: Host,
+  options: WaitOptions,
+  defaultMs: number = host.settings.proposalTimeoutMs,
+): WaitLimits {
+  const { timeoutMs = defaultMs, signal } = options;
+  const isTime = typeof timeoutMs === 'number' && timeoutMs >= 1 && timeoutMs <= 2_147_483_647;
+  if (!isTime) throw badArgument('timeoutMs', timeoutMs);
+  return { deadlineMs: nowMs(host) + timeoutMs, signal: signal ?? undefined };
+}
+
+/** The default time for all attempts of a request that may be repeated. */
+export function retryingMs({ settings }: Host): number {
+  return Math.min(6 * settings.proposalTimeoutMs, 2_147_483_647);
+}
+
+const noOptions = {};
+
+/**
+ * Checks options from JavaScript callers. As in `fetch`, null means none. @throws INVALID_ARGUMENT
+ */
+export function checkedOptions<Options extends ReplicateOptions>(
+  given: Options | null | undefined,
+): Partial<Options> {
+  if (given === undefined || given === null) return noOptions;
+  if (typeof given !== 'object') throw badArgument('options', given);
+  const { forward, signal } = given;
+  if (forward !== undefined && typeof forward !== 'boolean') throw badArgument('forward', forward);
+  const isSignal = typeof signal?.aborted === 'boolean' && 'addEventListener' in signal;
+  if (!isSignal && (signal ?? undefined) !== undefined) throw badArgument('signal', signal);
+  return given;
+}
+
+/** @throws NODE_CLOSED, or why the node has failed */
+export function checkOpen(host: Host): void {
+  if (host.failure !== undefined) throw withoutEffect(host.failure);
+  if (host.state === 'forming' || host.state === 'running') return;
+  throw new KommanderError('this node is closing or closed; the call had no effect', {
+    code: 'NODE_CLOSED',
+    details: { nodeId: host.settings.nodeId },
+    mayHaveCommitted: false,
+  });
+}
+
+function tooLarge(bytes: number, bytesMax: number): KommanderError {
+  return new KommanderError(
+    `the data has ${bytes} bytes, more than ${bytesMax}; split it, or raise the limit`,
+    { code: 'ENTRY_TOO_LARGE', details: { bytes, bytesMax, entryBytesMax: bytesMax } },
+  );
+}

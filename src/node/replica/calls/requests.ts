@@ -1,0 +1,172 @@
+// Submits checked writes, reads and queries to a replica of this node, for the version of its range by which they were routed.
+
+import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { isEverywhere } from '../../../cluster/partition-map.ts';
+import type { ReadAnswer } from '../../../ports/calls.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import { Role } from '../../../raft/types.ts';
+import { type Host, isGettingReplicas } from '../../host.ts';
+import type { CommitResult, ReadResult } from '../../shared/api/node.ts';
+import { readProbe } from '../../shared/telemetry/probes.ts';
+import type { Probe } from '../../shared/telemetry/state.ts';
+import { Wait, waited } from '../../shared/wait.ts';
+import { noReplica, notLeader } from '../proposals/errors.ts';
+import { submitProposal } from '../proposals/proposals.ts';
+import { isAtVersion, partitionMoved } from '../ranges/fence.ts';
+import { awaitedParent } from '../ranges/splitting.ts';
+import { knownIndex } from '../reads/consistency.ts';
+import {
+  isReadable,
+  positionOf,
+  submitLeaseRead,
+  submitRead,
+  submitReadAt,
+} from '../reads/reads.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import { LocalOrigin, Proposal } from '../state/proposals.ts';
+import type { Read, Write } from './arguments.ts';
+
+export interface RoutedRead extends Read {
+  readonly rangeVersion: number;
+}
+
+/** Field by field: a spread would cost more than a whole read that needs no message. */
+export function routedRead(read: Read, rangeVersion: number, mayMove = false): RoutedRead {
+  const { consistency, maxStalenessMs, mayForward, deadlineMs, signal } = read;
+  return { consistency, maxStalenessMs, mayForward, deadlineMs, signal, mayMove, rangeVersion };
+}
+
+/** @throws NO_REPLICA unless this node has a replica or is about to get one; what has stopped the replica */
+export function checkServing(host: Host, partition: Partition): void {
+  if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
+  if (hasReplica(partition) || awaitedParent(host, partition) !== undefined) return;
+  if (!isGettingReplicas(host) || !isEverywhere(host.map, partition.id))
+    throw noReplica(host, partition);
+}
+
+/** @param probe ends with the promise @throws as `checkServing` */
+export function writeHere(
+  host: Host,
+  partition: Partition,
+  write: Write,
+  rangeVersion: number,
+  probe?: Probe,
+): Promise<CommitResult> {
+  checkServing(host, partition);
+  // As `waited`, with one closure less.
+  return new Promise((resolve, reject) => {
+    const wait = new Wait<CommitResult>(resolve, reject, write, probe);
+    if (wait.isSettled) return;
+    const { payloads, isBatch, mayForward } = write;
+    const handling = { isBatch, mayForward, origin: new LocalOrigin(wait), rangeVersion };
+    try {
+      submitProposal(host, partition, new Proposal(payloads, handling));
+    } catch (error) {
+      wait.fail(error as Error);
+    }
+  });
+}
+
+export async function readHere(
+  host: Host,
+  partition: Partition,
+  read: Read,
+  rangeVersion: number,
+): Promise<ReadResult> {
+  const probe = readProbe(host);
+  try {
+    checkServing(host, partition);
+    const { consistency, mayForward, signal } = read;
+    const isAborted = signal?.aborted === true;
+    const isRefused = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
+    const index = isAborted || isRefused ? undefined : knownIndex(host, partition, read);
+    const result = isReadable(partition, index)
+      ? positionOf(partition)
+      : await waited<ReadResult>(read, (wait) => {
+          if (isRefused) throw notLeader(host, partition);
+          if (index !== undefined) submitReadAt(host, partition, wait, index);
+          else if (consistency === 'lease') submitLeaseRead(host, partition, wait);
+          else submitRead(host, partition, wait);
+        });
+    if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
+    probe.succeed(result);
+    return result;
+  } catch (error) {
+    probe.fail(error);
+    throw error;
+  }
+}
+
+/** Reads, then calls `use`. @throws PARTITION_MOVED also if the range has changed while `use` ran */
+export async function readAndUse<Result>(
+  host: Host,
+  partition: Partition,
+  read: RoutedRead,
+  use: (position: ReadResult) => Result | Promise<Result>,
+): Promise<Result> {
+  const position = await readHere(host, partition, read, read.rangeVersion);
+  const { applied } = partition.ranging;
+  const check = (): void => {
+    const isSame = partition.ranging.applied === applied && host.partitions.has(partition.id);
+    if (!isSame || !isAtVersion(partition, read.rangeVersion)) throw partitionMoved(partition.id);
+  };
+  try {
+    return await use(position);
+  } finally {
+    // An error of `use` may be due to the change as well.
+    check();
+  }
+}
+
+/** @throws NOT_OFFERED, REQUEST_REFUSED, and as a read */
+export async function queryHere(
+  host: Host,
+  partition: Partition,
+  read: RoutedRead,
+  query: Uint8Array,
+): Promise<ReadAnswer> {
+  const { id, machine } = partition;
+  if (machine?.query === undefined) throw notOffered(id, 'reads', 'query');
+  return readAndUse(host, partition, read, async ({ index, term }) => ({
+    index,
+    term,
+    answer: await answerOf(machine, query, read.signal),
+  }));
+}
+
+/** Queries the state machine, which may take any time. The caller's signal ends the wait. */
+async function answerOf(
+  machine: StateMachine,
+  query: Uint8Array,
+  signal: AbortSignal | undefined,
+): Promise<Uint8Array> {
+  const runQuery = async (): Promise<unknown> => await machine.query?.(query);
+  const answer = await new Promise<unknown>((resolve, reject) => {
+    const wait = new Wait(resolve, reject, { deadlineMs: Number.POSITIVE_INFINITY, signal });
+    runQuery().then(
+      (given) => wait.succeed(given),
+      (error: unknown) => wait.fail(refused('query', error)),
+    );
+  });
+  if (answer instanceof Uint8Array) return answer;
+  throw new KommanderError('query() of the state machine did not return a Uint8Array', {
+    code: 'INTERNAL_ERROR',
+    mayHaveCommitted: false,
+  });
+}
+
+export function notOffered(partitionId: number, what: string, method: string): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} does not support ${what} from clients: its state machine has no ${method}()`,
+    { code: 'NOT_OFFERED', details: { partitionId, method } },
+  );
+}
+
+export function refused(what: 'command' | 'query', cause: unknown): KommanderError {
+  const reason =
+    cause instanceof Error ? cause.message : `the state machine does not know this ${what}`;
+  return new KommanderError(`the state machine refused the ${what}: ${reason}`, {
+    code: 'REQUEST_REFUSED',
+    details: { reason },
+  });
+}

@@ -1,0 +1,57 @@
+// Checks the options by which a write gets a session or becomes a ticket.
+
+import type { WriteOptions } from '../../shared/api/calls.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import { ticketMsMax } from '../ledger/entries.ts';
+
+/** How a write is made to take effect once. */
+export interface Once {
+  readonly idempotencyKey: string | undefined;
+  readonly sequence: number;
+  /** Undefined unless it opens a ticket. */
+  readonly ticketMs: number | undefined;
+}
+
+const keyBytesMax = 255;
+const defaultTicketMs = 60_000;
+
+/** @returns undefined for a write without a session @throws INVALID_ARGUMENT */
+export function checkedOnce(options: WriteOptions): Once | undefined {
+  const { retry, idempotencyKey, sequence, autoCommit = true, ticketMs } = options;
+  if (retry !== undefined && typeof retry !== 'boolean') throw badArgument('retry', retry);
+  if (typeof autoCommit !== 'boolean') throw badArgument('autoCommit', autoCommit);
+  if (idempotencyKey !== undefined && !isKey(idempotencyKey))
+    throw badArgument('idempotencyKey', `it must be a text of 1 to ${keyBytesMax} bytes`);
+  if (sequence !== undefined && (idempotencyKey === undefined || !isWhole(sequence, 0)))
+    throw badArgument('sequence', 'it must be a whole number from 0, and needs an idempotencyKey');
+  if (ticketMs !== undefined && (autoCommit || !isWhole(ticketMs, 1) || ticketMs > ticketMsMax))
+    throw badArgument(
+      'ticketMs',
+      `it must be a whole number from 1 to ${ticketMsMax}, and needs autoCommit: false`,
+    );
+  if (retry !== true && idempotencyKey === undefined && autoCommit) return undefined;
+  if (retry === false)
+    throw badArgument(
+      'retry',
+      'a write with idempotencyKey or autoCommit: false is always retried',
+    );
+  return {
+    idempotencyKey,
+    sequence: sequence ?? 0,
+    ticketMs: autoCommit ? undefined : (ticketMs ?? defaultTicketMs),
+  };
+}
+
+/** UTF-8 would make equal keys of different ones with half a surrogate pair. */
+function isKey(key: unknown): boolean {
+  return (
+    typeof key === 'string' &&
+    key !== '' &&
+    key.isWellFormed() &&
+    Buffer.byteLength(key) <= keyBytesMax
+  );
+}
+
+function isWhole(value: number, min: number): boolean {
+  return Number.isSafeInteger(value) && value >= min;
+}

@@ -1,0 +1,207 @@
+// A replica's side of a comparison: it pauses at the index that it is told, and takes a digest or an outline of its state there.
+
+import { createHash } from 'node:crypto';
+import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { type Host, nowMs } from '../../host.ts';
+import type { Topic } from '../../peers/calls.ts';
+import { electionMsOf } from '../../services/diagnosis/history.ts';
+import { observeMassEvent } from '../../shared/mass-events.ts';
+import { messageText } from '../../shared/wording.ts';
+import { addPause, cancelPause } from '../apply/pauses.ts';
+import { stateBytesOf } from '../memory/state-sizes.ts';
+import { isHostStopped } from '../snapshots/snapshots.ts';
+import {
+  appendAll,
+  closeStateStream,
+  openStateStream,
+  StateStreamError,
+  slicingSink,
+} from '../snapshots/stream.ts';
+import type { Pause } from '../state/apply.ts';
+import { comparisonsOf, type Sample, type Sampling } from '../state/comparison.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import { takingTurns } from '../turns.ts';
+
+/** A state is small if the pieces of its digest have at most this many bytes. */
+export const smallBytesMax = 4_194_304;
+/** The samples that a replica keeps. A further one replaces the oldest. */
+export const samplingsMax = 8;
+/** Bytes of digests that nobody has asked for, per millisecond: about 2 % of a processor for typed state. */
+const automaticBytesPerMs = 1_024;
+/** The unused share of this time may be spent at once. */
+const savedMsMax = 60_000;
+const outlineBytesMax = 65_536;
+/** An empty piece of a digest stands for the work of so many bytes. */
+const emptyPieceBytes = 65_536;
+const noDigest =
+  'its state machine gives no digest at present: its keys are being moved, or it has a stateCodec and a large state';
+
+/** The id of the comparison that belongs to a checkpoint. Every replica begins its sample unasked. */
+export const checkpointComparisonId = 0;
+
+export interface SampleRequest {
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+  /** A repeated request has the same id. Another id looks at the state again, which a read may have changed. */
+  readonly comparisonId: number;
+  readonly isOnlyIfSmall: boolean;
+  /** Asks for an outline instead of a digest. */
+  readonly focus: Uint8Array | undefined;
+}
+
+/** A release whose machines compute their digests in another way must give this topic another name. */
+export const sampleTopic: Topic<SampleRequest, Sample> = {
+  name: 'comparison.sample',
+  request: record<SampleRequest>({
+    partitionId: whole,
+    index: whole,
+    comparisonId: whole,
+    isOnlyIfSmall: flag,
+    focus: optional(block),
+  }),
+  response: variant<Sample>({
+    taken: { bytes: block, agreedIndex: optional(whole) },
+    pending: {},
+    missed: {},
+    large: {},
+    refused: { reason: text },
+  }),
+  isReadOnly: true,
+  answer(host, request) {
+    const partition = host.partitions.get(request.partitionId);
+    if (partition === undefined || !hasReplica(partition)) return refused('it has no replica yet');
+    if (partition.stopped !== undefined) return refused('its replica has stopped');
+    if (partition.machine?.stateDigest === undefined)
+      return refused('its state machine has no stateDigest()');
+    return withinElection(host, sampleOf(host, partition, request));
+  },
+};
+
+/** Begins the sample, unless that was done before. */
+export function sampleOf(
+  host: Host,
+  partition: Partition,
+  request: SampleRequest,
+): Promise<Sample> {
+  const { samplings } = comparisonsOf(host.comparisons, partition.id);
+  const { index, comparisonId } = request;
+  const isSame = (each: Sampling): boolean =>
+    each.comparisonId === comparisonId && each.pause.index === index;
+  const known = samplings.find(isSame);
+  if (known !== undefined) return known.sample;
+  if (samplings.length === samplingsMax) samplings.shift()?.cancel();
+  const { promise: sample, resolve } = Promise.withResolvers<Sample>();
+  const miss = (): void => resolve({ kind: 'missed' });
+  const pause: Pause = { index, miss, run: () => take(host, partition, request).then(resolve) };
+  const cancel = (): void => {
+    cancelPause(partition.applying, pause);
+    miss();
+  };
+  samplings.push({ comparisonId, pause, sample, cancel });
+  addPause(host, partition, pause);
+  return sample;
+}
+
+/** The caller asks again. So a call that gets no answer in time always means a node that does not respond. */
+async function withinElection(host: Host, sample: Promise<Sample>): Promise<Sample> {
+  const { promise: pending, resolve } = Promise.withResolvers<Sample>();
+  const timer = host.settings.clock.setTimer(electionMsOf(host), () =>
+    resolve({ kind: 'pending' }),
+  );
+  return await Promise.race([sample, pending]).finally(() => timer.cancel());
+}
+
+/** Never rejects: a state machine that cannot give a digest may still apply entries. */
+async function take(host: Host, partition: Partition, request: SampleRequest): Promise<Sample> {
+  const known = comparisonsOf(host.comparisons, partition.id);
+  host.comparisons.samplingCount += 1;
+  try {
+    const { focus } = request;
+    const bytes = await (focus === undefined
+      ? digestOf(host, partition, request)
+      : outlineOf(host, partition, focus));
+    if (isHostStopped(host)) return refused('it is closing');
+    if (!(bytes instanceof Uint8Array)) return bytes;
+    if (focus === undefined) known.failure = undefined;
+    return { kind: 'taken', bytes, agreedIndex: known.agreedIndex };
+  } catch (thrown) {
+    const error = thrown instanceof StateStreamError ? thrown.cause : thrown;
+    const reason = messageText(error);
+    if (request.focus !== undefined) return refused(reason);
+    const fields = { partitionId: partition.id, index: request.index, error };
+    if (known.failure !== reason)
+      observeMassEvent(host, { level: 'error', name: 'digest-failed', fields });
+    known.failure = reason;
+    return refused(`its state machine gave no digest: ${reason}`);
+  } finally {
+    host.comparisons.samplingCount -= 1;
+  }
+}
+
+/** @returns the digest, or what is answered instead */
+async function digestOf(
+  host: Host,
+  partition: Partition,
+  { isOnlyIfSmall }: SampleRequest,
+): Promise<Uint8Array | Sample> {
+  const { comparisons } = host;
+  const source = await partition.machine?.stateDigest?.();
+  if (source === undefined) return refused(noDigest);
+  const hash = createHash('sha256');
+  let workBytes = 0;
+  const isWhole = await readPieces(host, source, (piece) => {
+    hash.update(piece);
+    workBytes += piece.byteLength || emptyPieceBytes;
+    return !isOnlyIfSmall || workBytes <= smallBytesMax;
+  });
+  const known = comparisonsOf(comparisons, partition.id);
+  const stateBytes = stateBytesOf(host, partition);
+  // The digest that follows a snapshot may cost nothing, however large the state is.
+  known.isLarge = workBytes > smallBytesMax || (known.isLarge && (stateBytes ?? 0) > smallBytesMax);
+  if (isOnlyIfSmall)
+    comparisons.spentUntilMs =
+      Math.max(comparisons.spentUntilMs, nowMs(host) - savedMsMax) +
+      Math.min(workBytes, smallBytesMax, stateBytes ?? workBytes) / automaticBytesPerMs;
+  return isWhole ? new Uint8Array(hash.digest()) : { kind: 'large' };
+}
+
+async function outlineOf(
+  host: Host,
+  { machine }: Partition,
+  focus: Uint8Array,
+): Promise<Uint8Array | Sample> {
+  const pieces: Uint8Array[] = [];
+  let byteLength = 0;
+  const isWhole = await readPieces(host, await machine?.stateOutline?.(focus), (piece) => {
+    if (piece.byteLength > 0) pieces.push(new Uint8Array(piece));
+    byteLength += piece.byteLength;
+    return byteLength <= outlineBytesMax;
+  });
+  return isWhole ? Buffer.concat(pieces) : { kind: 'large' };
+}
+
+/** @param use returns whether it wants more @returns whether it has always done so @throws StateStreamError */
+async function readPieces(
+  host: Host,
+  source: unknown,
+  use: (piece: Uint8Array) => boolean,
+): Promise<boolean> {
+  const stream = await openStateStream(source);
+  let isWanted = true;
+  const append = async (piece: Uint8Array): Promise<void> => {
+    isWanted &&= use(piece);
+  };
+  const sink = slicingSink({ append }, takingTurns(host));
+  try {
+    await appendAll(sink, stream, () => !isWanted || isHostStopped(host));
+  } finally {
+    await closeStateStream(stream);
+  }
+  return isWanted;
+}
+
+export function refused(reason: string): Sample {
+  return { kind: 'refused', reason };
+}

@@ -1,0 +1,94 @@
+// What a replica makes of the verdict of a comparison: it remembers an agreement, and reports a difference until a later
+// comparison of the same nodes finds none.
+
+import { type Codec, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import { memberCountMax } from '../../../cluster/roster.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { type Host, nodesOf } from '../../host.ts';
+import type { Topic } from '../../peers/calls.ts';
+import type { Verdict } from '../../shared/api/comparison.ts';
+import { observeMassEvent } from '../../shared/mass-events.ts';
+import { comparisonsOf, type ReplicaComparisons } from '../state/comparison.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+
+export const verdictFields: { readonly [Name in keyof Verdict]: Codec<Verdict[Name]> } = {
+  partitionId: whole,
+  index: whole,
+  groups: list(list(text, memberCountMax), memberCountMax),
+  agreedIndex: optional(whole),
+  path: optional(text),
+};
+
+export const verdictTopic: Topic<Verdict, void> = {
+  name: 'comparison.verdict',
+  request: record<Verdict>(verdictFields),
+  response: nothing,
+  isReadOnly: true,
+  answer: noteVerdict,
+};
+
+/** The nodes that have a replica, as far as this one knows. */
+export function replicaNodes(host: Host, { raft }: Partition): NodeId[] {
+  return nodesOf(host, [...raft.progress.keys()]);
+}
+
+/** Whether both have the same groups, in any order. */
+export function areAlike(one: Pick<Verdict, 'groups'>, other: Verdict | undefined): boolean {
+  const shown = ({ groups }: Pick<Verdict, 'groups'>): string =>
+    groups.map(String).sort().join(' ');
+  return other !== undefined && shown(one) === shown(other);
+}
+
+/** The present differences and failed digests of this node's replicas. */
+export function troubledReplicas(host: Host): [Partition, ReplicaComparisons][] {
+  const troubled: [Partition, ReplicaComparisons][] = [];
+  for (const [id, known] of host.comparisons.replicas) {
+    const partition = host.partitions.get(id);
+    if (partition === undefined || !hasReplica(partition)) continue;
+    // A difference ends when the replicas of all groups but one have been removed.
+    if (known.difference !== undefined && groupsLeft(host, partition, known.difference).length < 2)
+      known.difference = undefined;
+    if ((known.difference ?? known.failure) !== undefined) troubled.push([partition, known]);
+  }
+  return troubled;
+}
+
+function groupsLeft(host: Host, partition: Partition, { groups }: Verdict): NodeId[][] {
+  const members = replicaNodes(host, partition);
+  return groups
+    .map((group) => group.filter((nodeId) => members.includes(nodeId)))
+    .filter((group) => group.length > 0);
+}
+
+function noteVerdict(host: Host, verdict: Verdict): void {
+  const { partitionId, index, groups } = verdict;
+  const partition = host.partitions.get(partitionId);
+  if (partition === undefined) return;
+  const known = comparisonsOf(host.comparisons, partitionId);
+  // Two comparisons may end in another order than they began.
+  if (index < known.comparedIndex) return;
+  known.comparedIndex = index;
+  const compared = groups.flat();
+  if (compared.length < 2) return;
+  const { difference } = known;
+  host.comparisons.counts[groups.length === 1 ? 'equal' : 'different'] += 1;
+  if (groups.length > 1) {
+    known.difference = verdict;
+    if (!areAlike(verdict, difference))
+      observeMassEvent(host, { level: 'error', name: 'replicas-differ', fields: { ...verdict } });
+    return;
+  }
+  // Those that are equal now may have been so before, while another one, which has not answered, differs.
+  const isUnanswered = (group: readonly NodeId[]): boolean =>
+    !group.some((nodeId) => compared.includes(nodeId));
+  if (difference !== undefined && groupsLeft(host, partition, difference).some(isUnanswered))
+    return;
+  known.agreedIndex = index;
+  known.difference = undefined;
+  if (difference !== undefined)
+    observeMassEvent(host, {
+      level: 'info',
+      name: 'replicas-agree',
+      fields: { partitionId, index },
+    });
+}

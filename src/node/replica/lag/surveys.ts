@@ -1,0 +1,208 @@
+// Decides which replicas lag: those that have not applied what a peer had applied an election timeout before. The cause does
+// not matter: the disk, the state machine, a restore or a backlog. The measure is a peer, not the commit index, so load that
+// slows all replicas alike accuses none. Peers are asked only after a committed entry has waited here for an election timeout.
+
+import { flag, list, record, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { transferLeadership } from '../../../raft/raft.ts';
+import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
+import { followMap } from '../../control/map/upkeep.ts';
+import { type Host, nowMs } from '../../host.ts';
+import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
+import { observeMassEvent } from '../../shared/mass-events.ts';
+import { wakeFeeds } from '../state/feed.ts';
+import { isLagging } from '../state/lag.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Link } from '../state/quiet.ts';
+import { guard, markDirty } from '../turns.ts';
+import { cannotStore, committedIndex } from './lagging.ts';
+
+export const lagLimits = {
+  /** Election timeouts for the answer of a peer. */
+  answerElections: 2,
+  /** Verdicts after which lag counts against the whole node, although the replica still applies entries. */
+  lastingVerdicts: 10,
+  /** Verdicts between two offers of the leadership. One that is not taken holds up writes for an election timeout. */
+  offerVerdicts: 4,
+  /** Above the partitions of the largest cluster. */
+  partitionsMax: 1_048_576,
+} as const;
+
+interface Progress {
+  /** For each partition of the request; 0 without a running replica. */
+  readonly appliedIndexes: readonly LogIndex[];
+  readonly canStore: boolean;
+  readonly hasLastingLag: boolean;
+}
+
+export const progressTopic: Topic<readonly PartitionId[], Progress> = {
+  name: 'progress',
+  isUpkeep: true,
+  request: list(whole, lagLimits.partitionsMax),
+  response: record<Progress>({
+    appliedIndexes: list(whole, lagLimits.partitionsMax),
+    canStore: flag,
+    hasLastingLag: flag,
+  }),
+  isReadOnly: true,
+  answer: (host, partitionIds) => ({
+    appliedIndexes: partitionIds.map((id) => {
+      const partition = host.partitions.get(id);
+      return partition !== undefined && isRunning(partition) ? partition.applying.lastApplied : 0;
+    }),
+    canStore: !cannotStore(host),
+    hasLastingLag: host.lag.hasLastingLag,
+  }),
+};
+
+/** What one peer has said about one partition. */
+interface Position {
+  readonly replicaId: ReplicaId;
+  /** Undefined if the peer is connected, but has not answered in time. */
+  readonly appliedIndex: LogIndex | undefined;
+  readonly canStore: boolean;
+}
+
+interface Survey {
+  readonly positions: ReadonlyMap<Partition, Position[]>;
+  /** This node had shown its trouble to others before it asked. Of nodes that get into trouble together, the last one sees that of all. */
+  readonly wasTroubled: boolean;
+  /** One of the peers stores, and has no lasting lag. */
+  hasSoundPeer: boolean;
+}
+
+/** Called at every tick. Time is counted in ticks, so that a node that stood still does not accuse itself. */
+export function tickSurveys(host: Host): void {
+  const { lag } = host;
+  if (host.tickCount < lag.dueTick) return;
+  lag.judge?.();
+  lag.judge = undefined;
+  lag.dueTick = host.tickCount + host.settings.electionTicks;
+  const suspects = takeSuspects(host);
+  if (suspects.length > 0 || cannotStore(host)) void survey(host, suspects);
+  else lag.hasLastingLag = lag.isOutdone = false;
+}
+
+function takeSuspects(host: Host): Partition[] {
+  const suspects: Partition[] = [];
+  for (const partition of host.watched) {
+    const { lag, applying } = partition;
+    const isDelayed = applying.lastApplied < lag.expectedIndex || isLagging(partition);
+    lag.expectedIndex = committedIndex(partition);
+    lag.surveyedIndex = applying.lastApplied;
+    if (isDelayed && isRunning(partition)) suspects.push(partition);
+    else acquit(host, partition);
+  }
+  return suspects;
+}
+
+function isRunning(partition: Partition): boolean {
+  return partition.stopped === undefined && hasReplica(partition);
+}
+
+/** Rejects only on a bug. */
+async function survey(host: Host, suspects: readonly Partition[]): Promise<void> {
+  const { lag, links, settings } = host;
+  const found: Survey = {
+    positions: new Map(suspects.map((partition) => [partition, []])),
+    wasTroubled: lag.hasLastingLag || cannotStore(host),
+    hasSoundPeer: false,
+  };
+  lag.dueTick = Number.POSITIVE_INFINITY;
+  const heard = [...links.values()].filter(({ state }) => state !== 'down');
+  await Promise.all(heard.map((link) => ask(host, link, found)));
+  lag.dueTick = host.tickCount + settings.electionTicks;
+  lag.judge = () => judge(host, found);
+}
+
+async function ask(host: Host, link: Link, found: Survey): Promise<void> {
+  const { replicaId } = link;
+  const shared = [...found.positions.keys()].filter(({ raft }) => raft.progress.has(replicaId));
+  if (shared.length === 0 && !cannotStore(host)) return;
+  const progress = await progressOf(host, link, shared);
+  const canStore = progress?.canStore === true;
+  found.hasSoundPeer ||= canStore && !progress.hasLastingLag;
+  for (const [at, partition] of shared.entries()) {
+    const appliedIndex = progress?.appliedIndexes[at];
+    found.positions.get(partition)?.push({ replicaId, appliedIndex, canStore });
+  }
+}
+
+async function progressOf(
+  host: Host,
+  { peer, state }: Link,
+  partitions: readonly Partition[],
+): Promise<Progress | undefined> {
+  const { tickMs, electionTicks } = host.settings;
+  const deadlineMs = nowMs(host) + lagLimits.answerElections * tickMs * electionTicks;
+  const request = partitions.map(({ id }) => id);
+  const limits = { deadlineMs, signal: undefined };
+  try {
+    return await callPeer(host, peer, { topic: progressTopic, request, limits });
+  } catch (error) {
+    if (!isKommanderError(error)) throw error;
+    if (!isUnknownCall(error) && state !== 'unsupported') return undefined;
+    // A node of an earlier release cannot tell, and is taken to be well.
+    return { appliedIndexes: partitions.map(committedIndex), canStore: true, hasLastingLag: false };
+  }
+}
+
+function judge(host: Host, { positions, wasTroubled, hasSoundPeer }: Survey): void {
+  let hasLastingLag = false;
+  for (const [partition, peers] of positions) {
+    const { lag, applying } = partition;
+    // A peer that is slow to answer leaves the last verdict standing.
+    const indexes = peers.map(({ appliedIndex }) => appliedIndex ?? lag.missedIndex ?? 0);
+    const missedIndex = Math.max(0, ...indexes);
+    if (missedIndex <= applying.lastApplied || !isRunning(partition)) {
+      acquit(host, partition);
+      continue;
+    }
+    convict(host, partition, missedIndex);
+    if (!host.lag.isApplicationSilent) offerLeadership(host, partition, peers);
+    const isStuck = applying.lastApplied === lag.surveyedIndex;
+    hasLastingLag ||= isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
+  }
+  host.lag.hasLastingLag = hasLastingLag;
+  host.lag.isOutdone = wasTroubled && hasSoundPeer && (hasLastingLag || cannotStore(host));
+}
+
+function convict(host: Host, partition: Partition, missedIndex: LogIndex): void {
+  const { id: partitionId, lag, applying } = partition;
+  lag.missedIndex = missedIndex;
+  lag.verdictCount += 1;
+  if (partitionId === 0) followMap(host);
+  if (lag.verdictCount > 1) return;
+  const fields = { partitionId, lastApplied: applying.lastApplied, missedIndex };
+  observeMassEvent(host, { level: 'warn', name: 'replica-lagging', fields });
+  wakeFeeds(partition);
+}
+
+function acquit(host: Host, partition: Partition): void {
+  if (!isLagging(partition)) return;
+  const { id: partitionId, lag, applying } = partition;
+  const hasCaughtUp = applying.lastApplied >= (lag.missedIndex ?? 0);
+  lag.missedIndex = undefined;
+  lag.verdictCount = lag.ledCount = 0;
+  if (hasCaughtUp)
+    observeMassEvent(host, { level: 'info', name: 'replica-caught-up', fields: { partitionId } });
+}
+
+/** A leader answers the nodes without a replica, and those that lag. So one that lags itself makes way for a voter that is ahead. */
+function offerLeadership(host: Host, partition: Partition, peers: readonly Position[]): void {
+  const { id: partitionId, raft, lag, applying } = partition;
+  lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
+  const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;
+  if (!Number.isInteger(offerCount) || raft.transferee !== undefined) return;
+  const candidates = peers
+    .filter(({ replicaId, canStore }) => canStore && raft.confState.voters.includes(replicaId))
+    .filter(({ appliedIndex = 0 }) => appliedIndex > applying.lastApplied)
+    .sort((a, b) => (b.appliedIndex ?? 0) - (a.appliedIndex ?? 0));
+  const successor = candidates[offerCount % candidates.length];
+  if (successor === undefined) return;
+  const fields = { partitionId, isLagging: true };
+  observeMassEvent(host, { level: 'warn', name: 'leadership-given-away', fields });
+  guard(host, partition, () => transferLeadership(raft, successor.replicaId));
+  markDirty(host, partition);
+}

@@ -1,0 +1,180 @@
+// Leadership as callers see it: the known leader, waiting for one, and transfers.
+
+import { must } from '../../../base/assert.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import { Lane, type NodeId } from '../../../ports/transport.ts';
+import { transferLeadership as startTransfer, successors } from '../../../raft/raft.ts';
+import type { SoftState } from '../../../raft/ready.ts';
+import { type ReplicaId, Role } from '../../../raft/types.ts';
+import { type Host, isLeading, leaderNode, nowMs } from '../../host.ts';
+import { observeMassEvent } from '../../shared/mass-events.ts';
+import type { Wait } from '../../shared/wait.ts';
+import { noLeader } from '../proposals/errors.ts';
+import type { Partition } from '../state/partition.ts';
+import { heartbeatGapTicks } from '../ticks/pacing.ts';
+import { markDirty, sendMessage, watch } from '../turns.ts';
+
+/**
+ * After a disk failure, transfers the leadership of every partition that this node leads. Without that, the
+ * partitions would have no leader for an election timeout. The successor campaigns as after any transfer, so it can
+ * win only with the entries that a quorum has.
+ */
+export function handOverAll(host: Host): void {
+  for (const partition of host.partitions.values()) {
+    if (!isLeading(host, partition)) continue;
+    const { raft } = partition;
+    // During a readmission, the group also has the member's former replica id, which no node answers to.
+    const successor = successors(raft).find((id) => host.nodeIds.has(id));
+    if (successor === undefined) continue;
+    const peer = must(host.nodeIds.get(successor), 'the successor is the replica of a node');
+    const message = {
+      type: 'timeoutNow',
+      from: raft.id,
+      to: successor,
+      term: raft.currentTerm,
+    } as const;
+    // Send this behind the entries in the bulk lane: a successor without them could lose the election to a voter that
+    // has more.
+    host.outbox.queue(peer, Lane.bulk, { kind: 'raft', partitionId: partition.id, message });
+    observeMassEvent(host, {
+      level: 'warn',
+      name: 'leadership-given-away',
+      fields: { partitionId: partition.id, isDiskBroken: true },
+    });
+  }
+  host.outbox.flush();
+}
+
+/**
+ * Tells the successor again to campaign. It ignores that while it has a change of the members to apply, such as its own
+ * promotion, and writes would wait until the transfer is given up. Called at every tick.
+ */
+export function repeatHandOver(host: Host, partition: Partition): void {
+  const { raft } = partition;
+  const { id: from, transferee: to, currentTerm: term } = raft;
+  if (to === undefined || raft.transferElapsed < 2) return;
+  if (raft.progress.get(to)?.matchIndex !== raft.log.lastIndex) return;
+  sendMessage(host, partition, { type: 'timeoutNow', from, to, term });
+  markDirty(host, partition);
+}
+
+/** Reports a change of the role or the leader. */
+export function noteSoftState(host: Host, partition: Partition, { role }: SoftState): void {
+  const leader = leaderNode(host, partition);
+  const term = partition.raft.currentTerm;
+  const fields = { partitionId: partition.id, leader, term, role };
+  // A failed campaign changes the role, but the leader remains unknown.
+  if (leader === partition.leadership.reported) {
+    host.observe({ level: 'debug', name: 'role-changed', fields });
+  } else {
+    partition.leadership.reported = leader;
+    if (leader !== undefined) host.meters.leaderChanges += 1;
+    if (leader === host.settings.nodeId) host.meters.electionsWon += 1;
+    observeMassEvent(host, { level: 'info', name: 'leader-changed', fields });
+    host.events.emit('leaderChanged', { partitionId: partition.id, leader, term });
+  }
+  if (leader === undefined) return;
+  settleLeaderWaits(partition, leader);
+  if (partition.reads.queued.length > 0) markDirty(host, partition);
+}
+
+function settleLeaderWaits({ leadership }: Partition, leader: NodeId): void {
+  leadership.waits.settle((wanted) => ((wanted ?? leader) === leader ? leader : undefined));
+}
+
+/**
+ * Waits until a leader is known.
+ *
+ * @param wanted the node that must lead; undefined for any
+ * @throws QUEUE_FULL
+ */
+export function submitLeaderWait(
+  host: Host,
+  partition: Partition,
+  wait: Wait<NodeId>,
+  wanted?: NodeId,
+): void {
+  const leader = leaderNode(host, partition);
+  if (leader !== undefined && (wanted ?? leader) === leader) {
+    wait.succeed(leader);
+    return;
+  }
+  const { queuedEntriesMax } = host.settings;
+  if (partition.leadership.waits.length >= queuedEntriesMax) {
+    throw new KommanderError(
+      `${queuedEntriesMax} callers are already waiting for a leader of partition ${partition.id}, the maximum; try again later`,
+      { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
+    );
+  }
+  partition.leadership.waits.add(wait, wanted);
+  watch(host, partition);
+}
+
+/**
+ * Starts to transfer the leadership to `to`; `wait` succeeds when that node leads.
+ *
+ * @throws NO_LEADER, UNKNOWN_NODE, TRANSFER_REFUSED
+ */
+export function submitTransfer(
+  host: Host,
+  partition: Partition,
+  to: NodeId,
+  wait: Wait<NodeId>,
+): void {
+  const replicaId = host.replicaIds.get(to);
+  if (replicaId === undefined) {
+    throw new KommanderError(
+      `"${to}" is not a member; the members are ${[...host.replicaIds.keys()].join(', ')}`,
+      { code: 'UNKNOWN_NODE', details: { nodeId: to } },
+    );
+  }
+  if (leaderNode(host, partition) === undefined) throw noLeader(host, partition);
+  const { raft } = partition;
+  if (!raft.confState.voters.includes(replicaId)) throw refused(partition, to, 'it is not a voter');
+  if (raft.role === Role.leader && to !== host.settings.nodeId) {
+    if (!host.reachable.has(to) || !isHeardOf(host, partition, replicaId)) {
+      throw refused(partition, to, 'it is not reachable');
+    }
+  }
+  submitLeaderWait(host, partition, wait, to);
+  if (wait.isSettled) return;
+  startTransfer(raft, replicaId);
+  markDirty(host, partition);
+}
+
+/**
+ * Whether the leader has recently heard from the replica. A quorum check resets this, so it says nothing right
+ * afterwards.
+ */
+function isHeardOf(host: Host, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
+  const isJustChecked =
+    quiet.sleep === undefined &&
+    raft.electionElapsed <= heartbeatGapTicks(host) + host.settings.heartbeatTicks;
+  return isJustChecked || raft.progress.get(replicaId)?.isRecentlyActive === true;
+}
+
+function refused(partition: Partition, to: NodeId, reason: string): KommanderError {
+  return new KommanderError(
+    `the leadership of partition ${partition.id} cannot be transferred to "${to}": ${reason}; choose another node, or try again`,
+    { code: 'TRANSFER_REFUSED', details: { partitionId: partition.id, to, reason } },
+  );
+}
+
+/** Settles waits for a leader that is known by now, and fails those past their deadline. */
+export function expireLeaderWaits(host: Host, partition: Partition): void {
+  const { waits } = partition.leadership;
+  if (waits.length === 0) return;
+  // If the same leader was lost and found again within one turn, no change was reported.
+  const leader = leaderNode(host, partition);
+  if (leader !== undefined) settleLeaderWaits(partition, leader);
+  waits.expire(nowMs(host), (wanted) =>
+    wanted === undefined ? noLeader(host, partition) : transferTimeout(partition, wanted),
+  );
+}
+
+function transferTimeout(partition: Partition, to: NodeId): KommanderError {
+  return new KommanderError(
+    `"${to}" did not become the leader of partition ${partition.id} in time, but still may; check leaderOf before you try again`,
+    { code: 'TRANSFER_TIMEOUT', details: { partitionId: partition.id, to } },
+  );
+}

@@ -1,0 +1,202 @@
+// Answers who the members of a partition are, and which learners have caught up. Only the leader knows both, and it
+// answers after a quorum has confirmed that it leads. The question is sent like a proposal, so that it needs no replica
+// where it comes from, and peers of earlier versions refuse it instead of leaving it unanswered. Their format has no
+// place for a result but the details of a refusal.
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { clientError } from '../../../base/http-errors.ts';
+import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
+import { isJoint } from '../../../raft/membership.ts';
+import { propose, transferLeadership } from '../../../raft/raft.ts';
+import {
+  EntryKind,
+  type LogIndex,
+  proposedEntry,
+  type ReplicaId,
+  Role,
+} from '../../../raft/types.ts';
+import { hasCaughtUp, returningNodes } from '../../control/members/readmission.ts';
+import { type Host, nodesOf, nowMs } from '../../host.ts';
+import type { ReadResult } from '../../shared/api/node.ts';
+import { Wait, type WaitLimits } from '../../shared/wait.ts';
+import { notLeader } from '../proposals/errors.ts';
+import { submitRead } from '../reads/reads.ts';
+import type { Partition } from '../state/partition.ts';
+import type { PeerOrigin } from '../state/proposals.ts';
+import { guard, scheduleTurn } from '../turns.ts';
+import { formerReplicas } from './readmission-step.ts';
+
+/** The members as their leader knows them. Node ids, ascending. */
+export interface LeaderAnswer {
+  readonly voters: readonly NodeId[];
+  readonly learners: readonly NodeId[];
+  /** A change is under way; `voters` and `learners` are those after it. */
+  readonly isJoint: boolean;
+  readonly caughtUp: readonly NodeId[];
+  /** Nodes whose replica from before a readmission is still a member. */
+  readonly readmitting: readonly NodeId[];
+  /** Those of them that are learners now, and get their votes back. */
+  readonly returning: readonly NodeId[];
+  /** These are the members at this index. */
+  readonly index: LogIndex;
+  /** No change is pending, and a quorum has stored that these members are committed. Only when it was asked for. */
+  readonly isSettled: boolean;
+  readonly rosterVersion: number;
+}
+
+/** What the leader is to do besides answering. */
+export interface LeaderQuestion {
+  /** Find out `isSettled`, which takes an entry. */
+  readonly settles: boolean;
+  /** Transfer the leadership to this voter. */
+  readonly successor: NodeId | undefined;
+}
+
+export function encodeLeaderQuestion({ settles, successor }: LeaderQuestion): Uint8Array {
+  const writer = new ByteWriter();
+  writer.uint8(Number(settles));
+  writer.text(successor ?? '');
+  return writer.finish();
+}
+
+/** @throws MalformedBytesError */
+export function decodeLeaderQuestion(bytes: Uint8Array): LeaderQuestion {
+  const reader = new ByteReader(bytes);
+  return { settles: reader.choice([false, true]), successor: reader.text() || undefined };
+}
+
+/** @throws NOT_LEADER, QUEUE_FULL, READ_TIMEOUT, ABORTED and what stopped the replica or the node */
+export function answerAsLeader(
+  host: Host,
+  partition: Partition,
+  question: LeaderQuestion,
+  limits: WaitLimits,
+): Promise<LeaderAnswer> {
+  return new Promise((resolve, reject) => {
+    const read = new Wait<ReadResult>(
+      () => {
+        if (partition.raft.role === Role.leader) resolve(membersOf(host, partition));
+        else reject(notLeader(host, partition));
+      },
+      reject,
+      limits,
+    );
+    if (partition.raft.role !== Role.leader) {
+      read.fail(notLeader(host, partition));
+      return;
+    }
+    try {
+      submitRead(host, partition, read);
+      guard(host, partition, () => follow(host, partition, question));
+    } catch (error) {
+      read.fail(error as Error);
+    }
+  });
+}
+
+function follow(host: Host, partition: Partition, { settles, successor }: LeaderQuestion): void {
+  const { raft, membership } = partition;
+  const transferee = successor === undefined ? undefined : host.replicaIds.get(successor);
+  if (transferee !== undefined) transferLeadership(raft, transferee);
+  if (!settles || settlingIndex(partition) !== undefined) return;
+  // A replica that acknowledges this entry has stored the commit index that came with it. Without that, the remaining
+  // voters could restart with former members, and wait for the votes of nodes that are gone.
+  if (propose(raft, [proposedEntry(EntryKind.normal)]) === 'dropped') return;
+  membership.settling = {
+    term: raft.currentTerm,
+    confIndex: raft.confIndex,
+    index: raft.log.lastIndex,
+  };
+}
+
+function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex | undefined {
+  const isCurrent = settling?.term === raft.currentTerm && settling.confIndex === raft.confIndex;
+  return isCurrent ? settling.index : undefined;
+}
+
+/** The members as this leader knows them, without asking a quorum. */
+export function membersOf(host: Host, partition: Partition): LeaderAnswer {
+  const { confState, confIndex, pendingConfChangeIndex, log } = partition.raft;
+  // A leader that is new, or has slept since, has not noted one.
+  const committedBefore = partition.membership.readmissionCommitIndex ?? log.commitIndex;
+  const isReady = (replica: ReplicaId): boolean =>
+    hasCaughtUp(host, partition, replica, committedBefore);
+  const learners = [...confState.learners, ...confState.learnersNext];
+  return {
+    voters: nodesOf(host, confState.voters),
+    learners: nodesOf(host, learners),
+    isJoint: isJoint(confState),
+    caughtUp: nodesOf(host, confState.learners.filter(isReady)),
+    readmitting: nodesOf(
+      host,
+      [...host.replicaIds.values()].flatMap((id) => formerReplicas(confState, id)),
+    ),
+    returning: returningNodes(host, { voters: confState.voters, learners }),
+    index: Math.max(confIndex, log.appliedIndex),
+    isSettled:
+      pendingConfChangeIndex <= log.appliedIndex &&
+      (settlingIndex(partition) ?? Infinity) <= log.commitIndex,
+    rosterVersion: host.roster.version,
+  };
+}
+
+/** Answers another node. */
+export function answerMembers(
+  host: Host,
+  partition: Partition,
+  { peer, requestId }: PeerOrigin,
+  question: LeaderQuestion,
+): void {
+  const respond = (refused: ProposeResponseItem['refused']): void => {
+    const { id: partitionId } = partition;
+    const item = { kind: 'proposeResponse', partitionId, requestId, appended: undefined } as const;
+    host.outbox.queue(peer, Lane.bulk, { ...item, refused });
+    scheduleTurn(host);
+  };
+  const deadlineMs = nowMs(host) + host.settings.proposalTimeoutMs;
+  answerAsLeader(host, partition, question, { deadlineMs, signal: undefined }).then(
+    (members) =>
+      respond({ code: 'MEMBERSHIP_REFUSED', message: 'only asked', details: { ...members } }),
+    (error: unknown) => {
+      // Anything else would be a bug; the caller asks again.
+      const { code, message, details } = clientError(error);
+      respond({ code, message, details });
+    },
+  );
+}
+
+/** What `answerMembers` sent; undefined when it was an error. */
+export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undefined {
+  const {
+    voters,
+    learners,
+    caughtUp,
+    readmitting,
+    returning,
+    isJoint: joint,
+    index,
+    isSettled,
+    rosterVersion,
+  } = refused?.details ?? {};
+  if (!isNodeList(voters) || !isNodeList(learners) || !isNodeList(caughtUp)) return undefined;
+  if (typeof index !== 'number' || typeof rosterVersion !== 'number') return undefined;
+  const readmitted = isNodeList(readmitting) ? readmitting : [];
+  return {
+    voters,
+    learners,
+    caughtUp,
+    readmitting: readmitted,
+    // Earlier releases do not tell. The readmission of a former learner is over after one step.
+    returning: isNodeList(returning)
+      ? returning
+      : readmitted.filter((nodeId) => learners.includes(nodeId) && !voters.includes(nodeId)),
+    index,
+    rosterVersion,
+    isJoint: joint === true,
+    isSettled: isSettled === true,
+  };
+}
+
+function isNodeList(value: unknown): value is readonly NodeId[] {
+  return Array.isArray(value) && value.every((each) => typeof each === 'string');
+}

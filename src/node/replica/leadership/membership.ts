@@ -1,0 +1,211 @@
+// Membership changes of a partition (dissertation 4.1 to 4.3). A request can change several nodes at once, by joint
+// consensus. Any node accepts it and forwards it to the leader like a write (`proposals.ts`); the leader appends the
+// entry. The caller waits until the group has left the joint configuration. The core decides which changes are
+// allowed at the moment.
+
+import { must } from '../../../base/assert.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import {
+  decodeMembershipChanges,
+  encodeMembershipChanges,
+  type MembershipRequest,
+} from '../../../cluster/membership-changes.ts';
+import { memberNamed } from '../../../cluster/roster.ts';
+import type { MembershipChange } from '../../../ports/calls.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import {
+  type ConfChange,
+  ConfChangeKind,
+  type SingleChange,
+  Transition,
+} from '../../../raft/conf-change.ts';
+import { isJoint, isMember } from '../../../raft/membership.ts';
+import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
+import type { ProposeOutcome } from '../../../raft/replication.ts';
+import type { ConfState, ReplicaId } from '../../../raft/types.ts';
+import { type Host, nodesOf } from '../../host.ts';
+import { releaseRefusal } from '../../peers/features.ts';
+import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
+import { systemTypes } from '../../shared/formats/system-types.ts';
+import type { Partition } from '../state/partition.ts';
+import { Proposal, type ProposalOrigin } from '../state/proposals.ts';
+import { formerReplicas } from './readmission-step.ts';
+
+const kinds = {
+  addVoter: ConfChangeKind.addVoter,
+  addLearner: ConfChangeKind.addLearner,
+  remove: ConfChangeKind.remove,
+} as const;
+
+/**
+ * Creates the request for a membership change. A caller of the kind `membership` is answered once this node has applied
+ * the change and the group has left the joint configuration.
+ *
+ * @throws INVALID_ARGUMENT, UNKNOWN_NODE
+ */
+export function membershipProposal(
+  host: Host,
+  request: MembershipRequest,
+  { origin, mayForward }: { readonly origin: ProposalOrigin; readonly mayForward: boolean },
+): Proposal {
+  checkChanges(host, request.changes);
+  const payload = new OutgoingPayload(
+    typeBytes(systemTypes.membership),
+    encodeMembershipChanges(request),
+  );
+  return new Proposal([payload], {
+    isBatch: false,
+    mayForward,
+    origin,
+  });
+}
+
+function checkChanges(host: Host, changes: readonly (MembershipChange | null)[]): void {
+  if (!Array.isArray(changes) || changes.length === 0)
+    throw invalidChanges('it is not a list, or it is empty');
+  const seen = new Set<NodeId>();
+  for (const change of changes) {
+    if (typeof change !== 'object' || change === null) throw invalidChanges(String(change));
+    const { kind, nodeId } = change as MembershipChange;
+    if (!Object.hasOwn(kinds, kind)) {
+      throw invalidChanges(`the kind "${kind}" is not one of ${Object.keys(kinds).join(', ')}`);
+    }
+    replicaOf(host, nodeId);
+    if (seen.has(nodeId)) throw invalidChanges(`"${nodeId}" appears twice`);
+    seen.add(nodeId);
+  }
+}
+
+/** @throws UNKNOWN_NODE */
+function replicaOf(host: Host, nodeId: NodeId): ReplicaId {
+  const replica = host.replicaIds.get(nodeId);
+  if (replica !== undefined) return replica;
+  throw new KommanderError(
+    `"${nodeId}" is not a member; the members are ${[...host.replicaIds.keys()].join(', ')}`,
+    { code: 'UNKNOWN_NODE', details: { nodeId } },
+  );
+}
+
+/**
+ * Appends a membership change on the leader.
+ *
+ * @throws INVALID_ARGUMENT, UNKNOWN_NODE, MEMBERSHIP_REFUSED; nothing was proposed
+ */
+export function proposeMembershipChange(
+  host: Host,
+  partition: Partition,
+  [payload]: readonly OutgoingPayload[],
+): ProposeOutcome {
+  const request = decodeMembershipChanges(must(payload, 'a request has a payload').data);
+  const { changes } = request;
+  checkChanges(host, changes);
+  const change = confChangeOf(host, partition, changes);
+  const reason =
+    requestRefusal(host, partition, request) ?? confChangeRefusal(partition.raft, change);
+  if (reason !== undefined) throw membershipRefused(partition, reason);
+  return proposeConfChange(partition.raft, change);
+}
+
+function requestRefusal(
+  host: Host,
+  { raft }: Partition,
+  { changes, plannedAtIndex }: MembershipRequest,
+): string | undefined {
+  if (plannedAtIndex !== undefined && raft.confIndex > plannedAtIndex)
+    return 'another change came first';
+  const readmitted =
+    plannedAtIndex === undefined ? undefined : mistakenForVoter(host, raft.confState, changes);
+  if (readmitted !== undefined) return `"${readmitted}" is being readmitted`;
+  const behind = plannedAtIndex === undefined ? [] : neededButBehind(host, raft, changes);
+  if (behind.length > 0) return `${behind.join(', ')} must catch up first`;
+  for (const { kind, nodeId } of changes) {
+    const gains =
+      kind === 'addVoter' ||
+      (kind === 'addLearner' && !isMember(raft.confState, replicaOf(host, nodeId)));
+    const refusal = gains ? releaseRefusal(host, nodeId) : undefined;
+    if (refusal !== undefined) return refusal;
+  }
+  const leaving = changes.find(
+    ({ kind, nodeId }) =>
+      kind !== 'remove' && memberNamed(host.roster, nodeId)?.phase === 'leaving',
+  );
+  return leaving && `"${leaving.nodeId}" is being removed from the cluster`;
+}
+
+/**
+ * A plan knows nodes by name, so it may count on the vote of a lost replica, or promote a new one because the lost one had
+ * caught up. @returns such a node
+ */
+function mistakenForVoter(
+  host: Host,
+  conf: ConfState,
+  changes: readonly MembershipChange[],
+): NodeId | undefined {
+  for (const [nodeId, replica] of host.replicaIds) {
+    const kind = changes.find((change) => change.nodeId === nodeId)?.kind;
+    if (kind === 'addVoter' && !isMember(conf, replica)) return nodeId;
+    const hasLostVoter = formerReplicas(conf, replica).some((id) => conf.voters.includes(id));
+    if (kind === undefined && hasLostVoter) return nodeId;
+  }
+  return undefined;
+}
+
+/**
+ * A planner knows only which nodes it reaches. @returns the voters that lack the present members, if no majority would
+ * remain without them once others have lost their votes
+ */
+function neededButBehind(
+  host: Host,
+  raft: Partition['raft'],
+  changes: readonly MembershipChange[],
+): NodeId[] {
+  const voters = new Set(raft.confState.voters);
+  for (const { kind, nodeId } of changes) {
+    if (kind === 'addVoter') voters.add(replicaOf(host, nodeId));
+    else voters.delete(replicaOf(host, nodeId));
+  }
+  if (raft.confState.voters.every((id) => voters.has(id))) return [];
+  const behind = [...voters].filter(
+    (id) => (raft.progress.get(id)?.matchIndex ?? 0) < raft.confIndex,
+  );
+  return 2 * behind.length < voters.size ? [] : nodesOf(host, behind);
+}
+
+function confChangeOf(
+  host: Host,
+  { raft }: Partition,
+  changes: readonly MembershipChange[],
+): ConfChange {
+  const singles = changes.flatMap(({ kind, nodeId }): SingleChange[] => {
+    const replica = replicaOf(host, nodeId);
+    // An explicit change of a member also ends its unfinished readmission in this group.
+    const removals = formerReplicas(raft.confState, replica).map((former) => ({
+      kind: ConfChangeKind.remove,
+      replica: former,
+    }));
+    return [...removals, { kind: kinds[kind], replica }];
+  });
+  return { transition: Transition.auto, changes: singles, context: new Uint8Array(0) };
+}
+
+/** Answers the callers whose change is complete. Called after entries were applied. */
+export function settleMembershipWaits(host: Host, { raft, membership }: Partition): void {
+  if (membership.waits.length === 0 || isJoint(raft.confState)) return;
+  const voters = nodesOf(host, raft.confState.voters);
+  const learners = nodesOf(host, raft.confState.learners);
+  membership.waits.settle(({ index, term }) => ({ index, term, voters, learners }));
+}
+
+export function membershipRefused(partition: Partition, reason: string): KommanderError {
+  return new KommanderError(
+    `the members of partition ${partition.id} cannot be changed now: ${reason}; nothing was changed`,
+    { code: 'MEMBERSHIP_REFUSED', details: { partitionId: partition.id, reason } },
+  );
+}
+
+function invalidChanges(what: string): KommanderError {
+  return new KommanderError(
+    `the argument changes is not valid: ${what}; pass a list with { kind, nodeId } for each node`,
+    { code: 'INVALID_ARGUMENT', details: { argument: 'changes' } },
+  );
+}

@@ -1,0 +1,244 @@
+// How entries, splits and merges change a ledger. Nothing here looks at a clock or an option, so all replicas agree.
+
+import { LazyMap } from '../../../base/lazy-collections.ts';
+import type { Hashes } from '../../../cluster/hash-ranges.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { timestampAfter } from '../../../time/timestamp.ts';
+import {
+  countSession,
+  type EntryPlace,
+  keyPrefix,
+  type Ledger,
+  newLedger,
+  type Receipt,
+} from '../state/ledger.ts';
+import {
+  bytesOfCommands,
+  type Decision,
+  type Expiry,
+  type LedgerEntry,
+  type LedgerRequest,
+  type WriteId,
+} from './entries.ts';
+import { ticketName } from './ticket-names.ts';
+
+/** Decisions that a ledger remembers. To forget one early is safe: a ticket that is not open cannot be decided. */
+export const decidedMax = 16_384;
+/** Bytes of results in a ledger. Above this, the largest and then the oldest ones go; their receipts stay. */
+export const resultBytesMax = 33_554_432;
+
+type Applied = Pick<Receipt, 'place' | 'results'>;
+
+/** Applies an entry. @returns the receipt that it has made or recalled */
+export function enter(ledger: Ledger, content: LedgerEntry, applied: Applied): Receipt | undefined {
+  const { index } = applied.place;
+  if (content.kind === 'placeholder') {
+    const { fromIndex, throughIndex } = ledger.placeholders;
+    ledger.placeholders = {
+      fromIndex: throughIndex === index - 1 ? fromIndex : index,
+      throughIndex: index,
+    };
+  }
+  // A ledger that is ahead has had this entry, but a caller may still wait for its receipt.
+  const changed = index > ledger.index ? ledger : newLedger();
+  changed.index = index;
+  switch (content.kind) {
+    case 'write':
+    case 'prepare':
+      return enterWrite(changed, content, applied);
+    case 'decide':
+      return decide(changed, content, applied);
+    case 'recallWrite':
+      return ledger.writes.get(content.session);
+    case 'recallDecision':
+      return ledger.decided.get(content.ticket);
+    case 'expire':
+      expire(changed, content, applied.place);
+      return undefined;
+    case 'placeholder':
+      return undefined;
+  }
+}
+
+function enterWrite(
+  ledger: Ledger,
+  write: Extract<LedgerRequest, { readonly id: WriteId }>,
+  { place, results }: Applied,
+): Receipt {
+  const { id, isBatch } = write;
+  const ticket = write.kind === 'prepare' ? openTicket(ledger, write, place) : undefined;
+  const receipt = {
+    place,
+    sinceIndex: place.index,
+    id,
+    ticket,
+    decision: undefined,
+    isBatch,
+    results,
+  };
+  keep(ledger, receipt);
+  return receipt;
+}
+
+function openTicket(
+  ledger: Ledger,
+  write: Extract<LedgerRequest, { readonly kind: 'prepare' }>,
+  place: EntryPlace,
+): string {
+  const { hash, isKeyed, isBatch, ticketMs } = write;
+  const { timestamp } = place;
+  const ticket = ticketName(place, hash);
+  const deadline = timestampAfter(timestamp, ticketMs);
+  // A view would keep a whole run of the log in memory.
+  const commands = write.commands.map(({ type, data }) => ({ type, data: new Uint8Array(data) }));
+  const bytes = bytesOfCommands(write);
+  ledger.open.set(ticket, { ticket, timestamp, deadline, hash, isKeyed, bytes, isBatch, commands });
+  return ticket;
+}
+
+function decide(
+  ledger: Ledger,
+  {
+    ticket,
+    decision,
+    isBatch = false,
+  }: { readonly ticket: string; readonly decision: Decision; readonly isBatch?: boolean },
+  { place, results }: Applied,
+): Receipt {
+  const receipt = {
+    place,
+    sinceIndex: place.index,
+    id: undefined,
+    ticket,
+    decision,
+    isBatch,
+    results,
+  };
+  ledger.open.delete(ticket);
+  keep(ledger, receipt);
+  return receipt;
+}
+
+function expire(ledger: Ledger, { throughIndex, throughStamp }: Expiry, place: EntryPlace): void {
+  if (throughIndex > ledger.expiredIndex) {
+    for (const receipt of receiptsOf(ledger)) {
+      if (receipt.sinceIndex > throughIndex) continue;
+      forget(ledger, receipt);
+      if (nameOf(receipt).startsWith(keyPrefix))
+        ledger.horizon = Math.max(ledger.horizon, throughStamp);
+    }
+    ledger.expiredIndex = throughIndex;
+  }
+  for (const { ticket, deadline } of ledger.open.values()) {
+    if (deadline <= place.timestamp)
+      decide(ledger, { ticket, decision: 'expired' }, { place, results: [] });
+  }
+}
+
+/**
+ * The ledger of one half of a split. Both halves keep all receipts, because a write need not name its key.
+ *
+ * @param split `range` goes to the target
+ */
+export function halfOf(
+  ledger: Ledger,
+  half: 'source' | 'target',
+  split: { readonly place: EntryPlace; readonly range: Hashes },
+): Ledger {
+  const { place, range } = split;
+  const { horizon, resultBytes } = ledger;
+  const part = {
+    ...newLedger(),
+    index: place.index,
+    horizon,
+    writes: new LazyMap(ledger.writes),
+    decided: new LazyMap(ledger.decided),
+    resultBytes,
+    marks: [...ledger.marks],
+  };
+  for (const session of part.writes.keys()) countSession(part, session, 1);
+  for (const [ticket, open] of ledger.open) {
+    const { isKeyed, hash = 0 } = open;
+    const owner = hash >= range.fromHash && hash < range.endHash ? 'target' : 'source';
+    if (!isKeyed) decide(part, { ticket, decision: 'split' }, { place, results: [] });
+    else if (owner === half) part.open.set(ticket, open);
+  }
+  return part;
+}
+
+/** Adds the ledger of a merge's source. @param index of the merge, in the target's log */
+export function absorb(ledger: Ledger, source: Ledger, index: LogIndex): void {
+  ledger.index = index;
+  ledger.horizon = Math.max(ledger.horizon, source.horizon);
+  const own = [...ledger.decided.values()];
+  const taken = receiptsOf(source).map((receipt) => ({ ...receipt, sinceIndex: index }));
+  // Of too many decisions, the oldest of both must go.
+  for (const receipt of own) forget(ledger, receipt);
+  for (const receipt of [...own, ...taken].sort((a, b) => a.place.timestamp - b.place.timestamp))
+    keep(ledger, receipt);
+  for (const [ticket, open] of source.open) ledger.open.set(ticket, open);
+}
+
+export function receiptsOf({ writes, decided }: Ledger): Receipt[] {
+  return [...writes.values(), ...decided.values()];
+}
+
+/** Adds a receipt, in place of an earlier one of its session or ticket. */
+export function keep(ledger: Ledger, given: Receipt): void {
+  const table = tableOf(ledger, given);
+  const former = table.get(nameOf(given));
+  const receipt = former === undefined ? given : successor(former, given);
+  table.set(nameOf(given), receipt);
+  if (former === undefined && given.id !== undefined) countSession(ledger, given.id.session, 1);
+  ledger.resultBytes += resultBytesOf(receipt) - resultBytesOf(former);
+  if (ledger.resultBytes > resultBytesMax) dropResults(ledger);
+  if (ledger.decided.size <= decidedMax) return;
+  const [oldest = receipt] = ledger.decided.values();
+  forget(ledger, oldest);
+}
+
+/** The later write of a session. It stands for both, so it must move the horizon past both when it is forgotten. */
+function successor(former: Receipt, given: Receipt): Receipt {
+  if (former.id === undefined || given.id === undefined) return given;
+  const stamp = Math.max(former.id.stamp, given.id.stamp);
+  if (given.id.sequence <= former.id.sequence)
+    return { ...former, sinceIndex: given.sinceIndex, id: { ...former.id, stamp } };
+  return given.id.stamp === stamp ? given : { ...given, id: { ...given.id, stamp } };
+}
+
+function forget(ledger: Ledger, receipt: Receipt): void {
+  tableOf(ledger, receipt).delete(nameOf(receipt));
+  if (receipt.id !== undefined) countSession(ledger, receipt.id.session, -1);
+  ledger.resultBytes -= resultBytesOf(receipt);
+  ledger.horizon = Math.max(ledger.horizon, receipt.id?.stamp ?? 0);
+}
+
+/** Frees a quarter of the budget at once, because it visits every receipt. */
+function dropResults(ledger: Ledger): void {
+  const weighed = receiptsOf(ledger).map((receipt) => ({ receipt, bytes: resultBytesOf(receipt) }));
+  // Sizes within a power of two count as equal.
+  weighed.sort(
+    (a, b) =>
+      Math.clz32(a.bytes) - Math.clz32(b.bytes) || a.receipt.sinceIndex - b.receipt.sinceIndex,
+  );
+  for (const { receipt, bytes } of weighed) {
+    if (ledger.resultBytes <= 0.75 * resultBytesMax) return;
+    tableOf(ledger, receipt).set(nameOf(receipt), { ...receipt, results: undefined });
+    ledger.resultBytes -= bytes;
+  }
+}
+
+function tableOf({ writes, decided }: Ledger, { id }: Receipt): LazyMap<string, Receipt> {
+  return id === undefined ? decided : writes;
+}
+
+function nameOf({ id, ticket = '' }: Receipt): string {
+  return id?.session ?? ticket;
+}
+
+/** What a result costs besides its content. */
+const resultOverheadBytes = 16;
+
+function resultBytesOf(receipt: Receipt | undefined): number {
+  return receipt?.results?.reduce((sum, { length }) => sum + resultOverheadBytes + length, 0) ?? 0;
+}

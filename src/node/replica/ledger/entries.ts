@@ -1,0 +1,222 @@
+// The entries of sessions and tickets, and what an application sees of them. The leader decides before it appends
+// (`judging.ts`), so an entry's effect on the state machine can be read from the entry alone.
+
+import { MalformedBytesError, utf8Bytes } from '../../../base/bytes.ts';
+import {
+  type Codec,
+  choice,
+  decode,
+  encodeShared,
+  flag,
+  optional,
+  text,
+  variant,
+  versioned,
+  whole,
+} from '../../../base/codec.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import { type Entry, EntryKind, type LogIndex } from '../../../raft/types.ts';
+import type { ProposalInput } from '../../shared/api/calls.ts';
+import {
+  decodePayload,
+  OutgoingPayload,
+  payloadTimestamp,
+  typeText,
+} from '../../shared/formats/payload.ts';
+import { isSystemType, reservedPrefix, systemTypes } from '../../shared/formats/system-types.ts';
+
+/** Commands in one entry. */
+export const commandsMax = 16_384;
+/** The longest time for which a ticket stays open: a week. */
+export const ticketMsMax = 604_800_000;
+
+/** What identifies a write in all its attempts. */
+export interface WriteId {
+  /** A session has one write at a time. */
+  readonly session: string;
+  /** Grows from one write of the session to the next. */
+  readonly sequence: number;
+  /** Shows whether the ledger may have forgotten this write: see `Ledger.horizon`. */
+  readonly stamp: number;
+  /** A checksum of the write if the caller has named the session, and 0 otherwise. */
+  readonly fingerprint: number;
+}
+
+export interface Commands {
+  readonly commands: readonly ProposalInput[];
+  /** The caller gets an array of results. */
+  readonly isBatch: boolean;
+}
+
+export interface TicketTerms {
+  readonly ticketMs: number;
+  /** The ticket is in the partition that owns this hash; undefined in a partition without keys. */
+  readonly hash: number | undefined;
+  /** The hash is that of its key. Otherwise nobody knows to which half of a split its commands belong. */
+  readonly isKeyed: boolean;
+}
+
+export const decisions = ['committed', 'rolledBack', 'expired', 'split'] as const;
+export type Decision = (typeof decisions)[number];
+
+/** What any node may ask of the leader. A decision is asked for without commands. */
+export type LedgerRequest =
+  | ({ readonly kind: 'write'; readonly id: WriteId } & Commands)
+  | ({ readonly kind: 'prepare'; readonly id: WriteId } & TicketTerms & Commands)
+  | ({ readonly kind: 'decide'; readonly ticket: string; readonly decision: Decision } & Commands);
+
+/** Forgets the receipts up to an index, and rolls back the tickets whose deadline the entry's timestamp has reached. */
+export interface Expiry {
+  readonly kind: 'expire';
+  readonly throughIndex: LogIndex;
+  /** Calls with stamps up to this one may have begun while a key among them was promised to be known. */
+  readonly throughStamp: number;
+}
+
+export type LedgerEntry =
+  | LedgerRequest
+  | Expiry
+  /** These two stand for a request that must have no effect. Their result is the receipt that explains why. */
+  | { readonly kind: 'recallWrite'; readonly session: string }
+  | { readonly kind: 'recallDecision'; readonly ticket: string }
+  /** Lends its index to a command of the next entry that is no placeholder. */
+  | { readonly kind: 'placeholder' };
+
+export const noCommands: Commands = { commands: [], isBatch: false };
+
+// Every replica reads these for every write of a session, so they are written by hand.
+export const writeIdCodec: Codec<WriteId> = {
+  write(writer, { session, sequence, stamp, fingerprint }) {
+    writer.text(session);
+    writer.varint(sequence);
+    writer.varint(stamp);
+    writer.varint(fingerprint);
+  },
+  read: (reader) => ({
+    session: reader.text(),
+    sequence: reader.varint(),
+    stamp: reader.varint(),
+    fingerprint: reader.varint(),
+  }),
+};
+export const commandsCodec: Codec<readonly ProposalInput[]> = {
+  write(writer, inputs) {
+    writer.varint(inputs.length);
+    for (const { type, data } of inputs) {
+      writer.text(type);
+      writer.block(data);
+    }
+  },
+  read(reader) {
+    return reader.list(commandsMax, () => {
+      const typeBytes = reader.varint();
+      reader.skip(typeBytes);
+      return {
+        type: typeText(reader.bytes, reader.at - typeBytes, reader.at),
+        data: reader.block(),
+      };
+    });
+  },
+};
+const writeCodec: Codec<Extract<LedgerEntry, { readonly kind: 'write' }>> = {
+  write(writer, entry) {
+    writeIdCodec.write(writer, entry.id);
+    flag.write(writer, entry.isBatch);
+    commandsCodec.write(writer, entry.commands);
+  },
+  read: (reader) => ({
+    kind: 'write',
+    id: writeIdCodec.read(reader),
+    isBatch: flag.read(reader),
+    commands: commandsCodec.read(reader),
+  }),
+};
+const commands = { isBatch: flag, commands: commandsCodec };
+
+export const ledgerEntryCodec: Codec<LedgerEntry> = versioned(
+  1,
+  variant<LedgerEntry>({
+    write: () => writeCodec,
+    prepare: {
+      id: writeIdCodec,
+      ticketMs: whole,
+      hash: optional(whole),
+      isKeyed: flag,
+      ...commands,
+    },
+    decide: { ticket: text, decision: choice(decisions), ...commands },
+    expire: { throughIndex: whole, throughStamp: whole },
+    recallWrite: { session: text },
+    recallDecision: { ticket: text },
+    placeholder: {},
+  }),
+);
+
+const ledgerType = utf8Bytes(systemTypes.ledger);
+
+export function ledgerPayload(entry: LedgerEntry): OutgoingPayload {
+  return new OutgoingPayload(ledgerType, encodeShared(ledgerEntryCodec, entry));
+}
+
+/** Decodes what a peer asks for. @throws MalformedBytesError also for an entry that only a leader may make */
+export function decodeLedgerRequest(bytes: Uint8Array): LedgerRequest {
+  const entry = decode(ledgerEntryCodec, bytes);
+  if (entry.kind === 'decide' && entry.commands.length === 0) return entry;
+  const isWrite =
+    entry.kind === 'write' || (entry.kind === 'prepare' && entry.ticketMs <= ticketMsMax);
+  if (isWrite && entry.commands.length > 0 && entry.commands.every(hasValidType)) return entry;
+  throw new MalformedBytesError(`an entry "${entry.kind}" that is not a valid request`);
+}
+
+function hasValidType({ type }: ProposalInput): boolean {
+  return type !== '' && !type.startsWith(reservedPrefix);
+}
+
+/** The content of a log entry, if it is one of the ledger. @throws MalformedBytesError */
+export function ledgerEntryIn(entry: Entry): LedgerEntry | undefined {
+  if (!hasPayload(entry) || !isSystemType(entry)) return undefined;
+  const { type, data } = decodePayload(entry);
+  return type === systemTypes.ledger ? decode(ledgerEntryCodec, data) : undefined;
+}
+
+function hasPayload({ kind, start, end }: Entry): boolean {
+  return kind === EntryKind.normal && start < end;
+}
+
+/** The commands that take effect with this entry. */
+export function effectsOf(content: LedgerEntry): readonly ProposalInput[] {
+  return content.kind === 'write' || content.kind === 'decide'
+    ? content.commands
+    : noCommands.commands;
+}
+
+export type ApplicationEntry = Omit<CommittedEntry, 'partitionId' | 'restored'>;
+
+/**
+ * What the application sees of any log entry. The last of several commands has the entry's index, and the others those of the
+ * placeholders before it.
+ *
+ * @throws MalformedBytesError
+ */
+export function applicationEntries(
+  entry: Entry,
+  content: LedgerEntry | undefined = ledgerEntryIn(entry),
+): readonly ApplicationEntry[] {
+  const { index, term } = entry;
+  if (content === undefined)
+    return hasPayload(entry) && !isSystemType(entry)
+      ? [{ index, term, ...decodePayload(entry) }]
+      : [];
+  const timestamp: Timestamp = payloadTimestamp(entry);
+  return effectsOf(content).map(({ type, data }, at, { length }) => {
+    // The leader's clock has advanced for each placeholder, so timestamps still ascend.
+    const back = length - 1 - at;
+    return { index: index - back, term, timestamp: timestamp - back, type, data };
+  });
+}
+
+/** About the bytes that commands take in an entry. */
+export function bytesOfCommands(given: Commands): number {
+  return given.commands.reduce((sum, { type, data }) => sum + type.length + data.byteLength, 0);
+}

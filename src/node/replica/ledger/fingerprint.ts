@@ -1,0 +1,48 @@
+// Tells a repetition of a write from another write with the same idempotency key. The order of the properties of JSON makes no
+// difference. Earlier releases compare a checksum of the bytes, so that is stored for as long as one of them may be asked.
+
+import { crc32 } from 'node:zlib';
+import { encodeShared } from '../../../base/codec.ts';
+import type { Host } from '../../host.ts';
+import { isAvailable } from '../../peers/features.ts';
+import { keyPrefix, ownerOf } from '../state/ledger.ts';
+import { type Commands, commandsCodec, type WriteId } from './entries.ts';
+import { jsonTail } from './json-tail.ts';
+
+type Content = Commands & { readonly kind: 'write' | 'prepare' };
+
+/** Checksums of bytes are below it, and those that disregard the order are not. */
+const unorderedMin = 2 ** 32;
+
+export function fingerprintOf(host: Host, session: string, content: Content): number {
+  if (!session.startsWith(keyPrefix)) return 0;
+  // The client repeats its own keys byte for byte.
+  const mayDiffer = ownerOf(session) === keyPrefix && isAvailable(host, 'fingerprints');
+  return (mayDiffer ? unorderedChecksum(content) : undefined) ?? bytesChecksum(content);
+}
+
+/** Whether a write is the one that has left this fingerprint in its receipt. */
+export function hasFingerprint(
+  write: Content & { readonly id: WriteId },
+  fingerprint: number,
+): boolean {
+  if (write.id.fingerprint === fingerprint) return true;
+  return fingerprint === (fingerprint < unorderedMin ? bytesChecksum : unorderedChecksum)(write);
+}
+
+function bytesChecksum({ kind, isBatch, commands }: Content): number {
+  const shape = (isBatch ? 1 : 0) + (kind === 'prepare' ? 2 : 0);
+  return crc32(encodeShared(commandsCodec, commands), shape);
+}
+
+/** Undefined if no command has JSON. */
+function unorderedChecksum(content: Content): number | undefined {
+  const tails = content.commands.map(({ data }) => jsonTail(data));
+  if (tails.every((tail) => tail === undefined)) return undefined;
+  const commands = content.commands.map(({ type, data }, at) => ({
+    type,
+    data: data.subarray(0, tails[at]?.start),
+  }));
+  const hashes = tails.map((tail) => tail?.hash).join();
+  return unorderedMin + crc32(hashes, bytesChecksum({ ...content, commands }));
+}

@@ -1,0 +1,145 @@
+// Keeps a replica's ledger in step with its state machine: through applied entries, snapshots, splits and merges.
+
+import { MalformedBytesError } from '../../../base/bytes.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { Hashes } from '../../../cluster/hash-ranges.ts';
+import type { SnapshotData } from '../../../ports/state-machine.ts';
+import type { Entry, LogIndex } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { payloadTimestamp } from '../../shared/formats/payload.ts';
+import { packResult } from '../../shared/formats/results.ts';
+import {
+  ledgerPart,
+  partOf,
+  type SnapshotDescriptor,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import { damagedBase } from '../snapshots/stored.ts';
+import { storedData } from '../snapshots/stream.ts';
+import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/ledger.ts';
+import type { Partition } from '../state/partition.ts';
+import { nextTurn } from '../turns.ts';
+import { absorb, enter, halfOf } from './bookkeeping.ts';
+import { sightingOf } from './deadlines.ts';
+import type { LedgerEntry } from './entries.ts';
+import { ledgerOf, releaseClaim } from './judging.ts';
+import { decodeLedger, encodeLedger } from './ledger-format.ts';
+
+interface AppliedEntry {
+  readonly entry: Entry;
+  readonly content: LedgerEntry;
+  /** Undefined if the machine's own store had some of the commands already. */
+  readonly ownResults: readonly unknown[] | undefined;
+}
+
+/** Applies an entry whose commands the state machine has had. */
+export function applyToLedger(
+  host: Host,
+  partition: Partition,
+  { entry, content, ownResults }: AppliedEntry,
+): Outcome {
+  const ledger = ledgerOf(partition);
+  const packed = ownResults?.map((result) => packResult(partition.machine, result));
+  const results = packed?.every((each) => each !== undefined) ? packed : undefined;
+  const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
+  releaseClaim(ledger, content);
+  const opened = content.kind === 'prepare' ? ledger.open.get(receipt?.ticket ?? '') : undefined;
+  if (opened !== undefined) sightingOf(host, opened);
+  host.releases.hasLedger = true;
+  host.ledgerWork.expiring.add(partition.id);
+  const isRecalled = content.kind === 'recallWrite' || content.kind === 'recallDecision';
+  return {
+    receipt,
+    isRecalled,
+    horizon: ledger.horizon,
+    ownResults: isRecalled ? undefined : ownResults,
+  };
+}
+
+function placeOf({ id }: Partition, entry: Entry): EntryPlace {
+  return {
+    partitionId: id,
+    index: entry.index,
+    term: entry.term,
+    timestamp: payloadTimestamp(entry),
+  };
+}
+
+/** The part of a snapshot, if one is needed. */
+export function ledgerBytes(ledger: Ledger | undefined): Iterable<Uint8Array> | undefined {
+  return isInUse(ledger) ? encodeLedger(ledger) : undefined;
+}
+
+/** Replaces the ledger by that of a snapshot. @throws WAL_CORRUPT */
+export async function restoreLedger(
+  host: Host,
+  partition: Partition,
+  descriptor: SnapshotDescriptor | undefined,
+): Promise<void> {
+  // Both sets of receipts need not fit into memory. Nothing is judged or stored by them before the restore has ended.
+  partition.ledger?.writes.clear();
+  partition.ledger?.decided.clear();
+  partition.ledger = await storedLedger(host, partition, descriptor);
+  if (partition.ledger === undefined) return;
+  host.releases.hasLedger = true;
+  host.ledgerWork.expiring.add(partition.id);
+}
+
+/** The ledger that one half has after a split. */
+export function ledgerAfterSplit(
+  source: Partition,
+  half: 'source' | 'target',
+  { entry, step }: { readonly entry: Entry; readonly step: { readonly range: Hashes } },
+): Ledger | undefined {
+  if (!isInUse(source.ledger)) return undefined;
+  return halfOf(source.ledger, half, { place: placeOf(source, entry), range: step.range });
+}
+
+/** Adds the ledger of a merge's source to the target's. */
+export function mergeLedger(
+  host: Host,
+  target: Partition,
+  { ledger, index }: { readonly ledger: Ledger; readonly index: LogIndex },
+): void {
+  absorb(ledgerOf(target), ledger, index);
+  host.ledgerWork.expiring.add(target.id);
+}
+
+/** @throws WAL_CORRUPT */
+export async function storedLedger(
+  host: Host,
+  { id: partitionId, storage: { baseIndex: index } }: Partition,
+  descriptor: SnapshotDescriptor | undefined,
+): Promise<Ledger | undefined> {
+  const part = partOf(descriptor, ledgerPart);
+  if (descriptor?.stored === undefined || part === undefined) return undefined;
+  const { name, ...metadata } = descriptor.stored;
+  try {
+    const reader = await host.wal.snapshots.open(name, metadata);
+    try {
+      return await ledgerIn(host, storedData(reader, part));
+    } finally {
+      await reader.close();
+    }
+  } catch (cause) {
+    if (!(cause instanceof MalformedBytesError)) throw damagedBase(partitionId, index, cause);
+    throw new KommanderError(
+      `the sessions and tickets in the snapshot of partition ${partitionId} cannot be read: ${cause.message}; use the version that wrote it, or replace the node`,
+      { code: 'WAL_CORRUPT', details: { partitionId, index }, cause },
+    );
+  }
+}
+
+/** @throws MalformedBytesError, errors of the store */
+async function ledgerIn(host: Host, data: SnapshotData): Promise<Ledger | undefined> {
+  const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
+  const { value: first = new Uint8Array() } = await pieces.next();
+  // A copy, because the state machine will get views of it, and the store may still own it.
+  const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
+  let ledger: Ledger | undefined;
+  for (let step = decoding.next(); step.done !== true; ) {
+    if (ledger !== undefined) await nextTurn(host);
+    ledger = step.value;
+    step = decoding.next((await pieces.next()).value);
+  }
+  return ledger;
+}

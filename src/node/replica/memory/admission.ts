@@ -1,0 +1,108 @@
+// Refuses the writes that may add data while the node of any replica is short of memory. The caller's node decides, before the
+// write is in any queue: every node hears the notices, and the library's own entries never come this way.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Host } from '../../host.ts';
+import type { MemoryLimit } from '../../shared/api/memory.ts';
+import { typeText } from '../../shared/formats/payload.ts';
+import { memoryShares } from '../../shared/memory/limits.ts';
+import { sizeText } from '../../shared/wording.ts';
+import type { Write } from '../calls/arguments.ts';
+import { hasReceipt } from '../ledger/judging.ts';
+import { keyPrefix } from '../state/ledger.ts';
+import type { Shortage } from '../state/memory.ts';
+import type { Partition } from '../state/partition.ts';
+import { measureMemory } from './measuring.ts';
+import { holdsState } from './state-sizes.ts';
+
+/** A burst of writes may fill a small heap between two ticks, so memory is also measured after this many bytes. */
+const measureAfterBytes = 262_144;
+/** What an entry counts as besides its data. */
+const entryBytes = 128;
+/** Bytes of heap that a byte of a waiting write is expected to take once it is applied. */
+const growthFactor = 2;
+
+const limitTexts: Readonly<Record<MemoryLimit, string>> = {
+  heap: 'has nearly filled its heap',
+  resident: 'has nearly filled its memory',
+  quota: 'has reached its quota',
+};
+
+/** @throws MEMORY_FULL */
+export function checkRoom(host: Host, partition: Partition, write: Write): void {
+  const { memory } = host;
+  for (const { byteLength } of write.payloads) memory.admittedBytes += entryBytes + byteLength;
+  if (memory.admittedBytes >= measureAfterBytes) measureMemory(host);
+  if (write.isFreeing) return;
+  const refusal = refusalOf(host, partition);
+  if (refusal === undefined || isRepeated(partition, write)) return;
+  if (!isFreeing(partition.machine, write)) throw refusal();
+}
+
+/** Its caller wants to learn the outcome of a write that has taken effect. */
+function isRepeated({ ledger }: Partition, { once }: Write): boolean {
+  if (once?.idempotencyKey === undefined) return false;
+  return hasReceipt(ledger, { session: keyPrefix + once.idempotencyKey, sequence: once.sequence });
+}
+
+/** Makes the error for a write that adds data to the partition now; undefined if it may be written. */
+export function refusalOf(host: Host, partition: Partition): (() => KommanderError) | undefined {
+  const { shortages, status } = host.memory;
+  if (shortages.size > 0)
+    for (const [nodeId, shortage] of shortages)
+      if (shortage.partitionIds.has(partition.id))
+        return () => memoryFull(nodeId, partition.id, shortage);
+  const { process } = status;
+  const waitingBytes = partition.proposals.bytes;
+  if (process === undefined || waitingBytes < measureAfterBytes) return undefined;
+  const roomBytes = memoryShares.lastSafe * process.heapLimitBytes - process.heapBytes;
+  if (growthFactor * waitingBytes < roomBytes) return undefined;
+  if (!host.settings.memoryGuard || !holdsState(partition)) return undefined;
+  return () => tooManyWaiting(host.settings.nodeId, partition.id, process.heapLimitBytes);
+}
+
+function isFreeing(machine: StateMachine | undefined, { payloads }: Write): boolean {
+  const entries = payloads.map(({ type, data }) => ({
+    type: typeText(type, 0, type.byteLength),
+    data,
+  }));
+  return areFreeing(machine, entries);
+}
+
+/** Whether the machine says of all these entries that they add no data. */
+export function areFreeing(
+  machine: StateMachine | undefined,
+  entries: readonly { readonly type: string; readonly data: Uint8Array }[],
+): boolean {
+  try {
+    return entries.every(({ type, data }) => machine?.freesMemory?.(type, data) === true);
+  } catch {
+    // The port says that an error counts as false.
+    return false;
+  }
+}
+
+function memoryFull(
+  nodeId: NodeId,
+  partitionId: PartitionId,
+  { limit, limitBytes }: Shortage,
+): KommanderError {
+  return new KommanderError(
+    `node ${nodeId}, which has a replica of partition ${partitionId}, ${limitTexts[limit]} of ${sizeText(limitBytes)}; nothing was written. Reads and deletes go on: delete data, raise the limit, or split partitions and add nodes`,
+    { code: 'MEMORY_FULL', details: { nodeId, partitionId, reason: limit, bytesMax: limitBytes } },
+  );
+}
+
+function tooManyWaiting(
+  nodeId: NodeId,
+  partitionId: PartitionId,
+  bytesMax: number,
+): KommanderError {
+  return new KommanderError(
+    `the writes that wait in partition ${partitionId} may fill the rest of the heap of node ${nodeId}, which has ${sizeText(bytesMax)}; nothing was written. Write less at a time, or raise the limit`,
+    { code: 'MEMORY_FULL', details: { nodeId, partitionId, reason: 'heap', bytesMax } },
+  );
+}

@@ -1,0 +1,130 @@
+// Ends a restore, or the replay of the log at a start, just before it would abort the process, and estimates what it needs.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { MemoryReading } from '../../../ports/memory-gauge.ts';
+import type { Host } from '../../host.ts';
+import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { exhaustedLimit, memoryShares } from '../../shared/memory/limits.ts';
+import type { NodeSettings } from '../../shared/options.ts';
+import { sizeText } from '../../shared/wording.ts';
+import type { Partition } from '../state/partition.ts';
+import { takingTurns } from '../turns.ts';
+import { holdsState, usedBy } from './state-sizes.ts';
+
+const mib = 1_048_576;
+/** The estimate leaves this much room, so that the node takes writes again after its start. */
+const roomFactor = 1.2;
+/** Stands for the size of an entry while none has been applied. */
+const usualEntryBytes = 128;
+
+/** How much of a snapshot a state machine has read. */
+interface RestoreProgress {
+  readonly partition: Partition;
+  readonly readBytes: number;
+  readonly byteLength: number;
+}
+
+/** What is awaited before each piece that a state machine restores. The promise rejects with MEMORY_FULL. */
+export function restorePacing(
+  host: Host,
+  partition: Partition,
+  { byteLength }: { readonly byteLength: number },
+): (readBytes: number) => Promise<void> {
+  const giveWay = takingTurns(host);
+  return async (readBytes) => {
+    if (partition.id !== 0) checkFits(host, partition, { partition, readBytes, byteLength });
+    await giveWay();
+  };
+}
+
+/**
+ * How many entries a starting node may apply before it looks at its memory again: one for every two free MiB of its heap, because a
+ * short command may add much.
+ *
+ * @throws MEMORY_FULL
+ */
+export function replayCountMax(host: Host, partition: Partition): number {
+  const reading = holdsState(partition) ? checkFits(host, partition) : undefined;
+  if (reading === undefined) return Number.POSITIVE_INFINITY;
+  return Math.ceil((reading.heapLimitBytes - reading.heapBytes) / (2 * mib));
+}
+
+/** For the copy that a read or query gives its caller. @throws MEMORY_FULL */
+export function checkCopyFits(settings: NodeSettings, imminentBytes: number): void {
+  const reading = readingOf(settings, imminentBytes);
+  const reason = reading && exhaustedLimit(reading, imminentBytes);
+  if (reason === undefined) return;
+  const { nodeId } = settings;
+  throw new KommanderError(
+    `a copy of the result does not fit into the memory of node ${nodeId}; return a smaller part of the state`,
+    { code: 'MEMORY_FULL', details: { nodeId, reason } },
+  );
+}
+
+function readingOf(settings: NodeSettings, imminentBytes: number): MemoryReading | undefined {
+  const { memoryGuard, memoryGauge, memoryBytesMax } = settings;
+  const needs = { spareHeapBytes: imminentBytes, residentLimitBytes: memoryBytesMax || undefined };
+  return memoryGuard ? memoryGauge?.read({ ...needs, phase: 'restoring' }) : undefined;
+}
+
+/** @returns undefined if the memory is not guarded @throws MEMORY_FULL the process has no room for more */
+function checkFits(
+  host: Host,
+  partition: Partition,
+  restoring?: RestoreProgress,
+): MemoryReading | undefined {
+  const { nodeId, memoryBytesMax } = host.settings;
+  const { imminentHeapBytes } = usedBy(partition.machine);
+  const reading = readingOf(host.settings, imminentHeapBytes);
+  if (reading === undefined) return undefined;
+  host.memory.firstReading ??= reading;
+  const reason = exhaustedLimit(reading, imminentHeapBytes);
+  if (reason === undefined) return reading;
+  const empty = host.memory.firstReading;
+  const [emptyBytes, usedBytes, bytesMax, share] =
+    reason === 'heap'
+      ? [empty.heapBytes, reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
+      : [
+          empty.residentBytes,
+          reading.residentBytes,
+          reading.residentLimitBytes,
+          memoryShares.residentFull,
+        ];
+  const restBytes = Math.max(0, usedBytes - emptyBytes) * (1 / doneShare(host, restoring) - 1);
+  const neededMib = Math.ceil(
+    (roomFactor * (usedBytes + restBytes + imminentHeapBytes)) / share / mib,
+  );
+  const neededBytes = neededMib * mib;
+  const remedy =
+    reason === 'heap'
+      ? `start it with --max-old-space-size=${neededMib}, for example in NODE_OPTIONS`
+      : `give it that much memory${bytesMax === memoryBytesMax ? ', and raise memoryBytesMax' : ''}`;
+  throw new KommanderError(
+    `the state of node ${nodeId} does not fit into its ${reason === 'heap' ? 'heap' : 'memory'} of ${sizeText(bytesMax)}: it needs about ${sizeText(neededBytes)}. Nothing is lost; ${remedy}`,
+    { code: 'MEMORY_FULL', details: { nodeId, reason, bytesMax, neededBytes } },
+  );
+}
+
+/** The share of the node's snapshots and committed entries that is in memory, by their bytes. */
+function doneShare({ partitions, isReplaying }: Host, restoring?: RestoreProgress): number {
+  const all = [...partitions.values()].filter(holdsState);
+  const sum = (figure: (partition: Partition) => number): number =>
+    all.reduce((total, partition) => total + figure(partition), 0);
+  const appliedCount = sum(({ checkpoints }) => checkpoints.entries);
+  const appliedBytes = sum(({ checkpoints }) => checkpoints.bytes);
+  const entryBytes = appliedCount === 0 ? usualEntryBytes : appliedBytes / appliedCount;
+  const snapshotBytes = (partition: Partition): number =>
+    partition === restoring?.partition
+      ? restoring.byteLength
+      : (partOf(partition.storage.durableBase, machinePart)?.byteLength ?? 0);
+  const restoredBytes = sum((partition) => {
+    if (partition === restoring?.partition) return restoring.readBytes;
+    return !isReplaying || partition.applying.machineIndex > 0 ? snapshotBytes(partition) : 0;
+  });
+  const restCount = sum(({ applying }) =>
+    Math.max(0, applying.restoreThroughIndex - applying.lastApplied),
+  );
+  const doneBytes = restoredBytes + appliedBytes;
+  const allBytes = sum(snapshotBytes) + appliedBytes + restCount * entryBytes;
+  return doneBytes === 0 ? 1 : Math.min(1, doneBytes / allBytes);
+}

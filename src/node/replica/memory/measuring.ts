@@ -1,0 +1,140 @@
+// Measures a node's memory, decides whether it is full, and tells its peers. A full node repeats its notice, and a notice ends
+// with the connection or after a while, so a lost message never leaves a refusal behind.
+
+import { choice, list, nothing, optional, record, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { MemoryNeeds } from '../../../ports/memory-gauge.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, isCrowded, nowMs } from '../../host.ts';
+import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
+import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
+import { fullnessMarks, fullnessOf, usesOf } from '../../shared/memory/limits.ts';
+import type { Shortage } from '../state/memory.ts';
+import { askForSizes } from './quota.ts';
+import { askMachines, holdsState, stateTotals } from './state-sizes.ts';
+
+/** Election timeouts for which a notice holds. A full node may stand still for several while it collects garbage. */
+export const noticeElectionsMax = 15;
+
+type Notice = Pick<Shortage, 'limit' | 'limitBytes'> & {
+  readonly partitionIds: readonly PartitionId[];
+};
+
+/** Without a notice: the caller is not short of memory any more. */
+export const shortageTopic: Topic<Notice | undefined, void> = {
+  name: 'memory.shortage',
+  request: optional(
+    record<Notice>({
+      limit: choice(['heap', 'resident', 'quota']),
+      limitBytes: whole,
+      partitionIds: list(whole, 1_048_576),
+    }),
+  ),
+  response: nothing,
+  isReadOnly: true,
+  answer: (host, notice, from) => noteShortage(host, from, notice),
+};
+
+/** Called at every tick. An idle node measures once per election timeout. */
+export function tickMemory(host: Host): void {
+  const { memory, settings, tickCount } = host;
+  for (const [nodeId, { heardAtTick }] of memory.shortages) {
+    const isStale = tickCount - heardAtTick > noticeElectionsMax * settings.electionTicks;
+    const isGone = nodeId !== settings.nodeId && !host.reachable.has(nodeId);
+    if (isStale || isGone) memory.shortages.delete(nodeId);
+  }
+  const isRound = tickCount % settings.electionTicks === 0;
+  const isChanged =
+    memory.appliedEntries !== host.meters.appliedEntries || memory.phase !== phaseOf(host);
+  if (!isRound && !isChanged) return;
+  measureMemory(host, isRound);
+  askForSizes(host);
+}
+
+function phaseOf({ memory: { status }, snapshots, comparisons }: Host): MemoryNeeds['phase'] {
+  const isReading = snapshots.writes.count + comparisons.samplingCount > 0;
+  if (isReading && status.spareHeapBytes > 0) return 'snapshotting';
+  return isShort(status) ? 'refusing' : 'writing';
+}
+
+function refusalMark(
+  before: MemoryStatus,
+  phase: MemoryNeeds['phase'],
+  limit: MemoryLimit,
+): number {
+  if (isShort(before)) return fullnessMarks.relieved;
+  return phase === 'snapshotting' && limit === 'heap' ? fullnessMarks.fullInSnapshot : 1;
+}
+
+function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
+  return isRefusing && nearestLimit !== 'quota';
+}
+
+/** @param isRound also does what is too much for every tick: sums up thousands of partitions, and repeats a notice */
+export function measureMemory(host: Host, isRound = false): void {
+  const { memory, settings } = host;
+  const before = memory.status;
+  askMachines(host, isRound ? 'all' : 'awake');
+  const { stateBytes, spareHeapBytes } = isRound || !isCrowded(host) ? stateTotals(host) : before;
+  const residentLimitBytes = settings.memoryBytesMax || undefined;
+  memory.phase = phaseOf(host);
+  const needs = { spareHeapBytes, residentLimitBytes, phase: memory.phase };
+  const process = settings.memoryGauge?.read(settings.memoryGuard ? needs : undefined);
+  const quotaBytes = settings.quotaBytes || undefined;
+  const figures = { process, spareHeapBytes, stateBytes, quotaBytes };
+  const shares = Object.entries(fullnessOf(figures)) as [MemoryLimit, number][];
+  shares.sort(([, one], [, other]) => other - one);
+  // A quota is exact, so its refusal can end at the same figure at which it began.
+  const refused = shares.find(([limit, share]) =>
+    limit === 'quota'
+      ? share >= 1
+      : settings.memoryGuard && share >= refusalMark(before, memory.phase, limit),
+  );
+  const [nearestLimit, fullness = 0] = refused ?? shares[0] ?? [];
+  const status = { ...figures, nearestLimit, fullness, isRefusing: refused !== undefined };
+  memory.status = status;
+  memory.admittedBytes = 0;
+  memory.appliedEntries = host.meters.appliedEntries;
+  if (status.isRefusing !== before.isRefusing) logChange(host);
+  if (status.isRefusing !== before.isRefusing || (status.isRefusing && isRound)) announce(host);
+}
+
+function logChange({ observe, memory: { status } }: Host): void {
+  const { process, nearestLimit: limit, spareHeapBytes, stateBytes, quotaBytes } = status;
+  const fields = { limit, ...process, spareHeapBytes, stateBytes, quotaBytes };
+  if (status.isRefusing) observe({ level: 'error', name: 'memory-full', fields });
+  else observe({ level: 'info', name: 'memory-freed', fields });
+}
+
+function announce(host: Host): void {
+  const { nodeId, proposalTimeoutMs } = host.settings;
+  const request = noticeOf(host);
+  noteShortage(host, nodeId, request);
+  const limits = { deadlineMs: nowMs(host) + proposalTimeoutMs, signal: undefined };
+  for (const peer of host.reachable) {
+    if (peer === nodeId || !takesCalls(host, peer)) continue;
+    callPeer(host, peer, { topic: shortageTopic, request, limits }).catch((error: unknown) => {
+      // The notice is repeated or expires. An earlier release does not know it.
+      if (!isKommanderError(error)) throw error;
+    });
+  }
+}
+
+function noticeOf({ memory: { status }, partitions }: Host): Notice | undefined {
+  const { nearestLimit: limit, isRefusing } = status;
+  if (limit === undefined || !isRefusing) return undefined;
+  const partitionIds = [...partitions.values()].filter(holdsState).map(({ id }) => id);
+  return { limit, limitBytes: usesOf(status)[limit]?.[1] ?? 0, partitionIds };
+}
+
+function noteShortage(host: Host, nodeId: NodeId, notice: Notice | undefined): void {
+  const { shortages } = host.memory;
+  if (notice === undefined) shortages.delete(nodeId);
+  else
+    shortages.set(nodeId, {
+      ...notice,
+      partitionIds: new Set(notice.partitionIds),
+      heardAtTick: host.tickCount,
+    });
+}

@@ -1,0 +1,86 @@
+// How large the states of a node's replicas are, as their machines tell or their snapshots show.
+
+import type { MemoryUse, StateMachine } from '../../../ports/state-machine.ts';
+import { type Host, isCrowded } from '../../host.ts';
+import type { MemoryStatus, StateSize } from '../../shared/api/memory.ts';
+import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+
+/** Machines that are asked in one measurement. An answer of a typed machine may take a tenth of a millisecond. */
+export const askedMax = { awake: 8, all: 128 } as const;
+/** So many machines may need their spare heap together: as many as write snapshots at a time. */
+const sparesMax = 4;
+
+/** Whether the replica runs and keeps a state in memory. A machine with its own store does if it tells its size. */
+export function holdsState(partition: Partition): boolean {
+  const { id, machine, stopped } = partition;
+  if (id === 0 || machine === undefined || stopped !== undefined) return false;
+  const isInMemory = machine.appliedIndex === undefined || machine.memoryUse !== undefined;
+  return isInMemory && hasReplica(partition);
+}
+
+/** About the bytes of a snapshot; undefined if that is not known, or there is no replica with a state machine. */
+export function stateBytesOf(host: Host, partition: Partition): number | undefined {
+  const { machine, storage } = partition;
+  if (machine === undefined || !hasReplica(partition)) return undefined;
+  const use = isCrowded(host) ? host.memory.uses.get(partition) : usedBy(machine);
+  return use?.stateBytes ?? partOf(storage.durableBase, machinePart)?.byteLength;
+}
+
+/** The known sizes, largest first. */
+export function stateSizes(host: Host): StateSize[] {
+  const sizes: StateSize[] = [];
+  for (const partition of host.partitions.values()) {
+    const stateBytes = partition.id === 0 ? undefined : stateBytesOf(host, partition);
+    if (stateBytes !== undefined) sizes.push({ partitionId: partition.id, stateBytes });
+  }
+  return sizes.sort((a, b) => b.stateBytes - a.stateBytes);
+}
+
+/** Asks the next few machines for their sizes: of the partitions that are awake, or of all. */
+export function askMachines({ memory, watched, partitions }: Host, among: 'awake' | 'all'): void {
+  const group = among === 'awake' ? watched : partitions;
+  for (let count = Math.min(group.size, askedMax[among]); count > 0; count--) {
+    let partition = memory.turns[among]?.next().value;
+    if (partition === undefined) {
+      memory.turns[among] = group.values();
+      partition = memory.turns[among].next().value;
+    }
+    if (partition?.machine !== undefined) memory.uses.set(partition, usedBy(partition.machine));
+  }
+}
+
+/** By what the machines have last said. */
+export function stateTotals(host: Host): Pick<MemoryStatus, 'stateBytes' | 'spareHeapBytes'> {
+  let stateBytes = 0;
+  const spares = new Array<number>(sparesMax).fill(0);
+  for (const partition of host.partitions.values()) {
+    if (!holdsState(partition)) continue;
+    const { stateBytes: told, spareHeapBytes = 0 } = host.memory.uses.get(partition) ?? {};
+    stateBytes += told ?? partOf(partition.storage.durableBase, machinePart)?.byteLength ?? 0;
+    if (spareHeapBytes <= (spares[0] ?? 0)) continue;
+    spares[0] = spareHeapBytes;
+    spares.sort((a, b) => a - b);
+  }
+  return { stateBytes, spareHeapBytes: spares.reduce((sum, bytes) => sum + bytes) };
+}
+
+/** What the machine says, as far as that is valid. */
+export function usedBy(machine: StateMachine | undefined): Required<MemoryUse> {
+  let use: Partial<MemoryUse> | undefined;
+  try {
+    use = machine?.memoryUse?.();
+  } catch {
+    // A figure is no reason to stop a replica.
+  }
+  return {
+    stateBytes: asBytes(use?.stateBytes),
+    spareHeapBytes: asBytes(use?.spareHeapBytes) ?? 0,
+    imminentHeapBytes: asBytes(use?.imminentHeapBytes) ?? 0,
+  };
+}
+
+function asBytes(figure: unknown): number | undefined {
+  const isValid = typeof figure === 'number' && figure >= 0 && figure <= Number.MAX_SAFE_INTEGER;
+  return isValid ? Math.round(figure) : undefined;
+}

@@ -1,0 +1,164 @@
+// Moves queued proposals into the leader's log. They stay in the queue until the core has taken them, so that each caller gets
+// exactly one answer even if the core throws.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { entryOverheadBytes } from '../../../raft/log.ts';
+import { hasRoomFor, propose } from '../../../raft/raft.ts';
+import type { ProposeOutcome } from '../../../raft/replication.ts';
+import { Role } from '../../../raft/types.ts';
+import { mayStamp } from '../../control/time/agreement.ts';
+import type { Host } from '../../host.ts';
+import { OutgoingPayload } from '../../shared/formats/payload.ts';
+import { systemTypes } from '../../shared/formats/system-types.ts';
+import { proposeMembershipChange } from '../leadership/membership.ts';
+import { effectsOf, type LedgerEntry, ledgerPayload } from '../ledger/entries.ts';
+import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
+import { isFenced, proposeStep } from '../ranges/fence.ts';
+import { stampedCheckpoint } from '../snapshots/retention.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Proposal } from '../state/proposals.ts';
+import { isDiskFull } from '../storage/queue.ts';
+import { noteAppended } from '../ticks/pacing.ts';
+import { diskFull, dropped } from './errors.ts';
+import { answerAppended } from './forwarding.ts';
+import { awaitApplied, isAbandoned, refuse, release, rerouteQueue } from './proposals.ts';
+import { checkAppendable } from './refusals.ts';
+import { layOutStaged } from './staging.ts';
+
+/** The first proposals of the queue, which are appended together. */
+interface Batch {
+  readonly payloads: OutgoingPayload[];
+  bytes: number;
+  /** For each proposal: the position of its first entry in the run, why it is refused, or nothing if it was abandoned. */
+  readonly fates: (number | KommanderError | undefined)[];
+}
+
+/** Appends what is queued, in runs of bounded size, as far as the uncommitted tail has room. */
+export function drainProposals(host: Host, partition: Partition): void {
+  const { raft, proposals } = partition;
+  if (proposals.queue.length === 0) return;
+  // During a transfer of leadership writes wait for the new leader.
+  if (raft.transferee !== undefined) return;
+  if (raft.role !== Role.leader) {
+    rerouteQueue(host, partition);
+    return;
+  }
+  if (isDiskFull(host)) {
+    for (const proposal of proposals.queue.splice(0))
+      refuse(host, partition, proposal, diskFull(host, partition));
+    return;
+  }
+  if (!mayStamp(host)) return;
+  while (proposals.queue.length > 0 && !isFenced(partition)) {
+    const batch = firstBatch(host, partition);
+    if (batch.fates.length === 0) return;
+    appendBatch(host, partition, batch);
+  }
+}
+
+function firstBatch(host: Host, partition: Partition): Batch {
+  const batch: Batch = { payloads: [], bytes: 0, fates: [] };
+  for (const proposal of partition.proposals.queue) {
+    const { systemType } = proposal;
+    const isAlone = systemType === systemTypes.membership || systemType === systemTypes.range;
+    if (isAlone && batch.fates.length > 0) break;
+    try {
+      if (isAbandoned(proposal)) batch.fates.push(undefined);
+      else if (!tryAdd(host, partition, proposal, batch)) break;
+    } catch (error) {
+      if (!(error instanceof KommanderError)) throw error;
+      batch.fates.push(error);
+    }
+    if (isAlone) break;
+  }
+  return batch;
+}
+
+/** @returns false if the proposal has to wait @throws why it is refused */
+function tryAdd(host: Host, partition: Partition, proposal: Proposal, batch: Batch): boolean {
+  const { request } = proposal;
+  if (request !== undefined && mustWait(partition, request)) return false;
+  checkAppendable(host, partition, proposal);
+  const judged = request && judge(host, partition, request);
+  const payloads = payloadsOf(partition, proposal, judged);
+  let { bytes } = batch;
+  for (const { byteLength } of payloads) bytes += byteLength;
+  // Counted as the core does: a message that ended inside a run would need a copy of it.
+  const overheadBytes = (batch.payloads.length + payloads.length) * entryOverheadBytes;
+  if (batch.bytes > 0 && bytes + overheadBytes > host.settings.appendBytesMax) return false;
+  if (!hasRoomFor(partition.raft, bytes)) return false;
+  if (judged !== undefined) claim(ledgerOf(partition), judged);
+  for (const payload of payloads) batch.payloads.push(payload);
+  batch.bytes = bytes;
+  batch.fates.push(batch.payloads.length - proposal.entryCount);
+  return true;
+}
+
+const placeholder = ledgerPayload({ kind: 'placeholder' });
+
+/** The entries of a proposal, with what only the leader knows. */
+function payloadsOf(
+  partition: Partition,
+  { systemType, payloads, request }: Proposal,
+  judged: LedgerEntry | undefined,
+): readonly OutgoingPayload[] {
+  if (systemType === systemTypes.checkpoint)
+    return payloads.map(({ type }) => stampedCheckpoint(partition, type));
+  if (judged === undefined) return payloads;
+  const own = judged === request ? payloads : [ledgerPayload(judged)];
+  const length = effectsOf(judged).length - 1;
+  if (length <= 0) return own;
+  return [
+    ...Array.from({ length }, () => new OutgoingPayload(placeholder.type, placeholder.source)),
+    ...own,
+  ];
+}
+
+function appendBatch(host: Host, partition: Partition, { payloads, fates }: Batch): void {
+  const { raft, proposals } = partition;
+  const { queue } = proposals;
+  const term = raft.currentTerm;
+  const firstIndex = raft.log.lastIndex + 1;
+  let refusal: KommanderError | undefined;
+  try {
+    if (payloads.length > 0 && append(host, partition, payloads) === 'dropped') {
+      refusal = dropped(partition);
+      dropClaims(partition);
+    }
+  } catch (error) {
+    // The change was refused, and nothing was appended.
+    if (!(error instanceof KommanderError)) throw error;
+    refusal = error;
+  }
+  proposals.queue = queue.slice(fates.length);
+  let isAwaited = false;
+  for (let at = 0; at < fates.length; at++) {
+    const proposal = queue[at] as Proposal;
+    isAwaited ||= proposal.origin.kind === 'peer' || proposal.systemType !== undefined;
+    const fate = refusal ?? fates[at];
+    if (fate === undefined) release(partition, proposal);
+    else if (typeof fate !== 'number') refuse(host, partition, proposal, fate);
+    else if (proposal.origin.kind !== 'peer')
+      awaitApplied(partition, proposal, firstIndex + fate, term);
+    else {
+      release(partition, proposal);
+      answerAppended(host, partition, proposal.origin, { firstIndex: firstIndex + fate, term });
+    }
+  }
+  if (raft.log.lastIndex >= firstIndex) noteAppended(host, partition, payloads.length, isAwaited);
+}
+
+/** @throws MEMBERSHIP_REFUSED, INVALID_ARGUMENT, UNKNOWN_NODE, PARTITION_BUSY */
+function append(
+  host: Host,
+  partition: Partition,
+  payloads: readonly OutgoingPayload[],
+): ProposeOutcome {
+  const systemType = partition.proposals.queue[0]?.systemType;
+  if (systemType === systemTypes.range) return proposeStep(host, partition, payloads);
+  if (systemType === systemTypes.membership)
+    return proposeMembershipChange(host, partition, payloads);
+  let timestamp = host.hybridClock.now(payloads.length);
+  for (const payload of payloads) payload.timestamp = timestamp++;
+  return propose(partition.raft, layOutStaged(payloads));
+}

@@ -1,0 +1,119 @@
+// The errors for writes that were rejected, had no effect or have an unknown outcome. `proposals.ts` decides which of
+// them applies.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { membersOf } from '../../../raft/membership.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { formingReason } from '../../control/formation/waiting.ts';
+import { type Host, leaderNode, nodesOf } from '../../host.ts';
+import { isLagging } from '../state/lag.ts';
+import { missedRemovalOf, type Partition } from '../state/partition.ts';
+
+export function notLeader(host: Host, partition: Partition): KommanderError {
+  const leader = leaderNode(host, partition);
+  return new KommanderError(
+    `this node does not lead partition ${partition.id}; ${leader === undefined ? 'no leader is known now' : `ask "${leader}"`}`,
+    { code: 'NOT_LEADER', details: { partitionId: partition.id, leader } },
+  );
+}
+
+/** @param advice what follows the reason; the default suits every call */
+export function noLeader(host: Host, partition: Partition, advice = 'try again'): KommanderError {
+  const reason = formingReason(host) ?? `partition ${partition.id} has no known leader now`;
+  return new KommanderError(`${reason}; ${advice}`, {
+    code: 'NO_LEADER',
+    details: { partitionId: partition.id },
+  });
+}
+
+/** The same for a write. */
+export function unledWrite(host: Host, partition: Partition): KommanderError {
+  return noLeader(host, partition, 'nothing was written, try again');
+}
+
+/** This node has no replica: it was removed, or it is being added and does not know that yet. */
+export function noReplica(host: Host, partition: Partition): KommanderError {
+  const members =
+    missedRemovalOf(partition)?.members ?? nodesOf(host, membersOf(partition.raft.confState));
+  return new KommanderError(
+    `this node has no replica of partition ${partition.id}; ${members.length === 0 ? 'use route, or ask another node' : `ask ${members.join(', ')}, which had one when this node last heard of it`}`,
+    { code: 'NO_REPLICA', details: { partitionId: partition.id, members } },
+  );
+}
+
+export function dropped(partition: Pick<Partition, 'id'>): KommanderError {
+  return new KommanderError(
+    `the leader of partition ${partition.id} is giving up its leadership; nothing was written, try again`,
+    { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
+  );
+}
+
+/** This node is the leader and cannot store the write. */
+export function diskFull(host: Host, partition: Partition): KommanderError {
+  const { nodeId } = host.settings;
+  return new KommanderError(
+    `the disk of "${nodeId}", which leads partition ${partition.id}, is full; nothing was written, make room there, then try again`,
+    { code: 'DISK_FULL', details: { partitionId: partition.id, nodeId } },
+  );
+}
+
+/** The write never left the queue, so it has not been written. */
+export function neverTaken(host: Host, partition: Partition): KommanderError {
+  if (leaderNode(host, partition) === undefined) return unledWrite(host, partition);
+  return new KommanderError(
+    `the leader of partition ${partition.id} could not accept the write in time (its disk or a quorum is slow); nothing was written, try again`,
+    { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
+  );
+}
+
+/** Reading the data or the clock failed; this affects only one write. */
+export function notEncoded(cause: unknown): KommanderError {
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  return new KommanderError(
+    `the write could not be encoded: ${reason}; nothing was written, see the cause`,
+    { code: 'INVALID_ARGUMENT', details: { argument: 'data' }, cause },
+  );
+}
+
+export function queueFull(host: Host, partition: Partition): KommanderError {
+  const { entries, bytes } = partition.proposals;
+  const { queuedEntriesMax, queuedBytesMax } = host.settings;
+  return new KommanderError(
+    `partition ${partition.id} has ${entries} writes (${bytes} bytes) waiting; nothing was written, try again later`,
+    {
+      code: 'QUEUE_FULL',
+      details: { partitionId: partition.id, queuedEntriesMax, queuedBytesMax },
+    },
+  );
+}
+
+export function lost(partition: Partition, index: LogIndex): KommanderError {
+  return new KommanderError(
+    `another leader of partition ${partition.id} replaced the entry at index ${index} before it was committed; it had no effect, try again`,
+    { code: 'PROPOSAL_LOST', details: { partitionId: partition.id, index } },
+  );
+}
+
+export function timedOut(partition: Partition): KommanderError {
+  const reason = isLagging(partition)
+    ? `the replica of partition ${partition.id} that took the write lags, and did not apply it in time`
+    : `no quorum of partition ${partition.id} answered in time`;
+  return new KommanderError(`${reason}; the write may still commit`, {
+    code: 'PROPOSAL_TIMEOUT',
+    details: { partitionId: partition.id },
+  });
+}
+
+/**
+ * The entries of a batch are sent one after the other, so another leader may have received only the first ones.
+ */
+export function cutShort(partition: Partition): KommanderError {
+  return outcomeUnknown(partition, 'another leader committed only the first entries of the batch');
+}
+
+export function outcomeUnknown(partition: Partition, why: string): KommanderError {
+  return new KommanderError(
+    `the outcome of a write in partition ${partition.id} is unknown: ${why}; it may have committed`,
+    { code: 'OUTCOME_UNKNOWN', details: { partitionId: partition.id } },
+  );
+}

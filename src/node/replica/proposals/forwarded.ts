@@ -1,0 +1,229 @@
+// Receives proposals that other nodes forward to this one, and the answers to those that this node has forwarded.
+
+import { must } from '../../../base/assert.ts';
+import { utf8Text } from '../../../base/bytes.ts';
+import { FreeKommanderError, KommanderError } from '../../../base/errors.ts';
+import { decodeMembershipChanges } from '../../../cluster/membership-changes.ts';
+import { decodeRoster } from '../../../cluster/roster.ts';
+import { decodeReadmission } from '../../../cluster/system-state.ts';
+import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Host } from '../../host.ts';
+import {
+  type OutgoingPayload,
+  outgoingPayloadFrom,
+  typeText,
+} from '../../shared/formats/payload.ts';
+import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
+import { answerMembers, decodeLeaderQuestion } from '../leadership/members-answer.ts';
+import { decodeLedgerRequest, type LedgerRequest } from '../ledger/entries.ts';
+import { partitionMoved } from '../ranges/fence.ts';
+import type { Partition } from '../state/partition.ts';
+import { Proposal } from '../state/proposals.ts';
+import { isDiskFull } from '../storage/queue.ts';
+import { scheduleTurn } from '../turns.ts';
+import { diskFull, dropped, notLeader, outcomeUnknown } from './errors.ts';
+import { answerRefusal } from './forwarding.ts';
+import { awaitApplied, refuse, release, submitProposal } from './proposals.ts';
+
+/** Handles a proposal that another node has forwarded. */
+export function handlePropose(
+  host: Host,
+  partition: Partition,
+  peer: NodeId,
+  item: ProposeItem,
+): void {
+  const origin = { kind: 'peer', peer, requestId: item.requestId } as const;
+  const payloads = item.payloads.map(outgoingPayloadFrom);
+  const isBatch = payloads.length > 1;
+  const { rangeVersion } = item;
+  const request = isBatch ? undefined : ledgerRequestIn(payloads[0]);
+  const proposal = new Proposal(payloads, {
+    isBatch,
+    mayForward: false,
+    origin,
+    rangeVersion,
+    request,
+  });
+  try {
+    if (partition.stopped !== undefined) throw partition.stopped;
+    if (partition.raft.transferee !== undefined) {
+      throw isDiskFull(host) ? diskFull(host, partition) : dropped(partition);
+    }
+    if (request === undefined) checkForwarded(host, partition, proposal);
+    else checkForwardedSizes(host, request.commands);
+    if (proposal.systemType === systemTypes.members)
+      answerMembers(
+        host,
+        partition,
+        origin,
+        decodeLeaderQuestion(must(payloads[0], 'a question has a payload').data),
+      );
+    else submitProposal(host, partition, proposal);
+  } catch (error) {
+    if (!(error instanceof KommanderError)) throw error;
+    answerRefusal(host, partition, origin, error);
+    scheduleTurn(host);
+  }
+}
+
+/** @throws MalformedBytesError */
+function ledgerRequestIn(payload: OutgoingPayload | undefined): LedgerRequest | undefined {
+  if (payload === undefined || !isReserved(payload)) return undefined;
+  const { type, data } = payload;
+  return typeText(type, 0, type.byteLength) === systemTypes.ledger
+    ? decodeLedgerRequest(data)
+    : undefined;
+}
+
+/** Refuses a proposal for a partition that this node does not have yet, or no longer has. */
+export function refuseStray(
+  host: Host,
+  peer: NodeId,
+  { partitionId: id, requestId }: ProposeItem,
+): void {
+  answerRefusal(host, { id }, { kind: 'peer', peer, requestId }, partitionMoved(id));
+  scheduleTurn(host);
+}
+
+/**
+ * Repeats the checks of the forwarding node: an entry that this version cannot apply would stop every replica.
+ *
+ * @throws MalformedBytesError
+ */
+function checkForwarded(host: Host, partition: Partition, proposal: Proposal): void {
+  const { payloads } = proposal;
+  for (const payload of payloads) {
+    const type = isReserved(payload) ? utf8Text(payload.type) : undefined;
+    if (type === undefined) continue;
+    if (payloads.length > 1 || !isKnown(partition, type, payload.data)) {
+      throw new KommanderError(
+        `the entry type "${type}" is reserved for the library; choose another type`,
+        {
+          code: 'RESERVED_TYPE',
+          details: { type },
+        },
+      );
+    }
+  }
+  if (proposal.systemType === undefined) checkForwardedSizes(host, payloads);
+}
+
+/** @throws ENTRY_TOO_LARGE */
+export function checkForwardedSizes(
+  host: Host,
+  entries: readonly { readonly data: Uint8Array }[],
+): void {
+  const { entryBytesMax } = host.settings;
+  const tooLong = entries.find(({ data }) => data.byteLength > entryBytesMax);
+  if (tooLong === undefined) return;
+  const bytes = tooLong.data.byteLength;
+  throw new KommanderError(
+    `the data has ${bytes} bytes, but the limit of the leader is ${entryBytesMax}; split it, or raise the limit on all nodes`,
+    { code: 'ENTRY_TOO_LARGE', details: { bytes, bytesMax: entryBytesMax, entryBytesMax } },
+  );
+}
+
+/** Whether this version accepts this kind of library proposal. @throws MalformedBytesError */
+function isKnown({ id }: Partition, type: string, data: Uint8Array): boolean {
+  switch (type) {
+    case systemTypes.checkpoint:
+    case systemTypes.members:
+      return true;
+    case systemTypes.membership:
+      decodeMembershipChanges(data);
+      return true;
+    case systemTypes.readmission:
+      if (id === 0) decodeReadmission(data);
+      return id === 0;
+    case systemTypes.roster:
+      if (id === 0) decodeRoster(data);
+      return id === 0;
+    default:
+      return false;
+  }
+}
+
+/** Handles the leader's response to forwarded proposals. */
+export function handleProposeResponse(
+  host: Host,
+  partition: Partition,
+  item: ProposeResponseItem,
+): void {
+  const { appended } = item;
+  let entryCount = 0;
+  for (const proposal of takeForwarded(partition, item.requestId)) {
+    const firstIndex = (appended?.firstIndex ?? 0) + entryCount;
+    entryCount += proposal.entryCount;
+    if (proposal.origin.kind === 'response') {
+      release(partition, proposal);
+      proposal.origin.wait.succeed(item);
+    } else if (appended === undefined) {
+      refuse(host, partition, proposal, refusalOf(host, partition, proposal, item));
+    } else if (firstIndex <= partition.applying.lastApplied) {
+      // The entries arrived from another leader before this response. They are applied, but their results are gone.
+      const error = outcomeUnknown(partition, 'its result is no longer available');
+      refuse(host, partition, proposal, error);
+    } else awaitApplied(partition, proposal, firstIndex, appended.term);
+  }
+}
+
+function takeForwarded({ proposals }: Partition, requestId: number): readonly Proposal[] {
+  const taken = proposals.forwarded.get(requestId)?.proposals ?? [];
+  proposals.forwarded.delete(requestId);
+  return taken;
+}
+
+function refusalOf(
+  host: Host,
+  partition: Partition,
+  { systemType, request, payloads }: Proposal,
+  { refused }: ProposeResponseItem,
+): KommanderError {
+  const { code, message, details } = must(refused, 'a response has a position or an error');
+  // Leaders of earlier versions accept membership changes only from their own callers.
+  if (code === 'RESERVED_TYPE' && systemType !== undefined) return notLeader(host, partition);
+  const fits = ({ data }: OutgoingPayload): boolean => data.byteLength <= Number(details.bytesMax);
+  if (code === 'ENTRY_TOO_LARGE' && request === undefined && payloads.every(fits)) {
+    return new KommanderError(
+      'this write was forwarded together with one that is too large for the leader; nothing was written, try again, and give all nodes the same entryBytesMax',
+      { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
+    );
+  }
+  return new FreeKommanderError(message, { code, details });
+}
+
+/** Fails forwarded writes that were not sent. */
+export function failUnsent(host: Host, peer: NodeId, items: Frame['items']): void {
+  for (const item of items) {
+    if (item.kind !== 'propose') continue;
+    const partition = host.partitions.get(item.partitionId);
+    if (partition === undefined) continue;
+    // If the frame had several items, a part of it may have been sent anyway.
+    for (const proposal of takeForwarded(partition, item.requestId))
+      refuse(host, partition, proposal, notForwarded(peer, item.partitionId, items.length === 1));
+  }
+}
+
+function notForwarded(peer: NodeId, partitionId: PartitionId, isWhole: boolean): KommanderError {
+  const outcome = isWhole ? 'nothing was written, try again' : 'it may have been written';
+  return new KommanderError(
+    `the write could not be forwarded to the leader "${peer}": it is not reachable or its queue is full; ${outcome}`,
+    {
+      code: isWhole ? 'PROPOSAL_DROPPED' : 'OUTCOME_UNKNOWN',
+      details: { partitionId, leader: peer },
+    },
+  );
+}
+
+/**
+ * Fails the writes that `peer` has not answered after its connection was lost. They may have been appended.
+ */
+export function failForwardsTo(host: Host, partition: Partition, peer: NodeId): void {
+  const why = `the connection to the leader "${peer}" was lost`;
+  for (const [requestId, { leader }] of partition.proposals.forwarded) {
+    if (leader !== peer) continue;
+    for (const proposal of takeForwarded(partition, requestId))
+      refuse(host, partition, proposal, outcomeUnknown(partition, why));
+  }
+}

@@ -1,0 +1,122 @@
+// Sends proposals to the leader, and the leader's answers: the index and term of the first entry, or an error with its code.
+// Writes, checkpoints, readmissions and membership changes all go this way. A proposal is sent once: when the answer is lost
+// it may have been appended, so it is not sent again. `forwarded.ts` receives both.
+
+import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
+import { Lane, type NodeId } from '../../../ports/transport.ts';
+import type { Host } from '../../host.ts';
+import { encodePayload } from '../../shared/formats/payload.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Forwarded, PeerOrigin, Position, Proposal } from '../state/proposals.ts';
+import { dropped } from './errors.ts';
+
+/** Entries that the writes of several callers may have in one message. The leader's queue must have room for all. */
+export const sharedEntriesMax = 64;
+
+/** Forwards proposals in their order. Plain writes share messages, which the leader takes as it would take one list. */
+export function forwardAll(
+  host: Host,
+  partition: Partition,
+  proposals: readonly Proposal[],
+  leader: NodeId,
+): void {
+  const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = host.settings;
+  const entriesMax = Math.min(sharedEntriesMax, queuedEntriesMax / 4);
+  const bytesMax = Math.min(appendBytesMax, queuedBytesMax / 4);
+  let [from, entryCount, bytes] = [0, 0, 0];
+  for (let at = 0; at < proposals.length; at++) {
+    const proposal = proposals[at] as Proposal;
+    const next = proposals[at + 1];
+    entryCount += proposal.entryCount;
+    bytes += proposal.bytes;
+    const isJoined =
+      next !== undefined &&
+      mayShare(proposal, next) &&
+      entryCount + next.entryCount <= entriesMax &&
+      bytes + next.bytes <= bytesMax;
+    if (isJoined) continue;
+    forward(host, partition, { leader, proposals: proposals.slice(from, at + 1) });
+    [from, entryCount, bytes] = [at + 1, 0, 0];
+  }
+}
+
+function mayShare(first: Proposal, second: Proposal): boolean {
+  return isPlain(first) && isPlain(second) && first.rangeVersion === second.rangeVersion;
+}
+
+function isPlain({ systemType, request }: Proposal): boolean {
+  return systemType === undefined && request === undefined;
+}
+
+/** Sends one message. Its callers wait for the leader's answer, then until their entries are applied. */
+export function forward(host: Host, partition: Partition, forwarded: Forwarded): void {
+  const { leader, proposals } = forwarded;
+  const requestId = host.nextRequestId;
+  host.nextRequestId += 1;
+  const payloads: Uint8Array[] = [];
+  for (const { origin, payloads: own } of proposals) {
+    for (const payload of own) payloads.push(encodePayload(payload));
+    if (origin.kind === 'peer') continue;
+    origin.wait.mayTakeEffect = true;
+    origin.wait.trace?.forwarded(leader);
+  }
+  partition.proposals.forwarded.set(requestId, forwarded);
+  host.outbox.queue(leader, Lane.bulk, {
+    kind: 'propose',
+    partitionId: partition.id,
+    requestId,
+    payloads,
+    rangeVersion: proposals[0]?.rangeVersion || undefined,
+  });
+}
+
+/** Errors that also apply to the caller on the forwarding node. */
+const forwardedErrors: ReadonlySet<ErrorCode> = new Set([
+  'QUEUE_FULL',
+  'DISK_FULL',
+  'RESERVED_TYPE',
+  'ENTRY_TOO_LARGE',
+  'INVALID_ARGUMENT',
+  'UNKNOWN_NODE',
+  'MEMBERSHIP_REFUSED',
+  'PARTITION_MOVED',
+  'PROPOSAL_DROPPED',
+  'TOO_MANY_SESSIONS',
+  'TOO_MANY_TICKETS',
+  'UPGRADE_NEEDED',
+]);
+
+/**
+ * Uses the bulk lane, ahead of the entries: the other node learns the index before it applies it.
+ */
+export function answerAppended(
+  host: Host,
+  partition: Partition,
+  { peer, requestId }: PeerOrigin,
+  appended: Position,
+): void {
+  host.outbox.queue(peer, Lane.bulk, {
+    kind: 'proposeResponse',
+    partitionId: partition.id,
+    requestId,
+    appended,
+    refused: undefined,
+  });
+}
+
+export function answerRefusal(
+  host: Host,
+  partition: Pick<Partition, 'id'>,
+  origin: PeerOrigin,
+  error: KommanderError,
+): void {
+  // An error that stops this node does not concern the caller: its write was not accepted, and it may try again.
+  const { code, message, details } = forwardedErrors.has(error.code) ? error : dropped(partition);
+  host.outbox.queue(origin.peer, Lane.bulk, {
+    kind: 'proposeResponse',
+    partitionId: partition.id,
+    requestId: origin.requestId,
+    appended: undefined,
+    refused: { code, message, details },
+  });
+}

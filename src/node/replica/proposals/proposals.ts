@@ -1,0 +1,312 @@
+// Writes, from the caller into the leader's queue, and from the applied entry back to the caller. The entry that is applied at
+// a proposal's index decides its outcome: with the same term the write took effect, with another term it never will (§5.3,
+// log matching).
+
+import { must } from '../../../base/assert.ts';
+import { type KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { type Entry, type LogIndex, Role, type Term } from '../../../raft/types.ts';
+import { type Host, leaderNode, nowMs } from '../../host.ts';
+import type { CommitResult } from '../../shared/api/node.ts';
+import { type OutgoingPayload, payloadTimestamp } from '../../shared/formats/payload.ts';
+import { defersToLeader } from '../lag/lagging.ts';
+import { partitionMoved } from '../ranges/fence.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Proposal } from '../state/proposals.ts';
+import { isDiskFull } from '../storage/queue.ts';
+import { markDirty } from '../turns.ts';
+import {
+  cutShort,
+  diskFull,
+  lost,
+  neverTaken,
+  notLeader,
+  outcomeUnknown,
+  queueFull,
+  timedOut,
+} from './errors.ts';
+import { answerRefusal, forward, forwardAll } from './forwarding.ts';
+
+/** Unfinished proposals of the library's own, in one partition, that need no room in its queue. */
+const systemProposalsMax = 16;
+const noPayloads: readonly OutgoingPayload[] = [];
+
+/**
+ * Queues a write. A turn appends it, or forwards it once a leader is known.
+ *
+ * @throws NOT_LEADER, DISK_FULL, QUEUE_FULL; the proposal was not taken
+ */
+export function submitProposal(host: Host, partition: Partition, proposal: Proposal): void {
+  const { proposals } = partition;
+  const isLeader = partition.raft.role === Role.leader;
+  if (!isLeader && !proposal.mayForward) throw notLeader(host, partition);
+  // The disk of another leader may have room.
+  if (isLeader && isDiskFull(host)) throw diskFull(host, partition);
+  const { queuedEntriesMax, queuedBytesMax } = host.settings;
+  const entries = proposals.entries + proposal.entryCount;
+  const bytes = proposals.bytes + proposal.bytes;
+  const isOwn = proposal.systemType !== undefined;
+  // The queue of a busy partition is always full. Without this exemption it would get no checkpoint, and its members could not
+  // be changed.
+  const isExempt = isOwn && proposals.systemCount < systemProposalsMax;
+  const isFull = entries > queuedEntriesMax || bytes > queuedBytesMax;
+  // An empty queue takes a proposal of any size, since otherwise a valid batch could never be written.
+  if (isFull && !isExempt && proposals.entries > 0) throw queueFull(host, partition);
+  count(partition, proposal);
+  proposals.queue.push(proposal);
+  markDirty(host, partition);
+}
+
+/**
+ * Sends a proposal of the library's own to `peer`, whatever this node knows about the leader: it may have no replica.
+ *
+ * @throws QUEUE_FULL
+ */
+export function sendProposal(
+  host: Host,
+  partition: Partition,
+  proposal: Proposal,
+  peer: NodeId,
+): void {
+  // No timer would end the wait.
+  if (!host.partitions.has(partition.id)) throw partitionMoved(partition.id);
+  if (partition.proposals.systemCount >= systemProposalsMax) throw queueFull(host, partition);
+  count(partition, proposal);
+  forward(host, partition, { leader: peer, proposals: [proposal] });
+  markDirty(host, partition);
+}
+
+/** The counterpart of `release`. */
+function count({ proposals }: Partition, proposal: Proposal): void {
+  proposals.entries += proposal.entryCount;
+  proposals.bytes += proposal.bytes;
+  if (proposal.systemType !== undefined) proposals.systemCount += 1;
+}
+
+/** Whether the caller gave up while its write was still queued. It is then not written at all. */
+export function isAbandoned({ origin }: Proposal): boolean {
+  return origin.kind !== 'peer' && origin.wait.isSettled;
+}
+
+/** Forwards queued writes to the leader, once it is known. */
+export function rerouteQueue(host: Host, partition: Partition): void {
+  const leader = leaderNode(host, partition);
+  if (leader === undefined || partition.raft.role === Role.leader) return;
+  const { queue } = partition.proposals;
+  partition.proposals.queue = [];
+  const leaving: Proposal[] = [];
+  for (const proposal of queue) {
+    if (isAbandoned(proposal)) {
+      release(partition, proposal);
+    } else if (proposal.origin.kind !== 'peer' && proposal.mayForward) {
+      leaving.push(proposal);
+    } else {
+      refuse(host, partition, proposal, notLeader(host, partition));
+    }
+  }
+  forwardAll(host, partition, leaving, leader);
+}
+
+/** Keeps the proposal until its index is applied. A new leader may assign lower indexes than the one before. */
+export function awaitApplied(
+  partition: Partition,
+  proposal: Proposal,
+  firstIndex: LogIndex,
+  term: Term,
+): void {
+  proposal.firstIndex = firstIndex;
+  proposal.term = term;
+  proposal.payloads = noPayloads;
+  if (proposal.origin.kind !== 'peer') {
+    proposal.origin.wait.mayTakeEffect = true;
+    proposal.origin.wait.trace?.appended(firstIndex, term);
+  }
+  const { pending } = partition.proposals;
+  let at = pending.length;
+  while (at > 0 && (pending[at - 1] as Proposal).firstIndex > firstIndex) at -= 1;
+  if (at === pending.length) pending.push(proposal);
+  else pending.splice(at, 0, proposal);
+}
+
+/** Answers the callers whose writes are among the applied entries. */
+export function settleApplied(
+  partition: Partition,
+  entries: readonly Entry[],
+  results: readonly unknown[] | undefined,
+): void {
+  const { pending } = partition.proposals;
+  const first = entries[0];
+  const last = entries.at(-1);
+  if (pending.length === 0 || first === undefined || last === undefined) return;
+  let examined = 0;
+  const unfinished: Proposal[] = [];
+  for (const proposal of pending) {
+    if (proposal.firstIndex > last.index) break;
+    examined += 1;
+    if (!trySettle(partition, proposal, entries, results)) unfinished.push(proposal);
+  }
+  if (examined === pending.length) partition.proposals.pending = unfinished;
+  else if (examined > 0) pending.splice(0, examined, ...unfinished);
+}
+
+/** @returns false when more entries of the proposal have to be applied first */
+function trySettle(
+  partition: Partition,
+  proposal: Proposal,
+  entries: readonly Entry[],
+  results: readonly unknown[] | undefined,
+): boolean {
+  const { firstIndex, term } = proposal;
+  const offset = (entries[0] as Entry).index;
+  if (!proposal.isBatch) {
+    // The common case, without a list of its own.
+    const at = firstIndex - offset;
+    const entry = must(entries[at], 'a pending index is not skipped');
+    if (entry.term === term) succeed(partition, proposal, entry, results?.[at]);
+    else fail(partition, proposal, lost(partition, firstIndex));
+    return true;
+  }
+  const lastIndex = firstIndex + proposal.entryCount - 1;
+  const end = Math.min(lastIndex - offset + 1, entries.length);
+  proposal.results ??= [];
+  for (let at = firstIndex + proposal.results.length - offset; at < end; at++) {
+    const entry = must(entries[at], 'a pending index is not skipped');
+    if (entry.term !== term) {
+      const isPartial = proposal.results.length > 0;
+      fail(partition, proposal, isPartial ? cutShort(partition) : lost(partition, firstIndex));
+      return true;
+    }
+    proposal.results.push(results?.[at]);
+  }
+  if (end !== lastIndex - offset + 1) return false;
+  succeed(partition, proposal, entries[end - 1] as Entry, proposal.results);
+  return true;
+}
+
+/** A snapshot replaced the entries up to `index`. The outcome of writes among them is not known here. */
+export function settleSkipped(partition: Partition, index: LogIndex): void {
+  const isSkipped = (proposal: Proposal): boolean => proposal.firstIndex <= index;
+  const skipped = partition.proposals.pending.filter(isSkipped);
+  partition.proposals.pending = partition.proposals.pending.filter(
+    (proposal) => !isSkipped(proposal),
+  );
+  for (const proposal of skipped) {
+    fail(partition, proposal, outcomeUnknown(partition, 'a snapshot replaced its entry'));
+  }
+}
+
+/** Fails writes whose time is over, and those that their callers had better repeat at the leader. */
+export function expireProposals(host: Host, partition: Partition): void {
+  const { proposals } = partition;
+  if (proposals.entries === 0) return;
+  const now = nowMs(host);
+  const isDeferring = defersToLeader(host, partition);
+  const isOver = ({ origin }: Proposal): boolean =>
+    origin.kind !== 'peer' &&
+    (origin.wait.isSettled ||
+      origin.wait.deadlineMs <= now ||
+      (isDeferring && origin.wait.mayMove));
+  if (proposals.queue.some(isOver)) {
+    for (const proposal of proposals.queue.filter(isOver))
+      fail(partition, proposal, neverTaken(host, partition));
+    proposals.queue = proposals.queue.filter((proposal) => !isOver(proposal));
+  }
+  for (const [requestId, { proposals: sent }] of proposals.forwarded) {
+    const over = sent.filter(isOver);
+    for (const { origin } of over)
+      if (origin.kind !== 'peer' && !origin.wait.isSettled) origin.wait.fail(timedOut(partition));
+    // The positions of the others follow from theirs.
+    if (over.length < sent.length) continue;
+    proposals.forwarded.delete(requestId);
+    for (const proposal of sent) release(partition, proposal);
+  }
+  if (!proposals.pending.some(isOver)) return;
+  for (const proposal of proposals.pending.filter(isOver)) {
+    fail(partition, proposal, timedOut(partition));
+  }
+  proposals.pending = proposals.pending.filter((proposal) => !isOver(proposal));
+}
+
+/** Fails all writes, because nothing more is applied here. @param refusal for those that are only queued */
+export function failProposals(
+  host: Host,
+  partition: Partition,
+  error: KommanderError,
+  refusal: KommanderError = withoutEffect(error),
+): void {
+  const { forwarded } = partition.proposals;
+  for (const { proposals } of forwarded.values())
+    for (const proposal of proposals) refuse(host, partition, proposal, error);
+  forwarded.clear();
+  failUnforwarded(host, partition, error, refusal);
+}
+
+/** As `failProposals`, except for those that wait for the leader's answer. */
+export function failUnforwarded(
+  host: Host,
+  partition: Partition,
+  error: KommanderError,
+  refusal: KommanderError,
+): void {
+  const { proposals } = partition;
+  const { queue, pending } = proposals;
+  proposals.queue = [];
+  proposals.pending = [];
+  for (const proposal of queue) refuse(host, partition, proposal, refusal);
+  for (const proposal of pending) refuse(host, partition, proposal, error);
+  host.outbox.flush();
+}
+
+/** Fails a write for its caller, or for the node that forwarded it. */
+export function refuse(
+  host: Host,
+  partition: Partition,
+  proposal: Proposal,
+  error: KommanderError,
+): void {
+  if (proposal.origin.kind === 'peer') answerRefusal(host, partition, proposal.origin, error);
+  fail(partition, proposal, error);
+}
+
+function succeed(partition: Partition, proposal: Proposal, last: Entry, result: unknown): void {
+  release(partition, proposal);
+  const { origin } = proposal;
+  const { index, term } = last;
+  switch (origin.kind) {
+    case 'peer':
+    case 'response':
+      return;
+    case 'membership':
+      // `settleMembershipWaits` answers the caller once the joint configuration is left.
+      partition.membership.waits.add(origin.wait, { index, term });
+      return;
+    case 'local':
+      origin.wait.succeed(new Committed(index, term, payloadTimestamp(last), result));
+  }
+}
+
+const Committed = plainConstructor(function (
+  this: Unfinished<CommitResult>,
+  index: LogIndex,
+  term: Term,
+  timestamp: Timestamp,
+  result: unknown,
+) {
+  this.index = index;
+  this.term = term;
+  this.timestamp = timestamp;
+  this.result = result;
+});
+
+function fail(partition: Partition, proposal: Proposal, error: KommanderError): void {
+  release(partition, proposal);
+  if (proposal.origin.kind !== 'peer') proposal.origin.wait.fail(error);
+}
+
+export function release({ proposals }: Partition, proposal: Proposal): void {
+  proposals.entries -= proposal.entryCount;
+  proposals.bytes -= proposal.bytes;
+  if (proposal.systemType !== undefined) proposals.systemCount -= 1;
+}

@@ -1,0 +1,54 @@
+// Decides whether the leader may append a write at the present end of its log.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { ConfChangeKind, decodeConfChange } from '../../../raft/conf-change.ts';
+import type { Raft } from '../../../raft/raft.ts';
+import { EntryKind, payloadOf, type ReplicaId } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { hasReceipt } from '../ledger/judging.ts';
+import { isAtVersion, partitionMoved } from '../ranges/fence.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Proposal } from '../state/proposals.ts';
+
+/** @throws PARTITION_MOVED, PROPOSAL_DROPPED */
+export function checkAppendable(host: Host, partition: Partition, proposal: Proposal): void {
+  const { systemType, rangeVersion, origin, request } = proposal;
+  if (systemType !== undefined && request === undefined) return;
+  if (!isAtVersion(partition, rangeVersion) && !isRecallable(partition, proposal))
+    throw partitionMoved(partition.id);
+  if (origin.kind !== 'peer') return;
+  // Its node would not get the entry, and so could never tell its caller the outcome.
+  const replica = host.replicaIds.get(origin.peer) ?? 0;
+  if (!isStaying(partition.raft, replica) || isBeingRemoved(partition.raft, replica))
+    throw senderLeaves(partition.id);
+}
+
+/** A write that took effect before the range changed still gets its result. */
+function isRecallable({ ledger, ranging }: Partition, { request }: Proposal): boolean {
+  if (request === undefined || ranging.applied.sealedFor !== undefined) return false;
+  return 'id' in request && hasReceipt(ledger, request.id);
+}
+
+/** Whether the replica is a member, also once a joint configuration is left. */
+export function isStaying(
+  { confState: { voters, learners, learnersNext } }: Raft,
+  replica: ReplicaId,
+): boolean {
+  return voters.includes(replica) || learners.includes(replica) || learnersNext.includes(replica);
+}
+
+function isBeingRemoved({ log, pendingConfChangeIndex: index }: Raft, replica: ReplicaId): boolean {
+  const entry = index > log.appliedIndex ? log.tail[index - log.tailFirstIndex] : undefined;
+  if (entry?.kind !== EntryKind.confChange) return false;
+  const { changes } = decodeConfChange(payloadOf(entry));
+  return changes.some(
+    (change) => change.kind === ConfChangeKind.remove && change.replica === replica,
+  );
+}
+
+function senderLeaves(partitionId: number): KommanderError {
+  return new KommanderError(
+    `this node's replica of partition ${partitionId} is being removed; nothing was written, use route, or ask another node`,
+    { code: 'PROPOSAL_DROPPED', details: { partitionId } },
+  );
+}

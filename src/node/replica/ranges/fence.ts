@@ -1,0 +1,121 @@
+// Keeps writes and reads that were routed by another version of a range away from it. A request carries the version that
+// its node knew. The leader compares it with the applied one, and appends nothing while its log may hold a later one. So
+// every entry of a log belongs to the range at its place, and applying needs no check.
+
+import { must } from '../../../base/assert.ts';
+import { decode, encode } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import { partitionBusy } from '../../../cluster/map-commands.ts';
+import { type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
+import { layOutRun } from '../../../ports/run.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { isJoint } from '../../../raft/membership.ts';
+import { propose } from '../../../raft/raft.ts';
+import type { ProposeOutcome } from '../../../raft/replication.ts';
+import { type Entry, EntryKind } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { isAvailable } from '../../peers/features.ts';
+import { decodePayload, OutgoingPayload } from '../../shared/formats/payload.ts';
+import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
+import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
+import type { Partition } from '../state/partition.ts';
+import { durableSeal } from './loans.ts';
+
+/** The version of the partition's range in this node's map. */
+export function routedVersion(host: Host, partitionId: PartitionId): number {
+  return host.map.entries.get(partitionId)?.rangeVersion ?? 0;
+}
+
+/** Whether the replica's state is that of this version of its range. */
+export function isAtVersion(
+  { ranging: { applied, isChanging } }: Partition,
+  version: number,
+): boolean {
+  if (isChanging || applied.isReleased) return false;
+  return applied.version === version && applied.sealedFor === undefined;
+}
+
+export function partitionMoved(partitionId: PartitionId): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} does not own these keys now, because of a split or merge; the call had no effect, ask partitionOf again or use route`,
+    { code: 'PARTITION_MOVED', details: { partitionId } },
+  );
+}
+
+/** Whether the leader must apply more of its log before it knows the range. */
+export function isFenced(partition: Partition): boolean {
+  const { ranging, raft, applying } = partition;
+  if (ranging.fenceTerm !== raft.currentTerm) {
+    ranging.fenceTerm = raft.currentTerm;
+    ranging.fenceIndex = mayHoldStep(partition) ? raft.log.lastIndex : 0;
+  }
+  return applying.lastApplied < ranging.fenceIndex;
+}
+
+function mayHoldStep({ id, machine, raft: { log }, applying }: Partition): boolean {
+  if (id === 0 || machine?.snapshot === undefined) return false;
+  const firstAt = applying.lastApplied + 1 - log.tailFirstIndex;
+  return firstAt < 0 || log.tail.slice(firstAt).some((entry) => stepIn(entry) !== undefined);
+}
+
+/** The step of a split or merge, if the entry is one. @throws MalformedBytesError */
+export function stepIn(entry: Entry): RangeStep | undefined {
+  if (!isSystemType(entry) || entry.kind !== EntryKind.normal || entry.start === entry.end)
+    return undefined;
+  const { type, data } = decodePayload(entry);
+  return type === systemTypes.range ? decode(rangeStepCodec, data) : undefined;
+}
+
+/**
+ * Appends a step on the leader. All checks are made here: replicas apply it without a condition.
+ *
+ * @throws PARTITION_BUSY
+ */
+export function proposeStep(
+  host: Host,
+  partition: Partition,
+  [given]: readonly OutgoingPayload[],
+): ProposeOutcome {
+  const { id, raft, ranging } = partition;
+  const { type, data } = must(given, 'a step has a payload');
+  const step = decode(rangeStepCodec, data);
+  if (step.version <= ranging.applied.version) throw partitionBusy(id, 'the step was made already');
+  if (isJoint(raft.confState) || raft.pendingConfChangeIndex > raft.log.appliedIndex)
+    throw partitionBusy(id, 'its members are being changed');
+  const payload = new OutgoingPayload(
+    type,
+    encode(rangeStepCodec, completed(host, partition, step)),
+  );
+  payload.timestamp = host.hybridClock.now();
+  const outcome = propose(raft, layOutRun([payload]));
+  ranging.fenceIndex = raft.log.lastIndex;
+  return outcome;
+}
+
+/** Adds what only the leader knows. */
+function completed(host: Host, { id, raft }: Partition, step: RangeStep): RangeStep {
+  const { voters, learners } = raft.confState;
+  if (step.kind === 'split') return { ...step, voters, learners };
+  if (step.kind === 'seal') return step;
+  const source = sealedSource(host, step);
+  if (source !== undefined)
+    return { ...step, sourceIndex: Math.max(source.storage.baseIndex, source.ranging.sinceIndex) };
+  throw partitionBusy(id, `its leader lacks the state of partition ${step.sourceId}`);
+}
+
+/** The source of a merge, if its final state is on this node's disk. */
+export function sealedSource(host: Host, { sourceId, version }: RangeStep): Partition | undefined {
+  const source = host.partitions.get(sourceId);
+  return source !== undefined && securedVersion(host, source) === version ? source : undefined;
+}
+
+/** The version of the range on which the driver of a split or merge may count. */
+export function securedVersion(host: Host, partition: Partition): number {
+  const seal = isAvailable(host, 'loans') ? durableSeal(host, partition) : undefined;
+  return seal?.version ?? storedVersion(partition);
+}
+
+/** The version of the range in the replica's own stored state. */
+export function storedVersion({ storage: { durableBase } }: Partition): number {
+  return isBorrowed(durableBase) ? 0 : (durableBase?.range?.version ?? 0);
+}

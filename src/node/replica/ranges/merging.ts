@@ -1,0 +1,90 @@
+// Joins the source of a merge to its target on this node. The source's final state is on this node's disk: a log
+// takes the entry of a merge only then (`screening.ts`), and the source is kept while a restart could need it.
+
+import { assert, must } from '../../../base/assert.ts';
+import type { RangeStep } from '../../../cluster/map-format.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { mergeLedger, storedLedger } from '../ledger/replica.ts';
+import { damagedBase, holdSnapshot, releaseSnapshot } from '../snapshots/stored.ts';
+import { storedData } from '../snapshots/stream.ts';
+import { isInUse } from '../state/ledger.ts';
+import type { Partition } from '../state/partition.ts';
+import { takingTurns } from '../turns.ts';
+import { storedVersion } from './fence.ts';
+import { canCopy, durableSeal } from './loans.ts';
+import { copyRange, replaceRange, type Sides } from './range-machine.ts';
+
+interface Merge {
+  readonly step: Extract<RangeStep, { readonly kind: 'merge' }>;
+  readonly index: LogIndex;
+}
+
+const sourceRule = 'Invariant: a log has a merge only beside its source';
+
+/** @throws APPLY_FAILED, WAL_CORRUPT */
+export async function takeSource(host: Host, target: Partition, merge: Merge): Promise<void> {
+  const { sourceId, version } = merge.step;
+  const source = must(host.partitions.get(sourceId), sourceRule);
+  const isInMemory = (): boolean =>
+    source.ranging.applied.version === version && !source.applying.isRestoring;
+  if (storedVersion(source) !== version) await host.mapWork.restoreNow?.(source);
+  else if (host.isReplaying || !canCopy(source, target) || !isInMemory())
+    return readSource(host, { source, target }, merge);
+  assert(isInMemory(), sourceRule);
+  await copySource(host, { source, target }, merge);
+}
+
+async function copySource(
+  host: Host,
+  { source, target }: Sides,
+  { step, index }: Merge,
+): Promise<void> {
+  if (isInUse(source.ledger)) mergeLedger(host, target, { ledger: source.ledger, index });
+  const copying = copyRange(host, { source, target }, step);
+  source.ranging.copying = Promise.allSettled([copying]);
+  await copying;
+}
+
+async function readSource(
+  host: Host,
+  { source, target }: Sides,
+  { step, index }: Merge,
+): Promise<void> {
+  const { name, ...metadata } = must(
+    source.storage.durableBase?.stored,
+    'a sealed state is a snapshot',
+  );
+  const part = must(
+    partOf(source.storage.durableBase, machinePart),
+    'a sealed state has that of its machine',
+  );
+  holdSnapshot(source, name);
+  try {
+    const ledger = await storedLedger(host, source, source.storage.durableBase);
+    if (ledger !== undefined) mergeLedger(host, target, { ledger, index });
+    if (target.applying.machineIndex >= index) return;
+    const reader = await host.wal.snapshots.open(name, metadata);
+    const data = storedData(reader, part, takingTurns(host));
+    const [outcome] = await Promise.allSettled([replaceRange(host, target, { ...step, data })]);
+    await reader.close();
+    // The machine may have wrapped or swallowed an error of the disk.
+    if (data.failure !== undefined) throw data.failure;
+    if (outcome.status === 'rejected') throw outcome.reason;
+  } catch (error) {
+    throw damagedBase(source.id, source.storage.baseIndex, error);
+  } finally {
+    releaseSnapshot(host, source, name);
+  }
+}
+
+/** The target on this node that may still read this source's state, now or after a restart. */
+export function dependentTarget(host: Host, source: Partition): Partition | undefined {
+  const { sealedFor, version } = durableSeal(host, source) ?? source.ranging.applied;
+  const target = sealedFor === undefined ? undefined : host.partitions.get(sealedFor);
+  if (target === undefined || target.raft.log.lastIndex === 0) return undefined;
+  if (target.storage.durableBase?.range?.isReleased === true) return undefined;
+  const reached = Math.min(storedVersion(target), target.ranging.applied.version);
+  return reached < version ? target : undefined;
+}

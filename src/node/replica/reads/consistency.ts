@@ -1,0 +1,84 @@
+// What each consistency asks of a replica: which index it must have applied, as far as it can tell without a message.
+// A read for which it cannot tell waits for the leader (`reads.ts`).
+
+import { unreachable } from '../../../base/assert.ts';
+import { type Consistency, consistencies } from '../../../ports/calls.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { type Host, nowMs } from '../../host.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import { Wait } from '../../shared/wait.ts';
+import { readFloor } from '../lag/lagging.ts';
+import type { Partition } from '../state/partition.ts';
+import { tryLease } from './lease.ts';
+import { ageMs } from './moments.ts';
+import { hasRoom, submitRead } from './reads.ts';
+
+/** How recent the state must be. */
+export interface Freshness {
+  readonly consistency: Consistency;
+  /** Invariant: present exactly for `bounded`. */
+  readonly maxStalenessMs?: number | undefined;
+}
+
+const stalenessMsMax = 2_147_483_647;
+
+/** @throws INVALID_ARGUMENT */
+export function checkFreshness(consistency: Consistency, maxStalenessMs: number | undefined): void {
+  if (!consistencies.includes(consistency))
+    throw badArgument(
+      'consistency',
+      `${String(consistency)}; expected ${consistencies.join(', ')}`,
+    );
+  if (consistency !== 'bounded') {
+    if (maxStalenessMs === undefined) return;
+    throw badArgument('maxStalenessMs', `it is for the consistency bounded, not ${consistency}`);
+  }
+  if (typeof maxStalenessMs === 'number' && maxStalenessMs >= 0 && maxStalenessMs <= stalenessMsMax)
+    return;
+  throw badArgument(
+    'maxStalenessMs',
+    `${String(maxStalenessMs)}; a bounded read needs 0 to ${stalenessMsMax} milliseconds`,
+  );
+}
+
+/** The index that a read which begins now must see; undefined if other nodes must be asked. */
+export function knownIndex(
+  host: Host,
+  partition: Partition,
+  { consistency, maxStalenessMs = 0, mayForward }: Freshness & { readonly mayForward: boolean },
+): LogIndex | undefined {
+  switch (consistency) {
+    case 'linearizable':
+      return undefined;
+    case 'lease':
+      return tryLease(host, partition) ? partition.raft.log.commitIndex : undefined;
+    case 'bounded':
+      return tryWithin(host, partition, maxStalenessMs) ? readFloor(partition) : undefined;
+    case 'local':
+      // It may be old, but not older than what a peer has shown to a caller of this node.
+      return Math.max(partition.applying.lastApplied, mayForward ? partition.lag.shownIndex : 0);
+    default:
+      return unreachable(consistency);
+  }
+}
+
+/** Whether the state is known to be that recent. In the second half of the time, the next proof is fetched ahead. */
+function tryWithin(host: Host, partition: Partition, maxStalenessMs: number): boolean {
+  const { currentAt } = partition.reads;
+  if (currentAt === undefined) return false;
+  const stalenessMs = ageMs(host.settings.clock, currentAt);
+  if (stalenessMs >= maxStalenessMs) return false;
+  if (2 * stalenessMs >= maxStalenessMs) refresh(host, partition);
+  return true;
+}
+
+/** Makes a linearizable read without a caller, one at a time. If it fails, a later caller's own read reports why. */
+function refresh(host: Host, partition: Partition): void {
+  const { reads } = partition;
+  if (reads.refresh?.isSettled === false || !hasRoom(host, partition)) return;
+  const limits = { deadlineMs: nowMs(host) + host.settings.proposalTimeoutMs, signal: undefined };
+  reads.refresh = new Wait(ignore, ignore, limits);
+  submitRead(host, partition, reads.refresh);
+}
+
+function ignore(): void {}

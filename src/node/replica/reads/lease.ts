@@ -1,0 +1,77 @@
+// The leader's side of a lease (dissertation 6.4.1): while the promises of a quorum last, no other leader exists, and its
+// commit index is a read index. Only lease reads ask for promises. docs/internals/reads.md has the argument.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { votersOf } from '../../../raft/membership.ts';
+import { quorumIndex } from '../../../raft/quorum.ts';
+import type { Raft } from '../../../raft/raft.ts';
+import { hasCommittedInTerm } from '../../../raft/read-index.ts';
+import { type ReplicaId, Role } from '../../../raft/types.ts';
+import { type Host, nowMs } from '../../host.ts';
+import { callPeer, takesCalls } from '../../peers/calls.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Lease } from '../state/reads.ts';
+import { ageMs, momentOf } from './moments.ts';
+import { promiseMs, promiseMsMax, promiseTopic } from './promises.ts';
+
+/** The voters are asked at most so often within one lease, so that one lost request does not interrupt it. */
+const renewalsPerLease = 3;
+
+/** Whether this replica holds a lease now. A leader without one, or with an aging one, asks for the next. */
+export function tryLease(host: Host, partition: Partition): boolean {
+  if (!mayHoldLease(partition.raft)) return false;
+  const lease = presentLease(host, partition);
+  const usedMs = ageMs(host.settings.clock, lease.since);
+  if (usedMs * renewalsPerLease >= lease.durationMs) renew(host, partition, lease);
+  return usedMs < lease.durationMs;
+}
+
+function mayHoldLease(raft: Raft): boolean {
+  if (raft.role !== Role.leader || raft.reads.isLeaseForfeited) return false;
+  // Others may apply a change of the members first, and then count other quorums.
+  return hasCommittedInTerm(raft) && raft.pendingConfChangeIndex <= raft.log.appliedIndex;
+}
+
+function presentLease(host: Host, { raft, reads }: Partition): Lease {
+  const { currentTerm: term, confState } = raft;
+  if (reads.lease?.term === term && reads.lease.confState === confState) return reads.lease;
+  reads.lease = {
+    term,
+    confState,
+    since: momentOf(host.settings.clock),
+    // A sole voter needs no promise.
+    durationMs: quorumIndex(confState, (id) => (id === raft.id ? Infinity : 0)),
+    askedAtMs: -Infinity,
+  };
+  return reads.lease;
+}
+
+function renew(host: Host, partition: Partition, lease: Lease): void {
+  const pauseMs = (lease.durationMs || promiseMs(host)) / renewalsPerLease;
+  if (nowMs(host) < lease.askedAtMs + pauseMs) return;
+  const since = momentOf(host.settings.clock);
+  lease.askedAtMs = since.monotonicMs;
+  // The leader itself votes for nobody before it steps down.
+  const promised = new Map([[partition.raft.id, Infinity]]);
+  const count = (voter: ReplicaId, promisedMs: number): void => {
+    promised.set(voter, Math.min(promisedMs, promiseMsMax));
+    const durationMs = quorumIndex(lease.confState, (id) => promised.get(id) ?? 0);
+    const isLater = since.monotonicMs + durationMs > lease.since.monotonicMs + lease.durationMs;
+    if (durationMs === 0 || !isLater) return;
+    lease.since = since;
+    lease.durationMs = durationMs;
+  };
+  const limits = { deadlineMs: since.monotonicMs + promiseMs(host), signal: undefined };
+  for (const voter of votersOf(lease.confState)) {
+    const peer = host.nodeIds.get(voter);
+    if (voter === partition.raft.id || peer === undefined || !takesCalls(host, peer)) continue;
+    const request = { partitionId: partition.id, term: lease.term, voter };
+    callPeer(host, peer, { topic: promiseTopic, request, limits }).then(
+      (promisedMs) => count(voter, promisedMs),
+      (error: unknown) => {
+        // A voter that does not answer has promised nothing.
+        if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
+      },
+    );
+  }
+}

@@ -1,0 +1,28 @@
+// How long ago something happened, at most. Leases and bounded reads rely on this, and on no other node's time of day
+// (docs/internals/reads.md).
+
+import type { Clock } from '../../../ports/clock.ts';
+
+/** A reading of both clocks of this process. */
+export interface Moment {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
+}
+
+/** A monotonic clock may be fast or slow by this fraction. */
+const clockDriftMax = 0.05;
+const fastestToSlowest = (1 + clockDriftMax) / (1 - clockDriftMax);
+
+export function momentOf(clock: Clock): Moment {
+  return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
+}
+
+/**
+ * The most milliseconds that any node's clock has counted since `moment`. The monotonic clock stands still while a
+ * machine is suspended, and the wall clock may be set back, so the one that has counted more is believed.
+ */
+export function ageMs(clock: Clock, moment: Moment): number {
+  const monotonicMs = clock.monotonicMs() - moment.monotonicMs;
+  const wallMs = clock.wallMs() - moment.wallMs;
+  return Math.max(monotonicMs, wallMs) * fastestToSlowest;
+}

@@ -1,0 +1,79 @@
+// A voter's side of a lease (dissertation 6.4.1): when its leader asks, it promises to help elect nobody for a while.
+// The promise is kept outside the core and in milliseconds, so nothing that shortens an election timeout can break it.
+
+import { record, whole } from '../../../base/codec.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { PeerMessage, ReplicaId, Term } from '../../../raft/types.ts';
+import { type Host, leaderNode, nowMs } from '../../host.ts';
+import type { Topic } from '../../peers/calls.ts';
+import { encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import type { Partition } from '../state/partition.ts';
+import { enqueueCommit } from '../storage/queue.ts';
+
+interface PromiseRequest {
+  readonly partitionId: PartitionId;
+  readonly term: Term;
+  readonly voter: ReplicaId;
+}
+
+/** Limits what a promise adds to an outage or a restart, whatever the election timeout. */
+export const promiseMsMax = 2_000;
+
+/** The length of this node's promises. They end well before a silent leader is missed. */
+export function promiseMs({ settings: { tickMs, electionTicks } }: Host): number {
+  return Math.min(promiseMsMax, Math.floor((tickMs * electionTicks) / 2));
+}
+
+/** The response is the length of the promise in milliseconds; 0 refuses it. */
+export const promiseTopic: Topic<PromiseRequest, number> = {
+  name: 'lease-promise',
+  request: record<PromiseRequest>({ partitionId: whole, term: whole, voter: whole }),
+  response: whole,
+  // A promise that nobody hears of just runs out.
+  isReadOnly: true,
+  answer(host, { partitionId, term, voter }, from) {
+    const partition = host.partitions.get(partitionId);
+    if (partition?.raft.id !== voter) return 0;
+    if (partition.raft.currentTerm !== term || leaderNode(host, partition) !== from) return 0;
+    const durationMs = promiseMs(host);
+    if (host.promises.storedMs < durationMs) {
+      void storeLength(host, partition, durationMs);
+      return 0;
+    }
+    partition.reads.promisedUntilMs = nowMs(host) + durationMs;
+    return durationMs;
+  },
+};
+
+/**
+ * Whether a message must be dropped, because it could make this replica vote for another one or for itself. The election
+ * of a transfer passes: its leader has given up the lease, and it has no pre-vote.
+ */
+export function breaksPromise(host: Host, partition: Partition, message: PeerMessage): boolean {
+  const isForOther = message.type === 'requestVote' && !message.leadershipTransfer;
+  const isForSelf = message.type === 'requestVoteResponse' && message.preVote;
+  return (isForOther || isForSelf) && isPromised(host, partition);
+}
+
+/** Whether the election timer waits. A campaign would fail now, and the next one would be a whole timeout later. */
+export function awaitsPromise(host: Host, partition: Partition): boolean {
+  return partition.raft.leader === undefined && isPromised(host, partition);
+}
+
+function isPromised(host: Host, { reads: { promisedUntilMs } }: Partition): boolean {
+  return isBefore(host, promisedUntilMs) || isBefore(host, host.promises.inheritedUntilMs);
+}
+
+function isBefore(host: Host, untilMs: number | undefined): boolean {
+  return untilMs !== undefined && nowMs(host) < untilMs;
+}
+
+/** Tells later starts how long to wait. One write serves all promises of all partitions. Never rejects. */
+async function storeLength(host: Host, partition: Partition, durationMs: number): Promise<void> {
+  if (host.promises.isStoring) return;
+  host.promises.isStoring = true;
+  host.writer.meta.set(metaKeys.promiseMs, encodeNumber(durationMs));
+  await enqueueCommit(host, partition);
+  host.promises.storedMs = durationMs;
+  host.promises.isStoring = false;
+}

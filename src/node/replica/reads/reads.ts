@@ -1,0 +1,237 @@
+// Reads that wait (dissertation 6.4). All reads that wait in one turn share one read-index request to the leader.
+// They succeed once this node has applied the returned index. A request without a response is repeated.
+
+import { whole } from '../../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { readIndex } from '../../../raft/raft.ts';
+import type { ReadState } from '../../../raft/ready.ts';
+import { type LogIndex, Role } from '../../../raft/types.ts';
+import { type Host, leaderNode, nowMs } from '../../host.ts';
+import { callPeer, ledPartition, type Topic } from '../../peers/calls.ts';
+import { peerHas } from '../../peers/features.ts';
+import type { ReadResult } from '../../shared/api/node.ts';
+import { type Wait, type WaitLimits, Waits, waited } from '../../shared/wait.ts';
+import { defersToLeader } from '../lag/lagging.ts';
+import { noLeader, notLeader } from '../proposals/errors.ts';
+import { deliveredIndex } from '../state/ledger.ts';
+import type { Partition } from '../state/partition.ts';
+import type { ReadRound, Reads } from '../state/reads.ts';
+import { releaseNotices } from '../ticks/pacing.ts';
+import { guard, markDirty, watch } from '../turns.ts';
+import { tryLease } from './lease.ts';
+import { momentOf } from './moments.ts';
+
+/**
+ * Unanswered read-index requests of one partition. Further reads wait and share the next request.
+ */
+const requestsMax = 4;
+
+/** Queues a linearizable read; it waits while no leader is known. @throws QUEUE_FULL */
+export function submitRead(host: Host, partition: Partition, read: Wait<ReadResult>): void {
+  submitLeaseRead(host, partition, read);
+  partition.reads.needsQuorum = true;
+}
+
+/** Queues a read for which the leader's lease is enough. @throws QUEUE_FULL */
+export function submitLeaseRead(host: Host, partition: Partition, read: Wait<ReadResult>): void {
+  checkRoom(host, partition);
+  partition.reads.queued.add(read, undefined);
+  markDirty(host, partition);
+}
+
+/** Whether the state includes `index`. While a snapshot is being restored, the machine may have only a part of it. */
+export function isReadable({ applying }: Partition, index: LogIndex | undefined): boolean {
+  return index !== undefined && index <= applying.lastApplied && !applying.isRestoring;
+}
+
+/** Queues a read whose index is known, but not readable yet. @throws QUEUE_FULL */
+export function submitReadAt(
+  host: Host,
+  partition: Partition,
+  read: Wait<ReadResult>,
+  index: LogIndex,
+): void {
+  checkRoom(host, partition);
+  const { rounds } = partition.reads;
+  let round = rounds.findLast((each) => each.index === index);
+  if (round === undefined) {
+    round = {
+      reads: new Waits(),
+      context: undefined,
+      askedAtTick: host.tickCount,
+      askedAt: undefined,
+      index,
+    };
+    rounds.push(round);
+  }
+  round.reads.add(read, undefined);
+  watch(host, partition);
+}
+
+/** Whether one more read may wait. */
+export function hasRoom(host: Host, { reads: { queued, rounds } }: Partition): boolean {
+  let count = queued.length;
+  for (const { reads } of rounds) count += reads.length;
+  return count < host.settings.queuedEntriesMax;
+}
+
+/** @throws QUEUE_FULL */
+function checkRoom(host: Host, partition: Partition): void {
+  if (hasRoom(host, partition)) return;
+  const { queuedEntriesMax } = host.settings;
+  throw new KommanderError(
+    `partition ${partition.id} has ${queuedEntriesMax} waiting reads, the maximum; try again later`,
+    { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
+  );
+}
+
+/** Requests a read index for all queued reads. */
+export function askForReads(host: Host, partition: Partition): void {
+  const { raft, reads } = partition;
+  if (reads.queued.length === 0 || countRequests(reads) >= requestsMax) return;
+  const context = reads.nextContext;
+  const leader =
+    reads.needsQuorum || raft.role === Role.leader ? undefined : leaderNode(host, partition);
+  const isByLease = leader !== undefined && peerHas(host, leader, 'leases');
+  const askedAt = isByLease ? undefined : momentOf(host.settings.clock);
+  if (isByLease) askLeaseHolder(host, partition, leader, context);
+  // There is no leader, or it has too many requests. The next leader or the next tick leads to another attempt.
+  else if (readIndex(raft, context) === 'dropped') return;
+  reads.nextContext += 1;
+  reads.needsQuorum = false;
+  const round: ReadRound = {
+    reads: new Waits(),
+    context,
+    askedAtTick: host.tickCount,
+    askedAt,
+    index: undefined,
+  };
+  round.reads.adopt(reads.queued);
+  reads.rounds.push(round);
+}
+
+/** A follower's request for a read index that the leader may take from its lease. */
+export const leaseIndexTopic: Topic<PartitionId, LogIndex> = {
+  name: 'lease-index',
+  request: whole,
+  response: whole,
+  isReadOnly: true,
+  async answer(host, partitionId) {
+    const partition = ledPartition(host, partitionId);
+    const { index } = tryLease(host, partition)
+      ? { index: partition.raft.log.commitIndex }
+      : await waited<ReadResult>(requestLimits(host), (wait) => submitRead(host, partition, wait));
+    releaseNotices(host, partition);
+    return index;
+  },
+};
+
+/** If the call fails, the core makes the request. */
+function askLeaseHolder(host: Host, partition: Partition, leader: NodeId, context: number): void {
+  const call = { topic: leaseIndexTopic, request: partition.id, limits: requestLimits(host) };
+  callPeer(host, leader, call).then(
+    (index) => noteReadState(host, partition, { context, index }),
+    (error: unknown) =>
+      guard(host, partition, () => {
+        if (!isKommanderError(error)) throw error;
+        if (!partition.reads.rounds.some((round) => round.context === context)) return;
+        readIndex(partition.raft, context);
+        markDirty(host, partition);
+      }),
+  );
+}
+
+function requestLimits(host: Host): WaitLimits {
+  const { tickMs, electionTicks } = host.settings;
+  return { deadlineMs: nowMs(host) + tickMs * electionTicks, signal: undefined };
+}
+
+function countRequests({ rounds }: Reads): number {
+  let count = 0;
+  for (const { index } of rounds) if (index === undefined) count += 1;
+  return count;
+}
+
+/** Handles the leader's response. */
+export function noteReadState(host: Host, partition: Partition, state: ReadState): void {
+  const { reads } = partition;
+  const round = reads.rounds.find(({ context }) => context === state.context);
+  if (round === undefined) return;
+  round.index = state.index;
+  releaseReads(partition);
+  if (reads.queued.length > 0) markDirty(host, partition);
+}
+
+/** Answers the reads whose index is applied, unless a snapshot is being restored. */
+export function releaseReads(partition: Partition): void {
+  const { reads } = partition;
+  if (reads.rounds.length === 0) return;
+  const isApplied = ({ index }: ReadRound): boolean => isReadable(partition, index);
+  const applied = reads.rounds.filter(isApplied);
+  if (applied.length === 0) return;
+  reads.rounds = reads.rounds.filter((round) => !isApplied(round));
+  for (const { askedAt, reads: waits } of applied) {
+    const knownMs = reads.currentAt?.monotonicMs ?? -Infinity;
+    if (askedAt !== undefined && askedAt.monotonicMs >= knownMs) reads.currentAt = askedAt;
+    waits.settle(() => positionOf(partition));
+  }
+}
+
+/** What a read resolves with. */
+export function positionOf(partition: Partition): ReadResult {
+  return { index: deliveredIndex(partition), term: partition.raft.currentTerm };
+}
+
+/** Fails reads past their deadline, and repeats overdue requests. */
+export function sweepReads(host: Host, partition: Partition): void {
+  const { reads } = partition;
+  const { queued, rounds } = reads;
+  if (queued.length + rounds.length === 0) return;
+  const retryTicks = Math.ceil(host.settings.electionTicks / 2);
+  const isOverdue = ({ index, askedAtTick }: ReadRound): boolean =>
+    index === undefined && host.tickCount - askedAtTick >= retryTicks;
+  for (const round of rounds.filter(isOverdue)) {
+    queued.adopt(round.reads);
+    reads.needsQuorum = true;
+  }
+  reads.rounds = rounds.filter((round) => !isOverdue(round));
+  if (defersToLeader(host, partition)) {
+    for (const waits of [queued, ...reads.rounds.map((round) => round.reads)])
+      waits.failMovable(() => notLeader(host, partition));
+  }
+  const now = nowMs(host);
+  const isLed = leaderNode(host, partition) !== undefined;
+  const unanswered = (): KommanderError =>
+    isLed ? readTimeout(partition) : noLeader(host, partition);
+  queued.expire(now, unanswered);
+  for (const round of reads.rounds) {
+    round.reads.expire(now, round.index === undefined ? unanswered : () => notApplied(partition));
+  }
+  // Otherwise, rounds without callers would accumulate behind a blocked state machine.
+  reads.rounds = reads.rounds.filter((round) => round.reads.length > 0);
+  if (queued.length > 0) markDirty(host, partition);
+}
+
+export function failReads({ reads }: Partition, error: KommanderError): void {
+  const { rounds } = reads;
+  reads.rounds = [];
+  reads.queued.fail(error);
+  for (const round of rounds) round.reads.fail(error);
+}
+
+function readTimeout(partition: Partition): KommanderError {
+  return new KommanderError(
+    `no quorum of partition ${partition.id} confirmed the read in time; try again`,
+    { code: 'READ_TIMEOUT', details: { partitionId: partition.id } },
+  );
+}
+
+/** The leader has responded, or was not needed: this node is the slow one. */
+function notApplied(partition: Partition): KommanderError {
+  return new KommanderError(
+    `this node did not apply the required entries of partition ${partition.id} in time: its disk is full or slow, or its state machine is slow or restoring a snapshot; try again, or read on another node`,
+    { code: 'READ_TIMEOUT', details: { partitionId: partition.id } },
+  );
+}

@@ -1,0 +1,133 @@
+// Where a checkpoint lets the log begin. Most state machines are stored as a snapshot (`snapshots.ts`). Without a state machine,
+// or with one that has its own store, only the ledger is stored, if there is one.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { LogBase } from '../../../ports/wal.ts';
+import { termAt } from '../../../raft/log.ts';
+import type { Entry, LogIndex, Term } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { originalIndex, storedIndex } from '../../shared/formats/gaps.ts';
+import { encodeDescriptor, ownName } from '../../shared/formats/snapshot-descriptor.ts';
+import { ledgerBytes } from '../ledger/replica.ts';
+import { isInUse } from '../state/ledger.ts';
+import { type Partition, snapshotOf } from '../state/partition.ts';
+import { membersIndex } from './retention.ts';
+import { type Place, store, storeBase, takeSnapshot, trackWork } from './snapshots.ts';
+import { sweepSnapshots } from './stored.ts';
+
+/**
+ * Applies a checkpoint entry.
+ *
+ * @returns a promise if the next entries have to wait for it
+ */
+export function takeCheckpoint(
+  host: Host,
+  partition: Partition,
+  entry: Entry,
+): Promise<void> | undefined {
+  const { machine } = partition;
+  const position = { index: entry.index, term: entry.term };
+  if (machine === undefined) return markLogOnly(host, partition, entry);
+  // The base of a sealed partition must remain a snapshot: the target of its merge reads it.
+  if (machine.appliedIndex !== undefined && partition.ranging.applied.sealedFor === undefined)
+    return markDurable(host, partition, position, machine);
+  // Without `snapshot()`, a restart needs the whole log.
+  if (machine.snapshot === undefined) return undefined;
+  return takeSnapshot(host, partition, position);
+}
+
+/** There is no state machine: a restart begins at the checkpoint. */
+function markLogOnly(host: Host, partition: Partition, entry: Entry): Promise<void> | undefined {
+  const { index, term } = entry;
+  const { confState } = partition.raft;
+  const use = (base: LogBase): void => {
+    if (base.index >= partition.storage.baseIndex) partition.snapshots.latest = snapshotOf(base);
+    storeBase(host, partition, base, membersIndex(host, entry));
+  };
+  if (!isInUse(partition.ledger)) {
+    use({ index, term, confState, data: undefined });
+    return undefined;
+  }
+  const descriptor = {
+    clock: host.hybridClock.now(),
+    machineIndex: originalIndex(partition.gaps, index),
+  };
+  return storeLedger(host, partition, { index, term, confState, descriptor }, use);
+}
+
+/** Stores a snapshot that has only the ledger. The ledger knows its own index, so it may be ahead of the place. */
+async function storeLedger(
+  host: Host,
+  partition: Partition,
+  place: Omit<Place, 'name'>,
+  use: (base: LogBase) => void,
+): Promise<void> {
+  // The stored base may refer to a snapshot of this name.
+  if (place.index <= partition.storage.baseIndex) return;
+  const name = `${ownName(partition.id, place)}-ledger`;
+  const source = { ledger: ledgerBytes(partition.ledger), stream: undefined, use };
+  const work = store(host, partition, { ...place, name }, source).then(() =>
+    sweepSnapshots(host, partition),
+  );
+  trackWork(host, work);
+  await work;
+}
+
+/**
+ * For a state machine with its own store: moves the log's base up to what that store has made durable.
+ */
+async function markDurable(
+  host: Host,
+  partition: Partition,
+  position: { readonly index: LogIndex; readonly term: Term },
+  machine: StateMachine,
+): Promise<void> {
+  const { confState, confIndex, log } = partition.raft;
+  const givenIndex = Math.min(partition.applying.machineIndex, position.index);
+  const clock = host.hybridClock.now();
+  const durableIndex = await durableIndexOf(partition, machine);
+  if (durableIndex === undefined) return;
+  // If the store has every entry given to the machine, the rest up to `position` does not concern the machine.
+  const index =
+    durableIndex >= givenIndex ? position.index : (storedIndex(partition.gaps, durableIndex) ?? 0);
+  const term = termAt(log, index);
+  const { applied: range, sinceIndex } = partition.ranging;
+  // The members and the range at `index` are unknown if they changed later. Leave it to the next checkpoint.
+  if (index < Math.max(confIndex, sinceIndex) || term === undefined) return;
+  const machineIndex = Math.min(givenIndex, durableIndex);
+  const descriptor = { clock, machineIndex, range };
+  const use = (base: LogBase): void => storeBase(host, partition, base);
+  if (isInUse(partition.ledger))
+    return storeLedger(host, partition, { index, term, confState, descriptor }, use);
+  use({
+    index,
+    term,
+    confState,
+    data: encodeDescriptor({ ...descriptor, stored: undefined, parts: [] }),
+  });
+}
+
+/**
+ * The last entry that the machine's own store has made durable; undefined for a machine without a store.
+ *
+ * @throws APPLY_FAILED `appliedIndex()` failed
+ */
+export async function durableIndexOf(
+  partition: Partition,
+  machine: StateMachine,
+): Promise<LogIndex | undefined> {
+  if (machine.appliedIndex === undefined) return undefined;
+  try {
+    const index = await machine.appliedIndex();
+    if (Number.isSafeInteger(index) && index >= 0) return index;
+    throw new TypeError(
+      `appliedIndex() returned ${index}; it must be a log index, or 0 if nothing is stored`,
+    );
+  } catch (cause) {
+    throw new KommanderError(
+      `the state machine of partition ${partition.id} failed in appliedIndex(); fix the state machine, then restart the node`,
+      { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause },
+    );
+  }
+}

@@ -1,0 +1,113 @@
+// A leader keeps its log for a follower that is working it off. Otherwise the next checkpoint would drop what the follower
+// lacks, and under steady writes it would get one snapshot after the other without ever catching up.
+
+import type { Progress } from '../../../raft/progress.ts';
+import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { hasContact } from '../../services/diagnosis/history.ts';
+import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Partition } from '../state/partition.ts';
+import type { CatchUp } from '../state/snapshots.ts';
+
+/** A follower may fall further behind by so many times the larger of `checkpointBytes` and the snapshot. */
+const keptIntervalsMax = 8;
+/** Stands for `checkpointBytes` where that is 0. */
+const defaultIntervalBytes = 67_108_864;
+/** Election timeouts for which such a follower may be silent: restoring a large state may block its process. */
+const silentElectionsMax = 30;
+/** Checkpoints whose place in the log is remembered. */
+const checkpointMarksMax = 64;
+
+interface Need {
+  readonly replicaId: ReplicaId;
+  /** It needs the entries after this one. */
+  readonly index: LogIndex;
+}
+
+/** Notes how much had been applied at a checkpoint, by which the kept log is weighed. */
+export function markCheckpoint({ retention, raft }: Partition, index: LogIndex): void {
+  const { checkpointMarks: marks } = retention;
+  while ((marks[1]?.index ?? Infinity) <= raft.log.compactedIndex) marks.shift();
+  // Without the second mark, the log is taken for longer than it is, never for shorter.
+  if (marks.length >= checkpointMarksMax) marks.splice(1, 1);
+  marks.push({ index, bytes: retention.appliedBytes });
+}
+
+/** Decides anew for which followers the log is kept below `allowedIndex`. */
+export function reviewCatchUps(host: Host, partition: Partition): void {
+  const { raft, retention } = partition;
+  const former = retention.catchUps;
+  const next = new Map<ReplicaId, CatchUp>();
+  for (const [replicaId, progress] of raft.role === Role.leader ? raft.progress : []) {
+    if (replicaId === raft.id) continue;
+    const heardAtTick = heardTickOf(
+      host,
+      partition,
+      replicaId,
+      former?.get(replicaId)?.heardAtTick,
+    );
+    const index = neededIndex(progress);
+    if (heardAtTick === undefined || index < raft.log.compactedIndex) continue;
+    if (index >= retention.allowedIndex && progress.snapshotIndex === undefined) continue;
+    const keptBytes = bytesAfter(partition, index);
+    const isReceiving = progress.snapshotIndex !== undefined;
+    const backlogBytes = isReceiving ? keptBytes : (former?.get(replicaId)?.backlogBytes ?? 0);
+    // No more than is still free: a follower is no reason to fill the leader's disk.
+    const freeBytes = host.wal.space?.()?.freeBytes ?? Infinity;
+    const bytesMax = Math.min(backlogBytes + growthBytesMax(host, partition), freeBytes);
+    if (isReceiving || keptBytes <= bytesMax) next.set(replicaId, { heardAtTick, backlogBytes });
+    else if (former?.has(replicaId)) {
+      const peer = host.nodeIds.get(replicaId);
+      const fields = { partitionId: partition.id, peer, keptBytes, bytesMax };
+      host.observe({ level: 'warn', name: 'catch-up-abandoned', fields });
+    }
+  }
+  retention.catchUps = next.size > 0 ? next : undefined;
+  if (next.size > 0) host.checkpoints.catchingUp.add(partition);
+  else host.checkpoints.catchingUp.delete(partition);
+}
+
+/** The follower for which the most is kept. */
+export function lowestCatchUp({ raft, retention }: Partition): Need | undefined {
+  let lowest: Need | undefined;
+  for (const replicaId of retention.catchUps?.keys() ?? []) {
+    const progress = raft.progress.get(replicaId);
+    const index = progress === undefined ? Infinity : neededIndex(progress);
+    if (index < (lowest?.index ?? Infinity)) lowest = { replicaId, index };
+  }
+  return lowest;
+}
+
+/** The last tick of contact with a follower that is catching up; undefined for any other. */
+function heardTickOf(
+  host: Host,
+  { raft, retention }: Partition,
+  replicaId: ReplicaId,
+  formerTick: number | undefined,
+): number | undefined {
+  const { nextIndex = Infinity, snapshotIndex } = raft.progress.get(replicaId) ?? {};
+  // Entries that are on their way need not be kept; `trailingEntries` is for those that get lost.
+  const isBehind = snapshotIndex !== undefined || nextIndex <= retention.allowedIndex;
+  if (formerTick === undefined && !isBehind) return undefined;
+  if (hasContact(host, host.nodeIds.get(replicaId) ?? '')) return host.tickCount;
+  const tick = formerTick ?? (snapshotIndex === undefined ? -Infinity : host.tickCount);
+  const isRecent = host.tickCount - tick < silentElectionsMax * host.settings.electionTicks;
+  return isRecent ? tick : undefined;
+}
+
+function neededIndex({ state, matchIndex, nextIndex }: Progress): LogIndex {
+  return state === 'replicate' ? matchIndex : nextIndex - 1;
+}
+
+/** At least the size of the applied entries after `index`, as far as they were applied since the start. */
+function bytesAfter({ retention }: Partition, index: LogIndex): number {
+  const mark = retention.checkpointMarks.findLast((each) => each.index <= index);
+  return retention.appliedBytes - (mark?.bytes ?? 0);
+}
+
+function growthBytesMax({ settings }: Host, { snapshots, storage }: Partition): number {
+  const last = descriptorOf(snapshots.latest?.data) ?? storage.durableBase;
+  const snapshotBytes = last?.stored?.byteLength ?? 0;
+  const intervalBytes = Math.max(settings.checkpointBytes || defaultIntervalBytes, snapshotBytes);
+  return keptIntervalsMax * intervalBytes;
+}

@@ -1,0 +1,136 @@
+// Schedules automatic checkpoints. Every replica counts what it has applied since the last checkpoint, so a new
+// leader knows when the next one is due. Only the leader proposes it; all replicas take the checkpoint when they
+// apply the entry. A node runs few checkpoints at a time, in the order in which the partitions became due.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { entryBytesOf } from '../../../raft/log.ts';
+import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
+import { type Host, nowMs, retryAtMs } from '../../host.ts';
+import type { CommitResult } from '../../shared/api/node.ts';
+import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { Wait } from '../../shared/wait.ts';
+import { submitProposal } from '../proposals/proposals.ts';
+import type { Partition } from '../state/partition.ts';
+import { checkpointProposal } from '../state/proposals.ts';
+import { weighApplied } from './retention.ts';
+
+/** Checkpoints that a node runs at a time; each may hold a whole state in memory. */
+const underWayMax = 2;
+/**
+ * Election timeouts after which a proposed checkpoint with an unknown outcome no longer blocks others.
+ */
+const outcomeElectionTimeoutsMax = 60;
+
+/** Counts applied entries. A restart applies them again, which restores the counts. */
+export function countApplied(host: Host, partition: Partition, entries: readonly Entry[]): void {
+  const { checkpoints } = partition;
+  const bytes = entryBytesOf(entries);
+  checkpoints.entries += entries.length;
+  checkpoints.bytes += bytes;
+  weighApplied(host, partition, { index: entries.at(-1)?.index ?? 0, bytes });
+  if (isDue(host, partition)) host.checkpoints.due.add(partition);
+}
+
+function isDue(host: Host, partition: Partition): boolean {
+  const { checkpointBytes, checkpointEntries } = host.settings;
+  const { entries, bytes } = partition.checkpoints;
+  // Without `snapshot()`, the log is never compacted, so a checkpoint would only make it longer.
+  if (partition.machine !== undefined && partition.machine.snapshot === undefined) return false;
+  const isLong =
+    (checkpointEntries > 0 && entries >= checkpointEntries) ||
+    (checkpointBytes > 0 && bytes >= checkpointBytes);
+  // Write at most one byte of snapshot per byte of log: a large state gets fewer checkpoints.
+  if (!isLong) return false;
+  const last = descriptorOf(partition.snapshots.latest?.data) ?? partition.storage.durableBase;
+  return bytes >= (last?.stored?.byteLength ?? 0);
+}
+
+/**
+ * Marks the checkpoint as running when the state machine starts to produce its state, on leaders and followers.
+ */
+export function beginCheckpoint(host: Host, partition: Partition): void {
+  partition.checkpoints.isTaking = true;
+  host.checkpoints.underWay.add(partition);
+}
+
+/**
+ * Resets the counts after a checkpoint was applied, or a snapshot replaced the log up to `index`.
+ */
+export function noteCheckpoint(host: Host, partition: Partition, index: LogIndex): void {
+  const { checkpoints } = partition;
+  checkpoints.index = Math.max(checkpoints.index, index);
+  checkpoints.entries = 0;
+  checkpoints.bytes = 0;
+  checkpoints.isTaking = false;
+  host.checkpoints.due.delete(partition);
+  if (!isSnapshotting(partition)) host.checkpoints.underWay.delete(partition);
+}
+
+/** Whether the state is being produced or written. */
+function isSnapshotting({ checkpoints, snapshots }: Partition): boolean {
+  return checkpoints.isTaking || snapshots.taking !== undefined;
+}
+
+/** Proposes the checkpoints that are due. Called at every tick. */
+export function proposeDueCheckpoints(host: Host): void {
+  const { due, underWay } = host.checkpoints;
+  for (const partition of underWay) {
+    // After this replica stopped or lost the leadership, the outcome may never arrive. Do not let it block others.
+    const isLost = partition.raft.role !== Role.leader || !partition.checkpoints.isProposed;
+    if (partition.stopped !== undefined || (isLost && !isSnapshotting(partition))) {
+      underWay.delete(partition);
+    }
+  }
+  if (host.state !== 'running') return;
+  // A failed attempt moves to the end of the queue. The copy keeps this loop from trying it twice.
+  for (const partition of [...due]) {
+    if (underWay.size >= underWayMax) return;
+    if (partition.stopped !== undefined) due.delete(partition);
+    else if (mayPropose(host, partition)) proposeCheckpoint(host, partition);
+  }
+}
+
+function mayPropose(host: Host, partition: Partition): boolean {
+  const { raft, checkpoints } = partition;
+  if (raft.role !== Role.leader || raft.transferee !== undefined) return false;
+  if (isSnapshotting(partition)) return false;
+  return !host.checkpoints.underWay.has(partition) && nowMs(host) >= checkpoints.notBeforeMs;
+}
+
+function proposeCheckpoint(host: Host, partition: Partition): void {
+  const { underWay } = host.checkpoints;
+  const { tickMs, electionTicks } = host.settings;
+  const { entries, bytes } = partition.checkpoints;
+  const partitionId = partition.id;
+  const made = ({ index }: CommitResult): void => {
+    partition.checkpoints.isProposed = false;
+    const fields = { partitionId, index, entries, bytes };
+    host.observe({ level: 'info', name: 'checkpoint-made', fields });
+  };
+  const failed = (error: Error): void => {
+    partition.checkpoints.isProposed = false;
+    // The entry was applied; only producing the state takes longer than the deadline.
+    if (partition.checkpoints.isTaking) return;
+    underWay.delete(partition);
+    postpone(host, partition);
+    const fields = { partitionId, reason: error.message };
+    host.observe({ level: 'warn', name: 'checkpoint-failed', fields });
+  };
+  const deadlineMs = nowMs(host) + outcomeElectionTimeoutsMax * tickMs * electionTicks;
+  const wait = new Wait(made, failed, { deadlineMs, signal: undefined });
+  underWay.add(partition);
+  partition.checkpoints.isProposed = true;
+  try {
+    submitProposal(host, partition, checkpointProposal(wait));
+  } catch (error) {
+    if (!(error instanceof KommanderError)) throw error;
+    wait.fail(error);
+  }
+}
+
+/** Moves the partition to the end of the queue. */
+function postpone(host: Host, partition: Partition): void {
+  const { due } = host.checkpoints;
+  partition.checkpoints.notBeforeMs = retryAtMs(host);
+  if (due.delete(partition)) due.add(partition);
+}

@@ -1,0 +1,85 @@
+// Without a state machine, a snapshot makes its receiver skip entries. A leader that has joined late lacks entries that the
+// others keep for a slow member. So it first looks for a voter that has them, and lets that one lead.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { type Host, isLeading } from '../../host.ts';
+import { callPeer } from '../../peers/calls.ts';
+import { pageTopic } from '../../services/feed/serving.ts';
+import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { limitsOf } from '../calls/arguments.ts';
+import { submitTransfer } from '../leadership/leadership.ts';
+import type { Partition } from '../state/partition.ts';
+import type { LogSearch } from '../state/snapshots.ts';
+
+/** For the answers of the voters, and again for each transfer. */
+const waitElections = 2;
+
+/** Whether the leader must send no snapshot yet. It searches once for each term and missing entry. */
+export function seeksLongerLog(host: Host, partition: Partition): boolean {
+  const { raft, machine, snapshots } = partition;
+  if (machine !== undefined || host.settings.logOnlyCompaction !== 'slowest') return false;
+  const fromIndex = highestMissingIndex(partition);
+  // A member with an empty log is new, and has no claim to earlier entries.
+  if (fromIndex <= 1) return false;
+  if (snapshots.search?.term !== raft.currentTerm || snapshots.search.fromIndex !== fromIndex) {
+    const search = { term: raft.currentTerm, fromIndex, isOver: false };
+    snapshots.search = search;
+    handOver(host, partition, search)
+      .catch((error: unknown) => host.loop.stopPartition(partition, error))
+      .finally(() => {
+        search.isOver = true;
+      });
+  }
+  return !snapshots.search.isOver;
+}
+
+/** Of the next entries that members need and this log lacks. A voter that lacks this one lacks the others too. */
+function highestMissingIndex({ raft: { progress, log } }: Partition): LogIndex {
+  let index = 0;
+  for (const { nextIndex } of progress.values())
+    if (nextIndex <= log.compactedIndex) index = Math.max(index, nextIndex);
+  return index;
+}
+
+/** Tries each voter that has the entry once. */
+async function handOver(host: Host, partition: Partition, search: LogSearch): Promise<void> {
+  const { fromIndex: missingIndex, term } = search;
+  for (const to of await votersWith(host, partition, missingIndex)) {
+    const isCurrent = isLeading(host, partition) && partition.raft.currentTerm === term;
+    if (!isCurrent || host.state !== 'running') return;
+    const fields = { partitionId: partition.id, to, missingIndex };
+    try {
+      await waited<NodeId>(limits(host), (wait) => submitTransfer(host, partition, to, wait));
+      host.observe({ level: 'info', name: 'longer-log-leads', fields });
+      return;
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      host.observe({ level: 'warn', name: 'longer-log-not-leading', fields: { ...fields, error } });
+    }
+  }
+}
+
+async function votersWith(
+  host: Host,
+  partition: Partition,
+  fromIndex: LogIndex,
+): Promise<NodeId[]> {
+  const { confState, id: ownId } = partition.raft;
+  const request = { partitionId: partition.id, fromIndex, waitMs: 0 };
+  const answers = await Promise.allSettled(
+    confState.voters.map(async (id) => {
+      const peer = host.nodeIds.get(id);
+      if (peer === undefined || id === ownId) return [];
+      const page = await callPeer(host, peer, { topic: pageTopic, request, limits: limits(host) });
+      return page.kind === 'page' && page.entries.length > 0 ? [peer] : [];
+    }),
+  );
+  return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
+}
+
+function limits(host: Host): WaitLimits {
+  const { tickMs, electionTicks } = host.settings;
+  return limitsOf(host, { timeoutMs: waitElections * tickMs * electionTicks });
+}

@@ -1,0 +1,34 @@
+// Reads the pieces of a snapshot for sending, into reusable buffers.
+
+import { readMarginBytes, type SnapshotReader } from '../../../ports/snapshot-store.ts';
+
+/** Size of one piece in bytes. */
+export const pieceBytesMax = 262_144;
+/** Bytes sent to one peer and not yet acknowledged. */
+export const peerWindowBytes = 1_048_576;
+/** Buffers kept for reuse: as many as one peer's window can hold. */
+const idleBuffersMax = peerWindowBytes / pieceBytesMax;
+
+/** A piece, and the buffer to return to the pool once the piece is sent. */
+export interface ReadPiece {
+  readonly bytes: Uint8Array;
+  readonly buffer: Uint8Array;
+}
+
+/**
+ * Reads the piece at `offset` into a pooled buffer. Allocating a buffer per piece, at 64 MiB per second, makes the
+ * garbage collector scan the whole heap several times a second, which blocks the event loop.
+ */
+export async function readPiece(
+  idle: Uint8Array[],
+  reader: SnapshotReader,
+  offset: number,
+): Promise<ReadPiece> {
+  const buffer = idle.pop() ?? new Uint8Array(pieceBytesMax + readMarginBytes);
+  return { bytes: await reader.read(offset, pieceBytesMax, buffer), buffer };
+}
+
+/** Returns a buffer to the pool. */
+export function giveBack(idle: Uint8Array[], buffer: Uint8Array): void {
+  if (idle.length < idleBuffersMax) idle.push(buffer);
+}

@@ -1,0 +1,111 @@
+// What sending a stored snapshot needs on either node, the leader (`snapshot-sending.ts`) or a member that sends on
+// its behalf (`snapshot-serving.ts`): the rate limit, the piece message, and the handling of unreadable snapshots.
+
+import { crc32 } from 'node:zlib';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
+import {
+  type FrameItem,
+  Lane,
+  type NodeId,
+  type SnapshotIdentity,
+  type SnapshotPieceItem,
+} from '../../../ports/transport.ts';
+import { type Host, nowMs } from '../../host.ts';
+import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
+import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Partition } from '../state/partition.ts';
+import { giveBack, pieceBytesMax, type ReadPiece } from './piece-buffers.ts';
+import { discarded, isStoreFailure } from './stored.ts';
+
+/**
+ * How much of the rate may be used in one burst. A long burst blocks the event loops and disks of both nodes, so
+ * pieces are spaced evenly, and a late timer catches up only this much.
+ */
+const burstMsMax = 10;
+
+/** Key of a partition's transfer to `peer`. */
+export function keyOf(partition: Partition, peer: NodeId): string {
+  return `${partition.id} ${peer}`;
+}
+
+/** Whether both are the same snapshot. */
+export function isSame(a: SnapshotIdentity, b: SnapshotIdentity): boolean {
+  return a.index === b.index && a.byteLength === b.byteLength && a.checksum === b.checksum;
+}
+
+/** Milliseconds, rounded up, until the rate limit allows another piece; 0 if it does now. */
+export function rateWaitMs(host: Host): number {
+  const {
+    snapshots: { allowance },
+    settings,
+  } = host;
+  const perMs = settings.snapshotBytesPerSecond / 1_000;
+  const now = nowMs(host);
+  const bytesMax = Math.max(2 * pieceBytesMax, burstMsMax * perMs);
+  allowance.bytes = Math.min(bytesMax, allowance.bytes + (now - allowance.atMs) * perMs);
+  allowance.atMs = now;
+  return Math.max(0, Math.ceil((pieceBytesMax - allowance.bytes) / perMs));
+}
+
+/**
+ * @returns whether the piece was queued; if not, the outbox is full or the connection lost, and the next tick retries
+ */
+export function sendPiece(
+  host: Host,
+  peer: NodeId,
+  { bytes, buffer }: ReadPiece,
+  place: Pick<SnapshotPieceItem, 'partitionId' | 'snapshot' | 'offset'>,
+): boolean {
+  const item: SnapshotPieceItem = {
+    kind: 'snapshotPiece',
+    ...place,
+    bytes,
+    checksum: crc32(bytes),
+  };
+  const frame = { timestamp: host.hybridClock.now(), items: [item] };
+  if (
+    !host.transport.send(peer, Lane.snapshot, frame, () =>
+      giveBack(host.snapshots.idleBuffers, buffer),
+    )
+  ) {
+    giveBack(host.snapshots.idleBuffers, buffer);
+    return false;
+  }
+  host.snapshots.allowance.bytes -= bytes.byteLength;
+  return true;
+}
+
+/**
+ * Reports a stored snapshot that could not be read, and stops offering it to peers. Read errors are treated like a
+ * wrong checksum: a bad sector does not recover either.
+ *
+ * @throws `error` if it is not a read error
+ */
+export function noteUnreadable(
+  host: Host,
+  of: { readonly partition: Partition; readonly stored: NamedSnapshot | undefined },
+  error: unknown,
+): void {
+  const { partition, stored } = of;
+  if (!isKommanderError(error, 'SNAPSHOT_CORRUPT') && !isStoreFailure(error)) throw error;
+  const fields = { partitionId: partition.id, snapshot: stored?.name, error };
+  host.observe({ level: 'error', name: 'snapshot-not-read', fields });
+  const isNewest = storedName(partition.snapshots.latest?.data) === stored?.name;
+  if (isNewest) partition.snapshots.latest = undefined;
+}
+
+/** Closes the file if it is open. */
+export async function closeReader(
+  host: Host,
+  of: { reader: SnapshotReader | undefined },
+): Promise<void> {
+  const { reader } = of;
+  of.reader = undefined;
+  if (reader !== undefined) await discarded(host, reader.close());
+}
+
+/** @returns whether the item was queued */
+export function transmit(host: Host, peer: NodeId, lane: Lane, item: FrameItem): boolean {
+  return host.transport.send(peer, lane, { timestamp: host.hybridClock.now(), items: [item] });
+}

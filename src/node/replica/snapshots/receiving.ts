@@ -1,0 +1,390 @@
+// Receives a snapshot. Its pieces are written to a file as they arrive. Once the file is complete and synced, the
+// core gets the complete message and installs it in order with appends. An unfinished file survives lost connections,
+// leader changes and restarts: a later transfer of the same bytes resumes it.
+
+import { crc32 } from 'node:zlib';
+import { assert } from '../../../base/assert.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { changeAt } from '../../../cluster/partition-map.ts';
+import type {
+  SnapshotFacts,
+  SnapshotReader,
+  SnapshotWriter,
+} from '../../../ports/snapshot-store.ts';
+import { Lane, type NodeId, type SnapshotPieceItem } from '../../../ports/transport.ts';
+import { refuseSnapshot } from '../../../raft/raft.ts';
+import type { InstallSnapshot } from '../../../raft/types.ts';
+import { mergeTimestamp } from '../../control/time/frames.ts';
+import { type Host, nowMs, retryAtMs } from '../../host.ts';
+import {
+  decodeDescriptor,
+  encodeDescriptor,
+  receivedName,
+  receivedPlace,
+  type SnapshotDescriptor,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import { isLending } from '../ranges/loans.ts';
+import type { Partition } from '../state/partition.ts';
+import type { SnapshotReceive } from '../state/snapshots.ts';
+import { guard, markDirty, stepPartition } from '../turns.ts';
+import { peerWindowBytes, pieceBytesMax } from './piece-buffers.ts';
+import { isSame, transmit } from './pieces.ts';
+import { isHostStopped } from './snapshots.ts';
+import { discarded, isNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
+
+/** Size limit of a snapshot that a node accepts. */
+const snapshotBytesMax = 1_099_511_627_776;
+/**
+ * Snapshots that a node receives at a time; each has a file open. Leaders announce the others again later.
+ */
+const receivesMax = 64;
+/** Election timeouts without a piece or an announcement after which the file is closed. */
+const silentElectionsMax = 10;
+
+/**
+ * Handles a leader's announcement of a snapshot. The leader sends the pieces once it knows how much of the snapshot
+ * this replica already has. The caller has checked that the announcement's term is not older than the core's. An
+ * announcement older than the current transfer comes from a deposed leader and is ignored.
+ *
+ * @throws MalformedBytesError the announcement cannot be decoded
+ */
+export function beginSnapshotReceive(
+  host: Host,
+  partition: Partition,
+  from: NodeId,
+  message: InstallSnapshot,
+): void {
+  assert(
+    message.term >= partition.raft.currentTerm,
+    'the announcement does not come from a deposed leader',
+  );
+  const present = partition.snapshots.receive;
+  if (present !== undefined && message.term < present.message.term) return;
+  const { index, data } = message.snapshot;
+  if (index <= partition.raft.log.commitIndex || data.byteLength === 0) {
+    // Either the core already has these entries and says so, or the snapshot has no state and so no pieces follow.
+    stepPartition(host, partition, message);
+    markDirty(host, partition);
+    return;
+  }
+  const announced = readAnnouncement(host, partition, message);
+  if (announced === undefined || isTooEarly(host, partition, announced.descriptor)) return;
+  if (present !== undefined && !present.isOver && isSame(present.identity, announced.identity)) {
+    present.from = from;
+    present.message = message;
+    present.silentTicks = 0;
+    answer(host, partition, present, true);
+    return;
+  }
+  endSnapshotReceive(partition);
+  if (nowMs(host) < partition.snapshots.receiveNotBeforeMs || isLending(host, partition)) return;
+  if (host.snapshots.receives.size >= receivesMax) return;
+  const receive: SnapshotReceive = {
+    ...announced,
+    name: receivedName(partition.id, announced.identity),
+    from,
+    message,
+    writer: undefined,
+    queue: [],
+    queuedBytes: 0,
+    receivedBytes: 0,
+    isGapReported: false,
+    silentTicks: 0,
+    isOver: false,
+    wake: () => {},
+  };
+  partition.snapshots.receive = receive;
+  host.snapshots.receives.set(receive, partition);
+  // One file at a time: an earlier transfer may still be writing to the same file.
+  partition.snapshots.receiving = partition.snapshots.receiving.then(() =>
+    receiveAll(host, partition, receive),
+  );
+}
+
+/**
+ * Whether the replica must wait for a later announcement. Until a quorum has stored the new partition of a split, the logs of
+ * its source are the copies of that range, and no snapshot may replace them.
+ */
+function isTooEarly(
+  { map }: Host,
+  { id, raft }: Partition,
+  { range }: SnapshotDescriptor,
+): boolean {
+  if (range === undefined || raft.log.lastIndex === 0) return false;
+  const change = changeAt(map, range.version);
+  return map.version < range.version || (change?.kind === 'split' && change.sourceId === id);
+}
+
+/** @returns undefined when the announcement was refused */
+function readAnnouncement(
+  host: Host,
+  partition: Partition,
+  message: InstallSnapshot,
+): Pick<SnapshotReceive, 'descriptor' | 'identity'> | undefined {
+  let reason: unknown;
+  try {
+    const descriptor = decodeDescriptor(message.snapshot.data);
+    const { stored } = descriptor;
+    if (stored !== undefined && stored.byteLength <= snapshotBytesMax) {
+      const { byteLength, checksum } = stored;
+      return { descriptor, identity: { index: message.snapshot.index, byteLength, checksum } };
+    }
+    reason = `the snapshot has ${stored?.byteLength} bytes; the limit is ${snapshotBytesMax}`;
+  } catch (error) {
+    if (!isKommanderError(error, 'WAL_VERSION')) throw error;
+    reason = error;
+  }
+  refuse(host, partition, message, reason);
+  return undefined;
+}
+
+/** Reports the transfer as failed. The leader retries when it next hears from this replica. */
+function refuse(host: Host, partition: Partition, message: InstallSnapshot, error: unknown): void {
+  const fields = { partitionId: partition.id, index: message.snapshot.index, error };
+  host.observe({ level: 'warn', name: 'snapshot-refused', fields });
+  guard(host, partition, () => refuseSnapshot(partition.raft, message));
+  markDirty(host, partition);
+}
+
+/** Tells the sender how many bytes have been received. */
+function answer(
+  host: Host,
+  partition: Partition,
+  receive: SnapshotReceive,
+  isBroken: boolean,
+): void {
+  const { identity, from, writer } = receive;
+  // The number is unknown until the file is open; `openFile` answers then.
+  if (writer === undefined) return;
+  if (isBroken) receive.isGapReported = true;
+  transmit(host, from, Lane.control, {
+    kind: 'snapshotProgress',
+    partitionId: partition.id,
+    snapshot: identity,
+    receivedBytes: isBroken ? receive.receivedBytes : writer.byteLength,
+    isBroken,
+  });
+}
+
+/**
+ * Handles a piece, which comes from the leader or from the member that the leader asked to send it.
+ */
+export function handleSnapshotPiece(
+  host: Host,
+  partition: Partition,
+  item: SnapshotPieceItem,
+): void {
+  const receive = partition.snapshots.receive;
+  if (receive === undefined || receive.isOver || receive.writer === undefined) return;
+  // The sender does not matter: the complete file is checked against the checksum that the leader announced.
+  if (!isSame(receive.identity, item.snapshot)) return;
+  const { bytes, offset } = item;
+  // A duplicate.
+  if (offset < receive.receivedBytes) return;
+  if (offset > receive.receivedBytes || !fits(receive, item)) {
+    // Report each gap once: the pieces already in flight would trigger the same answer.
+    if (!receive.isGapReported) answer(host, partition, receive, true);
+    return;
+  }
+  receive.isGapReported = false;
+  receive.silentTicks = 0;
+  receive.queue.push(bytes);
+  receive.queuedBytes += bytes.byteLength;
+  receive.receivedBytes += bytes.byteLength;
+  receive.wake();
+}
+
+/** Whether the piece is intact, inside the snapshot, and fits into the receive queue. */
+function fits(receive: SnapshotReceive, { bytes, offset, checksum }: SnapshotPieceItem): boolean {
+  const { byteLength } = bytes;
+  if (byteLength === 0 || byteLength > pieceBytesMax) return false;
+  if (offset + byteLength > receive.identity.byteLength) return false;
+  if (receive.queuedBytes + byteLength > peerWindowBytes) return false;
+  return crc32(bytes) === checksum;
+}
+
+/** Writes the pieces until the snapshot is complete or the transfer ends. Never rejects. */
+async function receiveAll(
+  host: Host,
+  partition: Partition,
+  receive: SnapshotReceive,
+): Promise<void> {
+  try {
+    if (receive.isOver) return;
+    if (await isAlreadyReceived(host, partition, receive)) {
+      if (!receive.isOver) install(host, partition, receive, receive.identity);
+      return;
+    }
+    const writer = await openFile(host, partition, receive);
+    if (await tryWrite(host, partition, receive, writer))
+      install(host, partition, receive, await writer.finish());
+    else await writer.suspend();
+  } catch (error) {
+    if (!isStoreFailure(error)) return host.loop.stopPartition(partition, error);
+    // The leader announces the snapshot again when it has had no answer for a while.
+    const { name } = receive;
+    const fields = { partitionId: partition.id, snapshot: name, error };
+    host.observe({ level: 'error', name: 'snapshot-not-stored', fields });
+    // Each attempt resends the whole snapshot, so give a full or failing disk time before the next one.
+    if (receive.writer !== undefined) partition.snapshots.receiveNotBeforeMs = retryAtMs(host);
+    // A file that cannot be resumed would block every later attempt.
+    await discarded(host, receive.writer?.discard() ?? host.wal.snapshots.remove(name));
+  } finally {
+    host.snapshots.receives.delete(receive);
+    if (partition.snapshots.receive === receive) partition.snapshots.receive = undefined;
+  }
+}
+
+/**
+ * Whether an earlier transfer received the complete snapshot without installing it, because the process ended or the
+ * leader was deposed. Reads the whole file to verify it; a damaged one is removed and received again.
+ */
+async function isAlreadyReceived(
+  host: Host,
+  partition: Partition,
+  { name, identity }: SnapshotReceive,
+): Promise<boolean> {
+  const { snapshots } = host.wal;
+  const { draft } = partition.snapshots;
+  if (draft !== undefined && draft !== name) await snapshots.remove(draft);
+  partition.snapshots.draft = name;
+  if (draft !== name) return false;
+  const stored = await snapshots.list();
+  if (!stored.some((one) => one.name === name && one.isFinished)) return false;
+  try {
+    const reader = await snapshots.open(name, identity);
+    try {
+      await readThrough(reader, identity.byteLength);
+    } finally {
+      await reader.close();
+    }
+    return true;
+  } catch (error) {
+    if (!isKommanderError(error, 'SNAPSHOT_CORRUPT')) throw error;
+    await snapshots.remove(name);
+    return false;
+  }
+}
+
+/** @throws SNAPSHOT_CORRUPT */
+async function readThrough(reader: SnapshotReader, byteLength: number): Promise<void> {
+  for (let at = 0; at < byteLength; ) at += (await reader.read(at, pieceBytesMax)).byteLength;
+}
+
+async function openFile(
+  host: Host,
+  partition: Partition,
+  receive: SnapshotReceive,
+): Promise<SnapshotWriter> {
+  const { name } = receive;
+  const { snapshots } = host.wal;
+  const writer = (await snapshots.resume(name)) ?? (await snapshots.create(name));
+  receive.writer = writer;
+  receive.receivedBytes = writer.byteLength;
+  if (writer.byteLength > 0) {
+    const fields = { partitionId: partition.id, snapshot: name, bytes: writer.byteLength };
+    host.observe({ level: 'info', name: 'snapshot-resumed', fields });
+  }
+  answer(host, partition, receive, true);
+  return writer;
+}
+
+/** @returns whether the file is complete */
+async function tryWrite(
+  host: Host,
+  partition: Partition,
+  receive: SnapshotReceive,
+  writer: SnapshotWriter,
+): Promise<boolean> {
+  while (!receive.isOver && !isHostStopped(host)) {
+    if (writer.byteLength === receive.identity.byteLength) return true;
+    const bytes = receive.queue.shift();
+    if (bytes === undefined) {
+      await new Promise<void>((resolve) => {
+        receive.wake = resolve;
+      });
+      continue;
+    }
+    await writer.append(bytes);
+    receive.queuedBytes -= bytes.byteLength;
+    answer(host, partition, receive, false);
+  }
+  return false;
+}
+
+/** Passes the complete snapshot to the core, which decides whether to install it. */
+function install(
+  host: Host,
+  partition: Partition,
+  receive: SnapshotReceive,
+  { byteLength, checksum }: SnapshotFacts,
+): void {
+  const { identity, descriptor, name } = receive;
+  // Another leader may have announced the same bytes in the meantime.
+  const { message, from } = receive;
+  // The file stays on disk for the next start.
+  if (isHostStopped(host) || partition.stopped !== undefined) return;
+  partition.snapshots.draft = undefined;
+  partition.snapshots.names.add(name);
+  if (!isSame(identity, { index: identity.index, byteLength, checksum })) {
+    sweepSnapshots(host, partition);
+    refuse(
+      host,
+      partition,
+      message,
+      `the snapshot's checksum is ${checksum}, expected ${identity.checksum}`,
+    );
+    return;
+  }
+  mergeTimestamp(host, from, descriptor.clock);
+  const data = encodeDescriptor({ ...descriptor, stored: { name, byteLength, checksum } });
+  if (!isLending(host, partition))
+    stepPartition(host, partition, { ...message, snapshot: { ...message.snapshot, data } });
+  markDirty(host, partition);
+  if (isNeeded(partition, name)) return;
+  // Its leader was deposed, or a loan needs the log. Keep the file: the same bytes may be announced again.
+  partition.snapshots.names.delete(name);
+  partition.snapshots.draft = name;
+  dropPassedDraft(host, partition);
+}
+
+/** Ends the current transfer. Its file stays, so that a later transfer can resume it. */
+export function endSnapshotReceive(partition: Partition): void {
+  const receive = partition.snapshots.receive;
+  if (receive === undefined) return;
+  partition.snapshots.receive = undefined;
+  receive.isOver = true;
+  receive.wake();
+}
+
+/**
+ * Removes the unfinished snapshot once the log starts at or after its index: no leader will send it again.
+ */
+export function dropPassedDraft(host: Host, partition: Partition): void {
+  const { draft: name, receive } = partition.snapshots;
+  const { baseIndex } = partition.storage;
+  const place = name === undefined ? undefined : receivedPlace(name);
+  if (name === undefined || place === undefined || place.index > baseIndex) return;
+  if (receive !== undefined && receive.identity.index <= baseIndex) endSnapshotReceive(partition);
+  partition.snapshots.draft = undefined;
+  partition.snapshots.receiving = partition.snapshots.receiving
+    .then(() => discarded(host, host.wal.snapshots.remove(name)))
+    .catch((error: unknown) => host.loop.stopPartition(partition, error));
+}
+
+/** Closes the files of transfers that have gone silent. Called at every tick. */
+export function tickSnapshotReceives(host: Host): void {
+  const ticksMax = silentElectionsMax * host.settings.electionTicks;
+  for (const [receive, partition] of host.snapshots.receives) {
+    receive.silentTicks += 1;
+    if (receive.silentTicks < ticksMax || receive.writer === undefined) continue;
+    if (partition.snapshots.receive === receive) endSnapshotReceive(partition);
+  }
+}
+
+/** Ends the transfers from `peer`, or all of them, after the connection was lost. */
+export function endSnapshotReceives(host: Host, peer?: NodeId): void {
+  for (const [{ from }, partition] of host.snapshots.receives) {
+    if (peer === undefined || from === peer) endSnapshotReceive(partition);
+  }
+}

@@ -1,0 +1,167 @@
+// Gives a state machine the state of a snapshot: at a start, and when the leader has sent one.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { Snapshot } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { originalIndex } from '../../shared/formats/gaps.ts';
+import {
+  descriptorOf,
+  isBorrowed,
+  isRebuiltName,
+  machinePart,
+  partOf,
+  receivedPlace,
+  type SnapshotDescriptor,
+  storedName,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import { restoreLedger } from '../ledger/replica.ts';
+import { restorePacing } from '../memory/fitting.ts';
+import { emptyMachine } from '../ranges/range-machine.ts';
+import type { Partition } from '../state/partition.ts';
+import { durableIndexOf } from './bases.ts';
+import { settleSnapshotWait } from './snapshots.ts';
+import { damagedBase, holdSnapshot } from './stored.ts';
+import { storedData } from './stream.ts';
+
+/**
+ * Queues a snapshot from the leader, which has replaced the log, for the state machine, behind everything that is
+ * already waiting to be applied. Restoring it earlier would be unsafe: a machine with its own store discards its old
+ * state, and after a crash the old log could not be replayed without it.
+ */
+export function enqueueRestore(host: Host, partition: Partition, snapshot: Snapshot): void {
+  holdSnapshot(partition, storedName(snapshot.data));
+  partition.applying.units.push({ kind: 'restore', snapshot });
+  if (!isBorrowed(descriptorOf(snapshot.data))) partition.snapshots.latest = snapshot;
+  settleSnapshotWait(host, partition);
+  host.toApply.add(partition);
+}
+
+/** Brings the ledger and the state machine to a snapshot that has replaced the log. @throws WAL_CORRUPT, APPLY_FAILED */
+export async function restoreState(
+  host: Host,
+  partition: Partition,
+  snapshot: Snapshot,
+): Promise<void> {
+  const descriptor = descriptorOf(snapshot.data);
+  // The split has copied both.
+  if (isBorrowed(descriptor)) return noteRestored(host, partition, descriptor);
+  await restoreLedger(host, partition, descriptor);
+  await restoreMachine(host, partition, snapshot);
+}
+
+/**
+ * Restores the state machine from a snapshot.
+ *
+ * @throws WAL_CORRUPT the stored snapshot is damaged or missing
+ * @throws APPLY_FAILED the state machine failed in `restore()`
+ */
+async function restoreMachine(host: Host, partition: Partition, snapshot: Snapshot): Promise<void> {
+  const { machine } = partition;
+  if (machine === undefined) return;
+  const descriptor = descriptorOf(snapshot.data);
+  // It only says where a log begins that a gap has moved up.
+  if (descriptor === undefined && originalIndex(partition.gaps, snapshot.index) === 0) return;
+  let failure: unknown;
+  try {
+    // Without the state, this replica would silently diverge from the others.
+    if (machine.restore === undefined) throw new Error('the state machine has no restore()');
+    const part = partOf(descriptor, machinePart);
+    if (descriptor?.stored === undefined || part === undefined)
+      throw new Error('the log was written without a state machine');
+    const { name, ...metadata } = descriptor.stored;
+    const reader = await host.wal.snapshots.open(name, metadata).catch((error: unknown) => {
+      failure = error;
+      throw error;
+    });
+    const data = storedData(reader, part, restorePacing(host, partition, part));
+    try {
+      await machine.restore(data);
+      // The machine may have swallowed the read error and restored only a part of the state.
+      if (data.failure !== undefined) throw data.failure;
+    } finally {
+      failure = data.failure;
+      await reader.close();
+    }
+  } catch (error) {
+    if (failure !== undefined) throw damagedBase(partition.id, snapshot.index, failure);
+    throw new KommanderError(
+      `the state machine of partition ${partition.id} failed in restore() of the snapshot at index ${snapshot.index}; fix the state machine, then restart the node`,
+      { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause: error },
+    );
+  }
+  noteRestored(host, partition, descriptor);
+}
+
+function noteRestored(
+  host: Host,
+  partition: Partition,
+  descriptor: SnapshotDescriptor | undefined,
+): void {
+  partition.applying.machineIndex = descriptor?.machineIndex ?? 0;
+  host.events.emit('snapshotRestored', {
+    partitionId: partition.id,
+    index: partition.applying.machineIndex,
+  });
+}
+
+/**
+ * At the start, brings the state machine to the state that the log begins with.
+ *
+ * @throws WAL_CORRUPT, APPLY_FAILED
+ */
+export async function restoreBase(
+  host: Host,
+  partition: Partition,
+  descriptor: SnapshotDescriptor | undefined,
+): Promise<void> {
+  const {
+    machine,
+    snapshots: { latest: snapshot },
+  } = partition;
+  if (partition.ranging.applied.isReleased) {
+    // A crash may have come before its own store was emptied.
+    if (machine?.appliedIndex !== undefined) await emptyMachine(host, partition);
+    return;
+  }
+  if (host.mapWork.loans.has(partition)) return noteRestored(host, partition, descriptor);
+  if (isBorrowed(descriptor)) throw splitMissing(partition);
+  if (descriptor !== undefined) await restoreLedger(host, partition, descriptor);
+  const isBlank = partition.raft.log.lastIndex === 0;
+  const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
+  // Its index does not show the ranges that it has given or taken; only the lost log did.
+  if (isBlank && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
+    throw storeWithoutLog(partition);
+  const neededIndex = descriptor?.machineIndex ?? 0;
+  // A store that was emptied when its replica moved away has kept its index, and may not have restored this snapshot yet.
+  // Neither does the index of a rebuilt one tell whether it has its old state or the new one.
+  const name = descriptor?.stored?.name ?? '';
+  const mayBeEmpty = receivedPlace(name) !== undefined && machine?.restoreRange !== undefined;
+  const isDoubted = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
+  if (durableIndex !== undefined && durableIndex >= neededIndex && !isDoubted) {
+    partition.applying.machineIndex = durableIndex;
+    return;
+  }
+  if (snapshot !== undefined) return restoreMachine(host, partition, snapshot);
+  if (descriptor === undefined) return;
+  throw new KommanderError(
+    `the log of partition ${partition.id} starts after entry ${neededIndex}, but ${durableIndex === undefined ? 'its state machine has no store of its own' : `the state machine's store ends at entry ${durableIndex}`}: the store was lost or replaced; restore it, or replace the node`,
+    { code: 'APPLY_FAILED', details: { partitionId: partition.id, index: neededIndex } },
+  );
+}
+
+function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
+  return new KommanderError(
+    `the log of partition ${partitionId} is empty, but the store of its state machine is not; if the data directory was emptied, delete that store too, then restart the node`,
+    { code: 'APPLY_FAILED', details: { partitionId } },
+  );
+}
+
+function splitMissing({
+  id: partitionId,
+  storage: { baseIndex: index },
+}: Partition): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} gets its state from a split at entry ${index}, which the log of its source no longer has; restore the data directory from a copy, or replace the node`,
+    { code: 'WAL_CORRUPT', details: { partitionId, index } },
+  );
+}

@@ -1,0 +1,287 @@
+// Log retention. A checkpoint allows compaction up to an index; holds taken in this process, and followers that
+// catch up, can keep more. A partition without a state machine has only its log, so there a checkpoint compacts no entry that a member still
+// lacks. The leader writes the index that all members have stored into the checkpoint entry, and every replica
+// respects it.
+
+import { assert, must } from '../../../base/assert.ts';
+import { ByteReader } from '../../../base/bytes.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { compactLog } from '../../../raft/raft.ts';
+import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { isFarAhead, otherHistory, storedFrom } from '../../services/feed/positions.ts';
+import type { LogHold, LogKeeper } from '../../shared/api/node.ts';
+import { originalIndex } from '../../shared/formats/gaps.ts';
+import { encodeNumber } from '../../shared/formats/meta.ts';
+import { decodePayload, OutgoingPayload } from '../../shared/formats/payload.ts';
+import type { Partition } from '../state/partition.ts';
+import type { Hold, Mark } from '../state/snapshots.ts';
+import { enqueueBase, isQueueFull } from '../storage/queue.ts';
+import { guard } from '../turns.ts';
+import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
+
+/** Holds that one partition can have at a time. */
+const holdsMax = 64;
+/** Maximum length of a hold's owner name. */
+const ownerLengthMax = 128;
+
+/** Marks per `trailingBytes`: the resolution at which that limit is applied. */
+const marksMax = 16;
+
+/** Records that entries up to `index`, `bytes` in total, were applied. */
+export function weighApplied(
+  { settings: { trailingBytes } }: Host,
+  { retention }: Partition,
+  { index, bytes }: Mark,
+): void {
+  const { marks } = retention;
+  retention.appliedBytes += bytes;
+  const markedBytes = marks.at(-1)?.bytes ?? 0;
+  if (retention.appliedBytes - markedBytes < trailingBytes / marksMax) return;
+  marks.push({ index, bytes: retention.appliedBytes });
+  if (marks.length > marksMax + 1) marks.shift();
+}
+
+/** The lowest marked index such that the applied entries after it take at most `trailingBytes`. */
+function trailingBytesIndex(host: Host, { retention }: Partition): LogIndex {
+  const { marks, appliedBytes } = retention;
+  const isLight = ({ bytes }: Mark): boolean => appliedBytes - bytes <= host.settings.trailingBytes;
+  return (marks.find(isLight) ?? must(marks.at(-1), 'there is always one mark')).index;
+}
+
+/**
+ * Builds the leader's checkpoint entry, which carries the index that every member is known to have stored.
+ */
+export function stampedCheckpoint({ raft }: Partition, type: Uint8Array): OutgoingPayload {
+  assert(raft.role === Role.leader, 'only a leader knows what its peers have stored');
+  let storedIndex = raft.log.lastIndex;
+  for (const { matchIndex } of raft.progress.values()) {
+    storedIndex = Math.min(storedIndex, matchIndex);
+  }
+  return new OutgoingPayload(type, encodeNumber(storedIndex));
+}
+
+/**
+ * The index up to which a checkpoint may compact a log without a state machine. With `logOnlyCompaction: 'slowest'`,
+ * it is the index that every member had stored when the leader wrote the checkpoint.
+ *
+ * @throws MalformedBytesError
+ */
+export function membersIndex(host: Host, entry: Entry): LogIndex {
+  return host.settings.logOnlyCompaction === 'slowest' ? storedByAllIndex(entry) : entry.index;
+}
+
+function storedByAllIndex(entry: Entry): LogIndex {
+  const { data } = decodePayload(entry);
+  return data.byteLength === 0 ? 0 : new ByteReader(data).uint53();
+}
+
+/**
+ * Allows compaction after a checkpoint. Its base is already queued for the store, so a restart no longer needs the
+ * log below it.
+ */
+export function allowCompaction(
+  host: Host,
+  partition: Partition,
+  checkpoint: { readonly index: LogIndex; readonly membersIndex: LogIndex },
+): void {
+  const { retention } = partition;
+  const { trailingEntries } = host.settings;
+  const { membersIndex: storedIndex } = checkpoint;
+  // The stricter of the two limits applies: a thousand entries can be a few bytes, or more than the disk holds.
+  const trailingIndex = Math.min(
+    checkpoint.index,
+    Math.max(checkpoint.index - trailingEntries, trailingBytesIndex(host, partition)),
+  );
+  retention.allowedIndex = Math.max(retention.allowedIndex, Math.min(trailingIndex, storedIndex));
+  if (storedIndex < Math.min(trailingIndex, checkpoint.index - 1)) {
+    retention.limitedBy = 'slowestReplica';
+  } else {
+    retention.limitedBy = trailingEntries > 0 ? 'trailingEntries' : undefined;
+  }
+  markCheckpoint(partition, checkpoint.index);
+  reviewCatchUps(host, partition);
+  compactAsAllowed(host, partition);
+}
+
+/** Removes what the followers that catch up no longer need. Called once per election timeout. */
+export function compactBehindFollowers(host: Host): void {
+  const { catchingUp } = host.checkpoints;
+  for (const partition of catchingUp) {
+    if (partition.stopped !== undefined || host.partitions.get(partition.id) !== partition) {
+      catchingUp.delete(partition);
+    } else if (!isQueueFull(host, partition)) {
+      reviewCatchUps(host, partition);
+      compactBetweenTurns(host, partition);
+    }
+  }
+}
+
+/** Removes the entries that are retained neither by the last checkpoint, nor by a hold, nor for a follower. */
+function compactAsAllowed(host: Host, partition: Partition): void {
+  const { retention, raft } = partition;
+  const allowedIndex = Math.min(
+    retention.allowedIndex,
+    raft.log.appliedIndex,
+    transferIndex(partition),
+    lowestCatchUp(partition)?.index ?? Number.POSITIVE_INFINITY,
+  );
+  const hold = lowestHold(partition);
+  const throughIndex = Math.min(
+    allowedIndex,
+    hold === undefined ? allowedIndex : hold.fromIndex - 1,
+  );
+  if (hold !== undefined && throughIndex < allowedIndex) {
+    const { owner, fromIndex } = hold;
+    const fields = { partitionId: partition.id, owner, fromIndex, allowedIndex };
+    host.observe({ level: 'debug', name: 'compaction-held', fields });
+  }
+  if (throughIndex <= raft.log.compactedIndex) return;
+  enqueueBase(host, partition, { compactThroughIndex: throughIndex });
+  // The core drops the entries before the store does, so nothing reads an entry that is being removed.
+  compactLog(raft, throughIndex);
+  partition.pages.clear();
+  // A peer that installed this snapshot would miss the entries compacted after it.
+  const isPassed =
+    partition.snapshots.latest !== undefined && partition.snapshots.latest.index < throughIndex;
+  if (isPassed) partition.snapshots.latest = undefined;
+}
+
+/**
+ * The lowest index of a snapshot being sent. The entries after it are kept: without them, the receiver would need
+ * another snapshot as soon as it installed this one.
+ */
+function transferIndex({ raft }: Partition): LogIndex {
+  let index = Number.POSITIVE_INFINITY;
+  for (const { snapshotIndex } of raft.progress.values()) {
+    if (snapshotIndex !== undefined) index = Math.min(index, snapshotIndex);
+  }
+  return index;
+}
+
+/** The hold that keeps the most entries. */
+export function lowestHold({ retention }: Partition): Hold | undefined {
+  let lowest: Hold | undefined;
+  for (const hold of retention.holds) {
+    if (lowest === undefined || hold.fromIndex < lowest.fromIndex) lowest = hold;
+  }
+  return lowest;
+}
+
+/** @throws INVALID_ARGUMENT, TOO_MANY_HOLDS */
+export function holdLog(
+  host: Host,
+  partition: Partition,
+  wanted: { readonly fromIndex: LogIndex; readonly owner: string },
+): LogHold {
+  const { owner } = wanted;
+  const { holds } = partition.retention;
+  if (typeof owner !== 'string' || owner === '' || owner.length > ownerLengthMax) {
+    throw new KommanderError(
+      `the owner of a hold must be a string of 1 to ${ownerLengthMax} characters`,
+      { code: 'INVALID_ARGUMENT', details: { argument: 'owner' } },
+    );
+  }
+  let { fromIndex: given } = wanted;
+  const hold: Hold = { owner, fromIndex: heldIndex(partition, given) };
+  if (holds.size >= holdsMax) {
+    throw new KommanderError(
+      `partition ${partition.id} already has ${holdsMax} holds, the maximum; release one first (status() lists them)`,
+      { code: 'TOO_MANY_HOLDS', details: { partitionId: partition.id, holdsMax } },
+    );
+  }
+  holds.add(hold);
+  const release = (): void => {
+    if (holds.delete(hold)) compactBetweenTurns(host, partition);
+  };
+  return {
+    partitionId: partition.id,
+    owner,
+    get fromIndex() {
+      return given;
+    },
+    moveTo(fromIndex) {
+      if (!holds.has(hold)) {
+        throw new KommanderError(`the hold of "${owner}" was released; take a new one`, {
+          code: 'INVALID_ARGUMENT',
+          details: { argument: 'hold' },
+        });
+      }
+      hold.fromIndex = heldIndex(partition, fromIndex);
+      given = fromIndex;
+      compactBetweenTurns(host, partition);
+    },
+    release,
+    [Symbol.dispose]: release,
+  };
+}
+
+/** Where the entry is stored. @throws INVALID_ARGUMENT */
+function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
+  const { id, gaps, raft } = partition;
+  const compactedIndex = originalIndex(gaps, raft.log.compactedIndex);
+  const isIndex = Number.isSafeInteger(fromIndex) && fromIndex >= 1;
+  const index = isIndex ? storedFrom(partition, fromIndex) : 0;
+  if (index === undefined || (gaps.length > 0 && isFarAhead(partition, index))) {
+    throw new KommanderError(otherHistory(id, fromIndex).message, {
+      code: 'INVALID_ARGUMENT',
+      details: { argument: 'fromIndex', partitionId: id },
+    });
+  }
+  if (index > raft.log.compactedIndex) return index;
+  throw new KommanderError(
+    isIndex
+      ? `entry ${fromIndex} of partition ${id} was compacted on this node; its log starts at entry ${compactedIndex + 1}`
+      : `fromIndex must be a log index of at least 1, got ${fromIndex}`,
+    {
+      code: 'INVALID_ARGUMENT',
+      details: { argument: 'fromIndex', partitionId: id, compactedIndex },
+    },
+  );
+}
+
+/**
+ * Compacts after a hold was moved or released. Its owner may do that at any time, even after the node has stopped
+ * writing.
+ */
+function compactBetweenTurns(host: Host, partition: Partition): void {
+  if (host.state !== 'forming' && host.state !== 'running') return;
+  // Add nothing to a full disk queue: the next checkpoint or the next move of a hold compacts these entries too.
+  if (isQueueFull(host, partition)) return;
+  guard(host, partition, () => compactAsAllowed(host, partition));
+}
+
+/** The reason why this replica's log is not shorter. */
+export function logKeeper(host: Host, partition: Partition): LogKeeper {
+  const { retention, machine, checkpoints } = partition;
+  if (machine !== undefined && machine.snapshot === undefined) return { reason: 'noSnapshot' };
+  const hold = lowestHold(partition);
+  if (hold !== undefined && hold.fromIndex <= retention.allowedIndex) {
+    return { reason: 'hold', owner: hold.owner, fromIndex: hold.fromIndex };
+  }
+  if (checkpoints.index === 0) return { reason: 'noCheckpoint' };
+  if (transferIndex(partition) < retention.allowedIndex) return { reason: 'snapshotTransfer' };
+  const catchUp = lowestCatchUp(partition);
+  if (catchUp !== undefined && catchUp.index < retention.allowedIndex)
+    return { reason: 'catchUp', nodeId: host.nodeIds.get(catchUp.replicaId) };
+  switch (retention.limitedBy) {
+    case 'slowestReplica':
+      return { reason: 'slowestReplica', nodeId: slowestReplica(host, partition) };
+    case 'trailingEntries':
+      return { reason: 'trailingEntries' };
+    default:
+      return { reason: 'nextCheckpoint' };
+  }
+}
+
+/** Only the leader knows; other replicas return undefined. */
+function slowestReplica(host: Host, { raft }: Partition): NodeId | undefined {
+  if (raft.role !== Role.leader) return undefined;
+  const [slowest] = [...raft.progress].sort(([, a], [, b]) => a.matchIndex - b.matchIndex);
+  return slowest === undefined ? undefined : host.nodeIds.get(slowest[0]);
+}
+
+export function holdsOf({ retention }: Partition): Hold[] {
+  return [...retention.holds].map(({ owner, fromIndex }) => ({ owner, fromIndex }));
+}

@@ -1,0 +1,321 @@
+// Sends a snapshot to a replica that needs entries which the leader has compacted: first the `installSnapshot`
+// message, then the bytes in pieces. The receiver reports how many bytes it has, so a transfer resumes where an
+// earlier one stopped, even after a restart of either side. The bytes in flight and the send rate are limited, so
+// that appends and heartbeats are not delayed. With `snapshotsFrom: 'followers'`, another member reads and sends the
+// pieces (`snapshot-serving.ts`).
+
+import { must } from '../../../base/assert.ts';
+import {
+  Lane,
+  type NodeId,
+  type SnapshotIdentity,
+  type SnapshotProgressItem,
+} from '../../../ports/transport.ts';
+import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
+import type { InstallSnapshot } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Partition } from '../state/partition.ts';
+import type { SnapshotSend } from '../state/transfers.ts';
+import { guard, markDirty } from '../turns.ts';
+import { peerWindowBytes, pieceBytesMax, readPiece } from './piece-buffers.ts';
+import {
+  closeReader,
+  isSame,
+  keyOf,
+  noteUnreadable,
+  rateWaitMs,
+  sendPiece,
+  transmit,
+} from './pieces.ts';
+import { holdSnapshot, releaseSnapshot } from './stored.ts';
+
+/** Starts a transfer that the core has requested. */
+export function startSnapshotSend(
+  host: Host,
+  partition: Partition,
+  message: InstallSnapshot,
+): void {
+  const peer = host.nodeIds.get(message.to);
+  if (peer === undefined) return;
+  const key = keyOf(partition, peer);
+  const present = host.snapshots.sends.get(key);
+  if (present !== undefined) endSend(host, present);
+  const stored = descriptorOf(message.snapshot.data)?.stored;
+  const send: SnapshotSend = {
+    partition,
+    peer,
+    message,
+    stored,
+    reader: undefined,
+    source: stored === undefined ? undefined : sourceFor(host, partition, message),
+    isAnswered: false,
+    sentBytes: 0,
+    receivedBytes: 0,
+    // Announces it at the next tick.
+    silentTicks: Number.POSITIVE_INFINITY,
+    isPumping: false,
+    timer: undefined,
+  };
+  holdSnapshot(partition, stored?.name);
+  host.snapshots.sends.set(key, send);
+}
+
+/**
+ * With `snapshotsFrom: 'followers'`, picks the member that sends the pieces: one that is likely to store the same
+ * bytes, with the fewest transfers. Undefined when this node sends them.
+ */
+function sourceFor(
+  host: Host,
+  { raft }: Partition,
+  { to, snapshot }: InstallSnapshot,
+): NodeId | undefined {
+  if (host.settings.snapshotsFrom === 'leader') return undefined;
+  const busy = [...host.snapshots.sends.values()].map(({ source }) => source);
+  let best: NodeId | undefined;
+  let fewest = Number.POSITIVE_INFINITY;
+  for (const [replicaId, progress] of raft.progress) {
+    const nodeId = host.nodeIds.get(replicaId);
+    if (nodeId === undefined || !host.reachable.has(nodeId) || replicaId === to) continue;
+    if (progress.state !== 'replicate' || progress.matchIndex < snapshot.index) continue;
+    const count = busy.filter((source) => source === nodeId).length;
+    if (count >= fewest) continue;
+    best = nodeId;
+    fewest = count;
+  }
+  return best;
+}
+
+/** Drives all transfers. Called at every tick. */
+export function tickSnapshotSends(host: Host): void {
+  let position = 0;
+  for (const send of host.snapshots.sends.values()) {
+    if (!isWanted(send)) {
+      failSend(host, send);
+      continue;
+    }
+    position += 1;
+    // The others are queued. Reporting progress keeps the core from timing them out before they start.
+    if (position > host.settings.snapshotSendsMax) noteProgress(host, send);
+    else tickSend(host, send);
+  }
+}
+
+/**
+ * Whether the core still waits for this transfer. It does not once this replica has lost the leadership or the term
+ * changed.
+ */
+function isWanted({ partition, message }: SnapshotSend): boolean {
+  if (partition.stopped !== undefined) return false;
+  const { raft } = partition;
+  const progress = raft.progress.get(message.to);
+  return progress?.state === 'snapshot' && raft.currentTerm === message.term;
+}
+
+function tickSend(host: Host, send: SnapshotSend): void {
+  // Everything sent was acknowledged: the rate limit or the disk delays the next piece, not the receiver.
+  const isWaiting = send.isAnswered && send.sentBytes === send.receivedBytes;
+  if (isWaiting) noteProgress(host, send);
+  if (send.silentTicks < host.settings.electionTicks) {
+    send.silentTicks += 1;
+  } else {
+    if (!isWaiting) assumeLost(send);
+    announce(host, send);
+  }
+  pump(host, send);
+}
+
+/** Treats the unacknowledged pieces, or the announcement, as lost. */
+function assumeLost(send: SnapshotSend): void {
+  // The member that was asked for the pieces may not have the snapshot, so this node sends them.
+  if (send.isAnswered) send.source = undefined;
+  send.isAnswered = false;
+  // Lost bytes must not count towards the peer's window.
+  send.sentBytes = send.receivedBytes;
+}
+
+/**
+ * Sends the announcement: it asks the receiver for its position, or keeps a slow transfer alive.
+ */
+function announce(host: Host, send: SnapshotSend): void {
+  const { partition, message } = send;
+  if (transmit(host, send.peer, Lane.bulk, { kind: 'raft', partitionId: partition.id, message })) {
+    send.silentTicks = 0;
+  }
+}
+
+function noteProgress(host: Host, { partition, message }: SnapshotSend): void {
+  guard(host, partition, () => noteSnapshotProgress(partition.raft, message.to));
+}
+
+/** Handles the receiver's report of how many bytes it has. */
+export function handleSnapshotProgress(
+  host: Host,
+  partition: Partition,
+  from: NodeId,
+  item: SnapshotProgressItem,
+): void {
+  const send = host.snapshots.sends.get(keyOf(partition, from));
+  if (send === undefined || !isSame(identityOf(send), item.snapshot)) {
+    if (item.receivedBytes === 0) sendInsteadOf(host, partition, from, item.snapshot);
+    return;
+  }
+  const { byteLength } = identityOf(send);
+  if (item.receivedBytes > byteLength) return;
+  send.silentTicks = 0;
+  if (item.receivedBytes > send.receivedBytes || !send.isAnswered) noteProgress(host, send);
+  if (item.isBroken || !send.isAnswered) {
+    send.isAnswered = true;
+    send.sentBytes = item.receivedBytes;
+    send.receivedBytes = item.receivedBytes;
+  } else {
+    // Reports can arrive out of order.
+    send.receivedBytes = Math.max(send.receivedBytes, item.receivedBytes);
+    send.sentBytes = Math.max(send.sentBytes, send.receivedBytes);
+  }
+  // The receiver installs it now. For the core, the transfer ends with the replica's append response or a time-out.
+  if (item.receivedBytes === byteLength) endSend(host, send);
+  else pump(host, send);
+}
+
+/** Switches transfers to this node as the source, because `source` does not have the snapshot. */
+function sendInsteadOf(
+  host: Host,
+  partition: Partition,
+  source: NodeId,
+  identity: SnapshotIdentity,
+): void {
+  for (const send of host.snapshots.sends.values()) {
+    if (send.partition !== partition || send.source !== source) continue;
+    if (!isSame(identityOf(send), identity)) continue;
+    send.source = undefined;
+    host.snapshots.allowance.bytes += send.sentBytes - send.receivedBytes;
+    send.sentBytes = send.receivedBytes;
+    pump(host, send);
+  }
+}
+
+function identityOf({ message, stored }: SnapshotSend): SnapshotIdentity {
+  const { byteLength = 0, checksum = 0 } = stored ?? {};
+  return { index: message.snapshot.index, byteLength, checksum };
+}
+
+/** Sends as many pieces as the window and the rate allow. */
+function pump(host: Host, send: SnapshotSend): void {
+  if (send.isPumping || !send.isAnswered || send.stored === undefined) return;
+  send.isPumping = true;
+  sendPieces(host, send)
+    .catch((error: unknown) => failReading(host, send, error))
+    .catch((error: unknown) => host.loop.stopPartition(send.partition, error));
+}
+
+async function sendPieces(host: Host, send: SnapshotSend): Promise<void> {
+  const { partition } = send;
+  const { name, ...metadata } = must(send.stored, 'only a stored snapshot has pieces');
+  try {
+    while (isPresent(host, send) && hasRoom(host, send)) {
+      const waitMs = rateWaitMs(host);
+      if (waitMs > 0) {
+        pumpLater(host, send, waitMs);
+        break;
+      }
+      if (send.source !== undefined) {
+        askForPiece(host, send, send.source);
+        continue;
+      }
+      send.reader ??= await host.wal.snapshots.open(name, metadata);
+      const offset = send.sentBytes;
+      const piece = await readPiece(host.snapshots.idleBuffers, send.reader, offset);
+      // The receiver may have reported another position during the read.
+      if (!isPresent(host, send) || !send.isAnswered) break;
+      if (send.sentBytes !== offset) continue;
+      const place = { partitionId: partition.id, snapshot: identityOf(send), offset };
+      if (!sendPiece(host, send.peer, piece, place)) break;
+      if (send.sentBytes === send.receivedBytes) send.silentTicks = 0;
+      send.sentBytes += piece.bytes.byteLength;
+    }
+  } finally {
+    send.isPumping = false;
+    if (!isPresent(host, send)) await closeReader(host, send);
+  }
+}
+
+/**
+ * Requests the next piece from `source`. If the request cannot be sent, this node becomes the source.
+ */
+function askForPiece(host: Host, send: SnapshotSend, source: NodeId): void {
+  const snapshot = identityOf(send);
+  const offset = send.sentBytes;
+  const isAsked = transmit(host, source, Lane.control, {
+    kind: 'snapshotPieceRequest',
+    partitionId: send.partition.id,
+    snapshot,
+    to: send.peer,
+    offset,
+  });
+  if (!isAsked) {
+    send.source = undefined;
+    return;
+  }
+  if (send.sentBytes === send.receivedBytes) send.silentTicks = 0;
+  send.sentBytes = Math.min(offset + pieceBytesMax, snapshot.byteLength);
+  host.snapshots.allowance.bytes -= send.sentBytes - offset;
+}
+
+function isPresent(host: Host, send: SnapshotSend): boolean {
+  return host.snapshots.sends.get(keyOf(send.partition, send.peer)) === send;
+}
+
+function pumpLater(host: Host, send: SnapshotSend, delayMs: number): void {
+  send.timer?.cancel();
+  send.timer = host.settings.clock.setTimer(delayMs, () => {
+    if (isWanted(send)) pump(host, send);
+  });
+}
+
+/** Whether bytes are left to send and the peer's window has room for another piece. */
+function hasRoom(host: Host, send: SnapshotSend): boolean {
+  if (send.sentBytes >= identityOf(send).byteLength) return false;
+  let windowBytes = 0;
+  for (const other of host.snapshots.sends.values()) {
+    if (other.peer === send.peer) windowBytes += other.sentBytes - other.receivedBytes;
+  }
+  return windowBytes + pieceBytesMax <= peerWindowBytes;
+}
+
+/**
+ * The stored snapshot cannot be read. Fails the transfer; `noteUnreadable` has made sure that a new snapshot is
+ * taken.
+ */
+function failReading(host: Host, send: SnapshotSend, error: unknown): void {
+  noteUnreadable(host, send, error);
+  failSend(host, send);
+}
+
+/** Reports a failed transfer to the core, which retries when it next hears from the peer. */
+function failSend(host: Host, send: SnapshotSend): void {
+  const { partition, message } = send;
+  if (!isPresent(host, send)) return;
+  endSend(host, send);
+  if (!isWanted(send)) return;
+  guard(host, partition, () => reportSnapshot(partition.raft, message.to, false));
+  markDirty(host, partition);
+}
+
+function endSend(host: Host, send: SnapshotSend): void {
+  const { partition, peer, stored } = send;
+  host.snapshots.sends.delete(keyOf(partition, peer));
+  send.timer?.cancel();
+  releaseSnapshot(host, partition, stored?.name);
+  if (!send.isPumping) void closeReader(host, send);
+}
+
+/**
+ * Ends the transfers to `peer`, or all of them, after the connection was lost. The core starts new ones after a
+ * reconnect.
+ */
+export function endSnapshotSends(host: Host, peer?: NodeId): void {
+  for (const send of host.snapshots.sends.values()) {
+    if (peer === undefined || send.peer === peer) endSend(host, send);
+  }
+}

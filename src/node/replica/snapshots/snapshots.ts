@@ -1,0 +1,293 @@
+// Checkpoints and snapshots (§7). A checkpoint is a log entry. When a replica applies it, it stores the state
+// machine's state as a snapshot, makes that the base of the stored log, and compacts the log below it, except for a
+// tail that serves slow followers. The order is safe against crashes: first the snapshot is complete and synced, then
+// the base refers to it, and only when the base is durable are older snapshots removed. `snapshot-sending.ts` and
+// `snapshot-receiving.ts` transfer snapshots between replicas.
+
+import { must } from '../../../base/assert.ts';
+import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import type { LogBase } from '../../../ports/wal.ts';
+import { termAt } from '../../../raft/log.ts';
+import type { ConfState, LogIndex, Snapshot, Term } from '../../../raft/types.ts';
+import { type Host, nowMs, retryAtMs } from '../../host.ts';
+import {
+  encodeDescriptor,
+  ownName,
+  type SnapshotDescriptor,
+  storedName,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import { ledgerBytes } from '../ledger/replica.ts';
+import { isLending } from '../ranges/loans.ts';
+import type { Partition } from '../state/partition.ts';
+import type { SnapshotWait } from '../state/snapshots.ts';
+import { enqueueBase } from '../storage/queue.ts';
+import { markDirty } from '../turns.ts';
+import { allowCompaction } from './retention.ts';
+import { holdSnapshot, isStoreFailure, sweepSnapshots } from './stored.ts';
+import { closeStateStream, openStateStream, type StateStream, StateStreamError } from './stream.ts';
+import { leaveSlot, type SnapshotSource, takeSlot, writeState } from './writing.ts';
+
+/** The log position of a snapshot, and what else describes the state there. */
+export interface Place {
+  /** In the store of snapshots. */
+  readonly name: string;
+  readonly index: LogIndex;
+  readonly term: Term;
+  readonly confState: ConfState;
+  readonly descriptor: Pick<SnapshotDescriptor, 'clock' | 'machineIndex' | 'range'>;
+}
+
+/**
+ * Takes a snapshot of the state that is applied now.
+ *
+ * @returns a promise if the next entries have to wait for it
+ */
+export function takeDueSnapshot(
+  host: Host,
+  partition: Partition,
+  why: 'peer' | 'checkpoint',
+): Promise<void> | undefined {
+  const { raft } = partition;
+  const { lastApplied: index } = partition.applying;
+  if (why === 'peer' && partition.snapshots.latest !== undefined) return undefined;
+  // It would get the name of the stored one.
+  if (partition.snapshots.latest?.index === index) return undefined;
+  const term = termAt(raft.log, index);
+  // A snapshot from the leader has replaced the log in the meantime. It also serves those that wait for this one.
+  if (term === undefined) return undefined;
+  return takeSnapshot(host, partition, { index, term });
+}
+
+/** @returns a promise if the next entries have to wait for it */
+export function takeSnapshot(
+  host: Host,
+  partition: Partition,
+  position: { readonly index: LogIndex; readonly term: Term },
+): Promise<void> | undefined {
+  if (partition.snapshots.taking !== undefined || isLending(host, partition)) {
+    // One snapshot at a time, and none that a loan forbids. The next one covers everything applied by then.
+    partition.snapshots.isCheckpointDue = true;
+    return undefined;
+  }
+  const { raft } = partition;
+  const { machineIndex } = partition.applying;
+  const clock = host.hybridClock.now();
+  // After a restart, a machine with its own store can be ahead of the log. `machineIndex` says which entry its state
+  // has reached.
+  const place = {
+    ...position,
+    name: ownName(partition.id, position),
+    confState: raft.confState,
+    descriptor: { clock, machineIndex, range: partition.ranging.applied },
+  };
+  const { promise, resolve } = Promise.withResolvers<void>();
+  partition.snapshots.taking = promise;
+  return produceState(host, partition, place, (failure) => {
+    partition.snapshots.taking = undefined;
+    resolve();
+    if (failure !== undefined) noteNotStored(host, partition, failure);
+    settleSnapshotWait(host, partition);
+    takePostponedSnapshot(host, partition);
+  });
+}
+
+export function takePostponedSnapshot(host: Host, partition: Partition): void {
+  if (!partition.snapshots.isCheckpointDue) return;
+  partition.snapshots.isCheckpointDue = false;
+  if (partition.stopped === undefined) wantSnapshot(host, partition, 'checkpoint');
+}
+
+/**
+ * Fails the backup that waits for the snapshot. Peers ask again with every message, so their next attempt is delayed.
+ */
+function noteNotStored(host: Host, partition: Partition, failure: KommanderError): void {
+  partition.snapshots.forPeerNotBeforeMs = retryAtMs(host);
+  // Those that it borrows from cannot take a snapshot before it has.
+  for (let each: Partition | undefined = partition; each; each = host.mapWork.loans.get(each))
+    each.snapshots.wait?.wait.fail(withoutEffect(failure));
+}
+
+/**
+ * Resolves when entries may be applied again. Calls `done` when the snapshot is stored or has failed.
+ */
+async function produceState(
+  host: Host,
+  partition: Partition,
+  place: Place,
+  done: (failure: KommanderError | undefined) => void,
+): Promise<void> {
+  const machine = must(partition.machine, 'only a partition with a state machine has a state');
+  const ledger = ledgerBytes(partition.ledger);
+  let isFixed = machine.concurrentSnapshots === true;
+  let stream: StateStream;
+  try {
+    const source = await machine.snapshot?.();
+    if (source instanceof Uint8Array) isFixed = true;
+    stream = await openStateStream(source);
+  } catch (error) {
+    done(undefined);
+    throw snapshotFailed(
+      partition,
+      place.index,
+      error instanceof StateStreamError ? error.cause : error,
+    );
+  }
+  let failure: KommanderError | undefined;
+  const work = store(host, partition, place, {
+    ledger,
+    stream,
+    use: (snapshot) => useSnapshot(host, partition, snapshot),
+  })
+    .then((reason) => {
+      failure = reason;
+    })
+    .finally(() => done(failure));
+  trackWork(host, work);
+  if (!isFixed) return work;
+  work.catch((error: unknown) => host.loop.stopPartition(partition, error));
+}
+
+/** Makes `close` wait for it. */
+export function trackWork({ snapshots }: Host, work: Promise<void>): void {
+  const forget = (): boolean => snapshots.work.delete(work);
+  snapshots.work.add(work);
+  work.then(forget, forget);
+}
+
+function snapshotFailed(partition: Partition, index: LogIndex, cause: unknown): KommanderError {
+  return new KommanderError(
+    `the state machine of partition ${partition.id} failed in snapshot() at index ${index}, and the replica stopped; fix the state machine, then restart the node`,
+    { code: 'APPLY_FAILED', details: { partitionId: partition.id, index }, cause },
+  );
+}
+
+/**
+ * Stores a snapshot and passes it to `use`.
+ *
+ * @returns the disk error if it could not be stored; the log is unchanged then
+ */
+export async function store(
+  host: Host,
+  partition: Partition,
+  place: Place,
+  source: SnapshotSource & { readonly use: (snapshot: Snapshot) => void },
+): Promise<KommanderError | undefined> {
+  // A ledger alone is small, and entries wait for it: it does not queue behind large states.
+  if (source.stream !== undefined) await takeSlot(host);
+  try {
+    const data = await write(host, partition, place, source);
+    if (data === undefined) return undefined;
+    const { index, term, confState } = place;
+    source.use({ index, term, confState, data });
+    return undefined;
+  } catch (error) {
+    if (error instanceof StateStreamError)
+      throw snapshotFailed(partition, place.index, error.cause);
+    if (!isStoreFailure(error)) throw error;
+    const fields = { partitionId: partition.id, index: place.index, error };
+    host.observe({ level: 'error', name: 'snapshot-not-stored', fields });
+    return error;
+  } finally {
+    if (source.stream !== undefined) {
+      leaveSlot(host);
+      await closeStateStream(source.stream);
+    }
+  }
+}
+
+/** @returns the snapshot's descriptor; undefined if the snapshot is no longer needed */
+async function write(
+  host: Host,
+  partition: Partition,
+  place: Place,
+  source: SnapshotSource,
+): Promise<Uint8Array | undefined> {
+  const { name } = place;
+  const { log } = partition.raft;
+  // A snapshot from the leader may replace the log before this one is complete.
+  const isOver = (): boolean =>
+    isHostStopped(host) || partition.stopped !== undefined || place.index < log.compactedIndex;
+  const isInBackground = partition.machine?.concurrentSnapshots === true;
+  const written = await writeState(host, source, { name, isOver, isInBackground });
+  if (written === undefined) return undefined;
+  partition.snapshots.names.add(name);
+  return encodeDescriptor({ ...written, ...place.descriptor });
+}
+
+/** Whether the node has stopped or is past its last write. */
+export function isHostStopped(host: Host): boolean {
+  return host.isDrained || host.state === 'failed' || host.state === 'closed';
+}
+
+/** Makes a stored snapshot the log's base, and the one that peers get. */
+export function useSnapshot(host: Host, partition: Partition, snapshot: Snapshot): void {
+  if (partition.stopped !== undefined) return;
+  // A snapshot from the leader may have replaced the log beyond this index in the meantime.
+  if (snapshot.index < partition.raft.log.compactedIndex) {
+    sweepSnapshots(host, partition);
+    return;
+  }
+  partition.snapshots.latest = snapshot;
+  storeBase(host, partition, snapshot);
+  sweepSnapshots(host, partition);
+}
+
+/** Makes `base` the beginning of the stored log, unless that is further already. */
+export function storeBase(
+  host: Host,
+  partition: Partition,
+  base: LogBase,
+  membersIndex: LogIndex = base.index,
+): void {
+  // Leave the files of a stopped replica as they are, for the diagnosis.
+  if (partition.stopped !== undefined) return;
+  const { log } = partition.raft;
+  // A newer base was stored in the meantime.
+  if (base.index < Math.max(log.compactedIndex, partition.storage.baseIndex)) return;
+  enqueueBase(host, partition, { base });
+  allowCompaction(host, partition, { index: base.index, membersIndex });
+}
+
+/**
+ * Queues a snapshot behind the entries that are already waiting to be applied.
+ *
+ * @param why a peer needs one, or a checkpoint was applied while another snapshot was in progress
+ */
+export function wantSnapshot(host: Host, partition: Partition, why: 'peer' | 'checkpoint'): void {
+  const { machine } = partition;
+  if (machine?.snapshot === undefined || partition.snapshots.taking !== undefined) return;
+  if (why === 'peer' && nowMs(host) < partition.snapshots.forPeerNotBeforeMs) return;
+  if (partition.applying.units.some((unit) => unit.kind === 'snapshot')) return;
+  partition.applying.units.push({ kind: 'snapshot', why });
+  host.toApply.add(partition);
+  markDirty(host, partition);
+}
+
+/** Queues a snapshot unless one at `index` or later is stored, or the disk has just refused one. */
+export function wantSnapshotFrom(host: Host, partition: Partition, index: LogIndex): void {
+  const { latest, forPeerNotBeforeMs } = partition.snapshots;
+  if ((latest?.index ?? 0) < index && nowMs(host) >= forPeerNotBeforeMs)
+    wantSnapshot(host, partition, 'checkpoint');
+}
+
+/**
+ * Waits for a snapshot on behalf of a backup, one at a time. The snapshot is held; the backup must release it.
+ */
+export function submitSnapshotWait(host: Host, partition: Partition, wanted: SnapshotWait): void {
+  partition.snapshots.wait = wanted;
+  settleSnapshotWait(host, partition);
+}
+
+export function settleSnapshotWait(host: Host, partition: Partition): void {
+  const { wait: wanted, latest: snapshot } = partition.snapshots;
+  if (wanted === undefined) return;
+  const isStored = snapshot !== undefined && snapshot.index >= wanted.index;
+  if (!isStored && !wanted.wait.isSettled) {
+    if (partition.stopped === undefined) wantSnapshot(host, partition, 'checkpoint');
+    return;
+  }
+  partition.snapshots.wait = undefined;
+  if (!isStored || wanted.wait.isSettled) return;
+  holdSnapshot(partition, storedName(snapshot.data));
+  wanted.wait.succeed(snapshot);
+}

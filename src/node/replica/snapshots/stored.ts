@@ -1,0 +1,159 @@
+// Which stored snapshots are kept: those that a base of the log refers to, that are being read, offered to peers or installed,
+// and what has arrived of one, so that its transfer can resume.
+
+import { MalformedBytesError } from '../../../base/bytes.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import type { LogBase, PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Host } from '../../host.ts';
+import {
+  descriptorOf,
+  receivedPlace,
+  type SnapshotDescriptor,
+  storedName,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** Snapshots that are checked at a time. */
+const checksMax = 32;
+
+/** Keeps a stored snapshot until it is released, even if the base moves on. */
+export function holdSnapshot({ snapshots }: Partition, name: string | undefined): void {
+  if (name !== undefined) snapshots.holds.push(name);
+}
+
+export function releaseSnapshot(host: Host, partition: Partition, name: string | undefined): void {
+  const at = name === undefined ? -1 : partition.snapshots.holds.indexOf(name);
+  if (at >= 0) partition.snapshots.holds.splice(at, 1);
+  sweepSnapshots(host, partition);
+}
+
+/** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
+export function noteBaseStored(host: Host, partition: Partition, base: LogBase): void {
+  const { storage } = partition;
+  storage.baseNames.shift();
+  storage.durableBase = descriptorOf(base.data);
+  sweepSnapshots(host, partition);
+  if (storage.durableBase?.range?.isReleased !== true) return;
+  partition.applying.units.push({ kind: 'release' });
+  host.toApply.add(partition);
+}
+
+/** Removes the snapshots that are no longer needed. */
+export function sweepSnapshots(host: Host, partition: Partition): void {
+  for (const name of partition.snapshots.names) {
+    if (isNeeded(partition, name)) continue;
+    partition.snapshots.names.delete(name);
+    discarded(host, host.wal.snapshots.remove(name)).catch((error: unknown) => {
+      host.loop.stopPartition(partition, error);
+    });
+  }
+}
+
+/**
+ * Whether a stored or queued base refers to it, or it is being read, offered to peers or installed.
+ */
+export function isNeeded(partition: Partition, name: string): boolean {
+  const { holds, latest: snapshot } = partition.snapshots;
+  const { baseNames } = partition.storage;
+  const { raft } = partition;
+  if (baseNames.includes(name) || holds.includes(name)) return true;
+  return name === storedName(snapshot?.data) || name === storedName(raft.log.pendingSnapshot?.data);
+}
+
+/**
+ * Checks the stored snapshots at the start: those that a base refers to must exist, and others are removed. A
+ * received snapshot, complete or not, is kept, so that the transfer can resume.
+ *
+ * @throws WAL_CORRUPT a snapshot that a base refers to is missing or damaged
+ */
+export async function openSnapshots(host: Host): Promise<void> {
+  const { snapshots } = host.wal;
+  const all = [...host.partitions.values()];
+  for (const { storage, snapshots: own } of all) {
+    if (storage.durableBase?.stored !== undefined) own.names.add(storage.durableBase.stored.name);
+  }
+  const needed = new Set(all.flatMap((each) => [...each.snapshots.names]));
+  const unneeded = (await snapshots.list()).filter(
+    ({ name }) => !needed.has(name) && !canResume(host, name),
+  );
+  // Restoring finds the same damage, but nothing may be removed from a damaged store.
+  const partitions = unneeded.length > 0 ? all : all.filter((each) => !isRestoredAtStart(each));
+  for (let at = 0; at < partitions.length; at += checksMax) {
+    const checks = partitions.slice(at, at + checksMax).map((each) => checkBase(host, each));
+    // No file stays open after a failure, and the first partition's failure is reported.
+    await Promise.allSettled(checks);
+    await Promise.all(checks);
+  }
+  for (const { name } of unneeded) await snapshots.remove(name);
+}
+
+function isRestoredAtStart({ machine }: Partition): boolean {
+  return machine !== undefined && machine.appliedIndex === undefined;
+}
+
+async function checkBase(host: Host, partition: Partition): Promise<void> {
+  const { durableBase, baseIndex } = partition.storage;
+  const stored = durableBase?.stored;
+  if (stored === undefined) return;
+  const { name, ...metadata } = stored;
+  try {
+    await (await host.wal.snapshots.open(name, metadata)).close();
+  } catch (error) {
+    throw damagedBase(partition.id, baseIndex, error);
+  }
+}
+
+function canResume(host: Host, name: string): boolean {
+  const place = receivedPlace(name);
+  const partition = place === undefined ? undefined : host.partitions.get(place.partitionId);
+  if (place === undefined || partition === undefined) return false;
+  // One unfinished transfer per partition can be resumed.
+  const isResumable =
+    partition.snapshots.draft === undefined && place.index > partition.storage.baseIndex;
+  if (isResumable) partition.snapshots.draft = name;
+  return isResumable;
+}
+
+/**
+ * Decodes the description of the snapshot that a stored log begins with.
+ *
+ * @throws WAL_CORRUPT, WAL_VERSION
+ */
+export function baseDescriptor(
+  partitionId: PartitionId,
+  base: LogBase,
+): SnapshotDescriptor | undefined {
+  try {
+    return descriptorOf(base.data);
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    throw new KommanderError(
+      `the base of partition ${partitionId} at index ${base.index} cannot be read: ${error.message}. restore the data directory from a copy, or replace the node`,
+      { code: 'WAL_CORRUPT', details: { partitionId, index: base.index }, cause: error },
+    );
+  }
+}
+
+export function damagedBase(partitionId: PartitionId, index: LogIndex, cause: unknown): unknown {
+  if (!isKommanderError(cause, 'SNAPSHOT_CORRUPT')) return cause;
+  return new KommanderError(
+    `the snapshot of partition ${partitionId} at index ${index} cannot be read: ${cause.message}`,
+    { code: 'WAL_CORRUPT', details: { ...cause.details, partitionId, index }, cause },
+  );
+}
+
+/** Awaits the removal of a file. If it fails, the next start removes the file. */
+export async function discarded(host: Host, removal: Promise<void>): Promise<void> {
+  try {
+    await removal;
+  } catch (error) {
+    if (!isStoreFailure(error)) throw error;
+    host.observe({ level: 'warn', name: 'snapshot-not-removed', fields: { error } });
+  }
+}
+
+/** Whether the disk failed, not the state machine. The replica continues without this snapshot. */
+export function isStoreFailure(error: unknown): error is KommanderError {
+  return isKommanderError(error, 'DISK_FULL') || isKommanderError(error, 'WAL_FAILED');
+}

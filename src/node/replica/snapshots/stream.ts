@@ -1,0 +1,169 @@
+// Streams a state machine's state into a stored snapshot and back, one piece in memory at a time.
+
+import type { SnapshotReader, SnapshotWriter } from '../../../ports/snapshot-store.ts';
+import type { SnapshotData } from '../../../ports/state-machine.ts';
+import { pieceBytesMax } from './piece-buffers.ts';
+
+/** The state machine failed while it produced its state; `cause` is what it threw. */
+export class StateStreamError extends Error {}
+
+type Pieces = Iterator<Uint8Array> | AsyncIterator<Uint8Array>;
+
+/** A snapshot that a state machine has started to produce. */
+export interface StateStream {
+  /** Undefined for an empty state. */
+  readonly first: Uint8Array | undefined;
+  readonly rest: Pieces;
+}
+
+/**
+ * Takes the first piece. A generator runs no code before that, so the state it captures is that of this moment.
+ *
+ * @throws StateStreamError
+ */
+export async function openStateStream(source: unknown): Promise<StateStream> {
+  const rest = piecesOf(source);
+  return { first: await nextPiece(rest), rest };
+}
+
+/** Closes a stream whose remaining pieces are not needed. */
+export async function closeStateStream({ rest }: StateStream): Promise<void> {
+  try {
+    await rest.return?.();
+  } catch {
+    // The snapshot is already complete or abandoned: an error in the generator's clean-up changes nothing.
+  }
+}
+
+/** Takes the pieces of a state. */
+export type StateSink = Pick<SnapshotWriter, 'append'>;
+
+/** A checksum or digest of this many bytes takes a few milliseconds. */
+const sliceBytesMax = 4_194_304;
+
+/** Passes large pieces on in slices, and awaits `giveWay` after each piece and slice. */
+export function slicingSink(sink: StateSink, giveWay: () => Promise<void>): StateSink {
+  return {
+    async append(piece) {
+      let rest = piece;
+      for (; rest.byteLength > sliceBytesMax; rest = rest.subarray(sliceBytesMax)) {
+        await sink.append(rest.subarray(0, sliceBytesMax));
+        await giveWay();
+      }
+      await sink.append(rest);
+      await giveWay();
+    },
+  };
+}
+
+/**
+ * Appends all pieces to `writer`.
+ *
+ * @param isOver checked before every piece: whether the snapshot is no longer needed
+ * @returns the number of bytes appended; undefined if `isOver` ended it
+ * @throws StateStreamError `cause` is the state machine's error
+ */
+export async function appendAll(
+  writer: StateSink,
+  stream: StateStream,
+  isOver: () => boolean,
+): Promise<number | undefined> {
+  let byteLength = 0;
+  let piece = stream.first;
+  while (piece !== undefined) {
+    if (isOver()) return undefined;
+    byteLength += piece.byteLength;
+    await writer.append(piece);
+    piece = await nextPiece(stream.rest);
+  }
+  return byteLength;
+}
+
+function piecesOf(source: unknown): Pieces {
+  if (source instanceof Uint8Array) return [source].values();
+  const isObject = typeof source === 'object' && source !== null;
+  if (isObject && Symbol.asyncIterator in source)
+    return (source as AsyncIterable<Uint8Array>)[Symbol.asyncIterator]();
+  if (isObject && Symbol.iterator in source)
+    return (source as Iterable<Uint8Array>)[Symbol.iterator]();
+  throw streamError(
+    new TypeError('snapshot() must return a Uint8Array or an iterable of Uint8Arrays'),
+  );
+}
+
+function streamError(cause: unknown): StateStreamError {
+  return new StateStreamError('the state machine did not produce its state', { cause });
+}
+
+async function nextPiece(pieces: Pieces): Promise<Uint8Array | undefined> {
+  try {
+    const next = await pieces.next();
+    if (next.done === true) return undefined;
+    const isBytes: boolean = next.value instanceof Uint8Array;
+    if (isBytes) return next.value;
+    throw new TypeError('snapshot() yielded a value that is not a Uint8Array');
+  } catch (cause) {
+    throw streamError(cause);
+  }
+}
+
+/** A stored snapshot in the form that `restore()` of a state machine takes. */
+export interface StoredData extends SnapshotData {
+  /** The read error, if any. The state machine may have caught or wrapped it. */
+  readonly failure: Error | undefined;
+}
+
+/**
+ * The bytes of `reader` from `offset` on.
+ *
+ * @param beforePiece is awaited with the number of bytes that were read so far; its error counts as one of reading
+ */
+export function storedData(
+  reader: SnapshotReader,
+  range: { readonly offset: number; readonly byteLength: number },
+  beforePiece?: (readBytes: number) => Promise<void>,
+): StoredData {
+  const { byteLength } = range;
+  let failure: Error | undefined;
+
+  async function* pieces(): AsyncGenerator<Uint8Array, undefined> {
+    for (let at = 0; at < byteLength; ) {
+      const piece = await read(at);
+      at += piece.byteLength;
+      yield piece;
+    }
+  }
+
+  async function read(at: number): Promise<Uint8Array> {
+    try {
+      if (beforePiece !== undefined) await beforePiece(at);
+      return await reader.read(range.offset + at, Math.min(pieceBytesMax, byteLength - at));
+    } catch (error) {
+      failure = error instanceof Error ? error : new Error(String(error));
+      throw failure;
+    }
+  }
+
+  return {
+    byteLength,
+    [Symbol.asyncIterator]: pieces,
+    bytes: () => joined(pieces(), byteLength),
+    get failure() {
+      return failure;
+    },
+  };
+}
+
+/** All pieces in one buffer. */
+export async function joined(
+  pieces: AsyncIterable<Uint8Array>,
+  byteLength: number,
+): Promise<Uint8Array> {
+  const bytes = new Uint8Array(byteLength);
+  let at = 0;
+  for await (const piece of pieces) {
+    bytes.set(piece, at);
+    at += piece.byteLength;
+  }
+  return bytes;
+}

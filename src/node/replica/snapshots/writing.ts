@@ -1,0 +1,85 @@
+// Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
+
+import type { Host } from '../../host.ts';
+import {
+  ledgerPart,
+  machinePart,
+  type NamedSnapshot,
+  type SnapshotPart,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import { nextTurn, takingTurns } from '../turns.ts';
+import { discarded } from './stored.ts';
+import { appendAll, type StateStream, slicingSink } from './stream.ts';
+
+/** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
+const writesMax = 4;
+
+/** Time for which a snapshot in the background keeps the event loop. A write needs about ten turns. */
+const turnMsMax = 2;
+
+/** What a snapshot is made of. */
+export interface SnapshotSource {
+  readonly ledger: Iterable<Uint8Array> | undefined;
+  readonly stream: StateStream | undefined;
+}
+
+export interface WrittenSnapshot {
+  readonly stored: NamedSnapshot;
+  readonly parts: readonly SnapshotPart[];
+}
+
+interface Writing {
+  readonly name: string;
+  readonly isOver: () => boolean;
+  /** Entries are applied meanwhile. Otherwise they wait, and the snapshot should end as soon as it can. */
+  readonly isInBackground?: boolean;
+}
+
+/**
+ * @returns undefined if `isOver` ended it
+ * @throws StateStreamError, DISK_FULL, WAL_FAILED
+ */
+export async function writeState(
+  host: Host,
+  { ledger, stream }: SnapshotSource,
+  { name, isOver, isInBackground }: Writing,
+): Promise<WrittenSnapshot | undefined> {
+  const writer = await host.wal.snapshots.create(name);
+  try {
+    const parts: SnapshotPart[] = [];
+    if (ledger !== undefined) {
+      for (const piece of ledger) {
+        if (writer.byteLength > 0) await nextTurn(host);
+        await writer.append(piece);
+      }
+      parts.push({ name: ledgerPart, byteLength: writer.byteLength });
+    }
+    const sink = slicingSink(writer, takingTurns(host, isInBackground ? turnMsMax : undefined));
+    const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);
+    if (byteLength !== undefined) {
+      if (stream !== undefined) parts.push({ name: machinePart, byteLength });
+      return { stored: { name, ...(await writer.finish()) }, parts };
+    }
+  } catch (error) {
+    await discarded(host, writer.discard());
+    throw error;
+  }
+  await discarded(host, writer.discard());
+  return undefined;
+}
+
+/** Waits for one of the `writesMax` slots. */
+export async function takeSlot(host: Host): Promise<void> {
+  if (host.snapshots.writes.count < writesMax) {
+    host.snapshots.writes.count += 1;
+    return;
+  }
+  // `leaveSlot` passes its slot on to the first in the queue.
+  await new Promise<void>((resolve) => host.snapshots.writes.waiting.push(resolve));
+}
+
+export function leaveSlot({ snapshots: { writes } }: Host): void {
+  const next = writes.waiting.shift();
+  if (next === undefined) writes.count -= 1;
+  else next();
+}

@@ -1,0 +1,60 @@
+// What a partition and a node keep in order to tell whether their replicas lag (`surveys.ts`).
+
+import type { LogIndex } from '../../../raft/types.ts';
+
+export interface Lag {
+  /** The highest commit index that a leader has named, also in messages that this node could not take. */
+  heardIndex: LogIndex;
+  /** What was known to be committed when the last survey began. */
+  expectedIndex: LogIndex;
+  /** `lastApplied` at that time. */
+  surveyedIndex: LogIndex;
+  /** The last entry whose effect a caller of this node has got from a peer. Local reads wait for it. */
+  shownIndex: LogIndex;
+  /** What a peer had applied an election timeout before the last verdict; undefined unless the replica lags. */
+  missedIndex: LogIndex | undefined;
+  /** The verdicts in a row that have found it lagging. */
+  verdictCount: number;
+  /** Those of them in a row at which it was the leader. */
+  ledCount: number;
+}
+
+export function newLag(): Lag {
+  return {
+    heardIndex: 0,
+    expectedIndex: 0,
+    surveyedIndex: 0,
+    shownIndex: 0,
+    missedIndex: undefined,
+    verdictCount: 0,
+    ledCount: 0,
+  };
+}
+
+/** Whether the replica has not applied what a peer had applied an election timeout before. */
+export function isLagging({ lag }: { readonly lag: Lag }): boolean {
+  return lag.missedIndex !== undefined;
+}
+
+export interface NodeLag {
+  /** The tick of the next step; infinite while peers are asked. */
+  dueTick: number;
+  /** Passes the verdicts of the survey whose answers have come. */
+  judge: (() => void) | undefined;
+  /** A replica lags, and is stuck or has lagged for long. */
+  hasLastingLag: boolean;
+  /** That is so or the disk takes nothing, while a peer has no such trouble. So some node of a cluster always lacks this mark. */
+  isOutdone: boolean;
+  /** The application's thread has not answered the node's. How long a blocked one may lead is for `worker/thread/watchdog.ts`. */
+  isApplicationSilent: boolean;
+}
+
+export function newNodeLag(): NodeLag {
+  return {
+    dueTick: 0,
+    judge: undefined,
+    hasLastingLag: false,
+    isOutdone: false,
+    isApplicationSilent: false,
+  };
+}

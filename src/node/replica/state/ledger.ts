@@ -1,0 +1,171 @@
+// The ledger: the state that the library replicates beside a partition's state machine. It has the last write of every
+// session (dissertation 6.3) and the tickets. A partition gets one when it first needs it.
+
+import { clientKeyPrefix } from '../../../base/client-keys.ts';
+import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { PackedResult } from '../../shared/formats/results.ts';
+import type { Commands, Decision, TicketTerms, WriteId } from '../ledger/entries.ts';
+import type { Applying } from './apply.ts';
+
+/** Where an entry stands. After a split or merge, this may be the log of another partition. */
+export interface EntryPlace {
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+  readonly term: Term;
+  readonly timestamp: Timestamp;
+}
+
+/** What became of a request: all that a repetition of it is answered with. */
+export interface Receipt {
+  readonly place: EntryPlace;
+  /** The entry of this partition's log since which it is kept. */
+  readonly sinceIndex: LogIndex;
+  /** Undefined for a decision. */
+  readonly id: WriteId | undefined;
+  /** The ticket that was opened or decided. */
+  readonly ticket: string | undefined;
+  readonly decision: Decision | undefined;
+  readonly isBatch: boolean;
+  /** One per command that took effect. Undefined if this replica does not have them; nothing else depends on that. */
+  readonly results: readonly PackedResult[] | undefined;
+}
+
+export interface Ticket extends Commands, Omit<TicketTerms, 'ticketMs'> {
+  readonly ticket: string;
+  readonly timestamp: Timestamp;
+  readonly deadline: Timestamp;
+  readonly bytes: number;
+}
+
+/** When a node first saw an open ticket: its monotonic clock, and how often its time had been corrected. */
+export interface TicketSighting {
+  readonly atMs: number;
+  readonly stepCount: number;
+}
+
+/** What applying an entry tells the node that has asked for it. */
+export interface Outcome {
+  readonly receipt: Receipt | undefined;
+  /** The receipt is that of an earlier entry. */
+  readonly isRecalled: boolean;
+  readonly horizon: number;
+  /** What this node's state machine has just returned. */
+  readonly ownResults?: readonly unknown[] | undefined;
+}
+
+export interface Ledger {
+  /** The last entry that it includes; 0 if there was none. After a start, it may be ahead of a machine with its own store. */
+  index: LogIndex;
+  /** Not below the stamp of any forgotten write. A write without a receipt is certainly new only if its stamp is above. */
+  horizon: number;
+  /** The last run of placeholders, inclusive. */
+  placeholders: { readonly fromIndex: LogIndex; readonly throughIndex: LogIndex };
+  /** By session. */
+  readonly writes: LazyMap<string, Receipt>;
+  /** By ticket, oldest first. */
+  readonly decided: LazyMap<string, Receipt>;
+  readonly open: LazyMap<string, Ticket>;
+
+  // The rest is not replicated.
+  /** Of the results in all receipts. */
+  resultBytes: number;
+  /** Sessions by `ownerOf`: those in `writes`, and those in `arriving`. */
+  readonly sessionCounts: LazyMap<string, number>;
+  /** As the leader of `fenceTerm`, this replica judges nothing until it has applied `fenceIndex`. */
+  fenceTerm: Term;
+  fenceIndex: LogIndex;
+  /** The sessions and tickets for which that leader has appended an entry that is not applied yet. */
+  readonly claimed: LazySet<string>;
+  /** The sessions among them that had no receipt. */
+  readonly arriving: LazySet<string>;
+  /** The bytes of the tickets that those entries open, by session. */
+  readonly opening: LazyMap<string, number>;
+  /** When this replica had reached which index, on its monotonic clock; oldest first, at most 20. */
+  readonly marks: { readonly index: LogIndex; readonly stamp: Timestamp; readonly atMs: number }[];
+  /** No receipt is kept since this entry or an earlier one. */
+  expiredIndex: LogIndex;
+  isExpiring: boolean;
+}
+
+export function newLedger(): Ledger {
+  return {
+    index: 0,
+    horizon: 0,
+    placeholders: { fromIndex: 1, throughIndex: 0 },
+    writes: new LazyMap(),
+    decided: new LazyMap(),
+    open: new LazyMap(),
+    resultBytes: 0,
+    sessionCounts: new LazyMap(),
+    fenceTerm: 0,
+    fenceIndex: 0,
+    claimed: new LazySet(),
+    arriving: new LazySet(),
+    opening: new LazyMap(),
+    marks: [],
+    expiredIndex: 0,
+    isExpiring: false,
+  };
+}
+
+/** Whether the partition's log has had an entry of the ledger. Until then, earlier releases can read its data. */
+export function isInUse(ledger: Ledger | undefined): ledger is Ledger {
+  return ledger !== undefined && ledger.index > 0;
+}
+
+/** The index up to which the state machine has all commands: `lastApplied`, unless that is a placeholder. */
+export function deliveredIndex(partition: {
+  readonly applying: Applying;
+  readonly ledger: Ledger | undefined;
+}): LogIndex {
+  const { lastApplied } = partition.applying;
+  const run = partition.ledger?.placeholders;
+  return run?.throughIndex === lastApplied ? run.fromIndex - 1 : lastApplied;
+}
+
+/** Sessions that a caller has named begin with this. Those of nodes begin with a digit, and tickets with "t". */
+export const keyPrefix = 'k';
+
+/** The sessions of `kommander/client` begin with this. */
+export const clientPrefix: string = keyPrefix + clientKeyPrefix;
+
+/** Whose share a session counts against: `clientPrefix`, `keyPrefix` for other keys, or the replica id of a node. */
+export function ownerOf(session: string): string {
+  if (session.startsWith(clientPrefix)) return clientPrefix;
+  return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));
+}
+
+export function countSession({ sessionCounts }: Ledger, session: string, change: 1 | -1): void {
+  const owner = ownerOf(session);
+  const count = (sessionCounts.get(owner) ?? 0) + change;
+  if (count === 0) sessionCounts.delete(owner);
+  else sessionCounts.set(owner, count);
+}
+
+/** One of the sessions that a node lends to writes with `retry`. */
+export interface OwnSession {
+  readonly session: string;
+  sequence: number;
+}
+
+/** Of the whole node. */
+export interface LedgerWork {
+  /** The partitions whose ledger has something that will expire. */
+  readonly expiring: Set<PartitionId>;
+  /** By partition: as many as it has had writes at a time. */
+  readonly idleSessions: WeakMap<object, OwnSession[]>;
+  sessionCount: number;
+  readonly sightings: WeakMap<Ticket, TicketSighting>;
+}
+
+export function newLedgerWork(): LedgerWork {
+  return {
+    expiring: new Set(),
+    idleSessions: new WeakMap(),
+    sessionCount: 0,
+    sightings: new WeakMap(),
+  };
+}

@@ -1,0 +1,57 @@
+// What a node knows of its own memory, and of the peers that are short of it. Only this folder writes it.
+
+import type { MemoryNeeds, MemoryReading } from '../../../ports/memory-gauge.ts';
+import type { MemoryUse } from '../../../ports/state-machine.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
+import type { Partition } from './partition.ts';
+
+/** A node for whose sake writes are refused. */
+export interface Shortage {
+  readonly limit: MemoryLimit;
+  readonly limitBytes: number;
+  /** Those whose state it has in memory. */
+  readonly partitionIds: ReadonlySet<PartitionId>;
+  readonly heardAtTick: number;
+}
+
+export interface MemoryWatch {
+  /** As of the last measurement. */
+  status: MemoryStatus;
+  /** Before the first state was restored: what the process needs for itself. */
+  firstReading: MemoryReading | undefined;
+  /** What each machine has last said of its size. */
+  readonly uses: WeakMap<Partition, MemoryUse>;
+  /** The partitions that are asked next. */
+  readonly turns: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
+  /** By node, this one included. */
+  readonly shortages: Map<NodeId, Shortage>;
+  /** What the gauge was last told. */
+  phase: MemoryNeeds['phase'];
+  /** What the writes since the last measurement count as. */
+  admittedBytes: number;
+  /** The node's count of applied entries at the last measurement. */
+  appliedEntries: number;
+}
+
+export function newMemoryWatch(): MemoryWatch {
+  return {
+    status: {
+      process: undefined,
+      spareHeapBytes: 0,
+      stateBytes: 0,
+      quotaBytes: undefined,
+      nearestLimit: undefined,
+      fullness: 0,
+      isRefusing: false,
+    },
+    firstReading: undefined,
+    uses: new WeakMap(),
+    turns: {},
+    shortages: new Map(),
+    phase: 'writing',
+    admittedBytes: 0,
+    appliedEntries: 0,
+  };
+}

@@ -1,0 +1,50 @@
+// What a leader keeps in order to leave out messages (`pacing.ts`).
+
+import type { AppendEntries, LogIndex } from '../../../raft/types.ts';
+
+/** Of a partition that has taken writes as a leader. */
+export interface Pace {
+  /** Appends that followed each other closely, and the tick of the last one. */
+  streak: number;
+  appendedAtTick: number;
+  /** Another node waits until it can apply this entry. */
+  awaitedIndex: LogIndex;
+  /** Commit notices that were not sent yet, at most one per follower. */
+  readonly held: AppendEntries[];
+  heldAtTick: number;
+  /** Whether it is in `holders`. */
+  isListed: boolean;
+  /** The tick of its last sparse heartbeat, and the end of the log then and at the one before. */
+  beatAtTick: number;
+  beatIndex: LogIndex;
+  formerBeatIndex: LogIndex;
+}
+
+export function newPace(): Pace {
+  return {
+    streak: 0,
+    appendedAtTick: 0,
+    awaitedIndex: 0,
+    held: [],
+    heldAtTick: 0,
+    isListed: false,
+    beatAtTick: 0,
+    beatIndex: 0,
+    formerBeatIndex: 0,
+  };
+}
+
+/** Of the node. */
+export interface Pacing<Holder> {
+  /** Includes every partition that holds a notice. */
+  holders: Holder[];
+  /** The partition whose streak grew last. */
+  lastWriter: Holder | undefined;
+  /** The last turns in which a streak grew, and in which a notice was held. */
+  appendedInTurn: number;
+  heldInTurn: number;
+}
+
+export function newPacing<Holder>(): Pacing<Holder> {
+  return { holders: [], lastWriter: undefined, appendedInTurn: 0, heldInTurn: 0 };
+}

@@ -1,0 +1,247 @@
+// One partition on this node: its core, and the state that each component keeps for it.
+
+import type { KommanderError } from '../../../base/errors.ts';
+import type { Random } from '../../../base/random.ts';
+import type { FirstReplicas } from '../../../cluster/partition-map.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { LogBase, PartitionId, StoredPartition } from '../../../ports/wal.ts';
+import type { LogStorage } from '../../../raft/log.ts';
+import { lastTerm } from '../../../raft/log.ts';
+import { openRaft, type Raft } from '../../../raft/raft.ts';
+import type { TraceEvent } from '../../../raft/trace.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import {
+  emptyConfState,
+  emptyHardState,
+  type ReplicaId,
+  type Snapshot,
+} from '../../../raft/types.ts';
+import type { Gaps } from '../../shared/formats/gaps.ts';
+import {
+  machinePart,
+  partOf,
+  type SnapshotDescriptor,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import type { NodeSettings } from '../../shared/options.ts';
+import { type Applying, newApplying } from './apply.ts';
+import type { Feeding } from './feed.ts';
+import { type Lag, newLag } from './lag.ts';
+import type { Leadership, Membership, MissedRemoval } from './leadership.ts';
+import { newLeadership, newMembership } from './leadership.ts';
+import type { Ledger } from './ledger.ts';
+import type { LogPages } from './log-pages.ts';
+import type { Pace } from './pacing.ts';
+import { newProposals, type Proposals } from './proposals.ts';
+import { newQuiet, type Quiet } from './quiet.ts';
+import { firstRangeState, newRanging, type Ranging } from './ranges.ts';
+import { newReads, type Reads } from './reads.ts';
+import {
+  type CheckpointCounts,
+  newCheckpointCounts,
+  newRetention,
+  newSnapshots,
+  type Retention,
+  type Snapshots,
+} from './snapshots.ts';
+import type { PartitionStorage } from './storage.ts';
+
+export interface Partition {
+  readonly id: PartitionId;
+  /**
+   * Replaced only when a node that lost its disk is readmitted: it becomes a new replica before it has done anything.
+   */
+  raft: Raft;
+  readonly pages: LogPages;
+  readonly gaps: Gaps;
+  readonly machine: StateMachine | undefined;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+  readonly applying: Applying;
+  readonly leadership: Leadership;
+  readonly membership: Membership;
+  readonly storage: PartitionStorage;
+  readonly snapshots: Snapshots;
+  readonly checkpoints: CheckpointCounts;
+  readonly retention: Retention;
+  readonly ranging: Ranging;
+  readonly quiet: Quiet;
+  readonly lag: Lag;
+  /** The worklists that it is in, as bits. */
+  listedIn: number;
+  pace: Pace | undefined;
+  feeding: Feeding | undefined;
+  ledger: Ledger | undefined;
+  /** Why this replica stopped; undefined while it runs. */
+  stopped: KommanderError | undefined;
+}
+
+/** Read-index requests that may wait in the core. */
+const pendingReadsMax = 4_096;
+/** Entry bytes that may be on their way to the state machine. */
+const applyingBytesMax = 4_194_304;
+/** Size limit of the recorded inputs of all partitions. */
+const nodeRecordingBytesMax = 33_554_432;
+/** Limits of one partition's share. */
+const recordingBytes = { min: 8_192, max: 131_072 } as const;
+/** Election timeouts without a response after which the core gives up a snapshot transfer. */
+const snapshotElectionTimeouts = 15;
+
+export function openPartition(options: {
+  readonly stored: StoredPartition;
+  /** The decoded data of the stored base. */
+  readonly descriptor: SnapshotDescriptor | undefined;
+  readonly gaps: Gaps;
+  readonly replicaId: ReplicaId;
+  readonly settings: NodeSettings;
+  readonly machine: StateMachine | undefined;
+  readonly log: LogStorage & { readonly pages: LogPages };
+  readonly firstReadContext: number;
+  readonly random: Random;
+  /** Of the node, which they share its memory with. */
+  readonly partitionCount: number;
+  readonly trace: ((event: TraceEvent) => void) | undefined;
+}): Partition {
+  const { stored, descriptor, replicaId, settings } = options;
+  const { base } = stored;
+  const commitIndex = Math.min(
+    Math.max(stored.hardState.commitIndex, base.index),
+    stored.lastIndex,
+  );
+  const raft = openRaft({
+    id: replicaId,
+    initial: {
+      hardState: { ...stored.hardState, commitIndex },
+      confState: base.confState,
+      compacted: { index: stored.compactedIndex, term: stored.compactedTerm },
+      lastIndex: stored.lastIndex,
+      termRuns: stored.termRuns,
+      appliedIndex: base.index,
+    },
+    storage: options.log,
+    random: options.random,
+    electionTicks: settings.electionTicks,
+    heartbeatTicks: settings.heartbeatTicks,
+    snapshotTicks: settings.electionTicks * snapshotElectionTimeouts,
+    asyncStorageWrites: true,
+    appendBytesMax: settings.appendBytesMax,
+    applyingBytesMax,
+    uncommittedBytesMax: settings.uncommittedBytesMax,
+    inflightMessagesMax: settings.inflightMessagesMax,
+    inflightBytesMax: settings.inflightBytesMax,
+    pendingReadsMax,
+    checkQuorum: true,
+    preVote: true,
+    reads: 'safe',
+    clockDriftBound: 0,
+    confChangeValidation: true,
+    stepDownOnRemoval: true,
+    priority: settings.electionPriority,
+    trace: options.trace,
+    recordingBytesMax: recordingBytesFor(options.partitionCount),
+  });
+  const range = descriptor?.range ?? firstRangeState;
+  return {
+    id: stored.partitionId,
+    raft,
+    stopped: undefined,
+    listedIn: 0,
+    pace: undefined,
+    pages: options.log.pages,
+    gaps: options.gaps,
+    machine: options.machine,
+    proposals: newProposals(),
+    reads: newReads(options.firstReadContext),
+    applying: newApplying(base.index, range.isReleased ? base.index : commitIndex),
+    leadership: newLeadership(),
+    membership: newMembership(),
+    storage: {
+      promised: stored.hardState,
+      lazyHardState: undefined,
+      requests: 0,
+      requestBytes: 0,
+      baseIndex: base.index,
+      baseNames: [descriptor?.stored?.name],
+      durableBase: descriptor,
+    },
+    snapshots: newSnapshots(baseSnapshot(base, descriptor, options.machine)),
+    checkpoints: newCheckpointCounts(base.index),
+    retention: newRetention(stored.compactedIndex),
+    ranging: newRanging(range, base.index),
+    quiet: newQuiet(),
+    lag: newLag(),
+    ledger: undefined,
+    feeding: undefined,
+  };
+}
+
+/** A partition whose log is empty. @param index after which it begins */
+export function newStoredPartition(
+  partitionId: PartitionId,
+  { voters, learners }: FirstReplicas,
+  index: LogIndex = 0,
+): StoredPartition {
+  const term = Math.min(index, 1);
+  return {
+    partitionId,
+    hardState: index === 0 ? emptyHardState : { term, votedFor: undefined, commitIndex: index },
+    base: {
+      index,
+      term,
+      confState: { ...emptyConfState, voters, learners },
+      data: undefined,
+    },
+    compactedIndex: index,
+    compactedTerm: term,
+    lastIndex: index,
+    termRuns: [],
+  };
+}
+
+/** Whether this node has a replica of the partition, as far as it knows. */
+export function hasReplica(partition: Partition): boolean {
+  const { raft } = partition;
+  return raft.progress.has(raft.id) && missedRemovalOf(partition) === undefined;
+}
+
+/** Defined while the replica is known to be removed, although its own log still names it as a member. */
+export function missedRemovalOf({
+  raft: { log },
+  membership,
+}: Partition): MissedRemoval | undefined {
+  const missed = membership.missedRemoval;
+  if (missed === undefined) return undefined;
+  return missed.lastIndex === log.lastIndex && missed.lastTerm === lastTerm(log)
+    ? missed
+    : undefined;
+}
+
+/** Size limit of one partition's recorded inputs. */
+export function recordingBytesFor(partitionCount: number): number {
+  const share = Math.floor(nodeRecordingBytesMax / partitionCount);
+  return Math.min(recordingBytes.max, Math.max(recordingBytes.min, share));
+}
+
+/**
+ * The snapshot for peers that the stored base describes; undefined if there is none, or only the machine's own store
+ * has the state.
+ */
+function baseSnapshot(
+  base: LogBase,
+  descriptor: SnapshotDescriptor | undefined,
+  machine: StateMachine | undefined,
+): Snapshot | undefined {
+  const isWhole = machine === undefined || partOf(descriptor, machinePart) !== undefined;
+  if (descriptor?.stored !== undefined && isWhole) return snapshotOf(base);
+  if (machine !== undefined || base.index === 0) return undefined;
+  return snapshotOf({ ...base, data: undefined });
+}
+
+const noData: Uint8Array = new Uint8Array(0);
+
+/**
+ * The snapshot for replicas that need compacted entries. Without a state machine it has no data: the log continues
+ * after the base.
+ */
+export function snapshotOf({ index, term, confState, data = noData }: LogBase): Snapshot {
+  return { index, term, confState, data };
+}

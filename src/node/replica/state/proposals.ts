@@ -1,0 +1,143 @@
+// Proposals, and the state that a partition keeps of them. Each is in one of three places: `queue` (not appended yet),
+// `forwarded` (sent to the leader), or `pending` (appended at a known index and term).
+
+import { utf8Text } from '../../../base/bytes.ts';
+import { LazyMap } from '../../../base/lazy-collections.ts';
+import type { MembershipResult } from '../../../ports/calls.ts';
+import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
+import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { CommitResult } from '../../shared/api/node.ts';
+import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
+import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
+import type { Wait } from '../../shared/wait.ts';
+import type { Expiry, LedgerRequest } from '../ledger/entries.ts';
+
+/**
+ * Who gets the answer: a caller on this node, for a write or a membership change, or the node that forwarded it. With
+ * `response`, the caller gets what the other node responds, and does not wait until the entry is applied here.
+ */
+export type ProposalOrigin =
+  | LocalOrigin
+  | { readonly kind: 'membership'; readonly wait: Wait<MembershipResult> }
+  | { readonly kind: 'response'; readonly wait: Wait<ProposeResponseItem> }
+  | PeerOrigin;
+
+export class LocalOrigin {
+  readonly kind = 'local';
+  readonly wait: Wait<CommitResult>;
+
+  constructor(wait: Wait<CommitResult>) {
+    this.wait = wait;
+  }
+}
+
+export interface PeerOrigin {
+  readonly kind: 'peer';
+  readonly peer: NodeId;
+  readonly requestId: number;
+}
+
+/** How a proposal is to be treated. */
+interface Handling {
+  /** A batch resolves with an array of results. */
+  readonly isBatch: boolean;
+  /** Whether another node may append it. */
+  readonly mayForward: boolean;
+  readonly origin: ProposalOrigin;
+  /** The version of the partition's range by which it was routed (default 0). */
+  readonly rangeVersion?: number | undefined;
+  /** The decoded payload, if it is for the ledger. */
+  readonly request?: LedgerRequest | Expiry | undefined;
+}
+
+export class Proposal implements Handling {
+  /** Empty once they are in the log. */
+  payloads: readonly OutgoingPayload[];
+  readonly entryCount: number;
+  readonly bytes: number;
+  /** The entry type, if it is one of the library's own. Such a proposal has one entry. */
+  readonly systemType: string | undefined;
+  readonly isBatch: boolean;
+  readonly mayForward: boolean;
+  readonly origin: ProposalOrigin;
+  readonly rangeVersion: number;
+  readonly request: LedgerRequest | Expiry | undefined;
+  /** Index of its first entry; 0 until it is appended. */
+  firstIndex: LogIndex = 0;
+  term: Term = 0;
+  /** The results so far, when a batch is applied in parts. */
+  results: unknown[] | undefined = undefined;
+
+  constructor(
+    payloads: readonly OutgoingPayload[],
+    { isBatch, mayForward, origin, rangeVersion = 0, request }: Handling,
+  ) {
+    let bytes = 0;
+    for (const payload of payloads) bytes += payload.byteLength;
+    const [first] = payloads;
+    this.payloads = payloads;
+    this.entryCount = payloads.length;
+    this.bytes = bytes;
+    // The requests of sessions and tickets count as the application's writes.
+    const isOwn =
+      first !== undefined &&
+      isReserved(first) &&
+      (request === undefined || request.kind === 'expire');
+    this.request = request;
+    this.systemType = isOwn ? utf8Text(first.type) : undefined;
+    this.isBatch = isBatch;
+    this.mayForward = mayForward;
+    this.origin = origin;
+    this.rangeVersion = rangeVersion;
+  }
+}
+
+/** Where a proposal's entries are in the log. */
+export interface Position {
+  readonly firstIndex: LogIndex;
+  readonly term: Term;
+}
+
+/** Proposals that were sent in one message. The leader appends all of them in a row, or none. */
+export interface Forwarded {
+  readonly leader: NodeId;
+  readonly proposals: readonly Proposal[];
+}
+
+/** Of one partition. */
+export interface Proposals {
+  /** Not appended yet, oldest first. */
+  queue: Proposal[];
+  /** Appended but not applied yet, ascending by first index. */
+  pending: Proposal[];
+  /** Forwarded to the leader and not answered yet, by request id. */
+  readonly forwarded: LazyMap<number, Forwarded>;
+  /** Number of entries in the three places. */
+  entries: number;
+  bytes: number;
+  /** Proposals of the library's own (checkpoints, membership changes), which have a limit of their own. */
+  systemCount: number;
+}
+
+export function newProposals(): Proposals {
+  return { queue: [], pending: [], forwarded: new LazyMap(), entries: 0, bytes: 0, systemCount: 0 };
+}
+
+const noData = new Uint8Array(0);
+
+/** A checkpoint, answered when this node has applied it. The leader fills in its data. */
+export function checkpointProposal(wait: Wait<CommitResult>, mayForward = false): Proposal {
+  const payload = new OutgoingPayload(typeBytes(systemTypes.checkpoint), noData);
+  return new Proposal([payload], { isBatch: false, mayForward, origin: new LocalOrigin(wait) });
+}
+
+/** A proposal of one of the library's own types. */
+export function systemProposal(
+  type: string,
+  data: Uint8Array,
+  origin: ProposalOrigin,
+  mayForward = true,
+): Proposal {
+  const payload = new OutgoingPayload(typeBytes(type), data);
+  return new Proposal([payload], { isBatch: false, mayForward, origin });
+}

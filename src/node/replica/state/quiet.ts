@@ -1,0 +1,73 @@
+// What a node keeps so that idle partitions need no ticks and no heartbeats (docs/internals/quiet.md).
+
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogPosition } from '../../../raft/log.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+
+/** Of one replica. */
+export interface Quiet {
+  /** Present while its core gets no ticks. */
+  sleep: Sleep | undefined;
+  /** Whether it is in `host.watched`. Every message asks, and this is cheaper than the set. */
+  isWatched: boolean;
+  /** Whether it is in `host.campaigners`. */
+  isQueued: boolean;
+  /** As a leader: the ticks for which it has been awake with a log that ends at `idleIndex`. */
+  idleTicks: number;
+  idleIndex: LogIndex;
+}
+
+/** The term and the end of the log with which a replica fell asleep. */
+export interface Sleep extends LogPosition {
+  readonly leader: ReplicaId;
+  /** Who is told when it wakes: a follower's leader, or the followers that sleep with a leader. */
+  readonly partners: readonly Link[];
+}
+
+/** Tells a peer that a leader has fallen asleep, or that a replica is awake. */
+export interface Notice {
+  /** Counts from 1 for each link. */
+  readonly number: number;
+  readonly partitionId: PartitionId;
+  readonly asleepAt: LogPosition | undefined;
+}
+
+/** `up`: each node hears the pulses of the other. `unsupported`: the peer is connected, but not known to take pulses. */
+export type LinkState = 'up' | 'down' | 'unsupported';
+
+/** This node's side of the pulses that it exchanges with one peer. */
+export interface Link {
+  readonly peer: NodeId;
+  readonly replicaId: ReplicaId;
+  /** Invariant: the partners of sleeping replicas are `up`. */
+  state: LinkState;
+  /** Of the peer's last pulse: the start that sent it, when it came, and whether the peer heard this start. */
+  startedAt: Timestamp;
+  heardAtTick: number | undefined;
+  isHeardBack: boolean;
+  /** The number of the last notice from that start. */
+  receivedNumber: number;
+  /** The last notice about each partition, until the peer confirms it. Invariant: ascending by number. */
+  readonly unconfirmed: Map<PartitionId, Notice>;
+  noticeCount: number;
+}
+
+export function newQuiet(): Quiet {
+  return { sleep: undefined, isWatched: false, isQueued: false, idleTicks: 0, idleIndex: 0 };
+}
+
+export function newLink(peer: NodeId, replicaId: ReplicaId): Link {
+  return {
+    peer,
+    replicaId,
+    state: 'down',
+    startedAt: 0,
+    heardAtTick: undefined,
+    isHeardBack: false,
+    receivedNumber: 0,
+    unconfirmed: new Map(),
+    noticeCount: 0,
+  };
+}

@@ -1,0 +1,79 @@
+// The state that a partition and a node keep for reads.
+
+import type { Clock } from '../../../ports/clock.ts';
+import type { ConfState, LogIndex, Term } from '../../../raft/types.ts';
+import type { ReadResult } from '../../shared/api/calls.ts';
+import { decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import { type Wait, Waits } from '../../shared/wait.ts';
+import type { Moment } from '../reads/moments.ts';
+
+/** Reads that are answered together, once `index` is applied on this node. */
+export interface ReadRound {
+  readonly reads: Waits<ReadResult>;
+  /** Identifies the request; undefined for reads that need none. */
+  readonly context: number | undefined;
+  readonly askedAtTick: number;
+  /** From before a quorum was asked; undefined if none was. */
+  readonly askedAt: Moment | undefined;
+  /** The read index; undefined until the leader has responded. */
+  index: LogIndex | undefined;
+}
+
+/** What the voters of one configuration have promised the leader of one term. */
+export interface Lease {
+  readonly term: Term;
+  readonly confState: ConfState;
+  /** From before the requests that a quorum has granted. */
+  since: Moment;
+  /** On the voters' clocks; 0 until a quorum has promised. */
+  durationMs: number;
+  /** When the voters were last asked, on the monotonic clock. */
+  askedAtMs: number;
+}
+
+export interface Reads {
+  /** Reads that are not part of a request yet. */
+  readonly queued: Waits<ReadResult>;
+  /** Whether the leader's lease is not enough for one of `queued`. */
+  needsQuorum: boolean;
+  /** Oldest first. */
+  rounds: ReadRound[];
+  /** Starts above the values of earlier starts, so that late responses match no request. */
+  nextContext: number;
+  /** Everything that was committed before this moment is applied here. */
+  currentAt: Moment | undefined;
+  /** The last read that was made only to advance `currentAt`. */
+  refresh: Wait<ReadResult> | undefined;
+  lease: Lease | undefined;
+  /** Until then, on the monotonic clock, this replica helps to elect nobody. */
+  promisedUntilMs: number | undefined;
+}
+
+export function newReads(firstContext: number): Reads {
+  return {
+    queued: new Waits(),
+    needsQuorum: false,
+    rounds: [],
+    nextContext: firstContext,
+    currentAt: undefined,
+    refresh: undefined,
+    lease: undefined,
+    promisedUntilMs: undefined,
+  };
+}
+
+/** What lets a node keep its promises across a restart. */
+export interface LeasePromises {
+  /** Invariant: it is durable, and no promise is longer. */
+  storedMs: number;
+  isStoring: boolean;
+  /** The promises of earlier starts are over by then, on the monotonic clock; undefined if there were none. */
+  readonly inheritedUntilMs: number | undefined;
+}
+
+/** @throws WAL_CORRUPT */
+export function storedPromises(clock: Clock, meta: ReadonlyMap<string, Uint8Array>): LeasePromises {
+  const storedMs = decodeNumber(meta.get(metaKeys.promiseMs));
+  const inheritedUntilMs = storedMs === 0 ? undefined : clock.monotonicMs() + storedMs;
+  return { storedMs, isStoring: false, inheritedUntilMs };
+}

@@ -1,0 +1,170 @@
+// The state that a partition keeps for snapshots, checkpoints and log retention.
+
+import { LazySet } from '../../../base/lazy-collections.ts';
+import type { SnapshotWriter } from '../../../ports/snapshot-store.ts';
+import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
+import type { InstallSnapshot, LogIndex, ReplicaId, Snapshot, Term } from '../../../raft/types.ts';
+import type { SnapshotDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Wait } from '../../shared/wait.ts';
+
+/** A backup that waits for a stored snapshot at `index` or later. */
+export interface SnapshotWait {
+  readonly wait: Wait<Snapshot>;
+  readonly index: LogIndex;
+}
+
+/** The snapshots of one partition. */
+export interface Snapshots {
+  /** The newest stored snapshot; followers that need compacted entries get it. */
+  latest: Snapshot | undefined;
+  /** Names of this partition's complete snapshots in the store. */
+  readonly names: LazySet<string>;
+  /** Names of snapshots that are being sent or restored, one element per user. */
+  readonly holds: string[];
+  /** Settles when the snapshot in progress is stored or abandoned. */
+  taking: Promise<void> | undefined;
+  /** A checkpoint was applied while a snapshot was in progress: take another one afterwards. */
+  isCheckpointDue: boolean;
+  /**
+   * Earliest time to take the next snapshot for a peer, on the monotonic clock; set after the disk was full.
+   */
+  forPeerNotBeforeMs: number;
+  wait: SnapshotWait | undefined;
+  /** The transfer in progress to this replica. */
+  receive: SnapshotReceive | undefined;
+  /** Earliest time to receive the next snapshot, on the monotonic clock; set after a disk error. */
+  receiveNotBeforeMs: number;
+  /** Name of the partly received or not yet installed snapshot in the store. */
+  draft: string | undefined;
+  /** Resolves when no received snapshot is being written. Never rejects. */
+  receiving: Promise<void>;
+  search: LogSearch | undefined;
+}
+
+/** A leader's last search for a voter that has an entry which it lacks itself (`longer-logs.ts`). */
+export interface LogSearch {
+  readonly term: Term;
+  readonly fromIndex: LogIndex;
+  isOver: boolean;
+}
+
+const resolved = Promise.resolve();
+
+export function newSnapshots(latest: Snapshot | undefined): Snapshots {
+  return {
+    latest,
+    names: new LazySet(),
+    holds: [],
+    taking: undefined,
+    isCheckpointDue: false,
+    forPeerNotBeforeMs: 0,
+    wait: undefined,
+    receive: undefined,
+    receiveNotBeforeMs: 0,
+    draft: undefined,
+    receiving: resolved,
+    search: undefined,
+  };
+}
+
+/** A snapshot that this replica is receiving. */
+export interface SnapshotReceive {
+  readonly name: string;
+  readonly identity: SnapshotIdentity;
+  readonly descriptor: SnapshotDescriptor;
+  /** The leader that announced it last, with its announcement. */
+  from: NodeId;
+  message: InstallSnapshot;
+  /** Undefined until the file is open. */
+  writer: SnapshotWriter | undefined;
+  /** Pieces not yet written, in order. */
+  queue: Uint8Array[];
+  queuedBytes: number;
+  /** Contiguous bytes received so far. */
+  receivedBytes: number;
+  /** The sender was told about a gap and has not filled it yet. */
+  isGapReported: boolean;
+  silentTicks: number;
+  /** No more pieces are accepted. The file is closed after the current write. */
+  isOver: boolean;
+  /** Wakes the writer when a piece arrives or the transfer ends. */
+  wake: () => void;
+}
+
+/** What was applied since the partition's last checkpoint. */
+export interface CheckpointCounts {
+  /** Index of the last checkpoint or installed snapshot; 0 if there is none. */
+  index: LogIndex;
+  /** Entries applied since then. */
+  entries: number;
+  /** Size of these entries, as `entryBytes` computes it. */
+  bytes: number;
+  /** The state machine is producing its state. */
+  isTaking: boolean;
+  /** This node has proposed a checkpoint whose outcome is not known yet. */
+  isProposed: boolean;
+  /** Earliest time of the next attempt, on the monotonic clock. */
+  notBeforeMs: number;
+}
+
+export function newCheckpointCounts(baseIndex: LogIndex): CheckpointCounts {
+  return {
+    index: baseIndex,
+    entries: 0,
+    bytes: 0,
+    isTaking: false,
+    isProposed: false,
+    notBeforeMs: 0,
+  };
+}
+
+/** Keeps the log from `fromIndex` on. */
+export interface Hold {
+  readonly owner: string;
+  /** The first entry to keep. */
+  fromIndex: LogIndex;
+}
+
+/** A log index, and the size of the entries applied up to it since the start. */
+export interface Mark {
+  readonly index: LogIndex;
+  readonly bytes: number;
+}
+
+/** A follower that is working off the log. */
+export interface CatchUp {
+  readonly heardAtTick: number;
+  /** The log that had gathered by the end of its snapshot transfer; 0 without one. */
+  readonly backlogBytes: number;
+}
+
+/** How much of the log is kept, and why. */
+export interface Retention {
+  readonly holds: LazySet<Hold>;
+  /** Size of the entries applied since the start, as `entryBytes` computes it. */
+  appliedBytes: number;
+  /**
+   * Ascending. Covers at least the last `trailingBytes` of applied entries, or everything since the start.
+   */
+  readonly marks: Mark[];
+  /** Ascending: the checkpoints since the start, from the last one that is compacted. */
+  readonly checkpointMarks: Mark[];
+  /** The followers for which this leader keeps its log (`catch-up.ts`). */
+  catchUps: ReadonlyMap<ReplicaId, CatchUp> | undefined;
+  /** Checkpoints allow compaction up to this index, inclusive. Holds may keep more. */
+  allowedIndex: LogIndex;
+  /** The reason why the last checkpoint did not allow more. */
+  limitedBy: 'trailingEntries' | 'slowestReplica' | undefined;
+}
+
+export function newRetention(compactedIndex: LogIndex): Retention {
+  return {
+    holds: new LazySet(),
+    appliedBytes: 0,
+    marks: [{ index: compactedIndex, bytes: 0 }],
+    checkpointMarks: [],
+    catchUps: undefined,
+    allowedIndex: compactedIndex,
+    limitedBy: undefined,
+  };
+}

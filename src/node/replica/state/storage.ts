@@ -1,0 +1,23 @@
+// The state that a partition keeps for its storage requests.
+
+import type { HardState, LogIndex } from '../../../raft/types.ts';
+import type { SnapshotDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
+
+export interface PartitionStorage {
+  /** The hard state with the last term and vote that were passed to the store. */
+  promised: HardState;
+  /** A hard state in which only the commit index is new. It is written when the disk is idle. */
+  lazyHardState: HardState | undefined;
+  /** Requests that are not durable yet. */
+  requests: number;
+  /** Payload bytes of their entries. */
+  requestBytes: number;
+  /** Index of the last base that was passed to the store. */
+  baseIndex: LogIndex;
+  /**
+   * Names of the snapshots that bases refer to: first that of the durable base, then those of the queued ones.
+   */
+  readonly baseNames: (string | undefined)[];
+  /** What the durable base says about the state. */
+  durableBase: SnapshotDescriptor | undefined;
+}

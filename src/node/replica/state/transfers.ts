@@ -1,0 +1,103 @@
+// The state that a node keeps for the snapshots of all its partitions: transfers, writes in progress and the
+// checkpoint schedule.
+
+import type { Timer } from '../../../ports/clock.ts';
+import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
+import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
+import type { InstallSnapshot } from '../../../raft/types.ts';
+import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Partition } from './partition.ts';
+import type { SnapshotReceive } from './snapshots.ts';
+
+/** A snapshot that this node sends as the leader. */
+export interface SnapshotSend {
+  readonly partition: Partition;
+  readonly peer: NodeId;
+  readonly message: InstallSnapshot;
+  /** Undefined for a partition without a state machine: the message is the whole snapshot. */
+  readonly stored: NamedSnapshot | undefined;
+  /** Opened for the first piece. */
+  reader: SnapshotReader | undefined;
+  /** The member that sends the pieces; undefined when this node does. */
+  source: NodeId | undefined;
+  /** Whether the receiver has reported its position. */
+  isAnswered: boolean;
+  /** Invariant: receivedBytes <= sentBytes, once the receiver has answered. */
+  sentBytes: number;
+  receivedBytes: number;
+  /** Ticks since the last announcement, or since the receiver last made progress. */
+  silentTicks: number;
+  /** A piece is being read. */
+  isPumping: boolean;
+  /** Resumes sending when the rate limit allows it. */
+  timer: Timer | undefined;
+}
+
+/** A snapshot whose pieces this node sends on behalf of another leader. */
+export interface SnapshotServe {
+  readonly partition: Partition;
+  /** The leader that sent the latest request. */
+  leader: NodeId;
+  readonly to: NodeId;
+  readonly stored: NamedSnapshot;
+  readonly identity: SnapshotIdentity;
+  /** Offsets of the requested pieces, in order. */
+  readonly offsets: number[];
+  reader: SnapshotReader | undefined;
+  /** A piece is being read. */
+  isPumping: boolean;
+  /** Resumes sending when the rate limit allows it. */
+  timer: Timer | undefined;
+  /** Ticks since the last request. */
+  silentTicks: number;
+}
+
+/** Token bucket that limits the rate at which snapshots are sent. */
+export interface SendAllowance {
+  bytes: number;
+  /** Time of the last refill, on the monotonic clock. */
+  atMs: number;
+}
+
+/** Which partitions need a checkpoint, and which ones have one in progress. */
+export interface CheckpointSchedule {
+  /**
+   * Partitions that are due for a checkpoint, in the order in which they became due. Only their leaders propose it.
+   */
+  readonly due: Set<Partition>;
+  /** Partitions whose checkpoint this node has proposed or is taking. */
+  readonly underWay: Set<Partition>;
+  /** Partitions whose last checkpoint has left entries for a follower. */
+  readonly catchingUp: Set<Partition>;
+}
+
+export interface NodeSnapshots {
+  /** By partition and peer, in sending order. */
+  readonly sends: Map<string, SnapshotSend>;
+  /** Pieces sent on behalf of other leaders, by partition and peer. */
+  readonly serves: Map<string, SnapshotServe>;
+  readonly allowance: SendAllowance;
+  /** Buffers to reuse for the next pieces. */
+  readonly idleBuffers: Uint8Array[];
+  readonly receives: Map<SnapshotReceive, Partition>;
+  /** Snapshots that this node is writing, and the resolvers of those that wait for a slot. */
+  readonly writes: { count: number; readonly waiting: (() => void)[] };
+  /** Snapshots in progress; closing the node waits for them. */
+  readonly work: Set<Promise<void>>;
+}
+
+export function newNodeSnapshots(nowMs: number): NodeSnapshots {
+  return {
+    sends: new Map(),
+    serves: new Map(),
+    allowance: { bytes: 0, atMs: nowMs },
+    idleBuffers: [],
+    receives: new Map(),
+    writes: { count: 0, waiting: [] },
+    work: new Set(),
+  };
+}
+
+export function newCheckpointSchedule(): CheckpointSchedule {
+  return { due: new Set(), underWay: new Set(), catchingUp: new Set() };
+}

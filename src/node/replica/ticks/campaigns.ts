@@ -1,0 +1,71 @@
+// Gets thousands of elections done. They are paced, so that they do not block the node until its peers give up on it. And
+// split votes are avoided: among so many, some partition would have several in a row.
+
+import { lastTerm } from '../../../raft/log.ts';
+import { campaign, isCampaignDue } from '../../../raft/raft.ts';
+import { type RequestVote, Role } from '../../../raft/types.ts';
+import { type Host, isCrowded } from '../../host.ts';
+import type { Partition } from '../state/partition.ts';
+import { guard, markDirty } from '../turns.ts';
+
+/** Campaigns that the timers of the application's partitions start in one tick. */
+export const campaignsMax = 128;
+/** The same on a crowded node that hears no peer, where only a sole voter can win. */
+export const lonelyCampaignsMax = 8;
+
+/** Lets a partition whose election timeout is over wait for its turn. It needs no timer until then. */
+export function queueCampaign(host: Host, partition: Partition): void {
+  if (partition.quiet.isQueued) return;
+  partition.quiet.isQueued = true;
+  host.campaigners.push(partition);
+}
+
+/** The partitions that campaign in this tick: first of `wanted`, in which callers wait, then of the queue. */
+export function nextCampaigns(host: Host, wanted: Partition[]): Set<Partition> {
+  const links = [...host.links.values()];
+  const isLonely = links.length > 0 && links.every(({ state }) => state === 'down');
+  const countMax = isLonely && isCrowded(host) ? lonelyCampaignsMax : campaignsMax;
+  const next = new Set<Partition>();
+  for (const waiting of [wanted, host.campaigners]) {
+    while (waiting.length > 0 && next.size < countMax) {
+      const isRoom = next.size + waiting.length <= countMax;
+      for (const partition of isRoom ? waiting.splice(0) : [draw(host, waiting)]) {
+        if (waiting !== wanted) partition.quiet.isQueued = false;
+        // Another replica may have campaigned meanwhile.
+        if (isCampaignDue(partition.raft)) next.add(partition);
+      }
+    }
+  }
+  return next;
+}
+
+/**
+ * Answers a request for a pre-vote that has crossed this replica's own by repeating the own one. Of two with equal logs, only
+ * one does, and wins. @returns whether it did, and the request is to be dropped
+ */
+export function tryOutbid(host: Host, partition: Partition, request: RequestVote): boolean {
+  if (!outranks(host, partition, request)) return false;
+  guard(host, partition, () => campaign(partition.raft));
+  markDirty(host, partition);
+  return true;
+}
+
+function outranks(host: Host, { id, raft }: Partition, request: RequestVote): boolean {
+  if (!isCrowded(host) || !request.preVote || raft.role !== Role.preCandidate) return false;
+  // A replica that cannot win must not block the other for ever.
+  if (2 * raft.electionElapsed >= host.settings.electionTicks) return false;
+  const { term, lastLogIndex, lastLogTerm, from } = request;
+  const isEqual = lastLogIndex === raft.log.lastIndex && lastLogTerm === lastTerm(raft.log);
+  return (
+    isEqual && term === raft.currentTerm + 1 && (id % 2 === 0 ? raft.id < from : raft.id > from)
+  );
+}
+
+/** Takes one out. At random, or all nodes would campaign in the same partitions. */
+function draw({ random }: Host, partitions: Partition[]): Partition {
+  const at = random.below(partitions.length);
+  const drawn = partitions[at] as Partition;
+  partitions[at] = partitions.at(-1) as Partition;
+  partitions.pop();
+  return drawn;
+}

@@ -1,0 +1,100 @@
+// What pulses do with notices that are many, lost, repeated or late. Whole clusters sleep in test/node/quiet.test.ts.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ledCluster, stateOf } from '../../../../test/support/core-cluster.ts';
+import { decode, encode } from '../../../base/codec.ts';
+import type { PulseItem } from '../../../ports/transport.ts';
+import type { Host } from '../../host.ts';
+import type { Partition } from '../state/partition.ts';
+import { type Notice, newQuiet } from '../state/quiet.ts';
+import { handlePulse, noticesCodec, noticesMax, reviewLinks, sendPulses } from './pulses.ts';
+import { reviewSleep } from './sleeping.ts';
+
+/** Node "b", which started at 50 and follows "a" in partition 1. */
+function follower() {
+  const raft = stateOf(ledCluster(), 2);
+  const partition = { id: 1, raft, quiet: newQuiet(), membership: {} } as Partition;
+  const sent: PulseItem[] = [];
+  const parts: Partial<Record<keyof Host, unknown>> = {
+    ...{ startedAt: 50, tickCount: 0, isTurnScheduled: true, watched: new Set(), links: new Map() },
+    settings: { nodeId: 'b', electionTicks: 10, heartbeatTicks: 1 },
+    partitions: new Map([[1, partition]]),
+    replicaIds: new Map([['a', 1]]),
+    nodeIds: new Map([[1, 'a']]),
+    reachable: new Set(['a']),
+    genesis: { unknownDirectories: new Map() },
+    mapWork: { peerVersions: new Map([['a', 0]]) },
+    outbox: { queue: (_peer: string, _lane: string, item: PulseItem) => sent.push(item) },
+  };
+  const host = parts as Host;
+  reviewLinks(host);
+  return {
+    host,
+    partition,
+    isAsleep: () => partition.quiet.sleep !== undefined,
+    asleep: (number: number, partitionId = 1): Notice => ({
+      number,
+      partitionId,
+      asleepAt: { term: raft.currentTerm, index: raft.log.lastIndex },
+    }),
+    hear: (notices: readonly Notice[], fields: Partial<PulseItem> = {}) => {
+      const pulse = { startedAt: 20, heardStartedAt: 50, receivedNumber: 0, ...fields };
+      handlePulse(host, 'a', { kind: 'pulse', bytes: encode(noticesCodec, notices), ...pulse });
+    },
+    told: () => {
+      sendPulses(host);
+      return sent.splice(0).flatMap(({ bytes }) => decode(noticesCodec, bytes));
+    },
+  };
+}
+
+const awake = (number: number): Notice => ({ number, partitionId: 1, asleepAt: undefined });
+
+test('notices have the documented bytes', () => {
+  const notices = [{ number: 9, partitionId: 4, asleepAt: { term: 2, index: 7 } }, awake(10)];
+  assert.deepEqual([...encode(noticesCodec, notices)], [2, 9, 4, 1, 2, 7, 10, 1, 0]);
+});
+
+test('a notice that comes after a later one is ignored', () => {
+  const { hear, asleep, isAsleep, told } = follower();
+  hear([asleep(1)]);
+  assert.ok(isAsleep());
+  hear([awake(2)]);
+  hear([asleep(1)]);
+  assert.ok(!isAsleep());
+  assert.deepEqual(told(), []);
+});
+
+test('a restart of the leader ends the sleep, and pulses from or for an earlier start begin none', () => {
+  const { hear, asleep, isAsleep } = follower();
+  hear([asleep(5)]);
+  hear([], { startedAt: 30 });
+  assert.ok(!isAsleep());
+  hear([asleep(6)]);
+  assert.ok(!isAsleep());
+  hear([asleep(1)], { startedAt: 30, heardStartedAt: 40 });
+  assert.ok(!isAsleep());
+  hear([asleep(1)], { startedAt: 30 });
+  assert.ok(isAsleep());
+});
+
+test('a replica that stops in its sleep says so, until that is confirmed', () => {
+  const { host, partition, hear, asleep, told } = follower();
+  hear([asleep(1)]);
+  Object.assign(partition, { stopped: new Error('its log is damaged') });
+  reviewSleep(host, partition);
+  assert.deepEqual([...told(), ...told()], [awake(1), awake(1)]);
+  hear([], { receivedNumber: 1 });
+  assert.deepEqual(told(), []);
+});
+
+test('a sleep in unknown partitions is refused, in pulses of a limited size', () => {
+  const { hear, asleep, told } = follower();
+  const notices = Array.from({ length: noticesMax + 1 }, (_, at) => asleep(at + 1, at + 2));
+  hear(notices.slice(0, 1));
+  hear(notices.slice(1));
+  assert.equal(told().length, noticesMax);
+  hear([], { receivedNumber: noticesMax });
+  assert.deepEqual(told(), [{ ...notices.at(-1), asleepAt: undefined }]);
+});

@@ -1,0 +1,125 @@
+// Decides when a replica sleeps and when it wakes. A sleeping core takes messages as always and only gets no ticks, so
+// safety does not depend on anything here. Liveness rests on one rule: a replica that wakes tells its partners.
+
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogPosition } from '../../../raft/log.ts';
+import { voteResult } from '../../../raft/quorum.ts';
+import { hasReady, type Raft, restartElectionTimer } from '../../../raft/raft.ts';
+import { type ReplicaId, Role } from '../../../raft/types.ts';
+import { type Host, isCrowded } from '../../host.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Link, Notice, Sleep } from '../state/quiet.ts';
+import { guard, watch } from '../turns.ts';
+
+/** Wakes a replica whose state has changed, or lets an idle leader fall asleep. Called before each tick of a watched one. */
+export function reviewSleep(host: Host, partition: Partition): void {
+  const { quiet, raft } = partition;
+  if (quiet.sleep !== undefined) {
+    if (!canSleepOn(host, partition, quiet.sleep)) wake(host, partition);
+    return;
+  }
+  if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(host))) return;
+  quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
+  quiet.idleIndex = raft.log.lastIndex;
+  const { heartbeatTicks, electionTicks } = host.settings;
+  const idleTicksMin =
+    isCrowded(host) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
+  if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return;
+  const partners = sleepingFollowers(host, raft);
+  if (partners === undefined) return;
+  const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };
+  if (!isAt(partition, sleep)) return;
+  quiet.sleep = sleep;
+  // What the next round of the timer would note, for `hasCaughtUp`.
+  partition.membership.readmissionCommitIndex = sleep.index;
+  for (const link of partners) notify(link, partition.id, sleep);
+}
+
+/** Its last writes followed each other closely. Falling asleep between them would cost more than the heartbeats. */
+function isSteady({ pace }: Partition): boolean {
+  return pace !== undefined && pace.streak > 1;
+}
+
+/** Gives a replica its ticks again. */
+export function wake(host: Host, partition: Partition): void {
+  const { quiet } = partition;
+  if (quiet.sleep === undefined) return;
+  for (const link of quiet.sleep.partners) notify(link, partition.id, undefined);
+  quiet.sleep = undefined;
+  quiet.idleTicks = 0;
+  watch(host, partition);
+}
+
+/** Ends the sleep of one follower. The leader's next review lets it sleep on if the others are a quorum. */
+export function dismissFollower({ id, quiet }: Partition, link: Link): void {
+  if (quiet.sleep === undefined) return;
+  notify(link, id, undefined);
+  quiet.sleep = { ...quiet.sleep, partners: quiet.sleep.partners.filter((each) => each !== link) };
+}
+
+/** A partner that campaigns is awake, even if its notice has not arrived. Other candidates wake nobody. */
+export function noteCandidate(host: Host, partition: Partition, candidate: ReplicaId): void {
+  const partners = partition.quiet.sleep?.partners ?? [];
+  if (partners.some(({ replicaId }) => replicaId === candidate)) wake(host, partition);
+}
+
+/** Every notice ends the present sleep. A follower that cannot join the new one says so, which wakes its leader. */
+export function handleNotice(host: Host, link: Link, { partitionId, asleepAt }: Notice): void {
+  const partition = host.partitions.get(partitionId);
+  if (partition !== undefined) {
+    // Its leader needs no answer, and would take one for the end of its next sleep.
+    if (partition.quiet.sleep?.leader === link.replicaId) partition.quiet.sleep = undefined;
+    wake(host, partition);
+    watch(host, partition);
+  }
+  if (asleepAt === undefined) return;
+  const { term, index } = asleepAt;
+  const sleep = { term, index, leader: link.replicaId, partners: [link] };
+  if (partition === undefined || link.state !== 'up' || !isAt(partition, sleep)) {
+    notify(link, partitionId, undefined);
+    return;
+  }
+  // With its timer stopped at 0, it helps nobody to depose the leader.
+  guard(host, partition, () => restartElectionTimer(partition.raft));
+  partition.quiet.sleep = sleep;
+}
+
+function canSleepOn(host: Host, partition: Partition, sleep: Sleep): boolean {
+  const { raft } = partition;
+  if (!isAt(partition, sleep)) return false;
+  return raft.role !== Role.leader || sleepingFollowers(host, raft) !== undefined;
+}
+
+/** Whether the replica runs with this leader and term, and has committed a log that ends at this index. */
+function isAt(partition: Partition, { leader, term, index }: Sleep): boolean {
+  const { raft, stopped } = partition;
+  if (stopped !== undefined || !hasReplica(partition)) return false;
+  if (raft.leader !== leader || raft.currentTerm !== term) return false;
+  return raft.log.lastIndex === index && raft.log.commitIndex === index;
+}
+
+/** The followers that a leader can sleep with: all but those that are down. Undefined while it needs its ticks. */
+function sleepingFollowers(host: Host, raft: Raft): Link[] | undefined {
+  const { log, confState } = raft;
+  if (log.appliedIndex < log.lastIndex || confState.votersOutgoing.length > 0) return undefined;
+  if (raft.transferee !== undefined || raft.reads.rounds.length > 0) return undefined;
+  const followers: Link[] = [];
+  const present = new Map([[raft.id, true]]);
+  for (const [id, { state, matchIndex, isRecentlyActive }] of raft.progress) {
+    if (id === raft.id) continue;
+    // A replica without a link is that of a removed or readmitted node, which the leader has yet to replace.
+    const link = host.links.get(id);
+    if (link?.state === 'down' && !isRecentlyActive && state !== 'snapshot') continue;
+    if (link?.state !== 'up' || !isRecentlyActive) return undefined;
+    if (state !== 'replicate' || matchIndex < log.lastIndex) return undefined;
+    followers.push(link);
+    present.set(id, true);
+  }
+  return voteResult(confState, present) === 'won' ? followers : undefined;
+}
+
+function notify(link: Link, partitionId: PartitionId, asleepAt: LogPosition | undefined): void {
+  link.noticeCount += 1;
+  link.unconfirmed.delete(partitionId);
+  link.unconfirmed.set(partitionId, { number: link.noticeCount, partitionId, asleepAt });
+}

@@ -1,0 +1,136 @@
+// Backs up a running cluster as one stream: the partition map, and a copy of each of its partitions at some committed entry. The
+// backup contains everything that was acknowledged before it began. `cut.ts` chooses the copies.
+
+import { createHash } from 'node:crypto';
+import { utf8Bytes } from '../../../base/bytes.ts';
+import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { encodeSystemState } from '../../../cluster/system-state.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Host } from '../../host.ts';
+import { isHostStopped } from '../../replica/snapshots/snapshots.ts';
+import { nextTurn } from '../../replica/turns.ts';
+import { gapsOf } from '../../shared/formats/gaps.ts';
+import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
+import { machinePart } from '../../shared/formats/snapshot-descriptor.ts';
+import type { HeldCopy } from '../state/backup.ts';
+import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
+import {
+  type BackupPartition,
+  backupFileName,
+  encodeManifest,
+  FrameKind,
+  frameOf,
+} from './format.ts';
+
+type Copy = Omit<HeldCopy, 'release'>;
+
+/** Bytes after which the node gets a turn. Neither a store nor a receiver that works in memory would give it one. */
+export const turnBytesMax = 1_048_576;
+
+/**
+ * Produces the stream of a backup (`backup-format.ts`).
+ *
+ * @throws QUEUE_FULL another backup is in progress
+ * @throws PARTITION_BUSY, PEER_UNAVAILABLE, errors of reads: a partition cannot be copied now
+ * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, DISK_FULL, WAL_FAILED, WAL_CORRUPT, ABORTED
+ */
+export async function* backUp(
+  host: Host,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<Uint8Array, undefined> {
+  if (host.backups.isRunning) {
+    throw new KommanderError(
+      'a backup of this node is already running; try again when it has finished',
+      {
+        code: 'QUEUE_FULL',
+        details: { nodeId: host.settings.nodeId },
+      },
+    );
+  }
+  host.backups.isRunning = true;
+  try {
+    yield* streamOf(await beginCut({ host, signal }));
+  } finally {
+    host.backups.isRunning = false;
+  }
+}
+
+async function* streamOf(cut: Cut): AsyncGenerator<Uint8Array, undefined> {
+  const { host } = cut;
+  // Every leader has answered, so this is not below the timestamp of any acknowledged entry.
+  const timestamp = host.hybridClock.now();
+  try {
+    // The receiver learns that the backup has begun before the snapshots are taken, which may take long.
+    yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(0, 'state')));
+    await holdStates(cut);
+    const partitions = [yield* contentOf(cut, 0, systemCopy(cut))];
+    for (const partitionId of cut.map.entries.keys()) {
+      const copy = await copyIn(cut, partitionId);
+      yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(partitionId, copy.facts.kind)));
+      partitions.push(yield* contentOf(cut, partitionId, copy));
+      dropSource(cut, partitionId);
+    }
+    const clusterId = clusterIdOf(host.genesis);
+    const manifest = { clusterId, nodeId: host.settings.nodeId, timestamp, partitions };
+    yield* frameOf(FrameKind.manifest, encodeManifest(manifest));
+  } finally {
+    for (const partitionId of cut.sources.keys()) dropSource(cut, partitionId);
+  }
+}
+
+/** A snapshot of partition 0 could have a later map than the one that the copies fit. */
+function systemCopy({ host, map, system: { index, term } }: Cut): Copy {
+  const bytes = encodeSystemState({ ...host.roster, map });
+  const parts = [{ name: machinePart, byteLength: bytes.byteLength }];
+  const timestamp = host.hybridClock.now();
+  return {
+    facts: { kind: 'state', index, term, timestamp, machineIndex: 0, parts },
+    async *pieces() {
+      yield { bytes, end: bytes.byteLength };
+    },
+  };
+}
+
+async function* contentOf(
+  { host, signal }: Cut,
+  partition: PartitionId,
+  copy: Copy,
+): AsyncGenerator<Uint8Array, BackupPartition> {
+  const hash = createHash('sha256');
+  let byteLength = 0;
+  let turnBytes = 0;
+  checkNotEnded(host, signal);
+  for await (const { bytes } of copy.pieces(0)) {
+    hash.update(bytes);
+    byteLength += bytes.byteLength;
+    yield* frameOf(FrameKind.bytes, bytes);
+    turnBytes += bytes.byteLength;
+    if (turnBytes >= turnBytesMax) {
+      turnBytes = 0;
+      await nextTurn(host);
+    }
+    checkNotEnded(host, signal);
+  }
+  const { kind } = copy.facts;
+  const file = backupFileName(partition, kind);
+  const head = { kind, partition, file, byteLength, sha256: hash.digest('hex') };
+  const gaps = gapsOf(host.genesis.gaps, partition);
+  return { ...head, ...copy.facts, ...(gaps.length > 0 && { gaps }) };
+}
+
+function checkNotEnded(host: Host, signal: AbortSignal | undefined): void {
+  if (host.failure !== undefined) throw withoutEffect(host.failure);
+  if (isHostStopped(host)) {
+    throw new KommanderError('the node was closed during the backup', {
+      code: 'NODE_CLOSED',
+      details: { nodeId: host.settings.nodeId },
+      mayHaveCommitted: false,
+    });
+  }
+  if (signal?.aborted !== true) return;
+  throw new KommanderError('the backup was aborted by its caller', {
+    code: 'ABORTED',
+    cause: signal.reason,
+    mayHaveCommitted: false,
+  });
+}

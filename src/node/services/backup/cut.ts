@@ -1,0 +1,157 @@
+// Finds copies of all partitions that fit one version of the map, so that every key is in exactly one of them. A split or merge
+// costs only the copies of its own partitions (docs/internals/backup-format.md, "One cut").
+
+import { must } from '../../../base/assert.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { backOff } from '../../control/map/adoption.ts';
+import { earlierMember, persistently, refreshMap } from '../../control/map/committing.ts';
+import { partitionOf } from '../../host.ts';
+import { hasReplica } from '../../replica/state/partition.ts';
+import type { HeldCopy } from '../state/backup.ts';
+import {
+  type BackupWork,
+  catchUpHere,
+  holdHere,
+  isCopiedAsLog,
+  notCopied,
+  stepLimits,
+  type VersionedRange,
+} from './local-copies.ts';
+import { type CaughtUp, catchUpThere, holdThere } from './remote-copies.ts';
+
+/** Partitions that ask their leaders at a time. */
+const readsMax = 64;
+/** Snapshots that are taken at a time; each may hold a whole state in memory. */
+const snapshotsMax = 2;
+/** Rounds for the partitions that have changed. The pauses between them add up to about 30 election timeouts. */
+const roundsMax = 128;
+
+interface Source extends VersionedRange, CaughtUp {
+  copy: HeldCopy | undefined;
+}
+
+export interface Cut extends BackupWork {
+  /** Without changes under way. */
+  map: PartitionMap;
+  /** The position of partition 0 when `map` was read. */
+  system: CaughtUp;
+  /** Invariant: each has the version that its range has in `map`. */
+  readonly sources: Map<PartitionId, Source>;
+}
+
+/** Finds, for every partition, a replica that has everything acknowledged so far. Nothing is held yet. */
+export async function beginCut(work: BackupWork): Promise<Cut> {
+  const cut: Cut = { ...work, ...(await readMap(work)), sources: new Map() };
+  await complete(cut, () => findSources(cut));
+  return cut;
+}
+
+/** Holds all states; the map is final then. Logs cannot be split, and are held only while they are copied. */
+export function holdStates(cut: Cut): Promise<void> {
+  return complete(cut, async () => {
+    await findSources(cut);
+    const unheld = [...cut.sources.values()].filter(({ copy }) => copy === undefined);
+    await forEach(cut, { ranges: unheld, countMax: snapshotsMax }, async (source) => {
+      if (!isCopiedAsLog(partitionOf(cut.host, source.partitionId))) await hold(cut, source);
+    });
+  });
+}
+
+/** The copy of a partition of the final map. */
+export async function copyIn(cut: Cut, partitionId: PartitionId): Promise<HeldCopy> {
+  const source = must(cut.sources.get(partitionId), 'the cut is complete');
+  try {
+    return source.copy ?? (await hold(cut, source));
+  } catch (error) {
+    throw isOutdated(error)
+      ? notCopied(partitionId, 'its log was removed or replaced meanwhile')
+      : error;
+  }
+}
+
+/** Releases the partition's copy, if one is held. */
+export function dropSource({ sources }: Cut, partitionId: PartitionId): void {
+  sources.get(partitionId)?.copy?.release();
+  sources.delete(partitionId);
+}
+
+/** Repeats `round` with newer maps until every partition has its source. @throws PARTITION_BUSY */
+async function complete(cut: Cut, round: () => Promise<void>): Promise<void> {
+  for (let count = 1; ; count++) {
+    const { version } = cut.map;
+    await round();
+    const missingId = [...cut.map.entries.keys()].find((id) => !cut.sources.has(id));
+    if (missingId === undefined) return;
+    if (count === roundsMax) throw notCopied(missingId, 'it is still being split, merged or moved');
+    if (cut.host.map.version === version) await backOff(cut.host, stepLimits(cut), count);
+    Object.assign(cut, await readMap(cut));
+    for (const [id, { rangeVersion }] of cut.sources) {
+      if (cut.map.entries.get(id)?.rangeVersion !== rangeVersion) dropSource(cut, id);
+    }
+  }
+}
+
+async function readMap(work: BackupWork): Promise<Pick<Cut, 'map' | 'system'>> {
+  const { host } = work;
+  const system = await catchUp(work, { partitionId: 0, rangeVersion: 0 });
+  if (system.nodeId !== host.settings.nodeId) await refreshMap(host, stepLimits(work));
+  // Left out: the target of a split that has no keys yet, and the source of a merge that has none any more.
+  const entries = [...host.map.entries.values()].filter(
+    ({ partitionId, range }) =>
+      range !== undefined || changeOf(host.map, partitionId) === undefined,
+  );
+  return { system, map: { ...host.map, ...indexed(entries), changes: [] } };
+}
+
+function findSources(cut: Cut): Promise<void> {
+  const ranges = [...cut.map.entries.values()].filter(
+    ({ partitionId }) => !cut.sources.has(partitionId),
+  );
+  return forEach(cut, { ranges, countMax: readsMax }, async ({ partitionId, rangeVersion }) => {
+    const range = { partitionId, rangeVersion };
+    cut.sources.set(partitionId, { ...range, ...(await catchUp(cut, range)), copy: undefined });
+  });
+}
+
+const leaderMisses: ReadonlySet<string> = new Set(['NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE']);
+
+function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
+  const { host } = work;
+  const attempt = async (): Promise<CaughtUp> => {
+    const mayBorrow = host.map.version > 0 || earlierMember(host) === undefined;
+    if (mayBorrow && !hasReplica(partitionOf(host, range.partitionId)))
+      return catchUpThere(work, range);
+    return { ...(await catchUpHere(work, range)), nodeId: host.settings.nodeId };
+  };
+  return persistently(host, stepLimits(work), attempt, leaderMisses);
+}
+
+async function hold(cut: Cut, source: Source): Promise<HeldCopy> {
+  const isHere = source.nodeId === cut.host.settings.nodeId;
+  source.copy = await (isHere ? holdHere(cut, source) : holdThere(cut, source.nodeId, source));
+  return source.copy;
+}
+
+/** A partition that has changed loses its source. Other errors are thrown when no work is under way, so no hold is missed. */
+async function forEach<Range extends VersionedRange>(
+  cut: Cut,
+  { ranges, countMax }: { readonly ranges: readonly Range[]; readonly countMax: number },
+  work: (range: Range) => Promise<void>,
+): Promise<void> {
+  const errors: unknown[] = [];
+  const attempt = (range: Range): Promise<void> =>
+    work(range).catch((error: unknown) => {
+      if (isOutdated(error)) dropSource(cut, range.partitionId);
+      else errors.push(error);
+    });
+  for (let at = 0; at < ranges.length; at += countMax) {
+    await Promise.all(ranges.slice(at, at + countMax).map(attempt));
+    if (errors.length > 0) throw errors[0];
+  }
+}
+
+function isOutdated(error: unknown): boolean {
+  return isKommanderError(error, 'PARTITION_MOVED') || isKommanderError(error, 'UNKNOWN_PARTITION');
+}

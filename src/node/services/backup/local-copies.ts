@@ -1,0 +1,167 @@
+// Holds a replica's state, or its log if it takes no snapshots, for a backup of this node or of a peer. A state is written to
+// this node's disk first, so a slow receiver blocks neither the state machine nor the application of entries.
+
+import { must } from '../../../base/assert.ts';
+import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { encodeRuns } from '../../../ports/run.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { termAt } from '../../../raft/log.ts';
+import type { LogIndex, Snapshot } from '../../../raft/types.ts';
+import { backOff } from '../../control/map/adoption.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import { checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import { readHere } from '../../replica/calls/requests.ts';
+import { isAtVersion, partitionMoved } from '../../replica/ranges/fence.ts';
+import { pieceBytesMax } from '../../replica/snapshots/piece-buffers.ts';
+import { holdLog } from '../../replica/snapshots/retention.ts';
+import { submitSnapshotWait } from '../../replica/snapshots/snapshots.ts';
+import { releaseSnapshot } from '../../replica/snapshots/stored.ts';
+import { storedData } from '../../replica/snapshots/stream.ts';
+import type { Partition } from '../../replica/state/partition.ts';
+import { firstRangeState } from '../../replica/state/ranges.ts';
+import type { ReadResult } from '../../shared/api/node.ts';
+import { decodeDescriptor, type NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
+import { type WaitLimits, waited } from '../../shared/wait.ts';
+import type { CopyPiece, HeldCopy } from '../state/backup.ts';
+
+/** On whose behalf something waits. */
+export interface BackupWork {
+  readonly host: Host;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** A partition with the keys that it has in one version of the map. */
+export interface VersionedRange {
+  readonly partitionId: PartitionId;
+  readonly rangeVersion: number;
+}
+
+export interface WantedCopy extends VersionedRange {
+  /** The copy must include this entry. */
+  readonly index: LogIndex;
+}
+
+/** The limits of one read or call. */
+export function stepLimits({ host, signal }: BackupWork): WaitLimits {
+  return { ...limitsOf(host, {}), signal };
+}
+
+/** Waits until this node's replica has applied everything acknowledged so far. @throws as a read */
+export function catchUpHere(
+  work: BackupWork,
+  { partitionId, rangeVersion }: VersionedRange,
+): Promise<ReadResult> {
+  const { host } = work;
+  checkOpen(host);
+  const read = { ...stepLimits(work), consistency: 'linearizable', mayForward: true } as const;
+  return readHere(host, partitionOf(host, partitionId), read, rangeVersion);
+}
+
+export function isCopiedAsLog({ machine }: Partition): boolean {
+  return machine?.snapshot === undefined;
+}
+
+/** @throws PARTITION_MOVED, UNKNOWN_PARTITION the replica does not have what is wanted any more */
+export async function holdHere(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
+  const partition = partitionOf(work.host, wanted.partitionId);
+  return (isCopiedAsLog(partition) ? holdEntries : holdState)(work, partition, wanted);
+}
+
+function checkHas(host: Host, partition: Partition, { rangeVersion, index }: WantedCopy): void {
+  if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
+  checkOpen(host);
+  // After a restart, it may have applied less than it has told a peer.
+  if (!isAtVersion(partition, rangeVersion) || partition.applying.lastApplied < index)
+    throw partitionMoved(partition.id);
+}
+
+async function holdState(
+  { host, signal }: BackupWork,
+  partition: Partition,
+  wanted: WantedCopy,
+): Promise<HeldCopy> {
+  // A snapshot takes as long as its state needs.
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
+  // The backup of another node goes first.
+  for (let attempt = 0; partition.snapshots.wait?.wait.isSettled === false; attempt++)
+    await backOff(host, limits, attempt);
+  checkHas(host, partition, wanted);
+  const { index, term, data } = await waited<Snapshot>(limits, (wait) =>
+    submitSnapshotWait(host, partition, { wait, index: partition.applying.lastApplied }),
+  );
+  const { stored, clock, machineIndex, parts, range = firstRangeState } = decodeDescriptor(data);
+  const snapshot = must(stored, 'the snapshot of a state machine is stored');
+  const release = (): void => {
+    // The next start removes it.
+    if (host.state !== 'closed') releaseSnapshot(host, partition, snapshot.name);
+  };
+  if (range.version !== wanted.rangeVersion) {
+    release();
+    throw partitionMoved(partition.id);
+  }
+  return {
+    facts: { kind: 'state', index, term, timestamp: clock, machineIndex, parts },
+    pieces: (start) => statePieces(host, snapshot, start),
+    release,
+  };
+}
+
+async function* statePieces(
+  host: Host,
+  { name, ...metadata }: NamedSnapshot,
+  offset: number,
+): AsyncGenerator<CopyPiece> {
+  const reader = await host.wal.snapshots.open(name, metadata);
+  try {
+    let end = offset;
+    for await (const bytes of storedData(reader, {
+      offset,
+      byteLength: metadata.byteLength - offset,
+    })) {
+      end += bytes.byteLength;
+      yield { bytes, end };
+    }
+  } finally {
+    await reader.close();
+  }
+}
+
+async function holdEntries(
+  work: BackupWork,
+  partition: Partition,
+  wanted: WantedCopy,
+): Promise<HeldCopy> {
+  const { host } = work;
+  const { id: partitionId, raft, applying } = partition;
+  // A snapshot from the leader has replaced the log but is not restored yet: wait for the state machine.
+  while (applying.lastApplied < raft.log.compactedIndex) await catchUpHere(work, wanted);
+  checkHas(host, partition, wanted);
+  const { lastApplied: index } = applying;
+  const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
+  const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
+  const hold = holdLog(host, partition, { fromIndex: baseIndex + 1, owner: 'backup' });
+  return {
+    facts: { kind: 'log', index, term, timestamp: host.hybridClock.now(), baseIndex, baseTerm },
+    async *pieces(start) {
+      for (let end = start; baseIndex + end < index; ) {
+        if (!host.partitions.has(partitionId) || raft.log.compactedIndex > baseIndex)
+          throw notCopied(partitionId, 'its log was removed or replaced meanwhile');
+        const range = { partitionId, fromIndex: baseIndex + end + 1, endIndex: index + 1 };
+        const entries = await host.wal.read({ ...range, bytesMax: pieceBytesMax });
+        end += entries.length;
+        yield { bytes: Buffer.concat([...encodeRuns(entries)]), end };
+      }
+    },
+    release: () => hold.release(),
+  };
+}
+
+export function notCopied(partitionId: PartitionId, reason: string): KommanderError {
+  return new KommanderError(
+    `the backup could not copy partition ${partitionId}: ${reason}; make the backup again`,
+    {
+      code: 'PARTITION_BUSY',
+      details: { partitionId, reason },
+    },
+  );
+}

@@ -1,0 +1,257 @@
+// Copies the partitions of which the node that makes a backup has no replica. Their leader lends it a copy: it holds one, and
+// gives it piece by piece. Every call may be repeated. A loan that is not renewed ends by itself.
+
+import {
+  block,
+  list,
+  nothing,
+  optional,
+  record,
+  text,
+  variant,
+  whole,
+} from '../../../base/codec.ts';
+import { FreeKommanderError, isKommanderError, withoutEffect } from '../../../base/errors.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { backOff } from '../../control/map/adoption.ts';
+import { persistently } from '../../control/map/committing.ts';
+import { roundTripLimits } from '../../control/members/leader-calls.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import {
+  callLeader,
+  callPeer,
+  ledPartition,
+  type PeerCall,
+  type Topic,
+} from '../../peers/calls.ts';
+import { limitsOf } from '../../replica/calls/arguments.ts';
+import type { ReadResult } from '../../shared/api/node.ts';
+import type { SnapshotPart } from '../../shared/formats/snapshot-descriptor.ts';
+import type { CopyFacts, CopyPiece, HeldCopy, Loan } from '../state/backup.ts';
+import {
+  type BackupWork,
+  catchUpHere,
+  holdHere,
+  notCopied,
+  stepLimits,
+  type VersionedRange,
+  type WantedCopy,
+} from './local-copies.ts';
+
+/** Election timeouts for which a loan lasts, and after which the borrower renews it. */
+const loanRounds = 120;
+const renewalRounds = 30;
+
+/** A node whose replica has applied everything that was acknowledged before the backup. */
+export interface CaughtUp extends ReadResult {
+  readonly nodeId: NodeId;
+}
+
+interface LoanName {
+  readonly partitionId: PartitionId;
+  readonly loanId: number;
+}
+
+/** Finds the leader. @throws NO_LEADER, PEER_UNAVAILABLE, and as a read */
+export function catchUpThere(work: BackupWork, request: VersionedRange): Promise<CaughtUp> {
+  const { host } = work;
+  const limits = roundTripLimits({ host, limits: stepLimits(work) });
+  const call = { topic: catchUpTopic, request, limits };
+  return callLeader(host, partitionOf(host, request.partitionId), call).catch(throwWithoutEffect);
+}
+
+/** Waits for the copy as long as `peer` answers. @throws PEER_UNAVAILABLE, and as `holdHere` */
+export async function holdThere(
+  work: BackupWork,
+  peer: NodeId,
+  wanted: WantedCopy,
+): Promise<HeldCopy> {
+  const { host } = work;
+  const name = { partitionId: wanted.partitionId, loanId: host.nextRequestId++ };
+  const release = keepRenewing(host, peer, name);
+  async function* pieces(first: number): AsyncGenerator<CopyPiece> {
+    for (let start = first; ; ) {
+      const piece = await ask(work, peer, { topic: pieceTopic, request: { ...name, start } });
+      if (piece === undefined) return;
+      start = piece.end;
+      yield piece;
+    }
+  }
+  try {
+    for (let attempt = 0; ; attempt++) {
+      const facts = await ask(work, peer, { topic: holdTopic, request: { ...wanted, ...name } });
+      if (facts !== undefined) return { facts, pieces, release };
+      await backOff(host, stepLimits(work), attempt);
+    }
+  } catch (error) {
+    release();
+    throw error;
+  }
+}
+
+/** @returns the function that ends the loan */
+function keepRenewing(host: Host, peer: NodeId, request: LoanName): () => void {
+  const { clock, tickMs, electionTicks } = host.settings;
+  const tell = (topic: Topic<LoanName, void>): void => {
+    callPeer(host, peer, { topic, request, limits: limitsOf(host, {}) }).catch((error: unknown) => {
+      host.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
+    });
+  };
+  const pauseMs = renewalRounds * electionTicks * tickMs;
+  const renew = (): void => {
+    if (host.state !== 'running') return;
+    tell(renewTopic);
+    timer = clock.setTimer(pauseMs, renew);
+  };
+  let timer = clock.setTimer(pauseMs, renew);
+  return () => {
+    timer.cancel();
+    tell(releaseTopic);
+  };
+}
+
+const unanswered: ReadonlySet<string> = new Set(['PEER_UNAVAILABLE']);
+const diskErrors: ReadonlySet<string> = new Set(['DISK_FULL', 'SNAPSHOT_CORRUPT', 'WAL_CORRUPT']);
+
+function ask<Request, Response>(
+  work: BackupWork,
+  peer: NodeId,
+  call: Omit<PeerCall<Request, Response>, 'limits'>,
+): Promise<Response> {
+  const { host } = work;
+  const limits = stepLimits(work);
+  const attempt = (): Promise<Response> =>
+    callPeer(host, peer, { ...call, limits: roundTripLimits({ host, limits }) }).catch(
+      throwWithoutEffect,
+    );
+  return persistently(host, limits, attempt, unanswered).catch((error: unknown) => {
+    if (!isKommanderError(error) || !diskErrors.has(error.code)) throw error;
+    const { code, details, message } = error;
+    throw new FreeKommanderError(`on node "${peer}": ${message}`, {
+      code,
+      details,
+      mayHaveCommitted: false,
+    });
+  });
+}
+
+function throwWithoutEffect(error: unknown): never {
+  throw isKommanderError(error) ? withoutEffect(error) : error;
+}
+
+const loanName = { partitionId: whole, loanId: whole };
+const place = { index: whole, term: whole, timestamp: whole };
+const parts = list(record<SnapshotPart>({ name: text, byteLength: whole }), 64);
+
+const catchUpTopic: Topic<VersionedRange, CaughtUp> = {
+  name: 'backup-catch-up',
+  request: record<VersionedRange>({ partitionId: whole, rangeVersion: whole }),
+  response: record<CaughtUp>({ nodeId: text, index: whole, term: whole }),
+  async answer(host, range) {
+    ledPartition(host, range.partitionId);
+    const position = await catchUpHere({ host, signal: undefined }, range);
+    return { ...position, nodeId: host.settings.nodeId };
+  },
+};
+
+/** The response is undefined until the copy is held. */
+const holdTopic: Topic<LoanName & WantedCopy, CopyFacts | undefined> = {
+  name: 'backup-hold',
+  request: record<LoanName & WantedCopy>({ ...loanName, rangeVersion: whole, index: whole }),
+  response: optional(
+    variant<CopyFacts>({
+      state: { ...place, machineIndex: whole, parts },
+      log: { ...place, baseIndex: whole, baseTerm: whole },
+    }),
+  ),
+  answer(host, request, from) {
+    const { id } = partitionOf(host, request.partitionId);
+    const formerId = host.backups.loans.get(`${id} ${from}`)?.loanId ?? 0;
+    if (formerId < request.loanId) void lend(host, from, request);
+    const { outcome } = renewedLoan(host, from, request);
+    if (outcome?.status === 'rejected') throw outcome.reason;
+    return outcome?.value.facts;
+  },
+};
+
+/** The response is undefined after the last piece. */
+const pieceTopic: Topic<LoanName & { readonly start: number }, CopyPiece | undefined> = {
+  name: 'backup-piece',
+  request: record({ ...loanName, start: whole }),
+  response: optional(record<CopyPiece>({ end: whole, bytes: block })),
+  async answer(host, request, from) {
+    const { outcome } = renewedLoan(host, from, request);
+    if (outcome?.status !== 'fulfilled') throw notHeld(host, request);
+    for await (const piece of outcome.value.pieces(request.start)) return piece;
+    return undefined;
+  },
+};
+
+const renewTopic: Topic<LoanName, void> = {
+  name: 'backup-renew',
+  request: record<LoanName>(loanName),
+  response: nothing,
+  answer(host, name, from) {
+    renewedLoan(host, from, name);
+  },
+};
+
+const releaseTopic: Topic<LoanName, void> = {
+  ...renewTopic,
+  name: 'backup-release',
+  answer: (host, name, from) => endLoan(host, from, name),
+};
+
+export const backupTopics: readonly Topic<unknown, unknown>[] = [
+  catchUpTopic,
+  holdTopic,
+  pieceTopic,
+  renewTopic,
+  releaseTopic,
+];
+
+/** Never rejects: the loan keeps the error for its borrower. */
+async function lend(host: Host, peer: NodeId, request: LoanName & WantedCopy): Promise<void> {
+  const { partitionId, loanId } = request;
+  endLoan(host, peer, request);
+  const loan: Loan = {
+    loanId,
+    ended: new AbortController(),
+    expiry: undefined,
+    outcome: undefined,
+  };
+  const { signal } = loan.ended;
+  host.backups.loans.set(`${partitionId} ${peer}`, loan);
+  [loan.outcome] = await Promise.allSettled([holdHere({ host, signal }, request)]);
+  if (signal.aborted && loan.outcome.status === 'fulfilled') loan.outcome.value.release();
+}
+
+function renewedLoan(host: Host, peer: NodeId, name: LoanName): Loan {
+  const { clock, tickMs, electionTicks } = host.settings;
+  const loan = host.backups.loans.get(`${name.partitionId} ${peer}`);
+  if (loan?.loanId !== name.loanId) throw notHeld(host, name);
+  loan.expiry?.cancel();
+  loan.expiry = clock.setTimer(loanRounds * electionTicks * tickMs, () =>
+    endLoan(host, peer, name),
+  );
+  return loan;
+}
+
+/** Ends this loan, or an earlier one of the same partition. */
+function endLoan({ backups: { loans } }: Host, peer: NodeId, name: LoanName): void {
+  const key = `${name.partitionId} ${peer}` as const;
+  const loan = loans.get(key);
+  if (loan === undefined || loan.loanId > name.loanId) return;
+  loans.delete(key);
+  loan.expiry?.cancel();
+  loan.ended.abort();
+  if (loan.outcome?.status === 'fulfilled') loan.outcome.value.release();
+}
+
+function notHeld({ settings }: Host, { partitionId }: LoanName): Error {
+  return notCopied(
+    partitionId,
+    `"${settings.nodeId}" has dropped its copy, after a restart or a long silence`,
+  );
+}

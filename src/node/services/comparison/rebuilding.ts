@@ -1,0 +1,272 @@
+// Replaces the state of a replica by that of one which the operator trusts. The replica pauses, copies a snapshot of the other
+// one as a backup would, applies its own log up to that snapshot's index, and there stores and restores the copy. Its log, term
+// and vote stay, so the partition never has fewer voters.
+
+import { flag, record, text, whole } from '../../../base/codec.ts';
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { handLeadershipOver } from '../../closing.ts';
+import { persistently } from '../../control/map/committing.ts';
+import { type Host, isLeading, partitionOf } from '../../host.ts';
+import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
+import { restoreApplied } from '../../replica/apply/applier.ts';
+import { addPause, cancelPause } from '../../replica/apply/pauses.ts';
+import { checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import { checkServing, notOffered } from '../../replica/calls/requests.ts';
+import { replicaNodes } from '../../replica/comparison/verdicts.ts';
+import { submitProposal } from '../../replica/proposals/proposals.ts';
+import { isLending } from '../../replica/ranges/loans.ts';
+import { useSnapshot } from '../../replica/snapshots/snapshots.ts';
+import { discarded, holdSnapshot, releaseSnapshot } from '../../replica/snapshots/stored.ts';
+import { comparisonsOf } from '../../replica/state/comparison.ts';
+import type { Partition } from '../../replica/state/partition.ts';
+import { checkpointProposal } from '../../replica/state/proposals.ts';
+import { enqueueCommit } from '../../replica/storage/queue.ts';
+import type { CommitResult } from '../../shared/api/calls.ts';
+import type { Comparison, RebuildOptions } from '../../shared/api/comparison.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import {
+  encodeDescriptor,
+  rebuiltName,
+  type SnapshotDescriptor,
+} from '../../shared/formats/snapshot-descriptor.ts';
+import { waited } from '../../shared/wait.ts';
+import { holdThere } from '../backup/remote-copies.ts';
+import { restMs } from '../routing/remote.ts';
+import { verifyOne } from './verifying.ts';
+
+/** The default time: the state may have many gigabytes. */
+const rebuildMsMax = 600_000;
+/** The trusted replica answers this while it has applied less than this one. */
+const behind: ReadonlySet<string> = new Set(['PARTITION_MOVED']);
+
+interface RebuildRequest {
+  readonly partitionId: PartitionId;
+  readonly from: NodeId;
+  readonly timeoutMs: number;
+  /** A checkpoint is written first, so that the trusted replica takes a new snapshot. */
+  readonly isRenewing: boolean;
+}
+
+interface Work {
+  readonly host: Host;
+  readonly partition: Partition;
+  readonly from: NodeId;
+  /** Aborts when the time is over. */
+  readonly signal: AbortSignal;
+}
+
+/** A snapshot of the trusted replica in this node's store. It is held. */
+interface Copy extends SnapshotDescriptor {
+  readonly index: LogIndex;
+  readonly term: number;
+}
+
+/** `rebuild` of a node. */
+export async function rebuild(
+  host: Host,
+  partitionId: PartitionId,
+  given: RebuildOptions,
+): Promise<Comparison> {
+  const { nodeId, from, ...options } = checkedOptions(given);
+  checkOpen(host);
+  if (partitionOf(host, partitionId).id === 0)
+    throw badArgument('partitionId', 'partition 0 has no state of the application');
+  const [target, source] = [memberIn(host, 'nodeId', nodeId), memberIn(host, 'from', from)];
+  if (target === source) throw badArgument('from', 'it is the node that is to be rebuilt');
+  const limits = limitsOf(host, options, rebuildMsMax);
+  for (let isRenewing = false; ; isRenewing = true) {
+    const request = { partitionId, from: source, timeoutMs: restMs(host, limits), isRenewing };
+    const copying = callPeer(host, target, { topic: rebuildTopic, request, limits });
+    const copiedIndex = await copying.catch((error: unknown) => {
+      throw isUnknownCall(error) ? upgradeNeeded(target) : error;
+    });
+    const comparison = await verifyOne(host, partitionId, options);
+    const { index, groups } = comparison;
+    const isApart =
+      groups.filter((group) => group.includes(target) || group.includes(source)).length > 1;
+    // A read may have changed the trusted state since its snapshot, which an idle replica would give again and again.
+    if (isRenewing || !isApart || index !== copiedIndex) return comparison;
+  }
+}
+
+function upgradeNeeded(peer: NodeId): KommanderError {
+  return new KommanderError(
+    `"${peer}" runs an earlier release, which cannot rebuild a replica; upgrade it first`,
+    { code: 'UPGRADE_NEEDED', details: { peer } },
+  );
+}
+
+function memberIn({ replicaIds }: Host, argument: string, nodeId: unknown): NodeId {
+  if (typeof nodeId !== 'string') throw badArgument(argument, nodeId);
+  if (replicaIds.has(nodeId)) return nodeId;
+  throw new KommanderError(
+    `"${nodeId}" is no node of this cluster; its nodes are ${[...replicaIds.keys()].join(', ')}`,
+    { code: 'UNKNOWN_NODE', details: { nodeId } },
+  );
+}
+
+/** The response is the index of the copy. */
+export const rebuildTopic: Topic<RebuildRequest, LogIndex> = {
+  name: 'comparison.rebuild',
+  request: record<RebuildRequest>({
+    partitionId: whole,
+    from: text,
+    timeoutMs: whole,
+    isRenewing: flag,
+  }),
+  response: whole,
+  async answer(host, { partitionId, from, timeoutMs, isRenewing }) {
+    const partition = partitionOf(host, partitionId);
+    const known = comparisonsOf(host.comparisons, partitionId);
+    if (known.isRebuilding) throw busy(partition, 'it is being rebuilt already');
+    checkRebuildable(host, partition, from);
+    const ending = new AbortController();
+    const timer = host.settings.clock.setTimer(timeoutMs, () => ending.abort());
+    known.isRebuilding = true;
+    try {
+      const work = { host, partition, from, signal: ending.signal };
+      if (isRenewing) await writeCheckpoint(work);
+      return await rebuildHere(work);
+    } finally {
+      known.isRebuilding = false;
+      timer.cancel();
+    }
+  },
+};
+
+function checkRebuildable(host: Host, partition: Partition, from: NodeId): void {
+  const { id: partitionId, machine } = partition;
+  checkOpen(host);
+  checkServing(host, partition);
+  if (machine?.snapshot === undefined) throw notOffered(partitionId, 'rebuilds', 'snapshot');
+  const members = replicaNodes(host, partition);
+  if (!members.includes(from))
+    throw new KommanderError(
+      `"${from}" has no replica of partition ${partitionId}; its replicas are on ${members.join(', ')}`,
+      { code: 'NO_REPLICA', details: { partitionId, members } },
+    );
+  if (changeOf(host.map, partitionId) !== undefined || isLending(host, partition))
+    throw busy(partition, 'it is being split or merged');
+}
+
+async function writeCheckpoint({ host, partition, signal }: Work): Promise<void> {
+  await waited<CommitResult>(limitsOf(host, { signal }), (wait) =>
+    submitProposal(host, partition, checkpointProposal(wait, true)),
+  ).catch((error: unknown) => {
+    if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
+    throw busy(partition, `no checkpoint was written (${error.message})`);
+  });
+}
+
+/** @returns the index of the copy */
+async function rebuildHere(work: Work): Promise<LogIndex> {
+  const { host, partition, from } = work;
+  await handLeadershipOver(host, [partition]);
+  checkFollowing(work);
+  let replacing: Promise<void> | undefined;
+  let copiedIndex = 0;
+  // Entries that the applier has begun end before the commit index.
+  await pausedAt(work, partition.raft.log.commitIndex, async () => {
+    const copy = await copyState(work);
+    copiedIndex = copy.index;
+    // The second pause is in place before the first one ends.
+    replacing = pausedAt(work, copy.index, () => replaceState(work, copy)).finally(() =>
+      releaseSnapshot(host, partition, copy.stored?.name),
+    );
+  });
+  await replacing;
+  const fields = { partitionId: partition.id, from };
+  host.observe({ level: 'warn', name: 'replica-rebuilt', fields });
+  return copiedIndex;
+}
+
+/** A leader has judged writes that are not applied yet by its ledger, which the snapshot replaces too. */
+function checkFollowing({ host, partition }: Work): void {
+  if (!isLeading(host, partition)) return;
+  const reason =
+    partition.raft.confState.voters.length === 1
+      ? 'the replica leads as the only voter, so another one must become a voter first'
+      : 'the replica leads, and no other voter has taken over';
+  throw busy(partition, reason);
+}
+
+/** Calls `use` while the replica stands at `index`. Once that has begun, it is awaited whatever the time. */
+function pausedAt(work: Work, index: LogIndex, use: () => Promise<void>): Promise<void> {
+  const { host, partition, signal } = work;
+  let using: Promise<void> | undefined;
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
+  const pause = { index, run: async () => {}, miss: () => {} };
+  return waited<void>(limits, (wait) => {
+    pause.miss = () => wait.fail(busy(partition, 'a snapshot has replaced its state meanwhile'));
+    pause.run = async () => {
+      using = use();
+      wait.succeed();
+      await Promise.allSettled([using]);
+    };
+    addPause(host, partition, pause);
+  })
+    .finally(() => cancelPause(partition.applying, pause))
+    .then(() => using);
+}
+
+async function copyState({ host, partition, from, signal }: Work): Promise<Copy> {
+  const { id: partitionId, applying, ranging } = partition;
+  const wanted = {
+    partitionId,
+    rangeVersion: ranging.applied.version,
+    index: applying.lastApplied,
+  };
+  const hold = (): ReturnType<typeof holdThere> => holdThere({ host, signal }, from, wanted);
+  const held = await persistently(host, limitsOf(host, { signal }), hold, behind);
+  try {
+    const { facts } = held;
+    if (facts.kind !== 'state') throw notOffered(partitionId, 'rebuilds', 'snapshot');
+    const name = rebuiltName(partitionId, facts, host.nextRequestId++);
+    const writer = await host.wal.snapshots.create(name);
+    try {
+      for await (const { bytes } of held.pieces(0)) await writer.append(bytes);
+      const stored = { name, ...(await writer.finish()) };
+      partition.snapshots.names.add(name);
+      holdSnapshot(partition, name);
+      return { ...facts, stored, clock: facts.timestamp, range: ranging.applied };
+    } catch (error) {
+      await discarded(host, writer.discard());
+      throw error;
+    }
+  } finally {
+    held.release();
+  }
+}
+
+/** The base is durable before the old state is dropped, so a crash leaves one of the two states whole. */
+async function replaceState(work: Work, copy: Copy): Promise<void> {
+  const { host, partition, from } = work;
+  const { index, term } = copy;
+  await partition.snapshots.taking;
+  checkRebuildable(host, partition, from);
+  checkFollowing(work);
+  if (partition.ranging.applied.version !== copy.range?.version)
+    throw busy(partition, 'it was split or merged meanwhile');
+  if (index < Math.max(partition.raft.log.compactedIndex, partition.storage.baseIndex))
+    throw busy(partition, 'a snapshot has replaced its log meanwhile');
+  const { confState } = partition.raft;
+  const snapshot = { index, term, confState, data: encodeDescriptor(copy) };
+  useSnapshot(host, partition, snapshot);
+  await enqueueCommit(host, partition);
+  holdSnapshot(partition, copy.stored?.name);
+  await restoreApplied(host, partition, snapshot).catch((error: unknown) => {
+    host.loop.stopPartition(partition, error);
+    throw error;
+  });
+}
+
+function busy({ id: partitionId }: Partition, reason: string): KommanderError {
+  return new KommanderError(
+    `the replica of partition ${partitionId} was not rebuilt: ${reason}; try again later`,
+    { code: 'PARTITION_BUSY', details: { partitionId, reason } },
+  );
+}

@@ -1,0 +1,71 @@
+// Collects the facts of all members. Replicas are asked for in pages, so that no event loop is held up; a peer that misses
+// one call is asked no more.
+
+import { partitionIdsOf } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { readPeerClocks } from '../../control/time/peer-clocks.ts';
+import type { Host } from '../../host.ts';
+import { inquiryObstacle, tryInquire } from '../../peers/inquiries.ts';
+import type { NodeReport, ReplicaReport, StateReport } from '../../shared/api/diagnosis.ts';
+import type { Facts } from './facts.ts';
+import { nodeReport } from './node-report.ts';
+import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
+import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
+
+/** @param partitionId undefined: all partitions */
+export async function collectFacts(host: Host, partitionId?: PartitionId): Promise<Facts> {
+  const peers = [...host.replicaIds.keys()].filter((peer) => peer !== host.settings.nodeId);
+  const reports = new Map<NodeId, NodeReport>();
+  const stateSizes = new Map<PartitionId, number>();
+  /** @returns the report with only the largest states */
+  const noteSizes = (report: StateReport): StateReport => {
+    for (const { partitionId: id, stateBytes } of report.largestStates)
+      stateSizes.set(id, Math.max(stateSizes.get(id) ?? 0, stateBytes));
+    return { ...report, largestStates: report.largestStates.slice(0, reportedPartitionsMax) };
+  };
+  const askReport = async (peer: NodeId): Promise<void> => {
+    const [report, states] = await Promise.all([
+      tryInquire(host, peer, { topic: nodeTopic, request: undefined }),
+      tryInquire(host, peer, { topic: stateTopic, request: undefined }),
+    ]);
+    if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
+  };
+  await Promise.all([readPeerClocks(host), ...peers.map(askReport)]);
+  const ids = partitionId === undefined ? partitionIdsOf(host.map) : [partitionId];
+  const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
+  const add = (replicas: readonly ReplicaReport[]): void => {
+    for (const replica of replicas) partitions.get(replica.partitionId)?.push(replica);
+  };
+  for (let at = 0; at < ids.length; at += pagePartitionsMax) {
+    const partitionIds = ids.slice(at, at + pagePartitionsMax);
+    const reporters = partitionId === undefined ? [host.settings.nodeId, ...reports.keys()] : [];
+    const askPage = async (peer: NodeId): Promise<void> => {
+      const request = { partitionIds, leaders: reporters.filter((other) => other !== peer) };
+      const replicas = await tryInquire(host, peer, { topic: replicasTopic, request });
+      if (replicas === undefined) reports.delete(peer);
+      else add(replicas);
+    };
+    add(replicaReports(host, { partitionIds, leaders: [] }));
+    const turn = new Promise<void>((resolve) => host.settings.clock.defer(resolve));
+    await Promise.all([turn, ...[...reports.keys()].map(askPage)]);
+  }
+  const own = { ...nodeReport(host), ...noteSizes(stateReport(host, Number.POSITIVE_INFINITY)) };
+  const absent = peers.filter((peer) => !reports.has(peer));
+  return {
+    own,
+    reports: [own, ...peers.flatMap((peer) => reports.get(peer) ?? [])],
+    absences: new Map(absent.map((peer) => [peer, inquiryObstacle(host, peer) ?? 'no-answer'])),
+    partitions,
+    stateSizes,
+  };
+}
+
+/** The facts of this node alone, with only those replicas that are remarkable. */
+export function ownFacts(host: Host): Facts {
+  const own = { ...nodeReport(host), ...stateReport(host) };
+  const leaders = [...host.replicaIds.keys()];
+  const replicas = replicaReports(host, { partitionIds: partitionIdsOf(host.map), leaders });
+  const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));
+  return { own, reports: [own], absences: new Map(), partitions };
+}

@@ -1,0 +1,222 @@
+// The rules for nodes that have no contact: why, and which side is at fault. The reason of the last attempt to connect tells
+// the causes apart. A node that fails with all of its peers in the same way is taken to be the odd one itself.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { findingCauses } from '../../shared/api/causes.ts';
+import type { ConnectionReport, Finding, NodeReport } from '../../shared/api/diagnosis.ts';
+import {
+  durationText,
+  emptiedFinding,
+  expiredFinding,
+  few,
+  listed,
+  otherDirectoryFinding,
+} from '../../shared/wording.ts';
+import type { Facts } from './facts.ts';
+import { isExpired } from './node-rules.ts';
+import { thresholds } from './thresholds.ts';
+
+/** Our own error codes, and the texts of the system and of OpenSSL. The first that fits counts. */
+const signs = [
+  [/^NOT_AUTHENTICATED/, 'wrong-secret'],
+  [
+    /^(WRONG_CLUSTER|WRONG_NODE|PROTOCOL_VERSION)|not a node|wrong version number|Protocol error/,
+    'node-mismatched',
+  ],
+  [/certificate has expired/, 'certificate-expired'],
+  [/^WRONG_CERTIFICATE|\bcertificate\b|unknown ca/, 'certificate-refused'],
+  [/ECONNREFUSED/, 'node-down'],
+  [
+    /ECONNRESET|EPIPE|socket (disconnected|hang up)|was closed|ended the stream/,
+    'connection-dropped',
+  ],
+] as const;
+
+type ContactCause =
+  | (typeof signs)[number][1]
+  | 'directory-emptied'
+  | 'directory-refused'
+  | 'node-unreachable';
+
+/** What one node says about a peer. */
+interface Complaint {
+  readonly from: NodeId;
+  readonly peer: NodeId;
+  readonly cause: ContactCause;
+  readonly reason: string;
+  readonly silentMs: number;
+  /** Longer than it takes to connect to a node that has just started. */
+  readonly isLasting: boolean;
+}
+
+export function contactFindings(facts: Facts): Finding[] {
+  const members = new Set([facts.own.nodeId, ...facts.own.connections.map(({ peer }) => peer)]);
+  // Its own report says so, and that explains the failures in both directions.
+  const expired = facts.reports.filter(isExpired).map(({ nodeId }) => nodeId);
+  const blocked = facts.reports.flatMap((report) => (report.blocked ? report.nodeId : []));
+  const complaints = facts.reports
+    .flatMap(complaintsOf)
+    .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
+    .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
+    .filter(({ from, cause }) => !expired.includes(from) || !isMutual(cause));
+  const odd = oddOneFinding(facts.own, complaints);
+  if (odd !== undefined) return [odd];
+  const findings: Finding[] = [];
+  const cuts: Complaint[] = [];
+  for (const [peer, about] of Map.groupBy(complaints, ({ peer }) => peer)) {
+    const { cause } = about.reduce((one, other) => (rank(other) < rank(one) ? other : one));
+    const isSilence = cause === 'node-down' || cause === 'node-unreachable';
+    if (isSilence && isHeard(facts, peer)) cuts.push(...about.filter(({ isLasting }) => isLasting));
+    else if (!isSilence && isMutual(cause))
+      findings.push(refusalFinding(facts.own, { peer, cause }, about));
+    else findings.push(peerFinding(peer, cause, about));
+  }
+  return cuts.length === 0 ? findings : [...findings, cutFinding(cuts)];
+}
+
+function complaintsOf({ nodeId: from, connections, electionMs }: NodeReport): Complaint[] {
+  return connections.flatMap((connection) => {
+    const { peer, silentMs } = connection;
+    const cause = causeOf(connection);
+    const isLasting = silentMs >= thresholds.silentElections * electionMs;
+    // Any other cause is an answer, and needs no waiting.
+    const mayPass = cause === 'node-unreachable' || cause === 'connection-dropped';
+    if (mayPass ? !isLasting : silentMs === 0) return [];
+    return { from, peer, cause, isLasting, silentMs, reason: reasonOf(connection, cause) };
+  });
+}
+
+function causeOf({ failure = '', directory }: ConnectionReport): ContactCause {
+  // Such a node closes its port once it knows.
+  if (directory === 'other') return 'directory-refused';
+  const sign = signs.find(([pattern]) => pattern.test(failure))?.[1];
+  return sign ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable');
+}
+
+function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
+  const { endpoint, isConnected, failure } = connection;
+  if (cause.startsWith('directory'))
+    return 'it showed a directory that the cluster does not know it with';
+  if (endpoint === undefined) return 'its address is not known';
+  // The rest repeats it in the words of the other side, and gives advice.
+  const said = cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
+  const reason = said ?? (isConnected ? 'the connection is open but silent' : 'not connected');
+  return reason.includes(endpoint) ? reason : `${reason} (${endpoint})`;
+}
+
+function rank({ cause }: Complaint): number {
+  return findingCauses.indexOf(cause);
+}
+
+/** Those who say the same share a line. */
+function evidenceOf(complaints: readonly Complaint[]): string[] {
+  const groups = Map.groupBy(complaints, ({ peer, reason }) => `${peer} ${reason}`);
+  const lines = [...groups.values()].map((alike) => {
+    const { peer, reason, silentMs } = alike.reduce((a, b) => (b.silentMs < a.silentMs ? b : a));
+    const who = `${listed(alike.map(({ from }) => from).sort())} ${alike.length > 1 ? 'have' : 'has'}`;
+    return `${who} had no contact with ${peer} for ${durationText(silentMs)}: ${reason}`;
+  });
+  return few(lines);
+}
+
+function isHeard({ reports }: Facts, nodeId: NodeId): boolean {
+  return reports.some(({ connections }) =>
+    connections.some(({ peer, silentMs }) => peer === nodeId && silentMs === 0),
+  );
+}
+
+/** What is said of a node, for the causes that look the same from both sides. */
+const mutual = {
+  'wrong-secret': {
+    text: 'does not have the same secret as',
+    nextStep:
+      'Give all nodes the same --security and the same secret; compare with `sha256sum FILE`. A changed secret file is read without a restart.',
+  },
+  'certificate-refused': {
+    text: 'cannot agree on certificates with',
+    nextStep:
+      "Each certificate needs its node's id as a DNS name, and an authority or pin that the others trust: `openssl verify -CAfile CA FILE`. Check the clock too.",
+  },
+  'node-mismatched': {
+    text: 'does not have the same cluster, addresses or protocol as',
+    nextStep:
+      'Compare --members, --partitions, --security and the release with the other nodes: `kommander doctor` with the options of the node.',
+  },
+  'connection-dropped': {
+    text: 'gets no further than the start of a connection with',
+    nextStep:
+      'Something accepts the connections and closes them. Check that both sides use TLS or neither, and any proxy between them: `kommander doctor` with the options of the node.',
+  },
+  'node-unreachable': {
+    text: 'is cut off from',
+    nextStep:
+      'Check its machine, network and firewall. `kommander explain --url URL` at another node shows the other side.',
+  },
+} as const;
+
+function isMutual(cause: ContactCause): cause is keyof typeof mutual {
+  return cause in mutual;
+}
+
+function oddOneFinding(own: NodeReport, complaints: readonly Complaint[]): Finding | undefined {
+  const { nodeId, connections } = own;
+  const cause = complaints[0]?.cause;
+  const alike = complaints.filter((each) => each.from === nodeId && each.cause === cause);
+  if (cause === undefined || !isMutual(cause) || alike.length < Math.max(2, connections.length))
+    return undefined;
+  const { text, nextStep } = mutual[cause];
+  const doubt = cause === 'node-unreachable' ? ', unless their machines are all down' : '';
+  const summary = `node ${nodeId} ${text} ${listed(alike.map(({ peer }) => peer))}${doubt}`;
+  return { cause, severity: 'critical', nodeId, summary, evidence: evidenceOf(alike), nextStep };
+}
+
+function peerFinding(nodeId: NodeId, cause: ContactCause, about: readonly Complaint[]): Finding {
+  const evidence = evidenceOf(about);
+  const finding = { cause, severity: 'critical', nodeId, evidence } as const;
+  const ifGone = `If its machine is gone for good and a quorum is left: \`kommander members remove ${nodeId}\`.`;
+  switch (cause) {
+    case 'directory-emptied':
+      return emptiedFinding(nodeId, evidence);
+    case 'directory-refused':
+      return otherDirectoryFinding(nodeId, evidence);
+    case 'certificate-expired':
+      return expiredFinding(nodeId, evidence);
+    case 'node-down':
+      return {
+        ...finding,
+        summary: `node ${nodeId} is down: its address refuses connections`,
+        nextStep: `Look at the end of its log, and start it with its data directory. ${ifGone}`,
+      };
+    default:
+      return {
+        ...finding,
+        summary: `node ${nodeId} does not answer: the network is cut, or the node is frozen or gone`,
+        nextStep: `Check its machine, network and firewall, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
+      };
+  }
+}
+
+function refusalFinding(
+  own: NodeReport,
+  { peer, cause }: { readonly peer: NodeId; readonly cause: keyof typeof mutual },
+  about: readonly Complaint[],
+): Finding {
+  const { text, nextStep } = mutual[cause];
+  const others = listed(about.flatMap((each) => (each.cause === cause ? each.from : [])));
+  const summary = `node ${peer} ${text} ${others}`;
+  // Without a third node, it is the word of one against that of the other.
+  const blame = own.connections.some(({ silentMs }) => silentMs === 0) ? { nodeId: peer } : {};
+  return { cause, severity: 'critical', ...blame, summary, evidence: evidenceOf(about), nextStep };
+}
+
+function cutFinding(cuts: readonly Complaint[]): Finding {
+  const pairs = new Set(cuts.map(({ from, peer }) => [from, peer].sort().join('–')));
+  return {
+    cause: 'link-cut',
+    severity: 'warning',
+    summary: `nodes that run do not reach each other: ${listed([...pairs])}`,
+    evidence: evidenceOf(cuts),
+    nextStep:
+      'Check routes and firewalls in both directions, and the addresses in `kommander members`.',
+  };
+}

@@ -1,0 +1,54 @@
+// What the rules get to see, and the conclusions that several of them draw. The rules are pure functions of it.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { NodeOverview, NodeReport, ReplicaReport } from '../../shared/api/diagnosis.ts';
+import { thresholds } from './thresholds.ts';
+
+export type Absence = NonNullable<NodeOverview['absence']>;
+
+export interface Facts {
+  /** Of the node that was asked. */
+  readonly own: NodeReport;
+  /** Including `own`, which comes first. */
+  readonly reports: readonly NodeReport[];
+  /** The members that should have reported and have not. Empty if no peer was to be asked. */
+  readonly absences: ReadonlyMap<NodeId, Absence>;
+  /** The partitions in question, each with the reports of its replicas. Followers that are well may be missing. */
+  readonly partitions: ReadonlyMap<PartitionId, readonly ReplicaReport[]>;
+  /** The bytes of each partition's state, if the peers were asked. */
+  readonly stateSizes?: ReadonlyMap<PartitionId, number>;
+}
+
+/** The report of the newest leader, or else of the replica that knows most. */
+export function bestReplica(replicas: readonly ReplicaReport[]): ReplicaReport | undefined {
+  if (replicas.length === 1) return replicas[0];
+  const rank = ({ leader, nodeId }: ReplicaReport): number => Number(leader === nodeId);
+  return replicas.toSorted(
+    (a, b) => rank(b) - rank(a) || b.term - a.term || b.commitIndex - a.commitIndex,
+  )[0];
+}
+
+/** The node that says that it leads, or else one that is said to and has not denied it. */
+export function leaderAmong(replicas: readonly ReplicaReport[]): NodeId | undefined {
+  const best = bestReplica(replicas);
+  if (best?.leader === best?.nodeId) return best?.leader;
+  const isUndenied = ({ leader }: ReplicaReport): boolean =>
+    leader !== undefined && !replicas.some(({ nodeId }) => nodeId === leader);
+  return replicas.find(isUndenied)?.leader;
+}
+
+/** The committed entries that a replica lacks. A new leader does not know them before the replica has answered it. */
+export function lagOf(commitIndex: LogIndex, matchIndex: LogIndex): number | undefined {
+  return matchIndex === 0 && commitIndex > 0 ? undefined : Math.max(0, commitIndex - matchIndex);
+}
+
+export function votersOf({ voters, votersOutgoing }: ReplicaReport): NodeId[] {
+  return [...new Set([...voters, ...votersOutgoing])];
+}
+
+/** Whether a delay is longer than elections and bursts of load make it. */
+export function isLasting({ own }: Facts, delayMs: number): boolean {
+  return delayMs >= thresholds.delayElections * own.electionMs;
+}

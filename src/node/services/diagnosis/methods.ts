@@ -1,0 +1,132 @@
+// `explain`, `overview` and `report` of a node.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { readPeerClocks } from '../../control/time/peer-clocks.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import { checkedKey, checkOpen } from '../../replica/calls/arguments.ts';
+import type {
+  DiagnosisMethods,
+  ExplainOptions,
+  Explanation,
+  NodeOverview,
+  PartitionOverview,
+  ReplicaReport,
+} from '../../shared/api/diagnosis.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
+import { shownMember } from '../../status.ts';
+import { explainPartition } from './answers.ts';
+import { collectFacts, ownFacts } from './collecting.ts';
+import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
+import { findingsAbout, findingsOf } from './rules.ts';
+
+export function diagnosisMethods(host: Host): DiagnosisMethods {
+  const { nodeId } = host.settings;
+  let collecting: Promise<Facts> | undefined;
+  /** Those who ask about the whole cluster at the same time share the work. */
+  const collect = (partitionId?: PartitionId): Promise<Facts> => {
+    if (host.failure === undefined) checkOpen(host);
+    if (partitionId !== undefined) return collectFacts(host, partitionId);
+    collecting ??= collectFacts(host).finally(() => {
+      collecting = undefined;
+    });
+    return collecting;
+  };
+  return {
+    async explain(options = {}) {
+      const partitionId = askedPartition(host, options);
+      const facts = await collect(partitionId);
+      const reportedBy = facts.reports.map((report) => report.nodeId).sort();
+      if (partitionId === undefined)
+        return { nodeId, reportedBy, findings: findingsOf(facts), ...leadersOf(facts) };
+      const findings = findingsAbout(facts, partitionId);
+      return { nodeId, reportedBy, findings, partition: explainPartition(facts, partitionId) };
+    },
+    async overview() {
+      const facts = await collect();
+      // A refused node has only the map with which the cluster was formed.
+      const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
+      return {
+        nodeId,
+        clusterId: clusterIdOf(host.genesis),
+        findings: findingsOf(facts),
+        nodes: nodeRows(host, facts),
+        partitions: partitions.map(([id, replicas]) => ({
+          ...partitionRow(id, replicas),
+          stateBytes: facts.stateSizes?.get(id),
+        })),
+      };
+    },
+    report: () => ownReport(host),
+  };
+}
+
+export function ownReport(host: Host): ReturnType<DiagnosisMethods['report']> {
+  void readPeerClocks(host);
+  const facts = ownFacts(host);
+  return { ...facts.own, findings: findingsOf(facts) };
+}
+
+function askedPartition(host: Host, options: ExplainOptions): PartitionId | undefined {
+  if (typeof options !== 'object' || options === null) throw badArgument('options', options);
+  const { partitionId, key } = options;
+  if (key === undefined)
+    return partitionId === undefined ? undefined : partitionOf(host, partitionId).id;
+  if (partitionId === undefined)
+    return partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting);
+  throw new KommanderError('name a partition or a key, not both', {
+    code: 'INVALID_ARGUMENT',
+    details: { argument: 'key' },
+  });
+}
+
+function leadersOf({ own, partitions }: Facts): Pick<Explanation, 'leaders'> {
+  if (own.state !== 'running') return {};
+  const knownCount = [...partitions.values()].filter(leaderAmong).length;
+  return { leaders: { knownCount, partitionCount: partitions.size } };
+}
+
+function nodeRows(host: Host, { own, reports, absences }: Facts): NodeOverview[] {
+  return host.roster.members.map(shownMember).map(({ nodeId, endpoint, phase }) => {
+    const connection = own.connections.find(({ peer }) => peer === nodeId);
+    const report = reports.find((each) => each.nodeId === nodeId);
+    return {
+      nodeId,
+      endpoint: nodeId === own.nodeId ? host.endpoint : (connection?.endpoint ?? endpoint),
+      zone: host.map.sites.find((site) => site.nodeId === nodeId)?.zone,
+      phase,
+      report,
+      absence: report === undefined ? (absences.get(nodeId) ?? 'not-connected') : undefined,
+      silentMs: connection?.silentMs ?? 0,
+    };
+  });
+}
+
+function partitionRow(
+  partitionId: PartitionId,
+  replicas: readonly ReplicaReport[],
+): PartitionOverview {
+  const best: Partial<ReplicaReport> = bestReplica(replicas) ?? {};
+  const { term = 0, voters = [], learners = [], commitIndex = 0, behind = [], log } = best;
+  const isLeader = best.nodeId !== undefined && best.leader === best.nodeId;
+  const [last] = behind
+    .filter(({ matchIndex }) => matchIndex < commitIndex)
+    .sort((a, b) => a.matchIndex - b.matchIndex);
+  const lagEntries = isLeader ? lagOf(commitIndex, last?.matchIndex ?? commitIndex) : undefined;
+  return {
+    partitionId,
+    leader: leaderAmong(replicas),
+    term,
+    voters,
+    learners,
+    commitIndex,
+    isAsleep: best.isAsleep ?? false,
+    lagEntries: lagEntries ?? Number.NaN,
+    laggingNode: last?.nodeId,
+    logEntries: log?.entries ?? 0,
+    bytesSinceCheckpoint: log?.bytesSinceCheckpoint ?? 0,
+    keptBy: log?.keptBy,
+  };
+}

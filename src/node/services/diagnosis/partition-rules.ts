@@ -1,0 +1,267 @@
+// The rules for partitions. Each gives symptoms of one partition; those with the same cause and node become one finding,
+// with the evidence of the first few.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { FindingCause } from '../../shared/api/causes.ts';
+import type { Finding, ReplicaReport } from '../../shared/api/diagnosis.ts';
+import { durationText, entriesText, listed } from '../../shared/wording.ts';
+import { logAnswer, logStep, missingVoters } from './answers.ts';
+import { bestReplica, type Facts, isLasting, lagOf, leaderAmong, votersOf } from './facts.ts';
+
+export const partitionIdsMax = 100;
+const examplesMax = 3;
+
+interface Symptom extends Pick<Finding, 'cause' | 'severity' | 'nodeId' | 'nextStep'> {
+  readonly partitionId: PartitionId;
+  /** Continues with the partitions. */
+  readonly summary: string;
+  readonly evidence: () => string;
+}
+
+/** The facts, and the first root cause that was found on each node. */
+interface Case extends Facts {
+  readonly faults: ReadonlyMap<NodeId, FindingCause>;
+}
+
+/** These nodes vote for nobody. */
+const lostBy: readonly FindingCause[] = [
+  'node-down',
+  'directory-emptied',
+  'directory-refused',
+  'disk-full',
+];
+/** These may have a quorum among themselves. */
+const hiddenBy: readonly FindingCause[] = [
+  'node-unreachable',
+  'wrong-secret',
+  'connection-dropped',
+  'node-mismatched',
+  'certificate-expired',
+  'certificate-refused',
+];
+const slowedBy: readonly FindingCause[] = ['disk-slow', 'event-loop-blocked'];
+
+/** @param roots what was found on the nodes, in the order of the causes */
+export function partitionFindings(facts: Facts, roots: readonly Finding[]): Finding[] {
+  const faults = new Map<NodeId, FindingCause>();
+  const harmful = [...lostBy, ...hiddenBy, ...slowedBy];
+  for (const { nodeId, cause } of roots.toReversed())
+    if (nodeId !== undefined && harmful.includes(cause)) faults.set(nodeId, cause);
+  const known = { ...facts, faults };
+  const suspects = [...facts.partitions].filter(([, replicas]) => !isPlainlyWell(replicas));
+  const symptoms = suspects.flatMap(([partitionId, replicas]) => [
+    ...(replicas.length === 0 ? unreported(known, partitionId) : leaderless(known, replicas)),
+    ...replicas.flatMap((replica) =>
+      [stopped, slowApply, uncommitted, lagging].flatMap((rule) => rule(known, replica)),
+    ),
+    ...longLog(replicas),
+  ]);
+  return [...Map.groupBy(symptoms, ({ summary }) => summary).values()].flatMap(findingOf);
+}
+
+/** Spares the rules for the thousands of partitions of which only a sleeping leader has reported. */
+function isPlainlyWell([only, other]: readonly ReplicaReport[]): boolean {
+  if (only === undefined || other !== undefined || only.leader !== only.nodeId) return false;
+  return only.isAsleep && only.applyDelayMs === 0 && !only.log.isLong;
+}
+
+function findingOf(symptoms: readonly Symptom[]): Finding | [] {
+  const [first] = symptoms;
+  if (first === undefined) return [];
+  const { partitionId, ...shared } = first;
+  const ids = [...new Set(symptoms.map((each) => each.partitionId))];
+  const lead = symptoms.length > examplesMax ? 'for example in' : 'in';
+  const examples = Map.groupBy(symptoms.slice(0, examplesMax), (each) => each.evidence());
+  return {
+    ...shared,
+    summary: `${first.summary} ${ids.length === 1 ? `partition ${partitionId}` : `partitions ${listed(ids)}`}`,
+    evidence: [...examples].map(([line, alike]) =>
+      ids.length === 1 ? line : `${lead} ${listed(alike.map((each) => each.partitionId))}: ${line}`,
+    ),
+    partitionIds: ids.slice(0, partitionIdsMax),
+    partitionCount: ids.length,
+  };
+}
+
+/** `b (node-down) and c` */
+function withFaults({ faults }: Case, nodeIds: readonly NodeId[]): string {
+  return listed(nodeIds.map((id) => (faults.has(id) ? `${id} (${faults.get(id)})` : id)));
+}
+
+function hasFault({ faults }: Case, nodeId: NodeId, causes: readonly FindingCause[]): boolean {
+  return causes.some((cause) => faults.get(nodeId) === cause);
+}
+
+/** The asked node has no contact with it, and a finding on one of the two says why. */
+function isHidden(known: Case, nodeId: NodeId): boolean {
+  const { own } = known;
+  if (!own.connections.some(({ peer, silentMs }) => peer === nodeId && silentMs > 0)) return false;
+  return hasFault(known, nodeId, hiddenBy) || hasFault(known, own.nodeId, hiddenBy);
+}
+
+function leaderless(known: Case, replicas: readonly ReplicaReport[]): Symptom[] {
+  const best = bestReplica(replicas);
+  if (best === undefined || best.leader === best.nodeId) return [];
+  const leader = leaderAmong(replicas);
+  if (leader !== undefined && !hasFault(known, leader, ['node-down'])) return [];
+  const { partitionId } = best;
+  const voters = votersOf(best);
+  const running = replicas.filter((each) => each.stopped === undefined);
+  const isStopped = (id: NodeId): boolean =>
+    replicas.some((each) => each.nodeId === id && each.stopped !== undefined);
+  const lost = voters.filter((id) => hasFault(known, id, lostBy) || isStopped(id));
+  const away = voters.filter((id) => lost.includes(id) || isHidden(known, id));
+  const evidence = (): string =>
+    `a majority of ${listed(voters)} is needed; missing: ${withFaults(known, away)}`;
+  if (blocksQuorum(best, lost)) return [{ ...quorumLost, partitionId, evidence }];
+  if (blocksQuorum(best, away)) return [{ ...quorumUnreachable(known), partitionId, evidence }];
+  const forMs = Math.min(...running.map(({ leaderlessMs }) => leaderlessMs));
+  if (running.length === 0 || !isLasting(known, forMs)) return [];
+  const stateOf = ({ nodeId, role, term }: ReplicaReport): string =>
+    `${withFaults(known, [nodeId])} is ${role} in term ${term}`;
+  return [
+    {
+      cause: 'no-leader',
+      severity: 'critical',
+      partitionId,
+      summary: 'no leader is known in',
+      evidence: () => `none for ${durationText(forMs)}; ${listed(running.map(stateOf))}`,
+      nextStep: `Compare \`kommander explain ${partitionId}\` at each voter. If disks or network are too slow for the election timeout, raise --election-ticks on all nodes.`,
+    },
+  ];
+}
+
+function blocksQuorum(replica: ReplicaReport, missing: readonly NodeId[]): boolean {
+  return [replica.voters, replica.votersOutgoing].some(
+    (voters) =>
+      voters.length > 0 && 2 * voters.filter((id) => missing.includes(id)).length >= voters.length,
+  );
+}
+
+/** From one node, a firewall can look like lost machines, and the reverse. */
+const lastResort =
+  'Only if you have made sure that they do not run, and their data is gone for good: `kommander recover plan`.';
+
+const quorumLost = {
+  cause: 'quorum-lost',
+  severity: 'critical',
+  summary: 'the quorum is lost: nothing can be written in',
+  nextStep: `Bring the missing voters back with their data directories; then nothing is lost. ${lastResort}`,
+} as const;
+
+function quorumUnreachable({ own }: Case): Omit<Symptom, 'partitionId' | 'evidence'> {
+  return {
+    cause: 'quorum-unreachable',
+    severity: 'critical',
+    summary: `node ${own.nodeId} reaches neither a leader nor a majority of`,
+    nextStep: `Restore the contact. The missing voters may have a leader among themselves: ask one with \`kommander explain --url URL\`. ${lastResort}`,
+  };
+}
+
+/** A partition whose replicas must all be on the nodes that are missing. */
+function unreported(known: Case, partitionId: PartitionId): Symptom[] {
+  const absent = [...known.absences.keys()];
+  const isAway = (id: NodeId): boolean => hasFault(known, id, lostBy) || isHidden(known, id);
+  const isNew = known.own.rangeChanges.some(({ targetId }) => targetId === partitionId);
+  if (absent.length === 0 || !absent.every(isAway) || isNew) return [];
+  const evidence = (): string =>
+    `no node that answers has a replica; missing: ${withFaults(known, absent)}`;
+  const isLost = absent.every((id) => hasFault(known, id, lostBy));
+  return [{ ...(isLost ? quorumLost : quorumUnreachable(known)), partitionId, evidence }];
+}
+
+function stopped(_: Case, { partitionId, nodeId, stopped: error }: ReplicaReport): Symptom | [] {
+  if (error === undefined) return [];
+  const isOfMachine = error.code === 'APPLY_FAILED';
+  return {
+    cause: 'replica-stopped',
+    severity: 'critical',
+    nodeId,
+    partitionId,
+    summary: `${isOfMachine ? 'the state machine' : 'an error'} has stopped node ${nodeId} in`,
+    evidence: () => `${error.code}: ${error.message}`,
+    nextStep: stoppedStep(error.code, partitionId),
+  };
+}
+
+function stoppedStep(code: string, partitionId: PartitionId): string {
+  if (code === 'APPLY_FAILED')
+    return `Correct the state machine and restart the node, which applies the entry again. \`kommander explain ${partitionId}\` shows the other replicas.`;
+  if (code === 'MEMORY_FULL') return 'Restart the node with the memory that the error names.';
+  return 'Stop the node and run `kommander wal verify DIR`. If the store is sound, start the node again and report the bug with its crash report.';
+}
+
+function slowApply(known: Case, replica: ReplicaReport): Symptom | [] {
+  const { partitionId, nodeId, applyDelayMs, commitIndex, lastApplied } = replica;
+  // Entries are applied once they are stored.
+  if (!isLasting(known, applyDelayMs) || hasFault(known, nodeId, ['disk-full', 'disk-slow']))
+    return [];
+  return {
+    cause: 'apply-slow',
+    severity: 'warning',
+    nodeId,
+    partitionId,
+    summary: `writes through node ${nodeId} wait for its state machine in`,
+    evidence: () =>
+      `committed but not applied: ${entriesText(commitIndex - lastApplied)}, with a delay of ${durationText(applyDelayMs)}`,
+    nextStep: `Find out what apply or snapshot waits for. \`kommander explain ${partitionId}\` shows whether it advances.`,
+  };
+}
+
+function uncommitted(known: Case, replica: ReplicaReport): Symptom | [] {
+  const { partitionId, nodeId, commitDelayMs, commitIndex, lastIndex } = replica;
+  if (!isLasting(known, commitDelayMs)) return [];
+  return {
+    cause: 'writes-waiting',
+    severity: 'critical',
+    partitionId,
+    summary: 'writes wait for a quorum to store them in',
+    evidence: () =>
+      `leader ${nodeId} has waited ${durationText(commitDelayMs)} for ${withFaults(known, missingVoters(replica))}; not committed: ${entriesText(lastIndex - commitIndex)}`,
+    nextStep: `Check the disks and the network of those nodes, or write less. \`kommander explain ${partitionId}\` shows how far each is.`,
+  };
+}
+
+function lagging(known: Case, leader: ReplicaReport): Symptom[] {
+  const { partitionId, commitIndex, learners } = leader;
+  return leader.behind
+    .filter(({ nodeId, delayMs }) => isLasting(known, delayMs) && !hasFault(known, nodeId, lostBy))
+    .filter(
+      ({ nodeId }) =>
+        !known.partitions.get(partitionId)?.some((each) => each.nodeId === nodeId && each.stopped),
+    )
+    .map(({ nodeId, matchIndex, delayMs, needsSnapshot }) => ({
+      cause: 'replica-lagging',
+      // Every new replica begins as a learner that is behind.
+      severity: learners.includes(nodeId) ? 'info' : 'warning',
+      nodeId,
+      partitionId,
+      summary: `${learners.includes(nodeId) ? 'learner' : 'node'} ${nodeId} is behind the leader in`,
+      evidence: () =>
+        `${withFaults(known, [nodeId])} ${unconfirmedText(lagOf(commitIndex, matchIndex))}, with a delay of ${durationText(delayMs)}${needsSnapshot ? '; it is being sent a snapshot' : ''}`,
+      nextStep: `Wait if \`kommander explain ${partitionId}\` shows that it advances. Otherwise check its disk and network.`,
+    }));
+}
+
+function unconfirmedText(lagEntries: number | undefined): string {
+  return lagEntries === undefined
+    ? 'has confirmed nothing to this leader'
+    : `has not confirmed ${entriesText(lagEntries)}`;
+}
+
+function longLog(replicas: readonly ReplicaReport[]): Symptom[] {
+  const replica = bestReplica(replicas.filter(({ log }) => log.isLong));
+  if (replica === undefined) return [];
+  const { partitionId, log } = replica;
+  return [
+    {
+      cause: 'log-long',
+      severity: 'warning',
+      partitionId,
+      summary: `the log is not being compacted (${log.keptBy}) in`,
+      evidence: () => logAnswer(replica),
+      nextStep: logStep(replica),
+    },
+  ];
+}

@@ -1,0 +1,90 @@
+// Makes the findings from the facts: first the root causes on the nodes, then what follows from them for the partitions.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { findingCauses } from '../../shared/api/causes.ts';
+import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
+import { durationText } from '../../shared/wording.ts';
+import { clockFindings } from './clock-rules.ts';
+import { contactFindings } from './contact-rules.ts';
+import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
+import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
+import { partitionFindings } from './partition-rules.ts';
+import { stateFindings } from './state-rules.ts';
+import { thresholds } from './thresholds.ts';
+
+export function findingsOf(facts: Facts): Finding[] {
+  const { own, reports } = facts;
+  const failure = failureFinding(own);
+  // Such a node hears nothing of the cluster, so all else that it knows is out of date.
+  if (failure !== undefined) return [failure];
+  const contacts = contactFindings(facts);
+  const roots = ordered([...contacts, ...reports.flatMap(nodeFindings), ...clockFindings(facts)]);
+  if (own.state !== 'running') return roots;
+  const isExplained = (peer: NodeId): boolean =>
+    contacts.some(({ nodeId }) => nodeId === peer || nodeId === own.nodeId);
+  return ordered([
+    ...roots,
+    ...partitionFindings(facts, roots),
+    ...stateFindings(facts),
+    ...reports.flatMap(stuckFindings),
+    ...own.removals.map(({ nodeId, agoMs }) =>
+      removalFinding(nodeId, `${own.nodeId} learned of it ${durationText(agoMs)} ago`),
+    ),
+    ...[...facts.absences].flatMap(([peer, absence]) =>
+      isExplained(peer) ? [] : absenceFinding(peer, absence),
+    ),
+  ]);
+}
+
+/** Leaves out what concerns other partitions, or nodes that have no part in this one. */
+export function findingsAbout(facts: Facts, partitionId: PartitionId): Finding[] {
+  const best = bestReplica(facts.partitions.get(partitionId) ?? []);
+  const nodeIds = best && [facts.own.nodeId, ...votersOf(best), ...best.learners];
+  return findingsOf(facts).filter(
+    ({ nodeId, partitionIds }) =>
+      partitionIds?.includes(partitionId) ??
+      (nodeId === undefined || nodeIds === undefined || nodeIds.includes(nodeId)),
+  );
+}
+
+function ordered(findings: readonly Finding[]): Finding[] {
+  return findings.toSorted(
+    (a, b) => findingCauses.indexOf(a.cause) - findingCauses.indexOf(b.cause),
+  );
+}
+
+function stuckFindings({ nodeId, rangeChanges, electionMs }: NodeReport): Finding[] {
+  return rangeChanges
+    .filter(
+      ({ problem, phaseMs }) =>
+        problem !== undefined && phaseMs >= thresholds.stuckElections * electionMs,
+    )
+    .map(({ kind, sourceId, targetId, phase, phaseMs, problem }) => ({
+      cause: 'range-change-stuck',
+      // Only in this phase do writes wait.
+      severity: phase === 'applying' ? 'critical' : 'warning',
+      partitionIds: [sourceId, targetId],
+      partitionCount: 2,
+      summary: `the ${kind} of partition ${sourceId} into ${targetId} has been in the phase "${phase}" for ${durationText(phaseMs)}`,
+      evidence: [`the last attempt of ${nodeId} to finish it failed: ${problem}`],
+      nextStep: `It continues by itself once both have a quorum that has stored their state: see \`kommander explain ${sourceId}\` and \`kommander explain ${targetId}\`.`,
+    }));
+}
+
+const absenceTexts: Readonly<Record<Absence, string>> = {
+  'earlier-release': 'it runs an earlier release, which makes no reports',
+  'not-connected': 'there is no contact with it at the moment',
+  'no-answer': 'it is connected, but no report came in time',
+};
+
+function absenceFinding(nodeId: NodeId, absence: Absence): Finding {
+  return {
+    cause: 'no-report',
+    severity: 'info',
+    nodeId,
+    summary: `node ${nodeId} gave no report, so its disk, clock and replicas were not checked`,
+    evidence: [absenceTexts[absence]],
+    nextStep: `Ask it directly: \`kommander ${absence === 'earlier-release' ? 'status' : 'explain'} --url URL\`.`,
+  };
+}

@@ -1,0 +1,167 @@
+// The rules for the states that nodes hold: memory that runs out, replicas that differ, and bugs of the state machine.
+
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Verdict } from '../../shared/api/comparison.ts';
+import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
+import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
+import { fullnessMarks } from '../../shared/memory/limits.ts';
+import { durationText, few, listed, sizeText } from '../../shared/wording.ts';
+import type { Facts } from './facts.ts';
+import { partitionIdsMax } from './partition-rules.ts';
+
+/** Differences that get a finding each. One mistake in a state machine shows in all its partitions. */
+export const differencesMax = 5;
+
+const limitNames: Readonly<Record<MemoryLimit, string>> = {
+  heap: 'heap',
+  resident: 'memory',
+  quota: 'quota',
+};
+
+const raisings: Readonly<Record<MemoryLimit, string>> = {
+  heap: 'Restart it with a larger heap (`NODE_OPTIONS=--max-old-space-size=MIB`)',
+  resident:
+    'Give its container or machine more memory, and raise `--memory-bytes-max` if it has that',
+  quota: 'Restart it with a larger `--quota-bytes`',
+};
+
+export function memoryFinding({ nodeId, memory, largestStates }: NodeReport): Finding | undefined {
+  const limit = memory?.nearestLimit;
+  if (memory === undefined || limit === undefined) return undefined;
+  if (!memory.isRefusing && memory.fullness < fullnessMarks.nearlyFull) return undefined;
+  const largest = (largestStates ?? [])
+    .slice(0, 3)
+    .map(({ partitionId, stateBytes }) => `partition ${partitionId} (${sizeText(stateBytes)})`);
+  const what = `the ${limitNames[limit]} of node ${nodeId} is`;
+  return {
+    cause: memory.isRefusing ? 'memory-full' : 'memory-nearly-full',
+    severity: memory.isRefusing ? 'critical' : 'warning',
+    nodeId,
+    summary: memory.isRefusing
+      ? `${what} full: writes that may add data to its partitions are refused`
+      : `${what} nearly full`,
+    evidence: [
+      `${useText(memory, limit)}; that is ${Math.round(100 * memory.fullness)} % of the use at which writes are refused`,
+      ...(largest.length > 0 ? [`its largest states: ${listed(largest)}`] : []),
+    ],
+    nextStep: `${raisings[limit]}; or split large partitions (\`kommander partitions split ID\`), add nodes and set a replication factor, so that each node holds less; or delete data. A refusal ends by itself.`,
+  };
+}
+
+function useText(memory: MemoryStatus, limit: MemoryLimit): string {
+  const { process, spareHeapBytes, stateBytes, quotaBytes = 0 } = memory;
+  if (limit === 'quota' || process === undefined)
+    return `its states have ${sizeText(stateBytes)} of ${sizeText(quotaBytes)}`;
+  if (limit === 'resident')
+    return `the process uses ${sizeText(process.residentBytes)} of ${sizeText(process.residentLimitBytes)}`;
+  const spare =
+    spareHeapBytes > 0 ? `, and snapshots or growth may need ${sizeText(spareHeapBytes)} more` : '';
+  return `${sizeText(process.heapBytes)} of ${sizeText(process.heapLimitBytes)} are in use after collection${spare}`;
+}
+
+export function stateFindings(facts: Facts): Finding[] {
+  return [...differenceFindings(facts), ...bugFindings(facts), ...digestFindings(facts)];
+}
+
+function differenceFindings({ reports, partitions }: Facts): Finding[] {
+  const all = reports.flatMap(({ differences = [] }) => differences);
+  const latest = new Map(
+    all.sort((a, b) => a.index - b.index).map((verdict) => [verdict.partitionId, verdict]),
+  );
+  // Those that were asked about come first.
+  const rank = ({ partitionId }: Verdict): number => Number(!partitions.has(partitionId));
+  const verdicts = [...latest.values()].sort(
+    (a, b) => rank(a) - rank(b) || a.partitionId - b.partitionId,
+  );
+  const findings = verdicts.slice(0, differencesMax).map(differenceFinding);
+  const others = verdicts.slice(differencesMax).map(({ partitionId }) => partitionId);
+  if (others.length === 0) return findings;
+  return findings.concat({
+    cause: 'replicas-differ',
+    severity: 'critical',
+    ...about(others),
+    summary: `the replicas of ${partitionsText(others)} hold different states too`,
+    evidence: ['their last comparisons found different digests'],
+    nextStep: 'Run `kommander verify` for the details of each.',
+  });
+}
+
+function differenceFinding({ partitionId, index, groups, agreedIndex, path }: Verdict): Finding {
+  const [largest = [], [odd, ...alike] = []] = groups;
+  // A majority is no proof, but a replica that stands alone against one is the first suspect.
+  const suspect = groups.length === 2 && largest.length > 1 && alike.length === 0 ? odd : undefined;
+  const sides = groups.map((group) => listed(group)).join(' | ');
+  const command = `kommander rebuild ${partitionId} --node ${suspect ?? 'NODE'} --from ${suspect === undefined ? 'TRUSTED' : largest[0]}`;
+  return {
+    cause: 'replicas-differ',
+    severity: 'critical',
+    ...(suspect !== undefined && { nodeId: suspect }),
+    ...about([partitionId]),
+    summary: `the replicas of partition ${partitionId} hold different states: ${sides}`,
+    evidence: [
+      `at index ${index} they had ${groups.length} different states; ${agreedIndex === undefined ? 'no comparison since their nodes started found them equal' : `they last agreed at index ${agreedIndex}`}`,
+      ...(path === undefined ? [] : [`the first difference is at ${path}`]),
+      `likely causes: ${likelyCauses(groups.every((group) => group.length === 1))}`,
+    ],
+    nextStep: `Correct the cause first. Then choose the replica that you trust, and overwrite each other one: \`${command}\`, or \`node.rebuild\` in a program.`,
+  };
+}
+
+function likelyCauses(isEachAlone: boolean): string {
+  const chance = 'apply uses the clock, randomness or something else outside its arguments';
+  const others =
+    'the nodes run or ran different versions of apply or initial; a read or query changes the state';
+  const ofApplication = isEachAlone ? `${chance}; ${others}` : `${others}; ${chance}`;
+  return `${ofApplication}; or, as on a server, a store that was changed by hand or faulty memory`;
+}
+
+function bugFindings({ reports }: Facts): Finding[] {
+  const bugs = reports.flatMap(({ nodeId, bugs: own = [] }) =>
+    own.map((bug) => ({ nodeId, ...bug })),
+  );
+  if (bugs.length === 0) return [];
+  const byPartition = Map.groupBy(bugs, ({ partitionId }) => partitionId);
+  const lines = [...byPartition].map(([partitionId, all]) => {
+    const last = all.reduce((one, other) => (other.index > one.index ? other : one));
+    const nodeIds = listed(all.map(({ nodeId }) => nodeId).sort());
+    const times = last.count === 1 ? 'once' : `${last.count} times`;
+    return `in partition ${partitionId} ${times} on ${nodeIds}, last at index ${last.index}, ${durationText(last.agoMs)} ago: ${last.message}`;
+  });
+  const ids = [...byPartition.keys()];
+  return [
+    {
+      cause: 'apply-bug',
+      severity: 'warning',
+      ...about(ids),
+      summary: `apply has met a bug in ${partitionsText(ids)}; what it changed until then stays`,
+      evidence: few(lines),
+      nextStep:
+        'Find the stack in the log event apply-bug, correct the code, and repair the data with a command. To refuse a command, throw another class of error. `kommander verify` shows whether the replicas are still equal.',
+    },
+  ];
+}
+
+function digestFindings({ reports }: Facts): Finding[] {
+  const failures = reports.flatMap(({ digestFailures = [] }) => digestFailures);
+  if (failures.length === 0) return [];
+  const ids = [...new Set(failures.map(({ partitionId }) => partitionId))];
+  return [
+    {
+      cause: 'digest-failed',
+      severity: 'warning',
+      ...about(ids),
+      summary: `the state of ${partitionsText(ids)} cannot be compared, and perhaps not stored`,
+      evidence: few(failures.map((each) => `in partition ${each.partitionId}: ${each.message}`)),
+      nextStep:
+        'Act now: a typed state that cannot be encoded stops all its replicas at the next checkpoint. Until then a command can remove the value; afterwards only a restart with a corrected apply or a stateCodec helps. Then run `kommander verify`.',
+    },
+  ];
+}
+
+function about(ids: readonly PartitionId[]): Pick<Finding, 'partitionIds' | 'partitionCount'> {
+  return { partitionIds: ids.slice(0, partitionIdsMax), partitionCount: ids.length };
+}
+
+function partitionsText(ids: readonly PartitionId[]): string {
+  return `${ids.length === 1 ? 'partition' : 'partitions'} ${listed(ids)}`;
+}

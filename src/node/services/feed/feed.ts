@@ -1,0 +1,82 @@
+// The change feed: turns pages of a log into what the application sees. A feed is only a position and one page, and asks for
+// the next page when its consumer has taken the last entry.
+
+import { assert } from '../../../base/assert.ts';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { backOff } from '../../control/map/adoption.ts';
+import type { Host } from '../../host.ts';
+import { checkedOptions, checkOpen } from '../../replica/calls/arguments.ts';
+import { applicationEntries } from '../../replica/ledger/entries.ts';
+import { stepIn } from '../../replica/ranges/fence.ts';
+import { keysMoved, moveOf } from '../../replica/ranges/moves.ts';
+import type { FeedEntry, FeedOptions, KeyMove } from '../../shared/api/feed.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import { gapsOf, originalEntry, originalIndex } from '../../shared/formats/gaps.ts';
+import { aborted } from '../../shared/wait.ts';
+import { aheadEntriesMax, isFarAhead, otherHistory, storedFrom } from './positions.ts';
+import { type Cursor, checkPartition, isReached, nextPage } from './sources.ts';
+
+/** As `FeedMethods.entries`. */
+export async function* feedOf(
+  host: Host,
+  partitionId: PartitionId,
+  given: FeedOptions | undefined,
+): AsyncGenerator<FeedEntry, void> {
+  const options = checkedOptions(given);
+  const { from = 1, signal, onMove } = options;
+  if (!Number.isSafeInteger(from) || from < 1) throw badArgument('from', from);
+  if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
+  const peer = host.partitions.get(partitionId)?.leadership.found;
+  const gaps = gapsOf(host.genesis.gaps, partitionId);
+  const firstIndex = gaps.length === 0 ? from : await storedStart(host, partitionId, options);
+  const cursor: Cursor = { partitionId, options, nextIndex: firstIndex, peer };
+  const floorIndex = originalIndex(gaps, firstIndex);
+  for (;;) {
+    for (const stored of await nextPage(host, cursor)) {
+      assert(stored.index === cursor.nextIndex, 'a feed passes every entry of the log once');
+      cursor.nextIndex += 1;
+      const entry = originalEntry(gaps, stored);
+      for (const { index, term, timestamp, type, data } of applicationEntries(entry)) {
+        if (signal?.aborted) throw aborted(signal, false);
+        // One entry of the log may hold a batch that begins before `from`.
+        if (index >= floorIndex) yield { partitionId, index, term, timestamp, type, data };
+      }
+      const step = stepIn(entry);
+      if (step === undefined) continue;
+      await announce(host, moveOf(step, entry.index), options);
+      if (step.kind === 'seal') return;
+    }
+  }
+}
+
+/** Where a feed begins in a log with gaps. @throws ENTRIES_COMPACTED its position is from another history */
+async function storedStart(
+  host: Host,
+  partitionId: PartitionId,
+  options: FeedOptions,
+): Promise<LogIndex> {
+  const { from = 1 } = options;
+  checkPartition(host, partitionId);
+  const partition = host.partitions.get(partitionId);
+  const log = { gaps: gapsOf(host.genesis.gaps, partitionId), raft: partition?.raft };
+  const index = storedFrom(log, from);
+  if (index === undefined) throw otherHistory(partitionId, from);
+  if (!isFarAhead(log, index) || isRetired(host.map, partitionId)) return index;
+  const cursor = { partitionId, options, nextIndex: index - aheadEntriesMax, peer: undefined };
+  if (await isReached(host, cursor)) return index;
+  throw otherHistory(partitionId, from);
+}
+
+async function announce(host: Host, move: KeyMove, { signal, onMove }: FeedOptions): Promise<void> {
+  const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: signal ?? undefined };
+  // The consumer may open the target's feed at once, so this node must know that partition. The map spreads from any peer.
+  for (let attempt = 0; host.map.version < move.rangeVersion; attempt++) {
+    checkOpen(host);
+    await backOff(host, limits, attempt);
+  }
+  if (signal?.aborted) throw aborted(signal, false);
+  if (onMove === undefined) throw keysMoved(move);
+  await onMove(move);
+}

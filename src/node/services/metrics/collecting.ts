@@ -1,0 +1,41 @@
+// Gives the rows of the table their present values. This work is done when somebody asks, never on the path of a write.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { Host } from '../../host.ts';
+import type { Metric } from '../../shared/api/metrics.ts';
+import { bucketBoundsMs } from '../../shared/telemetry/histogram.ts';
+import { ownReport } from '../diagnosis/methods.ts';
+import { replicaTotals } from './replica-totals.ts';
+import { type HistogramRow, metricTable, type ValueRow } from './table.ts';
+
+export const bucketBoundsSeconds: readonly number[] = bucketBoundsMs.map((ms) => ms / 1_000);
+
+export function metricsOf(host: Host): Metric[] {
+  const report = ownReport(host);
+  const facts = { host, report, findings: report.findings, totals: replicaTotals(host) };
+  return metricTable.map((row) =>
+    row.kind === 'histogram' ? histogramOf(host, row) : measured(report.nodeId, row, facts),
+  );
+}
+
+export function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Known): Metric {
+  const { labels = [], measure, ...described } = row;
+  const result = measure(facts);
+  const series = typeof result === 'object' ? result : [[result] as const];
+  const points = series.flatMap(([value, ...labelValues]) => {
+    const own = Object.fromEntries(labels.map((label, at) => [label, labelValues[at] ?? '']));
+    return value === undefined ? [] : [{ attributes: { 'node.id': nodeId, ...own }, value }];
+  });
+  return { ...described, points };
+}
+
+function histogramOf(host: Host, { duration, ...described }: HistogramRow): Metric {
+  const { counts, sumMs } = host.meters.durations[duration];
+  let count = 0;
+  const buckets = counts.map((own, at) => {
+    count += own;
+    return { bound: bucketBoundsSeconds[at] ?? Number.POSITIVE_INFINITY, count };
+  });
+  const attributes = { 'node.id': host.settings.nodeId };
+  return { ...described, points: [{ attributes, value: sumMs / 1_000, buckets }] };
+}

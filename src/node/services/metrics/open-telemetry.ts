@@ -1,0 +1,61 @@
+// Connects a node to the providers that the application has registered with OpenTelemetry, before or after the node was opened.
+// They are taken from where all copies of its API share them. So the package is never loaded, and may be anywhere, also in a bundle.
+
+import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemetry/api';
+import { releaseVersion } from '../../../base/release.ts';
+import type { Host } from '../../host.ts';
+import type { Metric } from '../../shared/api/metrics.ts';
+import { type Observed, writeTracer } from '../../shared/telemetry/write-spans.ts';
+import { metricsOf } from './collecting.ts';
+import { openInstruments } from './instruments.ts';
+
+/** Where all copies of version 1 of the API share what is registered. */
+const registryKey = Symbol.for('opentelemetry.js.api.1');
+const noProviders: Registry = {};
+
+interface Registry {
+  readonly metrics?: MeterProvider;
+  readonly trace?: TracerProvider;
+  readonly context?: ContextManager;
+}
+
+/** Called at the start and at every tick. */
+export function followProviders(host: Host): void {
+  followProvidersWith(host, () => metricsOf(host));
+}
+
+/** The same for a node whose host is in another thread. */
+export function followProvidersWith(host: Observed, collect: () => Metric[]): void {
+  useProviders(host, registered() ?? noProviders, collect);
+}
+
+function registered(): Registry | undefined {
+  return (globalThis as { [registryKey]?: Registry })[registryKey];
+}
+
+/** Otherwise a meter provider would keep the closed node in memory. */
+export function leaveProviders(host: Observed): void {
+  useProviders(host, noProviders, () => []);
+}
+
+function useProviders(host: Observed, { metrics, trace }: Registry, collect: () => Metric[]): void {
+  const { telemetry } = host;
+  const { providers, instruments } = telemetry;
+  if (metrics === providers.metrics && trace === providers.trace) return;
+  telemetry.providers = { metrics, trace };
+  telemetry.instruments = undefined;
+  telemetry.traceWrite = undefined;
+  try {
+    instruments?.close();
+    if (metrics !== undefined)
+      telemetry.instruments = openInstruments(
+        host.settings.nodeId,
+        metrics.getMeter('kommander', releaseVersion),
+        collect,
+      );
+    if (trace !== undefined)
+      telemetry.traceWrite = writeTracer(host, trace, () => registered()?.context?.active());
+  } catch (error) {
+    host.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
+  }
+}

@@ -1,0 +1,67 @@
+// Sums and maxima over the replicas of a node, in one pass. They stand in for series per partition, of which there would be
+// too many.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { type Host, isLeading, leaderNode } from '../../host.ts';
+import { logKeeper } from '../../replica/snapshots/retention.ts';
+import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import { lagOf } from '../diagnosis/facts.ts';
+import { confirmedIndex } from '../diagnosis/replica-report.ts';
+
+type ReplicaState = 'leader' | 'follower' | 'leaderless' | 'stopped';
+
+export interface ReplicaTotals {
+  readonly byState: Record<ReplicaState, number>;
+  /** By the reason for which they are kept. */
+  readonly logEntries: Map<string, number>;
+  /** The most committed entries that a peer lacks in one partition that this node leads. */
+  readonly lagEntries: Map<NodeId, number>;
+  /** The peers whose lag is not known in one of those partitions. */
+  readonly unmeasured: Set<NodeId>;
+  sleepingCount: number;
+  pendingEntries: number;
+  unappliedEntries: number;
+}
+
+export function replicaTotals(host: Host): ReplicaTotals {
+  const totals: ReplicaTotals = {
+    byState: { leader: 0, follower: 0, leaderless: 0, stopped: 0 },
+    logEntries: new Map(),
+    lagEntries: new Map(),
+    unmeasured: new Set(),
+    sleepingCount: 0,
+    pendingEntries: 0,
+    unappliedEntries: 0,
+  };
+  // A refused node has no replicas yet, only the list of first members.
+  if (host.state === 'refused') return totals;
+  for (const partition of host.partitions.values())
+    if (hasReplica(partition)) addReplica(host, partition, totals);
+  return totals;
+}
+
+function addReplica(host: Host, partition: Partition, totals: ReplicaTotals): void {
+  const { log, progress } = partition.raft;
+  const { logEntries, lagEntries } = totals;
+  const state = stateOf(host, partition);
+  const { reason } = logKeeper(host, partition);
+  totals.byState[state] += 1;
+  if (partition.quiet.sleep !== undefined) totals.sleepingCount += 1;
+  totals.pendingEntries += partition.proposals.entries;
+  totals.unappliedEntries += Math.max(0, log.commitIndex - partition.applying.lastApplied);
+  logEntries.set(reason, (logEntries.get(reason) ?? 0) + log.lastIndex - log.compactedIndex);
+  if (state !== 'leader') return;
+  for (const [replicaId, known] of progress) {
+    const peer = host.nodeIds.get(replicaId);
+    if (peer === undefined) continue;
+    const lag = lagOf(log.commitIndex, confirmedIndex(host, peer, known));
+    if (lag === undefined) totals.unmeasured.add(peer);
+    else lagEntries.set(peer, Math.max(lagEntries.get(peer) ?? 0, lag));
+  }
+}
+
+function stateOf(host: Host, partition: Partition): ReplicaState {
+  if (partition.stopped !== undefined) return 'stopped';
+  if (isLeading(host, partition)) return 'leader';
+  return leaderNode(host, partition) === undefined ? 'leaderless' : 'follower';
+}

@@ -1,0 +1,360 @@
+// The one table of metrics. OpenTelemetry, `GET /metrics` and docs/reference/metrics.md are made from it. The values of a label
+// come from a closed list or are members of the cluster: never a key or a text of the application, and a partition only in the
+// one series of the largest states.
+
+import type { ErrorCode } from '../../../base/errors.ts';
+import type { Host } from '../../host.ts';
+import { troubledReplicas } from '../../replica/comparison/verdicts.ts';
+import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
+import type { Metric } from '../../shared/api/metrics.ts';
+import { usesOf } from '../../shared/memory/limits.ts';
+import type { CallCounts, DurationName } from '../../shared/telemetry/state.ts';
+import type { ReplicaTotals } from './replica-totals.ts';
+
+/** Gathered once for all rows. */
+export interface Facts {
+  readonly host: Host;
+  readonly report: NodeReport;
+  readonly findings: readonly Finding[];
+  readonly totals: ReplicaTotals;
+}
+
+/** Without a value, the series is left out. */
+type Series = readonly [value: number | undefined, ...labelValues: string[]];
+
+interface Described extends Omit<Metric, 'points'> {
+  /** Besides `node.id`, which all have. */
+  readonly labels?: readonly string[];
+}
+
+export interface ValueRow<Known = Facts> extends Described {
+  readonly kind: 'counter' | 'gauge';
+  readonly measure: (facts: Known) => number | undefined | readonly Series[];
+}
+
+export interface HistogramRow extends Described {
+  readonly kind: 'histogram';
+  readonly duration: DurationName;
+}
+
+/** A server has this one before it has a node. */
+export const findingsRow: ValueRow<Pick<Facts, 'findings'>> = {
+  name: 'kommander.findings',
+  kind: 'gauge',
+  unit: '{finding}',
+  description:
+    'What this node finds wrong, while it lasts. The subject is the node at fault, if one is known.',
+  labels: ['cause', 'severity', 'subject'],
+  measure({ findings }) {
+    const series = new Map<string, Series>();
+    for (const { cause, severity, nodeId = '' } of findings) {
+      const key = [cause, severity, nodeId].join();
+      series.set(key, [(series.get(key)?.[0] ?? 0) + 1, cause, severity, nodeId]);
+    }
+    return [...series.values()];
+  },
+};
+
+export const metricTable: readonly (ValueRow | HistogramRow)[] = [
+  findingsRow,
+  {
+    name: 'kommander.info',
+    kind: 'gauge',
+    unit: '{node}',
+    description: 'Always 1. Its labels are the release and the state of the node.',
+    labels: ['release', 'state'],
+    measure: ({ report }) => [[1, report.release, report.state]],
+  },
+  {
+    name: 'kommander.writes',
+    kind: 'counter',
+    unit: '{call}',
+    description:
+      'Calls of replicate on this node that have ended, including failed ones. A batch, or a write with all its attempts, is one.',
+    measure: ({ host }) => host.meters.writes.count,
+  },
+  {
+    name: 'kommander.write.failures',
+    kind: 'counter',
+    unit: '{call}',
+    description: 'Writes that have failed, by error code.',
+    labels: ['error.type'],
+    measure: ({ host }) =>
+      failuresOf(host.meters.writes, [
+        'NO_LEADER',
+        'PROPOSAL_TIMEOUT',
+        'QUEUE_FULL',
+        'DISK_FULL',
+        'MEMORY_FULL',
+      ]),
+  },
+  {
+    name: 'kommander.write.duration',
+    kind: 'histogram',
+    unit: 's',
+    description: 'Time from the call of a successful write to its result. Under load, of a sample.',
+    duration: 'write',
+  },
+  {
+    name: 'kommander.reads',
+    kind: 'counter',
+    unit: '{call}',
+    description: "Reads of this node's replicas that have ended, including failed ones.",
+    measure: ({ host }) => host.meters.reads.count,
+  },
+  {
+    name: 'kommander.read.failures',
+    kind: 'counter',
+    unit: '{call}',
+    description: 'Reads that have failed, by error code.',
+    labels: ['error.type'],
+    measure: ({ host }) => failuresOf(host.meters.reads, ['NO_LEADER', 'READ_TIMEOUT']),
+  },
+  {
+    name: 'kommander.read.duration',
+    kind: 'histogram',
+    unit: 's',
+    description: 'Time until the replica was current enough for a read. Under load, of a sample.',
+    duration: 'read',
+  },
+  {
+    name: 'kommander.entries.pending',
+    kind: 'gauge',
+    unit: '{entry}',
+    description: 'Entries whose callers wait on this node.',
+    measure: ({ totals }) => totals.pendingEntries,
+  },
+  {
+    name: 'kommander.entries.unapplied',
+    kind: 'gauge',
+    unit: '{entry}',
+    description: 'Committed entries that wait for a state machine.',
+    measure: ({ totals }) => totals.unappliedEntries,
+  },
+  {
+    name: 'kommander.entries.applied',
+    kind: 'counter',
+    unit: '{entry}',
+    description: 'Entries applied, including those of the library and those replayed at the start.',
+    measure: ({ host }) => host.meters.appliedEntries,
+  },
+  {
+    name: 'kommander.members',
+    kind: 'gauge',
+    unit: '{node}',
+    description: 'Nodes of the cluster.',
+    measure: ({ host }) => (host.state === 'refused' ? undefined : host.roster.members.length),
+  },
+  {
+    name: 'kommander.partitions',
+    kind: 'gauge',
+    unit: '{partition}',
+    description: 'Partitions of the cluster, including partition 0.',
+    measure: ({ host }) => (host.state === 'refused' ? undefined : host.map.entries.size + 1),
+  },
+  {
+    name: 'kommander.replicas',
+    kind: 'gauge',
+    unit: '{replica}',
+    description: 'Replicas on this node, by state: leader, follower, leaderless or stopped.',
+    labels: ['state'],
+    measure: ({ totals }) => labelled(Object.entries(totals.byState)),
+  },
+  {
+    name: 'kommander.sleeping_replicas',
+    kind: 'gauge',
+    unit: '{replica}',
+    description: 'Replicas on this node whose partition is idle and sends no heartbeats.',
+    measure: ({ totals }) => totals.sleepingCount,
+  },
+  {
+    name: 'kommander.elections.won',
+    kind: 'counter',
+    unit: '{election}',
+    description: 'Elections that replicas of this node have won, including transfers.',
+    measure: ({ host }) => host.meters.electionsWon,
+  },
+  {
+    name: 'kommander.leader.changes',
+    kind: 'counter',
+    unit: '{change}',
+    description: 'Times that a replica of this node has learned of a new leader.',
+    measure: ({ host }) => host.meters.leaderChanges,
+  },
+  {
+    name: 'kommander.snapshot.transfers',
+    kind: 'gauge',
+    unit: '{snapshot}',
+    description: 'Snapshots under way, by direction: transmit or receive.',
+    labels: ['direction'],
+    measure: ({ host: { snapshots } }) => [
+      [snapshots.sends.size, 'transmit'],
+      [snapshots.receives.size, 'receive'],
+    ],
+  },
+  {
+    name: 'kommander.peer.connected',
+    kind: 'gauge',
+    unit: '{peer}',
+    description: '1 if this node is connected to the peer, otherwise 0.',
+    labels: ['peer'],
+    measure: ({ report }) =>
+      report.connections.map(({ peer, isConnected }) => [Number(isConnected), peer]),
+  },
+  {
+    name: 'kommander.peer.lag_entries',
+    kind: 'gauge',
+    unit: '{entry}',
+    description:
+      'The most committed entries that the peer has not confirmed in one partition that this node leads. Absent while that is not known.',
+    labels: ['peer'],
+    measure: ({ report, totals }) =>
+      report.connections.map(({ peer, silentMs }) => {
+        // The 0 of a node that leads nothing would pass for the lag of a peer that is down.
+        const lag = totals.lagEntries.get(peer) ?? (silentMs > 0 ? undefined : 0);
+        return [totals.unmeasured.has(peer) ? undefined : lag, peer];
+      }),
+  },
+  {
+    name: 'kommander.peer.clock_offset',
+    kind: 'gauge',
+    unit: 's',
+    description:
+      "How far the peer's wall clock is ahead of this node's. Absent until they are compared.",
+    labels: ['peer'],
+    measure: ({ report }) =>
+      report.connections.map(({ peer, clock }) => [clock && clock.aheadMs / 1_000, peer]),
+  },
+  {
+    name: 'kommander.log.entries',
+    kind: 'gauge',
+    unit: '{entry}',
+    description: 'Stored entries, by what keeps them from compaction.',
+    labels: ['kept_by'],
+    measure: ({ totals }) => labelled([...totals.logEntries]),
+  },
+  {
+    name: 'kommander.log.written',
+    kind: 'counter',
+    unit: 'By',
+    description: 'Bytes written to the log store.',
+    measure: ({ report }) => report.meters.wal.bytesWritten,
+  },
+  {
+    name: 'kommander.log.sync.duration',
+    kind: 'histogram',
+    unit: 's',
+    description: 'Time to write and sync one batch of the log.',
+    duration: 'sync',
+  },
+  {
+    name: 'kommander.disk.free',
+    kind: 'gauge',
+    unit: 'By',
+    description: "Free space on the log store's disk. Absent if the store does not tell.",
+    measure: ({ report }) => report.disk.space?.freeBytes,
+  },
+  {
+    name: 'kommander.disk.size',
+    kind: 'gauge',
+    unit: 'By',
+    description: "Size of the log store's disk. Absent if the store does not tell.",
+    measure: ({ report }) => report.disk.space?.totalBytes,
+  },
+  {
+    name: 'kommander.memory.used',
+    kind: 'gauge',
+    unit: 'By',
+    description:
+      "Use of each limit: V8's heap after collection, the resident memory of the process, and the states that count towards the quota.",
+    labels: ['limit'],
+    measure: ({ host }) => memorySeries(host, 0),
+  },
+  {
+    name: 'kommander.memory.limit',
+    kind: 'gauge',
+    unit: 'By',
+    description: 'Size of each limit: heap, resident, and quota if there is one.',
+    labels: ['limit'],
+    measure: ({ host }) => memorySeries(host, 1),
+  },
+  {
+    name: 'kommander.memory.fullness',
+    kind: 'gauge',
+    unit: '{share}',
+    description:
+      'Use of the nearest limit, as a share of the use at which writes are refused: 1 is full.',
+    measure: ({ host }) => host.memory.status.fullness,
+  },
+  {
+    name: 'kommander.state.size',
+    kind: 'gauge',
+    unit: 'By',
+    description: 'Size of the states of all replicas on this node: about that of their snapshots.',
+    measure: ({ host }) => host.memory.status.stateBytes,
+  },
+  {
+    name: 'kommander.partition.state.size',
+    kind: 'gauge',
+    unit: 'By',
+    description: "Size of one replica's state, for the 100 largest on this node.",
+    labels: ['partition'],
+    measure: ({ report: { largestStates = [] } }) =>
+      largestStates.map(({ partitionId, stateBytes }) => [stateBytes, String(partitionId)]),
+  },
+  {
+    name: 'kommander.comparisons',
+    kind: 'counter',
+    unit: '{comparison}',
+    description:
+      'Comparisons that replicas of this node have taken part in, by outcome: equal or different.',
+    labels: ['outcome'],
+    measure: ({ host }) => labelled(Object.entries(host.comparisons.counts)),
+  },
+  {
+    name: 'kommander.differing_replicas',
+    kind: 'gauge',
+    unit: '{replica}',
+    description:
+      'Replicas on this node whose last comparison found different states in their partition.',
+    measure: ({ host }) =>
+      troubledReplicas(host).filter(([, { difference }]) => difference !== undefined).length,
+  },
+  {
+    name: 'kommander.apply.bugs',
+    kind: 'counter',
+    unit: '{command}',
+    description:
+      'Commands at which apply of a typed machine threw a TypeError, RangeError or ReferenceError, or returned what cannot be encoded, including those replayed at the start.',
+    measure: ({ host }) => host.meters.applyBugs,
+  },
+  {
+    name: 'kommander.timer.delay',
+    kind: 'histogram',
+    unit: 's',
+    description: 'How late each tick was: the time for which the event loop was blocked.',
+    duration: 'timerDelay',
+  },
+  {
+    name: 'kommander.certificate.expiry_timestamp',
+    kind: 'gauge',
+    unit: 's',
+    description: 'Unix time at which the certificate for peers expires. Absent without TLS.',
+    measure: ({ report: { certificate } }) => certificate && certificate.endsAtMs / 1_000,
+  },
+];
+
+/** @param usual they begin at 0, because `rate()` misses the step with which a series appears */
+function failuresOf({ failures }: CallCounts, usual: readonly ErrorCode[]): Series[] {
+  const zeros = Object.fromEntries(usual.map((code) => [code, 0]));
+  return labelled(Object.entries({ ...zeros, ...failures }));
+}
+
+function labelled(values: readonly (readonly [string, number])[]): Series[] {
+  return values.map(([label, value]) => [value, label]);
+}
+
+/** @param side 0 for the use of each limit, 1 for its size */
+function memorySeries({ memory: { status } }: Host, side: 0 | 1): Series[] {
+  return Object.entries(usesOf(status)).map(([limit, figures]) => [figures[side], limit]);
+}

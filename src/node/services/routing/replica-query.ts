@@ -1,0 +1,49 @@
+// Queries the replica of one node, for what state machines know besides their replicated state.
+
+import { block, record, whole } from '../../../base/codec.ts';
+import type { ReadAnswer } from '../../../ports/calls.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Host, partitionOf } from '../../host.ts';
+import { callPeer, type Topic } from '../../peers/calls.ts';
+import { checkedRead } from '../../replica/calls/arguments.ts';
+import { queryHere } from '../../replica/calls/requests.ts';
+import { routedVersion } from '../../replica/ranges/fence.ts';
+import type { QueryOptions, RoutedAnswer } from '../../shared/api/routing.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+import { queryTopic } from './remote.ts';
+
+interface ReplicaQuery {
+  readonly partitionId: PartitionId;
+  readonly rangeVersion: number;
+  readonly query: Uint8Array;
+}
+
+/** @throws NO_REPLICA, PEER_UNAVAILABLE, and as a local query */
+export async function queryReplica(
+  host: Host,
+  { partitionId, nodeId }: { readonly partitionId: PartitionId; readonly nodeId: NodeId },
+  query: Uint8Array,
+  options: QueryOptions,
+): Promise<RoutedAnswer> {
+  const limits = checkedRead(host, options);
+  if (!(query instanceof Uint8Array)) throw badArgument('request', typeof query);
+  if (!host.replicaIds.has(nodeId)) throw badArgument('replica', nodeId);
+  if (options.consistency !== 'local' || options.forward === false)
+    throw badArgument('replica', "it needs consistency 'local' and forwarding");
+  const rangeVersion = routedVersion(host, partitionOf(host, partitionId).id);
+  const request = { partitionId, rangeVersion, query: new Uint8Array(query) };
+  const call = { topic: replicaQueryTopic, request, limits };
+  return { partitionId, ...(await callPeer(host, nodeId, call)) };
+}
+
+export const replicaQueryTopic: Topic<ReplicaQuery, ReadAnswer> = {
+  name: 'replica-query',
+  request: record<ReplicaQuery>({ partitionId: whole, rangeVersion: whole, query: block }),
+  response: queryTopic.response,
+  isReadOnly: true,
+  answer(host, { partitionId, rangeVersion, query }) {
+    const read = { ...checkedRead(host, { consistency: 'local', forward: false }), rangeVersion };
+    return queryHere(host, partitionOf(host, partitionId), read, query);
+  },
+};

@@ -1,0 +1,150 @@
+// Repeats a request until its outcome is known or its time is over. The leader gives at most one of the attempts an effect.
+
+import { FreeKommanderError, isKommanderError, type KommanderError } from '../../../base/errors.ts';
+import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { pauseAfter } from '../../control/map/adoption.ts';
+import { type Host, nowMs, partitionOf } from '../../host.ts';
+import { peerHas } from '../../peers/features.ts';
+import { checkOpen } from '../../replica/calls/arguments.ts';
+import { type LedgerRequest, ledgerPayload } from '../../replica/ledger/entries.ts';
+import { checkSessionsAvailable, maySessionsCome } from '../../replica/ledger/first-use.ts';
+import { unledWrite } from '../../replica/proposals/errors.ts';
+import { partitionMoved, routedVersion } from '../../replica/ranges/fence.ts';
+import { isInUse, type Outcome, type Receipt } from '../../replica/state/ledger.ts';
+import type { Partition } from '../../replica/state/partition.ts';
+import type { RoutedCommit } from '../../shared/api/routing.ts';
+import { unpackResults } from '../../shared/formats/results.ts';
+import type { WaitLimits } from '../../shared/wait.ts';
+import { isWrittenHere, mayWriteThere } from '../routing/remote.ts';
+import { askHere, askThere } from './asking.ts';
+
+/** Where a request goes: to whoever owns the hash at each attempt, or else to the partition, while its range stays the same. */
+export interface Destination {
+  readonly partitionId: PartitionId;
+  readonly hash: number | undefined;
+}
+
+interface Errand {
+  readonly to: Destination;
+  /** Of the partition when the call began. */
+  readonly rangeVersion: number;
+  readonly mayForward: boolean;
+  readonly limits: WaitLimits;
+}
+
+export interface Answer {
+  readonly outcome: Outcome;
+  readonly partition: Partition;
+  /** An attempt before the last one may have taken effect. */
+  readonly wasUncertain: boolean;
+}
+
+/** The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not flooded. */
+const firstAttemptElectionTimeouts = 2;
+
+/** For how long DISK_FULL is repeated: a leader with a full disk offers its leadership to one voter after the other. */
+const handOverElectionTimeouts = 5;
+
+/** Errors that tell the caller to slow down. They are passed on at once, unless the request may have taken effect. */
+const overloads: ReadonlySet<string> = new Set([
+  'QUEUE_FULL',
+  'DISK_FULL',
+  'TOO_MANY_SESSIONS',
+  'TOO_MANY_TICKETS',
+]);
+
+/** @throws the error of the last attempt; its `mayHaveCommitted` speaks for all of them */
+export async function insist(host: Host, request: LedgerRequest, errand: Errand): Promise<Answer> {
+  const { to, mayForward, limits } = errand;
+  const payload = ledgerPayload(request);
+  const electionMs = host.settings.tickMs * host.settings.electionTicks;
+  let attemptMs = firstAttemptElectionTimeouts * electionMs;
+  let wasUncertain = false;
+  let handedOverMs: number | undefined;
+  for (let count = 0; ; ) {
+    const deadlineMs = Math.min(limits.deadlineMs, nowMs(host) + attemptMs);
+    const { version } = host.map;
+    try {
+      const partition = readyPartition(host, to);
+      limits.trace?.routed(partition.id);
+      if (request.kind !== 'decide') checkUnderstood(host, partition);
+      const rangeVersion =
+        to.hash === undefined ? errand.rangeVersion : routedVersion(host, partition.id);
+      const ask = !mayForward || isWrittenHere(host, partition) ? askHere : askThere;
+      const mayMove = mayForward && mayWriteThere(partition);
+      const attempt = {
+        request,
+        payload,
+        rangeVersion,
+        mayForward,
+        limits: { deadlineMs, signal: limits.signal, trace: limits.trace, mayMove },
+      };
+      return { outcome: await ask(host, partition, attempt), partition, wasUncertain };
+    } catch (error) {
+      if (!isKommanderError(error)) throw error;
+      wasUncertain ||= error.mayHaveCommitted;
+      const fail = (last: KommanderError): never => {
+        throw wasUncertain ? uncertain(last) : last;
+      };
+      const mayHandOver = error.code === 'DISK_FULL' && mayForward && host.replicaIds.size > 1;
+      if (mayHandOver) handedOverMs ??= nowMs(host) + handOverElectionTimeouts * electionMs;
+      const isPassing = mayHandOver && nowMs(host) < (handedOverMs ?? 0);
+      const isOverload = overloads.has(error.code) && !isPassing && !wasUncertain;
+      if (isOverload || !mayRepeat(host, error, errand)) fail(error);
+      limits.trace?.attemptFailed(error);
+      if (nowMs(host) >= deadlineMs) attemptMs *= 2;
+      count = await pauseAfter(host, limits, { error, version, count }).catch(fail);
+      if (nowMs(host) >= limits.deadlineMs) fail(error);
+    }
+  }
+}
+
+/** @throws NODE_CLOSED, UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER */
+function readyPartition(host: Host, { partitionId, hash }: Destination): Partition {
+  checkOpen(host);
+  const { ranges, entries, mergedIds } = host.map;
+  const id = hash === undefined ? partitionId : partitionOfHash(ranges, hash);
+  if (!entries.has(id) && mergedIds.includes(id)) throw partitionMoved(id);
+  const partition = partitionOf(host, id);
+  if (host.state === 'forming') throw unledWrite(host, partition);
+  return partition;
+}
+
+/** A leader of this release checks for itself; an earlier one could not say what is wrong. @throws UPGRADE_NEEDED */
+function checkUnderstood(host: Host, { ledger, leadership: { found } }: Partition): void {
+  if (!isInUse(ledger) && (found === undefined || !peerHas(host, found, 'sessions')))
+    checkSessionsAvailable(host);
+}
+
+function mayRepeat(
+  host: Host,
+  { code, retryable }: KommanderError,
+  { to, mayForward }: Errand,
+): boolean {
+  if (host.mapWork.sleepers.size >= host.settings.queuedEntriesMax) return false;
+  if (code === 'PARTITION_MOVED') return to.hash !== undefined;
+  if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
+  if (code === 'UPGRADE_NEEDED') return maySessionsCome(host);
+  return retryable;
+}
+
+function uncertain(error: KommanderError): KommanderError {
+  if (error.mayHaveCommitted) return error;
+  const { code, details } = error;
+  return new FreeKommanderError(
+    `an attempt of this write may have committed, and the last one failed with ${code}; repeat it only with the same idempotencyKey or ticket`,
+    { code, details, cause: error, mayHaveCommitted: true },
+  );
+}
+
+/** What the caller gets for a receipt. @throws RESULT_UNAVAILABLE */
+export function commitOf({ outcome, partition }: Answer, receipt: Receipt): RoutedCommit {
+  const { place, ticket, isBatch } = receipt;
+  const { partitionId, index, term, timestamp } = place;
+  const repeated = outcome.isRecalled;
+  if (ticket !== undefined && receipt.decision === undefined)
+    return { partitionId, index, term, timestamp, result: undefined, repeated, ticket };
+  const results = outcome.ownResults ?? unpackResults(partition.machine, receipt.results, place);
+  return { partitionId, index, term, timestamp, result: isBatch ? results : results[0], repeated };
+}

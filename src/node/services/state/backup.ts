@@ -1,0 +1,53 @@
+// What a node keeps for backups: its own, and those of peers that lack a replica which it has.
+
+import type { Timer, Timestamp } from '../../../ports/clock.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { BackupLog, BackupState } from '../backup/format.ts';
+
+/** What the manifest says about a copy, apart from its file. */
+export type CopyFacts = {
+  readonly index: LogIndex;
+  readonly term: Term;
+  readonly timestamp: Timestamp;
+} & (
+  | Pick<BackupState, 'kind' | 'machineIndex' | 'parts'>
+  | Pick<BackupLog, 'kind' | 'baseIndex' | 'baseTerm'>
+);
+
+export interface CopyPiece {
+  readonly bytes: Uint8Array;
+  /** Where the next piece begins: bytes of a state, or entries of a log, counted from 0. */
+  readonly end: number;
+}
+
+/** A state or log that stays on the disk of some node until it is released. */
+export interface HeldCopy {
+  readonly facts: CopyFacts;
+  /** @param start 0, or the `end` of a piece */
+  pieces(start: number): AsyncIterable<CopyPiece>;
+  /** Must be called exactly once. */
+  release(): void;
+}
+
+/** A copy that this node holds for a peer. */
+export interface Loan {
+  /** Chosen by the peer. Later ones are higher. */
+  readonly loanId: number;
+  readonly ended: AbortController;
+  expiry: Timer | undefined;
+  /** Undefined while the snapshot is being written. */
+  outcome: PromiseSettledResult<HeldCopy> | undefined;
+}
+
+export interface Backups {
+  /** A node makes one backup at a time. */
+  isRunning: boolean;
+  /** At most one per partition and peer. */
+  readonly loans: Map<`${PartitionId} ${NodeId}`, Loan>;
+}
+
+export function newBackups(): Backups {
+  return { isRunning: false, loans: new Map() };
+}

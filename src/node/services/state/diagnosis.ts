@@ -1,0 +1,73 @@
+// What a node remembers to tell a lasting trouble from a passing one. Nothing is kept for a partition that is idle.
+// All times are on the monotonic clock.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+
+/** Measures how long one index takes to get where another one was. */
+export interface Delay {
+  readonly targetIndex: LogIndex;
+  /** For this target so far, and for the one before it. */
+  readonly waitedMs: number;
+  readonly formerMs: number;
+}
+
+/** What a replica waits for: a leader, a quorum, its state machine, or one of its followers. */
+export type Awaited = 'leader' | 'commit' | 'apply' | ReplicaId;
+
+export interface PeerHistory {
+  /** Counted in ticks, so that a node that stood still accuses nobody. */
+  silentTicks: number;
+  heardAtTick: number;
+}
+
+export interface ChangeHistory {
+  readonly phase: string;
+  readonly sinceMs: number;
+  problem: string | undefined;
+}
+
+/** The bugs of a typed machine in one partition: how many, and the last one. */
+export interface BugHistory {
+  readonly count: number;
+  readonly index: LogIndex;
+  readonly message: string;
+  readonly atMs: number;
+  readonly logged: { readonly sinceMs: number; readonly messages: Set<string> };
+}
+
+export interface History {
+  readonly startedAtMs: number;
+  readonly peers: Map<NodeId, PeerHistory>;
+  readonly removedAtMs: Map<NodeId, number>;
+  /** The totals of writer and store at the last tick. */
+  syncCount: number;
+  syncMs: number;
+  storeBlockedMs: number;
+  /** The mean time of a sync in each of the last ticks that had one. */
+  readonly syncs: { readonly atMs: number; readonly meanMs: number }[];
+  blocked:
+    | { readonly atMs: number; readonly forMs: number; readonly isByDisk: boolean }
+    | undefined;
+  delays: Map<PartitionId, ReadonlyMap<Awaited, Delay>>;
+  /** The splits and merges under way, by their versions. */
+  readonly changes: Map<number, ChangeHistory>;
+  readonly bugs: Map<PartitionId, BugHistory>;
+}
+
+export function newHistory(startedAtMs: number): History {
+  return {
+    startedAtMs,
+    peers: new Map(),
+    removedAtMs: new Map(),
+    syncCount: 0,
+    syncMs: 0,
+    storeBlockedMs: 0,
+    syncs: [],
+    blocked: undefined,
+    delays: new Map(),
+    changes: new Map(),
+    bugs: new Map(),
+  };
+}

@@ -1,0 +1,95 @@
+// What the application says about a typed state machine, and the check of it for callers in JavaScript.
+
+import { types } from 'node:util';
+import { invalidOption } from '../../../base/errors.ts';
+import type { Codec, CommittedEntry } from '../../../ports/state-machine.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+
+/** The place of a command in the log. It is the same on every replica. */
+export type CommandEntry = Pick<CommittedEntry, 'partitionId' | 'index' | 'term' | 'timestamp'>;
+
+/** Named reads. Each takes the state and at most one argument, which travels as JSON, and returns data. */
+export type MachineQueries<State> = Readonly<
+  Record<string, (state: State, argument: never) => unknown>
+>;
+
+/** The argument of `defineMachine`. All its functions are synchronous, and depend on nothing but their arguments. */
+export interface MachineDefinition<State, Command, Result, Queries = unknown> {
+  /** Creates the state of an empty partition, which is an object. */
+  readonly initial: () => State;
+  /** Changes `state` in place, on every replica, and returns what the caller gets. */
+  readonly apply: (state: State, command: Command, entry: CommandEntry) => Result;
+  /** Reads that work on every node, also without a replica. Clients of the gRPC API can call them too. */
+  readonly queries?: Queries & MachineQueries<State>;
+  /** Refuses a command before it is written, by throwing or by returning `false`. It cannot change the command. */
+  readonly check?: (command: NoInfer<Command>) => unknown;
+  /** Whether a client of the gRPC API may write this command, which has passed `check`. Default: none. */
+  readonly accepts?: (command: NoInfer<Command>) => boolean;
+  /** Whether a command adds no data, as a delete does. Only such commands are written while memory is full. Default: none. */
+  readonly frees?: (command: NoInfer<Command>) => boolean;
+  /**
+   * What happens when `apply` throws, or an entry is not a command. `reject` (default): the caller gets COMMAND_FAILED,
+   * changes made until then stay, and the replicas go on. `stop`: the replica stops with APPLY_FAILED.
+   */
+  readonly onError?: 'reject' | 'stop';
+  /** For splits and merges: returns a state with only the keys that `keeps` selects. It must not change `state`. */
+  readonly split?: (state: State, keeps: (key: string | Uint8Array) => boolean) => NoInfer<State>;
+  /** With `split`: adds the keys of `other` to `state`. `sourceIndex` is above all indexes that `other` has seen. */
+  readonly merge?: (state: State, other: State, sourceIndex: LogIndex) => void;
+  /** For commands. Default: JSON; what it would change is refused. */
+  readonly codec?: Codec<Command>;
+  /** For snapshots. The default keeps primitives, plain objects, arrays, `Map`, `Set`, `Date` and `Uint8Array`. */
+  readonly stateCodec?: Codec<NoInfer<State>>;
+  /**
+   * `false`: replicas do not compare their states. Default: they do, with a `stateCodec` while it gives at most 4 MiB.
+   * `true` lifts that limit; each comparison then decodes a copy of the state.
+   */
+  readonly compare?: boolean;
+  /** For results. Default: as for snapshots. */
+  readonly resultCodec?: Codec<NoInfer<Result>>;
+}
+
+type Rule = readonly [expected: string, holds: (value: never) => boolean];
+
+const isFunction = (value: unknown): boolean =>
+  typeof value === 'function' && !types.isAsyncFunction(value);
+const aFunction: Rule = ['a synchronous function', isFunction];
+const aCodec: Rule = [
+  'an object with encode() and decode()',
+  (codec: Record<string, unknown>) => isFunction(codec.encode) && isFunction(codec.decode),
+];
+const rules: Readonly<Record<keyof MachineDefinition<never, never, never>, Rule>> = {
+  initial: aFunction,
+  apply: aFunction,
+  queries: [
+    'an object of synchronous functions',
+    (queries: object) => typeof queries === 'object' && Object.values(queries).every(isFunction),
+  ],
+  check: aFunction,
+  accepts: aFunction,
+  frees: aFunction,
+  onError: ['"reject" or "stop"', (value: unknown) => value === 'reject' || value === 'stop'],
+  split: aFunction,
+  merge: aFunction,
+  codec: aCodec,
+  stateCodec: aCodec,
+  compare: ['true or false', (value: unknown) => typeof value === 'boolean'],
+  resultCodec: aCodec,
+};
+
+/** @throws INVALID_OPTION */
+export function checkDefinition(definition: object): void {
+  const given: Record<string, unknown> = { ...definition };
+  const names = Object.keys(rules);
+  const unknown = Object.keys(given).find((name) => !names.includes(name));
+  if (unknown !== undefined)
+    throw invalidOption(unknown, `of a machine is unknown; the options are ${names.join(', ')}`);
+  const splits = (given.split ?? given.merge) !== undefined;
+  const required = ['initial', 'apply', ...(splits ? ['split', 'merge'] : [])];
+  for (const [name, [expected, holds]] of Object.entries(rules)) {
+    const value = given[name];
+    const isRight =
+      value === undefined ? !required.includes(name) : value !== null && holds(value as never);
+    if (!isRight) throw invalidOption(name, `of a machine must be ${expected}`);
+  }
+}

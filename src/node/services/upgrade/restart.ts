@@ -1,0 +1,113 @@
+// Judges which nodes may be stopped: those without which every partition keeps a majority of voters that have caught up. Pure.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type VoterSets, voteResult } from '../../../raft/quorum.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import type { RestartVerdict } from '../../shared/api/upgrade.ts';
+
+/** What a replica says about itself. */
+export interface ReplicaReport extends VoterSets {
+  readonly partitionId: PartitionId;
+  /** Of the entry that named these voters. */
+  readonly confIndex: LogIndex;
+  /** It has what was committed when it was asked, and can store more. */
+  readonly isCurrent: boolean;
+  /** From a leader: the replicas that have stored that much. */
+  readonly matched: readonly ReplicaId[] | undefined;
+}
+
+/** What is known about the replicas of a partition. */
+export interface Group {
+  readonly partitionId: PartitionId;
+  /** Undefined if nobody has told them. */
+  members: VoterSets | undefined;
+  readonly reports: Map<ReplicaId, ReplicaReport>;
+}
+
+export interface Member {
+  readonly nodeId: NodeId;
+  readonly replicaId: ReplicaId;
+  /** `connected`: its release gives no reports. */
+  readonly contact: 'reported' | 'connected' | 'none';
+  /** The peers with which it reports no contact. */
+  readonly unreached?: readonly NodeId[] | undefined;
+}
+
+type Members = ReadonlyMap<ReplicaId, Member>;
+
+const namedPartitionsMax = 16;
+
+export function judgeRestart(
+  { replicaId }: Member,
+  members: Members,
+  groups: readonly Group[],
+): RestartVerdict {
+  const atRisk: Group[] = [];
+  const unverified = new Set<NodeId>();
+  for (const group of groups) {
+    if (group.members === undefined) atRisk.push(group);
+    if (group.members === undefined || !votersOf(group.members).includes(replicaId)) continue;
+    const others = votersOf(group.members).flatMap(
+      (id) => (id !== replicaId && members.get(id)) || [],
+    );
+    const current = others.filter((each) => standingOf(group, each) === 'current');
+    const assumed = others.filter((each) => standingOf(group, each) === 'assumed');
+    if (canElect(group.members, current)) continue;
+    if (!canElect(group.members, [...current, ...assumed])) atRisk.push(group);
+    for (const { nodeId } of assumed) unverified.add(nodeId);
+  }
+  const [first] = atRisk;
+  const more = atRisk.length > 1 ? ` (and ${atRisk.length - 1} more)` : '';
+  return {
+    isSafe: first === undefined,
+    reason: first && `partition ${first.partitionId}${more} ${riskOf(first, replicaId, members)}`,
+    partitionIds: atRisk.slice(0, namedPartitionsMax).map(({ partitionId }) => partitionId),
+    unverified: first === undefined ? [...unverified].sort() : [],
+  };
+}
+
+function votersOf({ voters, votersOutgoing }: VoterSets): readonly ReplicaId[] {
+  return votersOutgoing.length === 0 ? voters : [...new Set([...voters, ...votersOutgoing])];
+}
+
+/** Whether one of them reaches a majority. All may be current through the node that is about to stop. */
+function canElect(sets: VoterSets, among: readonly Member[]): boolean {
+  const isCut = (one: Member, other: Member): boolean =>
+    one.unreached?.includes(other.nodeId) === true;
+  return among.some((candidate) => {
+    const reached = among.filter((each) => !isCut(candidate, each) && !isCut(each, candidate));
+    return voteResult(sets, new Map(reached.map(({ replicaId }) => [replicaId, true]))) === 'won';
+  });
+}
+
+function standingOf(
+  { reports }: Group,
+  { replicaId, contact }: Member,
+): 'current' | 'assumed' | 'behind' | 'down' {
+  if (contact === 'none') return 'down';
+  if (contact === 'reported') return reports.get(replicaId)?.isCurrent ? 'current' : 'behind';
+  const matched = [...reports.values()].find((each) => each.matched)?.matched;
+  if (matched === undefined) return 'assumed';
+  return matched.includes(replicaId) ? 'current' : 'behind';
+}
+
+function riskOf(group: Group, stopped: ReplicaId, members: Members): string {
+  if (group.members === undefined) return 'has no leader that tells its voters; wait for one';
+  const others = votersOf(group.members).filter((id) => id !== stopped);
+  const answering = [...members.values()]
+    .filter(({ replicaId, contact }) => others.includes(replicaId) && contact !== 'none')
+    .map(({ nodeId }) => nodeId);
+  const problems = others.flatMap((id) => {
+    const member = members.get(id);
+    if (member === undefined) return 'a lost replica is not replaced yet';
+    const standing = standingOf(group, member);
+    if (standing === 'down') return `${member.nodeId} does not answer`;
+    if (standing === 'behind') return `${member.nodeId} has not caught up`;
+    const cut = answering.filter((nodeId) => member.unreached?.includes(nodeId));
+    return cut.map((nodeId) => `${member.nodeId} does not reach ${nodeId}`);
+  });
+  return problems.length === 0
+    ? 'has fewer than three voters; add some, or accept a pause'
+    : `would have no majority: ${problems.join(', ')}`;
+}

@@ -1,0 +1,230 @@
+// Wraps the adapters that users supply, whose methods may throw or reject unexpectedly, so that the host need not
+// handle that. A frame that caused an exception counts as lost. An exception of the store counts as a failed
+// operation, which stops the replica or the node. A failing clock is replaced by the system's clock. State machines,
+// discovery and listeners are guarded where they are called.
+
+import { AssertionError, must } from '../../base/assert.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { watch } from '../../base/thenables.ts';
+import type { Clock, Timer } from '../../ports/clock.ts';
+import type { Observer } from '../../ports/observer.ts';
+import type { SnapshotStore, SnapshotWriter } from '../../ports/snapshot-store.ts';
+import type { Transport } from '../../ports/transport.ts';
+import { noWalStats, type Wal } from '../../ports/wal.ts';
+import { systemClock } from '../../time/system-clock.ts';
+
+/** Logs the first failure of each method of an adapter, and again the first one after a success. */
+function reporter(
+  observe: Observer,
+  adapter: 'transport' | 'clock' | 'wal',
+): {
+  readonly failed: (method: string, error: unknown) => void;
+  readonly worked: (method: string) => void;
+  /** Gets a fact that the node can do without. */
+  readonly tryGet: <Fact>(method: string, get: () => Fact) => Fact | undefined;
+} {
+  const failing = new Set<string>();
+  const failed = (method: string, error: unknown): void => {
+    if (failing.has(method)) return;
+    failing.add(method);
+    observe({ level: 'error', name: 'adapter-failed', fields: { adapter, method, error } });
+  };
+  return {
+    failed,
+    tryGet(method, get) {
+      try {
+        const fact = get();
+        failing.delete(method);
+        return fact;
+      } catch (error) {
+        failed(method, error);
+        return undefined;
+      }
+    },
+    worked(method) {
+      if (failing.size > 0) failing.delete(method);
+    },
+  };
+}
+
+/** If `send` throws, the frame counts as dropped. */
+export function guardedTransport(transport: Transport, observe: Observer): Transport {
+  const { failed, worked, tryGet } = reporter(observe, 'transport');
+  const ask = transport.ask?.bind(transport);
+  return {
+    frameBytesMax: transport.frameBytesMax ?? Number.POSITIVE_INFINITY,
+    ...(ask && { ask }),
+    open: async (context) => transport.open(context),
+    setPeer(peer, endpoint) {
+      try {
+        watch(transport.setPeer(peer, endpoint), (error) => failed('setPeer', error));
+        worked('setPeer');
+      } catch (error) {
+        // The adapter rejects a malformed endpoint: this is its answer, not a failure.
+        if (error instanceof KommanderError) throw error;
+        failed('setPeer', error);
+      }
+    },
+    send(peer, lane, frame, sent) {
+      try {
+        const isSent = transport.send(peer, lane, frame, sent);
+        if (typeof isSent !== 'boolean') watch(isSent, (error) => failed('send', error));
+        else worked('send');
+        return isSent;
+      } catch (error) {
+        failed('send', error);
+        return false;
+      }
+    },
+    failureOf: (peer) => tryGet('failureOf', () => transport.failureOf?.(peer)),
+    certificate: () => tryGet('certificate', () => transport.certificate?.()),
+    close: async () => transport.close(),
+  };
+}
+
+/** Turns exceptions into rejections, as the port requires. */
+export function guardedWal(wal: Wal, observe: Observer): Wal {
+  const { tryGet } = reporter(observe, 'wal');
+  let stats = noWalStats;
+  return {
+    durable: wal.durable,
+    snapshots: guardedSnapshots(wal),
+    open: async (events) => wal.open(events),
+    write: async (batch) => wal.write(batch),
+    read: async (range) => wal.read(range),
+    stats() {
+      stats = tryGet('stats', () => wal.stats()) ?? stats;
+      return stats;
+    },
+    space: () => tryGet('space', () => wal.space?.()),
+    blockedMs: () => tryGet('blockedMs', () => wal.blockedMs?.()) ?? 0,
+    close: async () => wal.close(),
+  };
+}
+
+/** Reads `wal.snapshots` at each call, since a store may have it only while it is open. */
+function guardedSnapshots(wal: Wal): SnapshotStore {
+  return {
+    create: async (name) => guardedWriter(await ofStore(() => wal.snapshots.create(name))),
+    async resume(name) {
+      const writer = await ofStore(() => wal.snapshots.resume(name));
+      return writer === undefined ? undefined : guardedWriter(writer);
+    },
+    async open(name, expected) {
+      const reader = await ofStore(() => wal.snapshots.open(name, expected));
+      return {
+        read: (...range) => ofStore(() => reader.read(...range)),
+        close: () => ofStore(() => reader.close()),
+      };
+    },
+    list: () => ofStore(() => wal.snapshots.list()),
+    remove: (name) => ofStore(() => wal.snapshots.remove(name)),
+  };
+}
+
+function guardedWriter(writer: SnapshotWriter): SnapshotWriter {
+  return {
+    get byteLength() {
+      return writer.byteLength;
+    },
+    append: (bytes) => ofStore(() => writer.append(bytes)),
+    finish: () => ofStore(() => writer.finish()),
+    suspend: () => ofStore(() => writer.suspend()),
+    discard: () => ofStore(() => writer.discard()),
+  };
+}
+
+/** @throws WAL_FAILED in place of errors that the port does not define */
+async function ofStore<Result>(call: () => Promise<Result>): Promise<Result> {
+  try {
+    return await call();
+  } catch (error) {
+    if (error instanceof KommanderError || error instanceof AssertionError) throw error;
+    const reason = error instanceof Error ? error.message : String(error);
+    throw new KommanderError(
+      `the log store failed to access a snapshot: ${reason}; see the cause`,
+      {
+        code: 'WAL_FAILED',
+        cause: error,
+      },
+    );
+  }
+}
+
+/**
+ * Falls back to the system's clock when `clock` fails: without time, no caller would get an answer.
+ */
+export function guardedClock(clock: Clock, observe: Observer): Clock {
+  if (clock === systemClock) return clock;
+  const { failed, worked } = reporter(observe, 'clock');
+  function attempt<Result>(method: keyof Clock, call: () => Result, instead: () => Result): Result {
+    try {
+      const result = call();
+      if (typeof result === 'number' && !Number.isFinite(result)) {
+        throw new RangeError(`${method}() returned ${result}`);
+      }
+      worked(method);
+      return result;
+    } catch (error) {
+      failed(method, error);
+      return instead();
+    }
+  }
+  const hold = clock.keepAlive?.bind(clock);
+  let lastMs = 0;
+  /** Time of the first failed reading since the last good one, on the system's clock. */
+  let failedAtMs: number | undefined;
+  return {
+    monotonicMs: () =>
+      attempt(
+        'monotonicMs',
+        () => {
+          const readMs = clock.monotonicMs();
+          if (Number.isFinite(readMs)) [lastMs, failedAtMs] = [readMs, undefined];
+          return readMs;
+        },
+        () => {
+          failedAtMs ??= systemClock.monotonicMs();
+          return lastMs + systemClock.monotonicMs() - failedAtMs;
+        },
+      ),
+    wallMs: () =>
+      attempt(
+        'wallMs',
+        () => clock.wallMs(),
+        () => systemClock.wallMs(),
+      ),
+    setTimer: (delayMs, callback) =>
+      attempt(
+        'setTimer',
+        () => guardedTimer(clock.setTimer(delayMs, callback), failed),
+        () => systemClock.setTimer(delayMs, callback),
+      ),
+    defer: (callback) =>
+      attempt(
+        'defer',
+        () => clock.defer(callback),
+        () => systemClock.defer(callback),
+      ),
+    ...(hold && {
+      keepAlive: () =>
+        attempt(
+          'keepAlive',
+          () => guardedTimer(hold(), failed),
+          () => must(systemClock.keepAlive?.(), 'the system clock has keepAlive()'),
+        ),
+    }),
+  };
+}
+
+function guardedTimer(timer: Timer, failed: (method: string, error: unknown) => void): Timer {
+  return {
+    cancel() {
+      try {
+        timer.cancel();
+      } catch (error) {
+        failed('cancel', error);
+      }
+    },
+  };
+}

@@ -1,0 +1,63 @@
+// The public types of comparing and rebuilding replicas. All of them are plain JSON.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { WaitOptions } from './calls.ts';
+
+export interface ComparisonMethods {
+  /**
+   * Compares the states of all replicas at one index, in one partition or in all. Any node takes the call. It writes nothing;
+   * the entries of a partition wait while its replicas compute their digests. `timeoutMs` is for each partition, and
+   * 120_000 by default.
+   *
+   * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT, ABORTED, NODE_CLOSED
+   */
+  verify(partitionId?: PartitionId, options?: WaitOptions): Promise<Verification>;
+  /**
+   * Replaces the state of one replica by that of another, then compares all. What only the replaced state had is lost. The
+   * replica keeps its log and its vote. Any node takes the call. `timeoutMs` is 600_000 by default.
+   *
+   * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, NO_REPLICA, NOT_OFFERED, UPGRADE_NEEDED nothing was changed
+   * @throws PARTITION_BUSY, PARTITION_MOVED, PEER_UNAVAILABLE, DISK_FULL, ABORTED call again
+   */
+  rebuild(partitionId: PartitionId, options: RebuildOptions): Promise<Comparison>;
+}
+
+export interface RebuildOptions extends WaitOptions {
+  /** The node whose replica is overwritten. */
+  readonly nodeId: NodeId;
+  /** The node whose replica is trusted. */
+  readonly from: NodeId;
+}
+
+/**
+ * `equal`: all replicas have the same state. `different`: at least two differ. `incomplete`: no difference was found, but not
+ * every replica was compared. `notOffered`: the state machine has no `stateDigest`.
+ */
+export type ComparisonOutcome = 'equal' | 'different' | 'incomplete' | 'notOffered';
+
+export interface Verification {
+  /** The first of `different`, `incomplete`, `equal` and `notOffered` that a partition has. */
+  readonly outcome: ComparisonOutcome;
+  readonly partitions: readonly Comparison[];
+}
+
+/** What the replicas of one partition hold at one index. */
+export interface Verdict {
+  readonly partitionId: PartitionId;
+  /** 0 if no comparison took place. */
+  readonly index: LogIndex;
+  /** The nodes that were compared. Those with equal states form a group; the largest group comes first. */
+  readonly groups: readonly (readonly NodeId[])[];
+  /** For states that differ: the last index at which they were found equal, if that was since their nodes started. */
+  readonly agreedIndex: LogIndex | undefined;
+  /** For typed states that differ: the first place at which the first two groups do, such as `$.orders[3].id`. */
+  readonly path: string | undefined;
+}
+
+export interface Comparison extends Verdict {
+  readonly outcome: ComparisonOutcome;
+  /** The replicas that were not compared, and why. Without a node: no leader could be asked. */
+  readonly skipped: readonly { readonly nodeId: NodeId | undefined; readonly reason: string }[];
+}

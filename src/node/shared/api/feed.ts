@@ -1,0 +1,50 @@
+// The public types of the change feed.
+
+import type { Hashes } from '../../../cluster/hash-ranges.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+
+/** An entry as the state machine got it. */
+export type FeedEntry = Omit<CommittedEntry, 'restored'>;
+
+/** The place in a partition's log at which the keys of `range` go from `sourceId` to `targetId`. */
+export interface KeyMove {
+  /**
+   * `split`: in the source; the target's log begins at `index + 1`. `seal`: the end of the source of a merge. `merge`: in the
+   * target; later entries may be for these keys.
+   */
+  readonly kind: 'split' | 'seal' | 'merge';
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+  readonly sourceId: PartitionId;
+  readonly targetId: PartitionId;
+  readonly range: Hashes;
+  /** Of both partitions from here on. */
+  readonly rangeVersion: number;
+}
+
+export interface FeedOptions {
+  /** The first index, inclusive; it may lie in the future. Default: 1. */
+  readonly from?: LogIndex;
+  /** Ends the feed with ABORTED. */
+  readonly signal?: AbortSignal;
+  /** Milliseconds for which the feed looks for a replica that has a leader, 1 … 2^31 - 1. Default: the maximum. */
+  readonly timeoutMs?: number;
+  /** Called and awaited between the entries before and after a split or merge. Without it, the feed ends with KEYS_MOVED. */
+  readonly onMove?: (move: KeyMove) => unknown;
+}
+
+export interface FeedMethods {
+  /**
+   * The committed entries of a partition in log order, from the index `from` on, and new ones as they come. They are the same on every node,
+   * with or without a replica. The library's own entries are left out, so indexes are not consecutive. The feed reads only
+   * as fast as it is consumed, and does not delay compaction: `retain` does. It ends without an error only after a `seal`.
+   *
+   * @throws ENTRIES_COMPACTED no reachable replica has the next entry any more
+   * @throws KEYS_MOVED, NO_LEADER, ABORTED see the options
+   * @throws UPGRADE_NEEDED only nodes of an earlier release have the partition
+   * @throws INVALID_ARGUMENT, UNKNOWN_PARTITION, NODE_CLOSED, WAL_CORRUPT, and what has stopped this node's replica
+   */
+  entries(partitionId: PartitionId, options?: FeedOptions): AsyncGenerator<FeedEntry, void>;
+}

@@ -1,0 +1,81 @@
+// The public types for the partition map and its changes.
+
+import type { Hashes, KeyRouting } from '../../../cluster/hash-ranges.ts';
+import type { MemberStep } from '../../../cluster/member-plan.ts';
+import type { RangeChange } from '../../../cluster/partition-map.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { PlacementOptions } from './balance.ts';
+import type { WaitOptions } from './calls.ts';
+
+export type { Hashes, KeyRouting, RangeChange };
+
+export interface PartitionInfo {
+  readonly partitionId: PartitionId;
+  /** The hashes of its keys; undefined if it owns none. */
+  readonly range: Hashes | undefined;
+  /** Grows with every split and merge of this partition. */
+  readonly rangeVersion: number;
+  /** Undefined: that of the cluster. */
+  readonly replicationFactor: number | undefined;
+  readonly labels: readonly string[];
+}
+
+export interface PartitionMapInfo {
+  readonly version: number;
+  readonly keyRouting: KeyRouting;
+  /** Ascending by id, without partition 0. */
+  readonly partitions: readonly PartitionInfo[];
+  /** The splits and merges that are under way. */
+  readonly changes: readonly RangeChange[];
+}
+
+export interface PartitionChangeOptions extends WaitOptions {
+  /** Milliseconds for the whole call, 1 … 2^31 - 1. Default: 600_000. */
+  readonly timeoutMs?: number;
+  /** Only returns what would happen. */
+  readonly plan?: boolean;
+}
+
+export interface SplitOptions extends PartitionChangeOptions {
+  /** The first hash of the new partition, or a key with that hash. Default: the middle of the range. */
+  readonly at?: number | string | Uint8Array;
+}
+
+/** What was done; with `plan`, what would be done. */
+export interface PartitionChange {
+  readonly kind: 'create' | 'remove' | 'split' | 'merge';
+  /** The new partition, the removed one, or the one that remains of a merge. */
+  readonly partitionId: PartitionId;
+  /** The partitions concerned, as they are afterwards. */
+  readonly partitions: readonly PartitionInfo[];
+  /** Their voters when the change was planned. */
+  readonly voters: readonly NodeId[];
+  /** The planned changes of members that bring the partitions of a merge to the same nodes. */
+  readonly steps: readonly MemberStep[];
+}
+
+/**
+ * Any node takes these calls. After UNKNOWN_PARTITION, PARTITION_REFUSED, PARTITION_BUSY and NO_LEADER, the map is
+ * unchanged. After an error with `mayHaveCommitted`, look at the map before you call again: a change that has begun is
+ * finished by the cluster.
+ */
+export interface PartitionMethods {
+  /** The newest map that this node knows. */
+  partitionMap(): PartitionMapInfo;
+  /** Creates an empty partition that owns no keys; it is used by its id. */
+  createPartition(options?: PartitionChangeOptions & PlacementOptions): Promise<PartitionChange>;
+  /** Removes a partition that owns no keys, and deletes its data on all nodes. */
+  removePartition(
+    partitionId: PartitionId,
+    options?: PartitionChangeOptions,
+  ): Promise<PartitionChange>;
+  /** Gives the upper part of a partition's range, and its state, to a new partition on the same nodes. */
+  splitPartition(partitionId: PartitionId, options?: SplitOptions): Promise<PartitionChange>;
+  /** Gives the range and the state of `sourceId` to its neighbour `targetId`, and removes `sourceId`. */
+  mergePartitions(
+    targetId: PartitionId,
+    sourceId: PartitionId,
+    options?: PartitionChangeOptions,
+  ): Promise<PartitionChange>;
+}

@@ -1,0 +1,460 @@
+// The public types of a node: its methods, status and events. `node.ts` implements them, and `index.ts`
+// exports them.
+
+import type { MemberRole, MemberStep, PartitionMembers } from '../../../cluster/member-plan.ts';
+import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
+import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import type { Endpoint, NodeId } from '../../../ports/transport.ts';
+import type { PartitionId, WalStats } from '../../../ports/wal.ts';
+import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
+import type { Machine } from '../../services/typed/machine.ts';
+import type { BalanceMethods } from './balance.ts';
+import type {
+  CommitResult,
+  ProposalInput,
+  ReadOptions,
+  ReadResult,
+  ReplicateOptions,
+  TicketOptions,
+  TicketResult,
+  WaitOptions,
+  WriteOptions,
+} from './calls.ts';
+import type { ComparisonMethods } from './comparison.ts';
+import type { DiagnosisMethods } from './diagnosis.ts';
+import type { FeedMethods, KeyMove } from './feed.ts';
+import type { PartitionMethods } from './map.ts';
+import type { MemoryStatus } from './memory.ts';
+import type { MetricMethods } from './metrics.ts';
+import type { QueryOptions, Route, RoutedAnswer } from './routing.ts';
+import type { TicketMethods } from './tickets.ts';
+import type { TypedPartition, TypedRoute } from './typed.ts';
+import type { UpgradeMethods } from './upgrade.ts';
+
+export type { CommitResult, ProposalInput, ReadOptions, ReadResult, ReplicateOptions, WaitOptions };
+
+/** The result of a readmission. */
+export interface ReadmissionResult {
+  readonly nodeId: NodeId;
+  /** The member's new replica id, which is the same in every group. */
+  readonly replicaId: ReplicaId;
+}
+
+/** What a node is in a partition. `learner`: it receives the log but does not vote. `none`: it has no replica. */
+export type { MemberRole, MemberStep, PartitionMembers, WantedMembers, WantedRole };
+
+/** A node of the cluster. */
+export interface ClusterMember {
+  readonly nodeId: NodeId;
+  /** The member's address; undefined until discovery has found it. */
+  readonly endpoint: Endpoint | undefined;
+  /** `joining`: it is admitted, and still gets its replicas. `leaving`: its removal has begun. */
+  readonly phase: 'joining' | 'member' | 'leaving';
+}
+
+export interface SetMembersOptions extends WaitOptions {
+  /** Milliseconds for the whole call, 1 … 2^31 - 1. Default: 600_000. */
+  readonly timeoutMs?: number;
+  /** The partitions to change. Default: all, the system partition 0 included. */
+  readonly partitions?: readonly PartitionId[];
+  /** Only returns the steps. */
+  readonly plan?: boolean;
+}
+
+export interface SetMembersResult {
+  /** The steps that were made; with `plan`, those that would be made. Empty: nothing was to be done. */
+  readonly steps: readonly MemberStep[];
+  /** The members of the partitions, as their leaders know them after these steps; with `plan`, before them. */
+  readonly partitions: readonly PartitionMembers[];
+  /** The nodes that have left the cluster; with `plan`, those that would. */
+  readonly removed: readonly NodeId[];
+}
+
+/** The reason why a replica's log is not shorter. */
+export type LogKeeper =
+  /** A hold on this node; the one with the lowest index. */
+  | { readonly reason: 'hold'; readonly owner: string; readonly fromIndex: LogIndex }
+  /**
+   * There is no state machine, and this member still lacks entries. Only the leader knows its id.
+   */
+  | { readonly reason: 'slowestReplica'; readonly nodeId: NodeId | undefined }
+  /** This follower is working off the log. */
+  | { readonly reason: 'catchUp'; readonly nodeId: NodeId | undefined }
+  /**
+   * `noSnapshot`: the state machine has no `snapshot()`, so a restart needs the whole log. `noCheckpoint`: there has
+   * been no checkpoint yet. `snapshotTransfer`: a replica that is receiving a snapshot will need the entries after
+   * it. `trailingEntries`: the option of this name keeps them. `nextCheckpoint`: the next checkpoint will compact the
+   * log.
+   */
+  | {
+      readonly reason:
+        | 'noSnapshot'
+        | 'noCheckpoint'
+        | 'snapshotTransfer'
+        | 'trailingEntries'
+        | 'nextCheckpoint';
+    };
+
+/** The length of a replica's log, and the reason for it. */
+export interface LogStatus {
+  /** Number of stored entries, that is, those above `compactedIndex`. */
+  readonly entries: number;
+  /** Index of the last checkpoint or installed snapshot on this node; 0 if there is none. */
+  readonly checkpointIndex: LogIndex;
+  /** Applied since then. When these exceed the options, the leader makes the next checkpoint. */
+  readonly entriesSinceCheckpoint: number;
+  readonly bytesSinceCheckpoint: number;
+  readonly holds: readonly { readonly owner: string; readonly fromIndex: LogIndex }[];
+  readonly keptBy: LogKeeper;
+}
+
+/** Protects the log of one replica from compaction until it is released or the process ends. */
+export interface LogHold extends Disposable {
+  readonly partitionId: PartitionId;
+  readonly owner: string;
+  /** The first protected entry. */
+  readonly fromIndex: LogIndex;
+  /**
+   * Moves the hold to another entry, usually a later one when the owner has processed those before it.
+   *
+   * @throws INVALID_ARGUMENT the entry is already compacted, or the hold was released; the hold does not change
+   */
+  moveTo(fromIndex: LogIndex): void;
+  /** Idempotent. Compacts at once what the last checkpoint allows. */
+  release(): void;
+}
+
+export interface PartitionStatus {
+  readonly partitionId: PartitionId;
+  /** Without a replica, this node does not know the partition's present leader, members or position. */
+  readonly hasReplica: boolean;
+  readonly role: Role;
+  readonly term: Term;
+  readonly leader: NodeId | undefined;
+  readonly commitIndex: LogIndex;
+  readonly lastApplied: LogIndex;
+  readonly lastIndex: LogIndex;
+  /** Log entries up to this index, inclusive, are compacted. */
+  readonly compactedIndex: LogIndex;
+  /** Empty without a replica, and while the node is refused. */
+  readonly confState: ConfState;
+  readonly log: LogStatus;
+  /** About the bytes of a snapshot of this replica's state; undefined while that is not known. */
+  readonly stateBytes?: number | undefined;
+  readonly queuedProposals: number;
+  /** The replica has not applied what a peer had applied an election timeout ago. */
+  readonly lagging: boolean;
+  /** The error that stopped the replica; undefined while it runs. */
+  readonly stopped: string | undefined;
+}
+
+/** Limits a status to some partitions, in `partitions` and in the lists of `roster`. */
+export interface StatusOptions {
+  /** The lowest id (default 0). */
+  readonly fromPartition?: PartitionId;
+  /** The most partitions, 0 or more (default: all). */
+  readonly limit?: number;
+}
+
+export interface NodeStatus {
+  readonly nodeId: NodeId;
+  readonly clusterId: string;
+  readonly incarnation: number;
+  /**
+   * `forming`: not all first members have accepted the genesis record yet. `refused`: the data directory is empty,
+   * but the cluster knows this node with another one; the node waits to be readmitted. `removed`: it has left the cluster
+   * and stopped.
+   */
+  readonly state: 'forming' | 'refused' | 'removed' | 'running' | 'closing' | 'closed' | 'failed';
+  /** Why the node is refused or has failed, and what to do. */
+  readonly failure: string | undefined;
+  readonly endpoint: Endpoint;
+  /** Grows with every committed change of the roster. */
+  readonly rosterVersion: number;
+  readonly roster: readonly (ClusterMember & {
+    readonly reachable: boolean;
+    /** The member's replica id in every group; each readmission changes it. */
+    readonly replicaId: ReplicaId;
+    /** A hash that stands for the data directory of that replica; undefined until it is known. */
+    readonly directoryId?: number | undefined;
+    /**
+     * The member presented a data directory that the cluster does not know, and its messages are ignored.
+     */
+    readonly refused: boolean;
+    /** Partitions in which the member is a voter. The three lists cover only those with a replica on this node. */
+    readonly voterOf: readonly PartitionId[];
+    readonly learnerOf: readonly PartitionId[];
+    /** Partitions in which the member's readmission is not complete yet. */
+    readonly readmittingIn: readonly PartitionId[];
+  })[];
+  readonly partitions: readonly PartitionStatus[];
+  /** Of all pages, with partition 0. */
+  readonly partitionCount: number;
+  /** `fromPartition` of the next page; undefined on the last one. */
+  readonly nextPartition: PartitionId | undefined;
+  /** Grows with every committed change of the partition map. */
+  readonly mapVersion: number;
+  readonly wal: WalStats;
+  /**
+   * The disk of the log store is full; until there is room, this node rejects everything that it would have to store.
+   */
+  readonly diskFull: boolean;
+  /** This node cannot store, or a replica is stuck or has lagged for long, while a peer has no such trouble. Send clients elsewhere. */
+  readonly lagging: boolean;
+  readonly memory: MemoryStatus;
+  /** Longest delay of the node's internal timer since it was opened, in milliseconds. */
+  readonly timerLatenessMsMax: number;
+}
+
+/** The events and their data. Listeners are called after the fact and never block the core. */
+export interface NodeEvents {
+  restoreStarted: { readonly partitionId: PartitionId };
+  entryRestored: { readonly entry: CommittedEntry };
+  restoreFinished: { readonly partitionId: PartitionId; readonly lastApplied: LogIndex };
+  entryReplicated: { readonly entry: CommittedEntry };
+  /** The state machine has restored a snapshot. `index`: the last entry, split or merge that has changed that state. */
+  snapshotRestored: { readonly partitionId: PartitionId; readonly index: LogIndex };
+  replicationError: { readonly partitionId: PartitionId; readonly error: Error };
+  leaderChanged: {
+    readonly partitionId: PartitionId;
+    readonly leader: NodeId | undefined;
+    readonly term: Term;
+  };
+  membershipChanged: { readonly partitionId: PartitionId; readonly confState: ConfState };
+  /** A node has joined, moved, changed its phase or left. A node that was behind may skip versions. */
+  rosterChanged: { readonly version: number; readonly members: readonly ClusterMember[] };
+  /** This node has a newer partition map. A node that was behind may skip versions. */
+  partitionsChanged: { readonly version: number };
+  /** A replica of this node is about to give keys away, or has taken them in a merge; perhaps again after a restart. */
+  keysMoved: KeyMove;
+  /**
+   * This node has given up its data of a partition. `isFinal`: the partition no longer exists, and its state machine is not
+   * called again. Otherwise it has moved to other nodes, and comes back only by `restore`.
+   */
+  replicaReleased: { readonly partitionId: PartitionId; readonly isFinal: boolean };
+  /** This node was removed from the cluster and has stopped. Close it. */
+  removed: { readonly version: number };
+}
+
+/** One listener per event. */
+export type NodeListeners = {
+  readonly [Name in keyof NodeEvents]?: (event: NodeEvents[Name]) => void;
+};
+
+export interface KommanderNode
+  extends AsyncDisposable,
+    FeedMethods,
+    PartitionMethods,
+    BalanceMethods,
+    UpgradeMethods,
+    DiagnosisMethods,
+    ComparisonMethods,
+    MetricMethods,
+    TicketMethods {
+  readonly nodeId: NodeId;
+
+  /** Replicates entries that take effect only when their ticket is committed. @throws TOO_MANY_TICKETS, and as below */
+  replicate(
+    partitionId: PartitionId,
+    type: string,
+    data: Uint8Array,
+    options: TicketOptions,
+  ): Promise<TicketResult>;
+  replicate(
+    partitionId: PartitionId,
+    entries: readonly ProposalInput[],
+    options: TicketOptions,
+  ): Promise<TicketResult>;
+  /**
+   * Replicates `data` in a partition and waits until it is committed and applied on this node (or, for a write of a session at a
+   * replica that lags, on the leader). If no leader is known,
+   * the write waits for one until the time-out.
+   *
+   * @param partitionId 0 … partition count; 0 is the system partition
+   * @throws NOT_LEADER, NO_LEADER, QUEUE_FULL, DISK_FULL, MEMORY_FULL, PROPOSAL_DROPPED, PROPOSAL_LOST, PARTITION_MOVED nothing
+   * was written; retry
+   * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: use `retry` or `idempotencyKey`
+   * @throws SESSION_EXPIRED, IDEMPOTENCY_KEY_REUSED, TOO_MANY_SESSIONS, RESULT_UNAVAILABLE, UPGRADE_NEEDED only with these
+   * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, RESERVED_TYPE, UNKNOWN_PARTITION nothing was written; correct the call
+   * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED, NODE_REPLACED this node does not take
+   * part
+   * @see paper §5.3, §8; dissertation 6.3
+   */
+  replicate(
+    partitionId: PartitionId,
+    type: string,
+    data: Uint8Array,
+    options?: WriteOptions,
+  ): Promise<CommitResult>;
+  /** Replicates several entries as one proposal, with consecutive indexes and a common result. */
+  replicate(
+    partitionId: PartitionId,
+    entries: readonly ProposalInput[],
+    options?: WriteOptions,
+  ): Promise<CommitResult>;
+
+  /**
+   * Makes a checkpoint: replicas whose state machine has `snapshot()` store their state at the checkpoint's entry and
+   * compact the log below it, and a restart begins there. The library makes checkpoints automatically: see the
+   * options `checkpointBytes` and `checkpointEntries`.
+   *
+   * @returns the checkpoint's position
+   * @throws as `replicate`
+   */
+  checkpoint(partitionId: PartitionId, options?: ReplicateOptions): Promise<CommitResult>;
+
+  /**
+   * Keeps the entries from `fromIndex` on in this node's log: compaction stops below the lowest hold of the
+   * partition. Holds exist only in this node's memory, so a restart removes them, and they do not affect other nodes.
+   * If this replica falls so far behind that it gets a snapshot, its log starts after that snapshot, regardless of
+   * holds.
+   *
+   * @param owner 1 to 128 characters; identifies the hold in `status()`
+   * @throws INVALID_ARGUMENT (the entry is already compacted), TOO_MANY_HOLDS (64 in a partition), UNKNOWN_PARTITION
+   * @throws NODE_CLOSED, WAL_FAILED, NODE_WIPED
+   */
+  retain(partitionId: PartitionId, fromIndex: LogIndex, owner: string): LogHold;
+
+  /**
+   * Whether this node believes that it leads the partition. Synchronous and cheap, but not a proof: use `read` for
+   * that.
+   */
+  isLeader(partitionId: PartitionId): boolean;
+  /** The partition's leader as far as this node knows. */
+  leaderOf(partitionId: PartitionId): NodeId | undefined;
+  /**
+   * Resolves with the leader as soon as one is known.
+   *
+   * @throws ABORTED, NO_LEADER (the timeout passed), NODE_CLOSED
+   */
+  waitForLeader(partitionId: PartitionId, options?: WaitOptions): Promise<NodeId>;
+
+  /**
+   * Resolves when the local state machine may be read with the requested consistency.
+   *
+   * @throws READ_TIMEOUT, NO_LEADER, NOT_LEADER, QUEUE_FULL, ABORTED, UNKNOWN_PARTITION, NODE_CLOSED
+   */
+  read(partitionId: PartitionId, options?: ReadOptions): Promise<ReadResult>;
+
+  /**
+   * Transfers the leadership to `to` and resolves when that node leads.
+   *
+   * @throws TRANSFER_REFUSED, TRANSFER_TIMEOUT, UNKNOWN_NODE, NO_LEADER, ABORTED, NODE_CLOSED
+   * @see dissertation 3.10
+   */
+  transferLeadership(partitionId: PartitionId, to: NodeId, options?: WaitOptions): Promise<void>;
+
+  /**
+   * Changes which nodes of the cluster have replicas of a partition: voters, learners (they receive the log but do
+   * not vote), or none. Several changes form one step (joint consensus): until it is complete, every decision needs a
+   * majority of the old and of the new voters. Any node with a replica accepts the call and forwards it to the leader
+   * like a write. Resolves when only the new voters decide and this node has applied the change.
+   *
+   * @throws INVALID_ARGUMENT, UNKNOWN_NODE nothing was changed; correct the call
+   * @throws NOT_LEADER, NO_LEADER, NO_REPLICA, MEMBERSHIP_REFUSED, DISK_FULL, QUEUE_FULL, PROPOSAL_DROPPED,
+   * PROPOSAL_LOST nothing was changed; retry
+   * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the change may still happen: see `status()`
+   * @see dissertation 4.1 to 4.3
+   */
+  changeMembership(
+    partitionId: PartitionId,
+    changes: readonly MembershipChange[],
+    options?: ReplicateOptions,
+  ): Promise<MembershipResult>;
+  /**
+   * Gives the partitions the members that are wanted, for example `{ a: 'voter', b: 'learner', c: 'none' }`. A node that
+   * is not named keeps its role in each partition; `removed` takes a node out of the cluster for good. A list names all nodes
+   * that stay, and the others are removed.
+   *
+   * A new voter is a learner until it has caught up; in the step that
+   * gives it its vote, the voter that it replaces is removed. A call for all partitions keeps their placements. Any node of the
+   * cluster takes the call, with or without replicas. After an interruption, the same call continues where the partitions
+   * are then; a change that somebody else has begun is waited for.
+   *
+   * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION nothing was changed; correct the call
+   * @throws MEMBERSHIP_REFUSED nothing was changed: a partition would have no voter, a majority of its new voters is not
+   * reachable, or a node runs an earlier version
+   * @throws NO_LEADER nothing was changed; retry
+   * @throws MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED what was done stays; call again to continue
+   * @see dissertation 4.2.1, 4.3
+   */
+  setMembers(wanted: WantedMembers, options?: SetMembersOptions): Promise<SetMembersResult>;
+  /**
+   * Takes this node out of the cluster for good, then closes it. Its data stays, but no node starts with it again. For a
+   * restart, use `close`. `timeoutMs` is 600_000 by default.
+   *
+   * @throws as `setMembers`; the node then stays open
+   */
+  leave(options?: WaitOptions): Promise<void>;
+  /**
+   * Readmits a member that has lost its disk. With its new data directory, it becomes a new replica: in every
+   * partition, it replaces the former one as a learner, catches up, and becomes a voter if the former one was a
+   * voter. Call this on any other node while the member runs with its empty directory. Resolves when the readmission
+   * is committed; the partitions' leaders then complete it, and `status().roster` shows their progress. Idempotent.
+   *
+   * @throws UNKNOWN_NODE, READMISSION_REFUSED nothing was changed
+   * @throws as `replicate`
+   */
+  readmit(nodeId: NodeId, options?: WaitOptions): Promise<ReadmissionResult>;
+  /**
+   * Makes this node's replica, if it is a follower, forget its leader before the election timeout, so that it can
+   * vote for another one at once. The leader stays in office, and the replica follows it again after its next
+   * message. Meant for operators and tests that know that a leader is being shut down or is cut off.
+   *
+   * @throws UNKNOWN_PARTITION, NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED
+   */
+  forgetLeader(partitionId: PartitionId): void;
+
+  /**
+   * Copies all partitions of the running cluster, as a stream for `saveBackup`. Each partition is copied at one
+   * committed entry, and the copy includes every entry that any node acknowledged before the first piece was
+   * requested. For a state machine with `snapshot()`, the stream contains the state, which also becomes the latest
+   * snapshot, as at a checkpoint; otherwise it contains the log. Only one backup can run at a time; ending the
+   * iteration ends it.
+   *
+   * @throws QUEUE_FULL another backup is running
+   * @throws NO_LEADER, READ_TIMEOUT, NO_REPLICA, PEER_UNAVAILABLE, PARTITION_BUSY a partition cannot be copied now;
+   * errors are thrown by the iteration
+   * @throws DISK_FULL, WAL_FAILED, WAL_CORRUPT, NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, ABORTED
+   */
+  backup(options?: { readonly signal?: AbortSignal }): AsyncIterable<Uint8Array>;
+
+  /**
+   * A partition with the commands, results and state of its machine.
+   *
+   * @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the option `stateMachine` has given the partition another machine
+   */
+  partition<State, Command, Result, Queries>(
+    partitionId: PartitionId,
+    machine: Machine<State, Command, Result, Queries>,
+  ): TypedPartition<State, Command, Result, Queries>;
+  /** As `partition`, for whichever partition owns `key`. @throws INVALID_ARGUMENT */
+  route<State, Command, Result, Queries>(
+    key: string | Uint8Array,
+    machine: Machine<State, Command, Result, Queries>,
+  ): TypedRoute<State, Command, Result, Queries>;
+  /** Writes and reads by key, on any node, whatever is split, merged or moved meanwhile. @throws INVALID_ARGUMENT */
+  route(key: string | Uint8Array): Route;
+  /** As `query` of a route, for a partition by its id. @throws UNKNOWN_PARTITION */
+  query(
+    partitionId: PartitionId,
+    request: Uint8Array,
+    options?: QueryOptions,
+  ): Promise<RoutedAnswer>;
+  /** The partition whose range contains `key`, by the newest map that this node knows. */
+  partitionOf(key: string | Uint8Array): PartitionId;
+  /** Ids of all partitions of the cluster in ascending order, beginning with 0. */
+  partitionIds(): readonly PartitionId[];
+
+  /** @throws INVALID_ARGUMENT */
+  status(page?: StatusOptions): NodeStatus;
+  on<Name extends keyof NodeEvents>(name: Name, listener: (event: NodeEvents[Name]) => void): void;
+  off<Name extends keyof NodeEvents>(name: Name, listener: (event: NodeEvents[Name]) => void): void;
+
+  /**
+   * Transfers the node's leaderships, finishes accepted writes within a time limit, and releases all resources.
+   * Idempotent.
+   */
+  close(): Promise<void>;
+}

@@ -1,0 +1,67 @@
+// The event listeners of a node. They are called after the fact, one after the other. If one throws or rejects, this
+// is logged and does not affect the node or the other listeners.
+
+import { watch } from '../../base/thenables.ts';
+import type { Observer } from '../../ports/observer.ts';
+import type { NodeEvents } from './api/node.ts';
+import { badArgument } from './bad-argument.ts';
+
+type Listener<Name extends keyof NodeEvents> = (event: NodeEvents[Name]) => void;
+
+export const eventNames: ReadonlySet<string> = new Set<keyof NodeEvents>([
+  'restoreStarted',
+  'entryRestored',
+  'restoreFinished',
+  'entryReplicated',
+  'snapshotRestored',
+  'replicationError',
+  'leaderChanged',
+  'membershipChanged',
+  'rosterChanged',
+  'partitionsChanged',
+  'keysMoved',
+  'replicaReleased',
+  'removed',
+]);
+
+export interface EventHub {
+  readonly on: <Name extends keyof NodeEvents>(name: Name, listener: Listener<Name>) => void;
+  readonly off: <Name extends keyof NodeEvents>(name: Name, listener: Listener<Name>) => void;
+  /** Whether the event has listeners; if not, it need not be created. */
+  has(name: keyof NodeEvents): boolean;
+  emit<Name extends keyof NodeEvents>(name: Name, event: NodeEvents[Name]): void;
+}
+
+export function eventHub(observe: Observer): EventHub {
+  const listeners = new Map<keyof NodeEvents, Set<(event: never) => void>>();
+  return {
+    on(name, listener) {
+      if (!eventNames.has(name)) {
+        throw badArgument('name', `${name}; the events are ${[...eventNames].join(', ')}`);
+      }
+      if (typeof listener !== 'function') throw badArgument('listener', listener);
+      const known = listeners.get(name);
+      if (known === undefined) listeners.set(name, new Set([listener]));
+      else known.add(listener);
+    },
+    off(name, listener) {
+      listeners.get(name)?.delete(listener);
+    },
+    has(name) {
+      return (listeners.get(name)?.size ?? 0) > 0;
+    },
+    emit(name, event) {
+      const report = (error: unknown): void => {
+        observe({ level: 'error', name: 'listener-failed', fields: { event: name, error } });
+      };
+      for (const listener of listeners.get(name) ?? []) {
+        try {
+          // An asynchronous listener is not awaited, but its rejection must not end the process.
+          watch((listener as (event: unknown) => unknown)(event), report);
+        } catch (error) {
+          report(error);
+        }
+      }
+    },
+  };
+}

@@ -1,0 +1,117 @@
+// The log indexes that a restored or recovered cluster leaves out, so that none means two entries; pure. Raft and the stores
+// need consecutive indexes, so the entries from before a gap are stored directly below the first new one. The application sees
+// them under their original indexes (docs/internals/backup-format.md, "The gap").
+
+import { createHash } from 'node:crypto';
+import { type Codec, list, record, whole } from '../../../base/codec.ts';
+import { invalidOption } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Entry, LogEntry, type LogIndex } from '../../../raft/types.ts';
+
+/** No entry has an original index in `afterIndex + 1 … throughIndex`. */
+export interface Gap {
+  readonly afterIndex: LogIndex;
+  readonly throughIndex: LogIndex;
+}
+
+/** Of one partition, ascending. Empty in a cluster that began empty. */
+export type Gaps = readonly Gap[];
+
+export const noGaps: Gaps = [];
+
+/** A cluster is taken to have lost fewer entries than this in one partition. The recipes notice a gap by it. */
+const gapLengthMin = 2 ** 40;
+/** The length varies by up to this much, which keeps clusters with the same origin apart. */
+const spreadEnd = 2 ** 44;
+/** Reached after about 500 restores of restored clusters. */
+const gapEndMax = 2 ** 52;
+/** Each gap takes at least `gapLengthMin` of the indexes up to `gapEndMax`. */
+export const gapsMax: number = gapEndMax / gapLengthMin;
+
+export const gapsCodec: Codec<Gaps> = list(
+  record<Gap>({ afterIndex: whole, throughIndex: whole }),
+  gapsMax,
+);
+
+/**
+ * The index after which all partitions of a new cluster continue.
+ *
+ * @param lastIndexes of the old logs
+ * @param seed a time in milliseconds, of which a later one gives a higher index, or a text that all first members know
+ * @throws INVALID_OPTION too few indexes are left
+ */
+export function gapEndAfter(lastIndexes: readonly LogIndex[], seed: number | string): LogIndex {
+  const spread =
+    typeof seed === 'number'
+      ? Math.floor(seed * 1_000)
+      : createHash('sha256').update(seed).digest().readUIntBE(0, 6);
+  const lastIndex = lastIndexes.reduce((a, b) => Math.max(a, b), 0);
+  const index = lastIndex + gapLengthMin + (Math.abs(spread) % spreadEnd);
+  if (index <= gapEndMax) return index;
+  throw invalidOption(
+    'from',
+    `has reached log index ${lastIndex}, which leaves too few for another cluster; copy the data with a program`,
+  );
+}
+
+/** @throws INVALID_OPTION */
+export function checkAttempt(attempt: number): void {
+  if (!Number.isSafeInteger(attempt) || attempt < 1)
+    throw invalidOption('attempt', 'must be a whole number, 1 or more');
+}
+
+/** The gaps of a log whose entry `lastIndex` is its last one, and is moved up to `throughIndex`. */
+export function withGap(
+  gaps: Gaps,
+  { lastIndex, throughIndex }: { readonly lastIndex: LogIndex; readonly throughIndex: LogIndex },
+): Gaps {
+  const afterIndex = originalIndex(gaps, lastIndex);
+  return [...gaps.filter((gap) => gap.afterIndex < afterIndex), { afterIndex, throughIndex }];
+}
+
+/** The index under which the application knows the entry that is stored at `index`. */
+export function originalIndex(gaps: Gaps, index: LogIndex): LogIndex {
+  let original = index;
+  for (let at = gaps.length - 1; at >= 0; at--) {
+    const { afterIndex, throughIndex } = gaps[at] as Gap;
+    if (original > throughIndex) break;
+    original -= throughIndex - afterIndex;
+  }
+  return original;
+}
+
+/** The reverse; undefined for an index within a gap. The last index of a gap stands for the entry before the gap. */
+export function storedIndex(gaps: Gaps, original: LogIndex): LogIndex | undefined {
+  let index = original;
+  for (const { afterIndex, throughIndex } of gaps) {
+    if (original <= afterIndex) index += throughIndex - afterIndex;
+    else if (original < throughIndex) return undefined;
+  }
+  return index;
+}
+
+/** The entry under its original index. */
+export function originalEntry(gaps: Gaps, entry: Entry): Entry {
+  return movedEntry(entry, originalIndex(gaps, entry.index));
+}
+
+/** Consecutive entries under their original indexes. Without a gap after the first, they are not copied. */
+export function originalEntries(gaps: Gaps, entries: readonly Entry[]): readonly Entry[] {
+  const isOld = gaps.length > 0 && (entries[0]?.index ?? 0) <= (gaps.at(-1) as Gap).throughIndex;
+  return isOld ? entries.map((entry) => originalEntry(gaps, entry)) : entries;
+}
+
+export function movedEntry(entry: Entry, index: LogIndex): Entry {
+  const { term, kind, bytes, start, end } = entry;
+  return index === entry.index ? entry : new LogEntry(index, term, kind, bytes, start, end);
+}
+
+/** By partition. Invariant: it is empty or has partition 0, whose last gap ends where the cluster's own entries begin. */
+export type GapTable = ReadonlyMap<PartitionId, Gaps>;
+
+/** A partition that was made later may have the id of one that was lost, so it begins after a gap too. */
+export function gapsOf(table: GapTable | undefined, partitionId: PartitionId): Gaps {
+  const throughIndex = table?.get(0)?.at(-1)?.throughIndex;
+  if (throughIndex === undefined) return noGaps;
+  return table?.get(partitionId) ?? [{ afterIndex: 0, throughIndex }];
+}

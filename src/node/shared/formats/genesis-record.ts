@@ -1,0 +1,303 @@
+// The genesis record, which every first member of a cluster accepts, and the members that have accepted it, each with
+// the nonce of its data directory. `genesis.ts` exchanges this state between nodes.
+
+import { createHash } from 'node:crypto';
+import { must } from '../../../base/assert.ts';
+import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
+import { decode } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import { mapCodec } from '../../../cluster/map-format.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
+import { decodeRoster, encodeRoster, type Roster } from '../../../cluster/roster.ts';
+import {
+  decodeSystemState,
+  encodeSystemState,
+  type SystemState,
+} from '../../../cluster/system-state.ts';
+import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
+import { type Gaps, type GapTable, gapsCodec } from './gaps.ts';
+import { decodeMetadata, metaKeys } from './meta.ts';
+
+/**
+ * The nonce of a member's data directory, and the replica id that the member has in every group with this directory.
+ */
+export type Admission = Omit<GenesisAcceptance, 'nodeId'>;
+
+/** A directory that a member presented, but that it was not admitted with. */
+export interface UnknownDirectory {
+  readonly nonce: string;
+  /** It has no data of the cluster yet, so the node can be readmitted with it. */
+  readonly isEmpty: boolean;
+}
+
+export interface Genesis {
+  readonly record: SystemState;
+  /** Hash of the backup that the cluster was restored from, or a `recoveryOrigin`; undefined if it began empty. */
+  readonly origin: string | undefined;
+  /** Absent if it began empty, or an earlier release has restored or recovered it. */
+  readonly gaps?: GapTable;
+  readonly recordHash: string;
+  /**
+   * By member, including this node. Of two admissions, the one with the higher replica id counts.
+   */
+  readonly admissions: Map<NodeId, Admission>;
+  isComplete: boolean;
+  /**
+   * By peer: directories whose nonce is not the admitted one. Messages from these peers are ignored.
+   */
+  readonly unknownDirectories: Map<NodeId, UnknownDirectory>;
+}
+
+const formatVersion = 1;
+/**
+ * The format with an origin. Clusters that began empty keep version 1, which older releases can read.
+ */
+const restoredVersion = 2;
+/** The format with an origin and gaps. Releases that would apply old entries under other indexes refuse it. */
+const gapsVersion = 3;
+/** Maximum length of a member list in an error message. */
+const formedByMax = 2_000;
+
+/** Accepts a record on a node that starts with an empty directory. */
+export function newGenesis(record: SystemState, nodeId: NodeId, nonce: string): Genesis {
+  return accepted({ record, nodeId, nonce, origin: undefined });
+}
+
+/** Accepts a record on a node whose directory was restored from the backup `origin`. */
+export function restoredGenesis(acceptance: Acceptance & { readonly origin: string }): Genesis {
+  return accepted(acceptance);
+}
+
+/**
+ * Accepts a new record on a node that has accepted `former`, was not admitted, and is restarted with other options.
+ * It keeps its nonce, which peers may know already.
+ */
+export function acceptedAgain(former: Genesis, record: SystemState, nodeId: NodeId): Genesis {
+  const own = must(former.admissions.get(nodeId), 'a node knows its own nonce');
+  const genesis = newGenesis(record, nodeId, own.nonce);
+  return genesis.recordHash === former.recordHash ? former : genesis;
+}
+
+/** The record that nodes without a list of members have agreed on. It contains their nonces. */
+export function chosenGenesis(record: SystemState): Genesis {
+  const admissions = new Map<NodeId, Admission>();
+  for (const { nodeId, nonce, replicaId } of record.members) {
+    if (nonce !== undefined) admissions.set(nodeId, { nonce, replicaId });
+  }
+  const recordHash = hashOf({ record, origin: undefined });
+  return {
+    record,
+    origin: undefined,
+    recordHash,
+    admissions,
+    isComplete: true,
+    unknownDirectories: new Map(),
+  };
+}
+
+interface Acceptance {
+  readonly record: SystemState;
+  readonly origin: string | undefined;
+  readonly gaps?: GapTable;
+  readonly nodeId: NodeId;
+  readonly nonce: string;
+}
+
+function accepted({ nodeId, nonce, ...content }: Acceptance): Genesis {
+  const { record } = content;
+  return {
+    ...content,
+    recordHash: hashOf(content),
+    admissions: new Map([[nodeId, { nonce, replicaId: replicaIdIn(record, nodeId) }]]),
+    isComplete: record.members.length === 1,
+    unknownDirectories: new Map(),
+  };
+}
+
+function replicaIdIn(record: SystemState, nodeId: NodeId): ReplicaId {
+  const member = record.members.find((each) => each.nodeId === nodeId);
+  return must(member, 'a node that accepts the record is a member in it').replicaId;
+}
+
+/**
+ * The cluster's id, derived from the record and its origin. Nodes with different member lists or backups get
+ * different ids and refuse each other.
+ */
+export function clusterIdOf(genesis: Genesis): string {
+  return genesis.recordHash.slice(0, 32);
+}
+
+/** A cluster as one of its nodes knows it. */
+interface KnownCluster {
+  readonly genesis: Genesis;
+  readonly roster: Roster;
+}
+
+/** The nonces of its directories. Unlike its id, no cluster that was formed from the same list has them. */
+export function noncesOf({ genesis, roster }: KnownCluster): string[] {
+  return [
+    ...new Set([...genesis.admissions.values()].map(({ nonce }) => nonce).concat(roster.lineage)),
+  ];
+}
+
+/** The origin of a cluster that replaces `old` after the loss of a quorum, and with it those that `old` had replaced. */
+export function recoveryOrigin(old: KnownCluster, contentHash: string): string {
+  return [
+    'recovery',
+    clusterIdOf(old.genesis),
+    contentHash,
+    ...noncesOf(old),
+    ...replacedNonces(old.genesis),
+  ].join(' ');
+}
+
+/** Whether the cluster of `genesis` was recovered from `old`, directly or not. */
+export function hasReplaced(genesis: Genesis, old: KnownCluster): boolean {
+  const replaced = new Set(replacedNonces(genesis));
+  return noncesOf(old).some((nonce) => replaced.has(nonce));
+}
+
+function replacedNonces({ origin }: Genesis): string[] {
+  return origin?.split(' ').slice(3) ?? [];
+}
+
+/** The id of the cluster that this one has replaced, if it was formed by a recovery. */
+export function recoveredFrom({ origin }: Genesis): string | undefined {
+  const [kind, clusterId] = origin?.split(' ') ?? [];
+  return kind === 'recovery' ? clusterId : undefined;
+}
+
+/**
+ * Describes the options that lead to this cluster id, for an error message. Long member lists are shortened.
+ */
+export function formedBy({ record: { members, map } }: Genesis): string {
+  const list = members
+    .map(({ nodeId, endpoint }) => (endpoint === undefined ? nodeId : `${nodeId}=${endpoint}`))
+    .join();
+  const shown = list.length > formedByMax ? `${list.slice(0, formedByMax)}…` : list;
+  const routing = map.keyRouting === 'key' ? '' : ', routed by prefix';
+  return `${shown} with ${map.entries.size} partitions${routing}`;
+}
+
+/** The current replica id of every member, as far as this node knows. */
+export function replicaIdsOf({ admissions }: Genesis, { members }: Roster): Map<NodeId, ReplicaId> {
+  return new Map(
+    members.map(({ nodeId, replicaId }) => [
+      nodeId,
+      admissions.get(nodeId)?.replicaId ?? replicaId,
+    ]),
+  );
+}
+
+/** The metadata of a store about the members. */
+export function membersMetadata({
+  genesis,
+  roster,
+}: {
+  readonly genesis: Genesis;
+  readonly roster: Roster;
+}): Map<string, Uint8Array> {
+  const meta = new Map<string, Uint8Array>([[metaKeys.genesis, encodeGenesis(genesis)]]);
+  if (roster.version > 0) meta.set(metaKeys.roster, encodeRoster(roster));
+  return meta;
+}
+
+/** The newest roster that a store has. @throws WAL_CORRUPT */
+export function storedRoster(genesis: Genesis, meta: ReadonlyMap<string, Uint8Array>): Roster {
+  const bytes = meta.get(metaKeys.roster);
+  return bytes === undefined
+    ? genesis.record
+    : decodeMetadata('the roster', () => decodeRoster(bytes));
+}
+
+/** The newest partition map that a store has. @throws WAL_CORRUPT */
+export function storedMap(genesis: Genesis, meta: ReadonlyMap<string, Uint8Array>): PartitionMap {
+  const bytes = meta.get(metaKeys.map);
+  return bytes === undefined
+    ? genesis.record.map
+    : decodeMetadata('the partition map', () => decode(mapCodec, bytes));
+}
+
+export function encodeGenesis(genesis: Genesis): Uint8Array {
+  const record = encodeSystemState(genesis.record);
+  const writer = new ByteWriter();
+  if (genesis.gaps !== undefined) writer.uint8(gapsVersion);
+  else writer.uint8(genesis.origin === undefined ? formatVersion : restoredVersion);
+  writer.uint8(genesis.isComplete ? 1 : 0);
+  if (genesis.origin !== undefined) writer.text(genesis.origin);
+  if (genesis.gaps !== undefined) writer.block(encodeGaps(genesis.gaps));
+  writer.block(record);
+  writer.varint(genesis.admissions.size);
+  for (const [nodeId, { nonce, replicaId }] of genesis.admissions) {
+    writer.text(nodeId);
+    writer.text(nonce);
+    writer.varint(replicaId);
+  }
+  return writer.finish();
+}
+
+/** @throws WAL_CORRUPT, WAL_VERSION */
+export function decodeGenesis(bytes: Uint8Array): Genesis {
+  return decodeMetadata('the genesis record', () => readGenesis(bytes));
+}
+
+/** @throws MalformedBytesError, WAL_VERSION */
+export function readGenesis(bytes: Uint8Array): Genesis {
+  const reader = new ByteReader(bytes);
+  const version = reader.uint8();
+  if (version < formatVersion || version > gapsVersion) {
+    throw new KommanderError(
+      `the genesis record has version ${version}; this release reads versions 1 to 3`,
+      {
+        code: 'WAL_VERSION',
+        details: { version },
+      },
+    );
+  }
+  const completeness = reader.uint8();
+  if (completeness > 1) throw new MalformedBytesError(`invalid completeness ${completeness}`);
+  const origin = version >= restoredVersion ? reader.text() : undefined;
+  const gaps = version === gapsVersion ? decodeGaps(reader.block()) : undefined;
+  const content = { record: decodeSystemState(reader.block()), origin, ...(gaps && { gaps }) };
+  const admissions = new Map<NodeId, Admission>();
+  const count = reader.varint();
+  for (let i = 0; i < count; i++) {
+    const nodeId = reader.text();
+    admissions.set(nodeId, { nonce: reader.text(), replicaId: reader.varint() });
+  }
+  if (reader.remaining !== 0)
+    throw new MalformedBytesError('unexpected bytes after a genesis record');
+  if (admissions.size !== count) throw new MalformedBytesError('the same node is admitted twice');
+  const recordHash = hashOf(content);
+  const isComplete = completeness === 1;
+  return { ...content, recordHash, admissions, isComplete, unknownDirectories: new Map() };
+}
+
+function encodeGaps(table: GapTable): Uint8Array {
+  const writer = new ByteWriter();
+  for (const [partitionId, gaps] of table) {
+    writer.varint(partitionId);
+    gapsCodec.write(writer, gaps);
+  }
+  return writer.finish();
+}
+
+function decodeGaps(bytes: Uint8Array): GapTable {
+  const reader = new ByteReader(bytes);
+  const table = new Map<PartitionId, Gaps>();
+  while (reader.remaining > 0) {
+    const partitionId = reader.varint();
+    if (table.has(partitionId)) throw new MalformedBytesError('a partition has gaps twice');
+    table.set(partitionId, gapsCodec.read(reader));
+  }
+  return table;
+}
+
+function hashOf({ record, origin, gaps }: Pick<Genesis, 'record' | 'origin' | 'gaps'>): string {
+  const hash = createHash('sha256').update(encodeSystemState(record));
+  if (origin !== undefined) hash.update(origin);
+  if (gaps !== undefined) hash.update(encodeGaps(gaps));
+  return hash.digest('hex');
+}

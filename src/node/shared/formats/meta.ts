@@ -1,0 +1,79 @@
+// The node's metadata in the store (`meta`): keys and encodings.
+
+import { ByteReader, MalformedBytesError, writeUint53 } from '../../../base/bytes.ts';
+import { KommanderError } from '../../../base/errors.ts';
+
+export const metaKeys = {
+  /** The genesis record and this node's acceptance of it (`genesis-record.ts`). */
+  genesis: 'genesis',
+  /** The newest committed roster that this node knows; absent at version 0 (`cluster/roster.ts`). */
+  roster: 'roster',
+  /** The newest committed partition map that this node knows; absent at version 0 (`cluster/map-format.ts`). */
+  map: 'partition-map',
+  /** Present until a node that joins or forms a cluster has its genesis record (`cluster/pledge.ts`). */
+  pledge: 'pledge',
+  /** Present while a backup is being restored into the store; no node may open it then. */
+  restoring: 'restoring',
+  /** The id of the node that owns the directory, as UTF-8. */
+  nodeId: 'node-id',
+  /** Number of starts of this node. */
+  incarnation: 'incarnation',
+  /** The last known starts of the other members (`formation/starts.ts`). */
+  starts: 'member-starts',
+  /** The last starts with this directory. */
+  ownStarts: 'own-starts',
+  /** The level of release that all members are known to have (`upgrade/releases.ts`). */
+  clusterLevel: 'cluster-level',
+  /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
+  inheritedEndpoint: 'inherited-endpoint',
+  /** The mark of the last write: not below any timestamp that this node has assigned (`timekeeping/marks.ts`). */
+  clockFloor: 'clock-floor',
+  /** Where the timestamps of the next start begin; present only while that is below the mark. */
+  clockSetBack: 'clock-set-back',
+  /** Milliseconds of the longest promise for a lease; absent until one is asked for (`reads/promises.ts`). */
+  promiseMs: 'lease-promise-ms',
+} as const;
+
+export function encodeNumber(value: number): Uint8Array {
+  const bytes = new Uint8Array(8);
+  writeUint53(bytes, 0, value);
+  return bytes;
+}
+
+/** @throws WAL_CORRUPT */
+export function decodeNumber(bytes: Uint8Array | undefined): number {
+  if (bytes === undefined) return 0;
+  return decodeMetadata('a number', () => {
+    const reader = new ByteReader(bytes);
+    const value = reader.uint53();
+    if (reader.remaining !== 0) throw new MalformedBytesError('unexpected bytes after a number');
+    return value;
+  });
+}
+
+/**
+ * Decodes a value of the metadata. The store has its own checksums, so a malformed value is damage that they did not
+ * detect.
+ *
+ * @throws WAL_CORRUPT
+ */
+export function decodeMetadata<Value>(name: string, decode: () => Value): Value {
+  try {
+    return decode();
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    throw new KommanderError(
+      `the metadata of the store is damaged: ${name} cannot be read (${error.message}); restore the data directory from a copy, or replace the node`,
+      { code: 'WAL_CORRUPT', cause: error },
+    );
+  }
+}
+
+/** @throws WAL_CORRUPT the restore of a backup into this store was interrupted */
+export function checkRestored(meta: ReadonlyMap<string, Uint8Array>): void {
+  if (!meta.has(metaKeys.restoring)) return;
+  throw new KommanderError(
+    'the restore of a backup into this store was interrupted; empty its directory, then restore again',
+    { code: 'WAL_CORRUPT' },
+  );
+}

@@ -1,0 +1,78 @@
+// The results of a state machine in the form in which they are kept for retries and sent to nodes without a replica.
+
+import { block, type Codec, optional } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+
+/** Bytes, or else JSON, which is empty for `undefined`. */
+export type PackedResult = Uint8Array | string;
+
+const optionalBytes = optional(block);
+/** From this length on, Node.js encodes a text faster than the loop of a `ByteWriter`. */
+const nativeLengthMin = 1_024;
+
+export const packedResult: Codec<PackedResult> = {
+  write(writer, value) {
+    optionalBytes.write(writer, typeof value === 'string' ? undefined : value);
+    if (typeof value !== 'string') return;
+    if (value.length < nativeLengthMin) writer.text(value);
+    else writer.block(Buffer.from(value));
+  },
+  read(reader) {
+    const bytes = optionalBytes.read(reader);
+    return bytes === undefined ? reader.text() : new Uint8Array(bytes);
+  },
+};
+
+/** A copy that later changes of the state do not reach; undefined if the result cannot be encoded. */
+export function packResult(
+  machine: StateMachine | undefined,
+  result: unknown,
+): PackedResult | undefined {
+  if (result === undefined) return '';
+  try {
+    const value = machine?.resultCodec === undefined ? result : machine.resultCodec.encode(result);
+    return value instanceof Uint8Array ? new Uint8Array(value) : jsonOf(value);
+  } catch {
+    // The write has taken effect, and the replica must go on. Whoever needs this copy is told that there is none.
+    return undefined;
+  }
+}
+
+/** @param place of the write @throws RESULT_UNAVAILABLE */
+export function unpackResults(
+  machine: StateMachine | undefined,
+  packed: readonly PackedResult[] | undefined,
+  { partitionId, index }: { readonly partitionId: number; readonly index: number },
+): readonly unknown[] {
+  let cause: unknown;
+  try {
+    if (packed !== undefined) return packed.map((each) => unpackResult(machine, each));
+  } catch (error) {
+    cause = error;
+  }
+  throw new KommanderError(
+    `the write was applied as entry ${index} of partition ${partitionId}, but its result, which may have been a refusal, is not available on this node; read the state instead`,
+    { code: 'RESULT_UNAVAILABLE', details: { partitionId, index }, cause },
+  );
+}
+
+function unpackResult(machine: StateMachine | undefined, packed: PackedResult): unknown {
+  if (typeof packed === 'string') return packed === '' ? undefined : JSON.parse(packed);
+  const bytes = new Uint8Array(packed);
+  return machine?.resultCodec === undefined ? bytes : machine.resultCodec.decode(bytes);
+}
+
+/**
+ * The result as JSON, or undefined. An error in `toJSON` is ignored: the write is committed, and the caller must
+ * learn that.
+ */
+export function jsonOf(result: unknown): string | undefined {
+  // JSON.stringify would turn bytes into an object with one field per byte.
+  if (ArrayBuffer.isView(result)) return undefined;
+  try {
+    return JSON.stringify(result);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,194 @@
+// The description of a snapshot, without its bytes. It is the `data` of a log's base and of an `installSnapshot`
+// message (docs/internals/log-format.md, "Snapshots").
+
+import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
+import { flag, optional, record, whole } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { SnapshotFacts } from '../../../ports/snapshot-store.ts';
+import type { SnapshotIdentity } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { RangeState } from '../../replica/state/ranges.ts';
+
+/** A snapshot in a `SnapshotStore`. */
+export interface NamedSnapshot extends SnapshotFacts {
+  readonly name: string;
+}
+
+/** A named section of the snapshot's bytes. */
+export interface SnapshotPart {
+  readonly name: string;
+  readonly byteLength: number;
+}
+
+export interface SnapshotDescriptor {
+  /** Undefined if only the state machine's own store has the state. */
+  readonly stored: NamedSnapshot | undefined;
+  /** Not below the timestamp of any entry in the state. */
+  readonly clock: Timestamp;
+  /**
+   * The last entry in the state. It is higher than the snapshot's index if the state machine's own store was ahead of
+   * the log. The entries in between are committed and still in the log, but are not applied again to a machine with
+   * this state.
+   */
+  readonly machineIndex: LogIndex;
+  /** The sections of the bytes, in order and without gaps. Later versions may add some. */
+  readonly parts: readonly SnapshotPart[];
+  /** Absent for a state that no split, merge or release has touched. */
+  readonly range?: RangeState;
+}
+
+/** The part that the state machine's `snapshot()` produced. */
+export const machinePart = 'machine';
+/** The partition's sessions and tickets, once it has had any. */
+export const ledgerPart = 'ledger';
+/** An empty part, which marks the base of a new partition whose state is still in the log of its split's source. */
+export const borrowedPart = 'borrowed';
+const knownParts: readonly string[] = [machinePart, ledgerPart, borrowedPart];
+
+export function isBorrowed(descriptor: SnapshotDescriptor | undefined): boolean {
+  return descriptor?.stored === undefined && partOf(descriptor, borrowedPart) !== undefined;
+}
+
+/** Where a part is in the snapshot's bytes; undefined if there is no such part. */
+export function partOf(
+  descriptor: SnapshotDescriptor | undefined,
+  wanted: string,
+): { readonly offset: number; readonly byteLength: number } | undefined {
+  let offset = 0;
+  for (const { name, byteLength } of descriptor?.parts ?? []) {
+    if (name === wanted) return { offset, byteLength };
+    offset += byteLength;
+  }
+  return undefined;
+}
+
+const formatVersion = 1;
+/** The format with `range`. Other snapshots keep the first one, which all releases read. */
+const rangeFormatVersion = 2;
+const rangeCodec = record<RangeState>({
+  version: whole,
+  sealedFor: optional(whole),
+  isReleased: flag,
+});
+const partsMax = 64;
+
+export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
+  const { stored, clock, machineIndex, parts, range } = descriptor;
+  const writer = new ByteWriter(128);
+  const hasRange = range !== undefined && (range.version > 0 || range.isReleased);
+  writer.uint8(hasRange ? rangeFormatVersion : formatVersion);
+  if (hasRange) rangeCodec.write(writer, range);
+  writer.text(stored?.name ?? '');
+  writer.uint53(stored?.byteLength ?? 0);
+  writer.uint32(stored?.checksum ?? 0);
+  writer.uint53(clock);
+  writer.uint53(machineIndex);
+  writer.varint(parts.length);
+  for (const { name, byteLength } of parts) {
+    writer.text(name);
+    writer.varint(byteLength);
+  }
+  return writer.finish();
+}
+
+/**
+ * @throws MalformedBytesError the bytes are not a valid descriptor
+ * @throws WAL_VERSION a newer version wrote it, or it has a part that this version does not know; without that part,
+ * this replica's state would differ from the others'
+ */
+export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
+  const reader = new ByteReader(bytes);
+  const version = reader.uint8();
+  if (version !== formatVersion && version !== rangeFormatVersion)
+    throw newerVersion(`format ${version}`);
+  const range = version === formatVersion ? undefined : rangeCodec.read(reader);
+  if (range?.version === 0 && !range.isReleased)
+    throw new MalformedBytesError('a first range in the format of later ones');
+  const name = reader.text();
+  const metadata = { byteLength: reader.uint53(), checksum: reader.uint32() };
+  const clock = reader.uint53();
+  const machineIndex = reader.uint53();
+  const count = reader.varint();
+  if (count > partsMax)
+    throw new MalformedBytesError(`a snapshot with ${count} parts; the limit is ${partsMax}`);
+  const parts = Array.from({ length: count }, () => ({
+    name: reader.text(),
+    byteLength: reader.varint(),
+  }));
+  if (reader.remaining > 0)
+    throw new MalformedBytesError('unexpected bytes after a snapshot descriptor');
+  if (!/^[a-z0-9-]{0,128}$/.test(name)) throw new MalformedBytesError('invalid snapshot name');
+  if (name === '' && (metadata.byteLength > 0 || metadata.checksum > 0))
+    throw new MalformedBytesError('a snapshot without a name has bytes');
+  const partBytes = parts.reduce((sum, part) => sum + part.byteLength, 0);
+  if (partBytes !== metadata.byteLength)
+    throw new MalformedBytesError('the sizes of the parts of a snapshot do not add up');
+  const unknown = parts.find((part) => !knownParts.includes(part.name));
+  if (unknown !== undefined) throw newerVersion(`part "${unknown.name}"`);
+  if (new Set(parts.map((part) => part.name)).size < parts.length)
+    throw new MalformedBytesError('a snapshot has the same part twice');
+  const stored = name === '' ? undefined : { name, ...metadata };
+  return { stored, clock, machineIndex, parts, ...(range && { range }) };
+}
+
+/**
+ * Decodes the `data` of a log's base or of a message; undefined for a partition without a state machine.
+ */
+export function descriptorOf(data: Uint8Array | undefined): SnapshotDescriptor | undefined {
+  return data === undefined || data.byteLength === 0 ? undefined : decodeDescriptor(data);
+}
+
+/** The name of the stored snapshot that the `data` of a log's base or of a message refers to. */
+export function storedName(data: Uint8Array | undefined): string | undefined {
+  return descriptorOf(data)?.stored?.name;
+}
+
+function newerVersion(what: string): KommanderError {
+  return new KommanderError(
+    `a snapshot has ${what}, which this version does not support; use the version that wrote it, or a newer one`,
+    { code: 'WAL_VERSION', details: { found: what } },
+  );
+}
+
+/** Name of a snapshot that this replica takes itself. */
+export function ownName(
+  partitionId: PartitionId,
+  position: { readonly index: LogIndex; readonly term: Term },
+): string {
+  return `p${partitionId}-i${position.index}-t${position.term}-own`;
+}
+
+/** Name of the copy of another replica's snapshot with which this one is rebuilt. It may have its own at the same position. */
+export function rebuiltName(
+  partitionId: PartitionId,
+  position: { readonly index: LogIndex; readonly term: Term },
+  number: number,
+): string {
+  return `p${partitionId}-i${position.index}-t${position.term}-rebuilt-${number}`;
+}
+
+export function isRebuiltName(name: string): boolean {
+  return name.includes('-rebuilt-');
+}
+
+/**
+ * Name of a received snapshot. Equal bytes have equal names, so any node that stores them can resume the transfer.
+ */
+export function receivedName(
+  partitionId: PartitionId,
+  { index, byteLength, checksum }: SnapshotIdentity,
+): string {
+  return `p${partitionId}-i${index}-b${byteLength}-c${checksum.toString(16)}`;
+}
+
+/** Parses the name of a received snapshot; undefined for names that `ownName` made. */
+export function receivedPlace(
+  name: string,
+): { readonly partitionId: PartitionId; readonly index: LogIndex } | undefined {
+  const match = /^p(\d+)-i(\d+)-b\d+-c[0-9a-f]+$/.exec(name);
+  const [partitionId, index] = [Number(match?.[1]), Number(match?.[2])];
+  const isPlace = Number.isSafeInteger(partitionId) && Number.isSafeInteger(index);
+  return isPlace ? { partitionId, index } : undefined;
+}

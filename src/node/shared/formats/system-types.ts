@@ -1,0 +1,46 @@
+// Types of the library's own log entries. They start with "_", which applications cannot use.
+
+import type { Entry } from '../../../raft/types.ts';
+
+export const systemTypes = {
+  /** Takes a checkpoint. The data is the index that every member had stored (`retention.ts`). */
+  checkpoint: '_checkpoint',
+  /**
+   * The cluster's first members and partition map: an encoded `SystemState`. Only the first such entry counts.
+   */
+  genesis: '_genesis',
+  /**
+   * Readmits a member that lost its disk, as a new replica: an encoded `Readmission`. Only in partition 0.
+   */
+  readmission: '_readmission',
+  /** The next version of the roster, encoded (`cluster/roster.ts`). Only in partition 0. */
+  roster: '_roster',
+  /** A command of the partition map, encoded (`cluster/map-format.ts`). Only in partition 0. */
+  map: '_map',
+  /** This partition's step in a split or merge: an encoded `RangeStep`. */
+  range: '_range',
+  /** A step of a session or ticket: an encoded `LedgerEntry`. */
+  ledger: '_ledger',
+  /**
+   * A request to the leader for a membership change (`cluster/membership-changes.ts`). Never written to a log.
+   */
+  membership: '_membership',
+  /**
+   * A question to the leader: who are the members, and which learners have caught up (`members-answer.ts`)? Never
+   * written to a log.
+   */
+  members: '_members',
+} as const;
+
+export const reservedPrefix = '_';
+const reservedByte = 0x5f;
+
+/** Whether the entry is one of the library's own. */
+export function isSystemType(entry: Entry): boolean {
+  return entry.bytes[entry.start + 1] === reservedByte;
+}
+
+/** Whether the payload is one of the library's own. */
+export function isReserved({ type }: { readonly type: Uint8Array }): boolean {
+  return type[0] === reservedByte;
+}

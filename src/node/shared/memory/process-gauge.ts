@@ -1,0 +1,215 @@
+// Measures the memory of this thread, for all its nodes. Far from the limits it only watches V8's own collections. Near them it
+// asks for more, because V8 may let the heap grow by half of the remaining room between two of its own.
+
+import { constants, PerformanceObserver } from 'node:perf_hooks';
+import process from 'node:process';
+import { getHeapSpaceStatistics } from 'node:v8';
+import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../../ports/memory-gauge.ts';
+import { systemClock } from '../../../time/system-clock.ts';
+import { collectNow, collectSoon, tolerateFullHeap } from './collections.ts';
+import { exhaustedLimit, fullnessOf, memoryShares } from './limits.ts';
+import { fileBackedBytes, heapUse, ownHeapLimit, residentLimit } from './process-limits.ts';
+
+/** Up to this size a heap is collected at once, which takes a few ticks at most. */
+const smallHeapBytes = 134_217_728;
+/** A collection that was asked for is followed by a pause of so many times its duration. */
+const pauseFactor = 10;
+/** The pause ends early at this fullness with the garbage, if the heap has grown by this share since the last collection. */
+const urgentFullness = 1.03;
+const growthShareMin = 0.01;
+/** The shortest pause of a node that is short of memory: the application may free some at any time. */
+const refusingPauseMs = 1_000;
+/** A collection beside the program that has not ended by then is done at once. */
+const collectionMsMax = 20_000;
+/** A low guess at V8's speed, to tell when one of its own collections began. */
+const markedBytesPerMs = 262_144;
+const gapShares = { heapMin: 0.86, pagesMin: 0.96 } as const;
+/** Between two looks at what the system tells in files. */
+const systemPauseMs = 1_000;
+
+let gauge: MemoryGauge | undefined;
+
+export function processGauge(): MemoryGauge {
+  gauge ??= new ProcessGauge();
+  return gauge;
+}
+
+/** What the last full collection has shown. */
+interface Collection {
+  readonly heapBytes: number;
+  /** The share of the heap's growth before it that has survived it. */
+  readonly survivingShare: number;
+  /** It ran at once and outside a snapshot. Any other may have kept garbage that was still in use when it began. */
+  readonly isExact: boolean;
+  readonly endedAtMs: number;
+  /** Of the last one that was asked for. */
+  readonly durationMs: number;
+}
+
+class ProcessGauge implements MemoryGauge {
+  readonly #heapLimitBytes = ownHeapLimit();
+  #system = { limitBytes: 0, fileBackedBytes: 0, readAtMs: Number.NEGATIVE_INFINITY };
+  #last: Collection | undefined;
+  /** The most that the heap has held since then, with its garbage. */
+  #peakBytes = 0;
+  /** The spare heap when it was last in use. */
+  #spare = { bytes: 0, isInUse: false, endedAtMs: Number.NEGATIVE_INFINITY };
+  /** When a restore last had much of the heap, if that was recently. */
+  #restoredAtMs: number | undefined;
+  /** When the collection that is under way was asked for. */
+  #askedAtMs: number | undefined;
+
+  constructor() {
+    new PerformanceObserver((list) => {
+      for (const entry of list.getEntries()) {
+        const { kind } = (entry as { readonly detail?: { readonly kind?: number } }).detail ?? {};
+        // A collection at once was measured when it ended, without the garbage of later.
+        const isNew = entry.startTime > (this.#last?.endedAtMs ?? 0);
+        if (kind === constants.NODE_PERFORMANCE_GC_MAJOR && isNew) this.#noteCollection();
+      }
+    }).observe({ type: 'gc' });
+  }
+
+  read(needs: MemoryNeeds | undefined): MemoryReading {
+    const reading = this.#reading(needs);
+    if (needs === undefined) return reading;
+    const { spareHeapBytes: bytes, phase } = needs;
+    const isInUse = phase === 'snapshotting';
+    if (isInUse || this.#spare.isInUse)
+      this.#spare = { bytes, isInUse, endedAtMs: systemClock.monotonicMs() };
+    this.#followRestore(phase, withGarbage(reading));
+    // A collection would not show what stays.
+    if (isInUse) return reading;
+    if (this.#tryCollect(reading, needs))
+      return phase === 'restoring' ? withGaps(this.#reading(needs)) : this.#reading(needs);
+    // Nearly all that a restore allocates stays, so it takes its next step by the worst case.
+    const worst = phase === 'restoring' ? withGarbage(reading) : reading;
+    return exhaustedLimit(worst, bytes) === undefined ? worst : reading;
+  }
+
+  #followRestore(phase: MemoryNeeds['phase'], { heapBytes, heapLimitBytes }: MemoryReading): void {
+    const nowMs = systemClock.monotonicMs();
+    if (phase === 'restoring' && heapBytes >= heapLimitBytes / 2) {
+      if (this.#restoredAtMs === undefined) tolerateFullHeap(true);
+      this.#restoredAtMs = nowMs;
+    } else if (nowMs - (this.#restoredAtMs ?? nowMs) >= collectionMsMax) {
+      tolerateFullHeap(false);
+      this.#restoredAtMs = undefined;
+    }
+  }
+
+  #reading(needs: MemoryNeeds | undefined): MemoryReading {
+    const { usedBytes, pagesBytes } = heapUse();
+    const rssBytes = process.memoryUsage.rss();
+    const readAtMs = systemClock.monotonicMs();
+    if (readAtMs - this.#system.readAtMs >= systemPauseMs) {
+      const limitBytes = residentLimit(rssBytes);
+      this.#system = { limitBytes, fileBackedBytes: fileBackedBytes(), readAtMs };
+    }
+    this.#peakBytes = Math.max(this.#peakBytes, usedBytes);
+    const heapBytes = Math.round(Math.min(usedBytes, this.#liveBytes(usedBytes)));
+    return {
+      heapBytes,
+      heapLimitBytes: this.#heapLimitBytes,
+      residentBytes: Math.max(0, rssBytes - this.#system.fileBackedBytes - pagesBytes) + heapBytes,
+      residentLimitBytes: Math.min(this.#system.limitBytes, needs?.residentLimitBytes ?? Infinity),
+    };
+  }
+
+  #liveBytes(usedBytes: number): number {
+    // Garbage must not make a new process look full.
+    if (this.#last === undefined) return this.#heapLimitBytes / 2;
+    const { heapBytes, survivingShare } = this.#last;
+    if (this.#askedAtMs === undefined) return heapBytes;
+    // A large heap takes seconds to collect, and a state that has been growing goes on meanwhile.
+    const expectedBytes = heapBytes + survivingShare * (usedBytes - heapBytes);
+    return Math.max(
+      heapBytes,
+      Math.min(expectedBytes, memoryShares.heapFull * this.#heapLimitBytes),
+    );
+  }
+
+  /** @returns whether a collection has just ended */
+  #tryCollect(reading: MemoryReading, { spareHeapBytes, phase }: MemoryNeeds): boolean {
+    const { heapBytes = 0, endedAtMs = -Infinity, durationMs = 0 } = this.#last ?? {};
+    const imminentBytes = phase === 'restoring' ? spareHeapBytes : 0;
+    const worst = (): MemoryReading => withGarbage(reading);
+    const fullness = (): number => {
+      const { heap = 0, resident = 0 } = fullnessOf({ process: worst(), spareHeapBytes });
+      return Math.max(heap, resident);
+    };
+    const isUrgent = (): boolean =>
+      phase === 'restoring'
+        ? exhaustedLimit(withGaps(worst()), imminentBytes) !== undefined
+        : phase === 'writing' && fullness() >= urgentFullness;
+    // A refusal ends only well below where it begins, so it should not begin because of garbage.
+    const isFull = (fullnessOf({ process: reading, spareHeapBytes }).heap ?? 0) >= 1;
+    const isDoubted = phase === 'writing' && isFull && this.#last?.isExact === false;
+    if (isDoubted && usedHeap() <= smallHeapBytes) return this.#collectNow();
+    const hasGrown = (): boolean => usedHeap() - heapBytes >= growthShareMin * heapBytes;
+    if (this.#askedAtMs === undefined && isUrgent() && hasGrown()) collectNow('young');
+    const isDue = isUrgent() && hasGrown();
+    if (isDue && (phase === 'restoring' || exhaustedLimit(worst(), 0) !== undefined))
+      return this.#collectNow();
+    const nowMs = systemClock.monotonicMs();
+    if (this.#askedAtMs !== undefined)
+      return nowMs - this.#askedAtMs >= collectionMsMax && this.#collectNow();
+    const isWanted = phase === 'refusing' || (phase === 'writing' && fullness() >= 1);
+    const pauseMs = Math.max(pauseFactor * durationMs, phase === 'refusing' ? refusingPauseMs : 0);
+    if (!isDue && !(isWanted && nowMs - endedAtMs >= pauseMs)) return false;
+    if (usedHeap() <= smallHeapBytes) return this.#collectNow();
+    this.#askedAtMs = nowMs;
+    collectSoon();
+    return false;
+  }
+
+  #collectNow(): true {
+    this.#askedAtMs = systemClock.monotonicMs();
+    collectNow('all');
+    this.#noteCollection(true);
+    return true;
+  }
+
+  #noteCollection(isAtOnce = false): void {
+    const endedAtMs = systemClock.monotonicMs();
+    const usedBytes = usedHeap();
+    const { heapBytes: beforeBytes = 0, durationMs = 0 } = this.#last ?? {};
+    const begunAtMs = this.#askedAtMs ?? endedAtMs - usedBytes / markedBytesPerMs;
+    // Otherwise every checkpoint of a large state would make the node look full.
+    const isSpareHeld = this.#spare.isInUse || begunAtMs < this.#spare.endedAtMs;
+    const lastingBytes = Math.max(beforeBytes, usedBytes - this.#spare.bytes);
+    const heapBytes = isSpareHeld ? Math.min(usedBytes, lastingBytes) : usedBytes;
+    const grownBytes = Math.max(1, this.#peakBytes - beforeBytes);
+    this.#last = {
+      heapBytes,
+      survivingShare: Math.max(0, Math.min(1, (heapBytes - beforeBytes) / grownBytes)),
+      isExact: isAtOnce && !isSpareHeld,
+      endedAtMs,
+      durationMs: this.#askedAtMs === undefined ? durationMs : endedAtMs - this.#askedAtMs,
+    };
+    this.#peakBytes = heapBytes;
+    this.#askedAtMs = undefined;
+  }
+}
+
+/** As if all that is in the heap now stayed. */
+function withGarbage(reading: MemoryReading): MemoryReading {
+  const heapBytes = usedHeap();
+  const residentBytes = reading.residentBytes + heapBytes - reading.heapBytes;
+  return { ...reading, heapBytes, residentBytes };
+}
+
+/** V8 applies its limit to whole pages. When they are nearly all taken by a full heap, the gaps in them count as used. */
+function withGaps(reading: MemoryReading): MemoryReading {
+  const { heapBytes, heapLimitBytes } = reading;
+  if (heapBytes < gapShares.heapMin * heapLimitBytes) return reading;
+  const pagesBytes = getHeapSpaceStatistics()
+    .filter(({ space_name: name }) => name !== 'new_space')
+    .reduce((sum, { space_size: bytes }) => sum + bytes, 0);
+  const isTight = pagesBytes >= gapShares.pagesMin * heapLimitBytes;
+  return isTight ? { ...reading, heapBytes: Math.max(heapBytes, pagesBytes) } : reading;
+}
+
+function usedHeap(): number {
+  return heapUse().usedBytes;
+}

@@ -1,0 +1,114 @@
+// Counts and times calls. Every call is counted. Under load only a sample is timed: two readings of the clock and a histogram
+// of OpenTelemetry cost too much for every write. The other calls share one probe, and allocate nothing.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { type Host, nowMs } from '../../host.ts';
+import { addDuration } from './histogram.ts';
+import {
+  type CallCounts,
+  type DurationName,
+  type Meters,
+  newMeters,
+  type Probe,
+  type Sampler,
+  type Telemetry,
+  type WriteTrace,
+} from './state.ts';
+
+/** Writes, and reads, that are all timed after each tick. */
+export const timedPerTick = 5;
+/** Of further calls, one in so many is timed. A prime, so that callers who go round in a cycle all get their turn. */
+export const timedStride = 1_009;
+
+export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {
+  const meters = newMeters();
+  const telemetry = {
+    writes: newSampler(meters.writes),
+    reads: newSampler(meters.reads),
+    traceWrite: undefined,
+    instruments: undefined,
+    providers: {},
+  };
+  return { meters, telemetry };
+}
+
+export function writeProbe(host: Host): Probe {
+  const { writes, traceWrite } = host.telemetry;
+  const probe = takeTurn(writes) ? timed(host, 'write', writes.counting) : writes.counting;
+  const trace = traceWrite?.();
+  return trace === undefined ? probe : traced(probe, trace);
+}
+
+export function readProbe(host: Host): Probe {
+  const { reads } = host.telemetry;
+  return takeTurn(reads) ? timed(host, 'read', reads.counting) : reads.counting;
+}
+
+/** Ends the probe with `outcome`. That counts as handled from then on, so await it or return it from an `async` function. */
+export function probed<Result>(probe: Probe, outcome: Promise<Result>): Promise<Result> {
+  outcome.then(probe.succeed, probe.fail);
+  return outcome;
+}
+
+export function noteDuration(host: Host, name: DurationName, durationMs: number): void {
+  addDuration(host.meters.durations[name], durationMs);
+  host.telemetry.instruments?.record(name, durationMs);
+}
+
+/** Called at every tick. */
+export function renewSamplers({ telemetry: { writes, reads } }: Host): void {
+  writes.callCount = 0;
+  reads.callCount = 0;
+}
+
+export function errorTypeOf(error: unknown): keyof CallCounts['failures'] {
+  return isKommanderError(error) ? error.code : '_OTHER';
+}
+
+function newSampler(counts: CallCounts): Sampler {
+  const counting: Probe = {
+    trace: undefined,
+    succeed() {
+      counts.count += 1;
+    },
+    fail(error) {
+      const type = errorTypeOf(error);
+      counts.count += 1;
+      counts.failures[type] = (counts.failures[type] ?? 0) + 1;
+    },
+  };
+  return { counting, callCount: 0 };
+}
+
+/** @returns whether this call is timed */
+function takeTurn(sampler: Sampler): boolean {
+  const count = ++sampler.callCount;
+  return count <= timedPerTick || count % timedStride === 0;
+}
+
+/** Failures are not timed: quick refusals would hide that the other calls are slow. */
+function timed(host: Host, name: DurationName, { succeed, fail }: Probe): Probe {
+  const startMs = nowMs(host);
+  return {
+    trace: undefined,
+    succeed(result) {
+      succeed(result);
+      noteDuration(host, name, nowMs(host) - startMs);
+    },
+    fail,
+  };
+}
+
+function traced({ succeed, fail }: Probe, trace: WriteTrace): Probe {
+  return {
+    trace,
+    succeed(result) {
+      succeed(result);
+      trace.succeed(result);
+    },
+    fail(error) {
+      fail(error);
+      trace.fail(error);
+    },
+  };
+}

@@ -1,0 +1,88 @@
+// One span for a write, from its call to its result, with an event for each step on the way. The span has no key, data or
+// message of an error: they may be confidential.
+
+import type * as Api from '@opentelemetry/api';
+import { isKommanderError } from '../../../base/errors.ts';
+import { releaseVersion } from '../../../base/release.ts';
+import type { Host } from '../../host.ts';
+import type { CommitResult } from '../api/calls.ts';
+import { errorTypeOf } from './probes.ts';
+import type { Telemetry, WriteTrace } from './state.ts';
+
+/** What OpenTelemetry needs of a node. */
+export type Observed = Pick<Host, 'settings' | 'observe' | 'telemetry' | 'tickCount'>;
+
+/** For writes outside of any trace. Under load, a span costs more than its write. */
+export const rootSpansPerSecondMax = 32;
+
+/** Constants of the API, which all its copies share: the key of a context's span, `TraceFlags.SAMPLED`, `SpanStatusCode.ERROR`. */
+const spanKey = Symbol.for('OpenTelemetry Context Key SPAN');
+const sampledFlag = 1;
+const errorStatus = 2;
+
+/** Within a trace, a write gets a span if the trace is sampled. */
+export function writeTracer(
+  host: Observed,
+  provider: Api.TracerProvider,
+  activeContext: () => Api.Context | undefined,
+): Telemetry['traceWrite'] {
+  const tracer = provider.getTracer('kommander', releaseVersion);
+  const start = (): WriteTrace | undefined => {
+    const attributes = { 'node.id': host.settings.nodeId };
+    const span = tracer.startSpan('kommander.write', { attributes });
+    return span.isRecording() ? traceOf(host, span) : undefined;
+  };
+  const roots = { count: 0, untilTick: 0 };
+  const tryTakeRoot = (): boolean => {
+    if (host.tickCount >= roots.untilTick) {
+      roots.count = 0;
+      roots.untilTick = host.tickCount + Math.ceil(1_000 / host.settings.tickMs);
+    }
+    return ++roots.count <= rootSpansPerSecondMax;
+  };
+  return () => {
+    const parent = (activeContext()?.getValue(spanKey) as Api.Span | undefined)?.spanContext();
+    const isWanted = parent === undefined ? tryTakeRoot() : parent.traceFlags & sampledFlag;
+    return isWanted ? guarded(host, start) : undefined;
+  };
+}
+
+function traceOf(host: Observed, span: Api.Span): WriteTrace {
+  const end = (attributes: Api.Attributes): void =>
+    guarded(host, () => span.setAttributes(attributes).end());
+  return {
+    routed: (partitionId) => span.setAttribute('kommander.partition.id', partitionId),
+    forwarded: (peer) => span.addEvent('forwarded', { 'kommander.peer': peer }),
+    appended(index, term) {
+      // The leader's answer may arrive after the caller has given up.
+      if (span.isRecording()) span.addEvent('appended', placeOf({ index, term }));
+    },
+    attemptFailed: (error) => span.addEvent('attempt_failed', failureOf(error)),
+    succeed: (result) => end(placeOf(result as CommitResult)),
+    fail(error) {
+      span.setStatus({ code: errorStatus });
+      end(failureOf(error));
+    },
+  };
+}
+
+function placeOf({ index, term }: Pick<CommitResult, 'index' | 'term'>): Api.Attributes {
+  return { 'kommander.log.index': index, 'kommander.log.term': term };
+}
+
+function failureOf(error: unknown): Api.Attributes {
+  return {
+    'error.type': errorTypeOf(error),
+    'kommander.may_have_committed': isKommanderError(error) ? error.mayHaveCommitted : undefined,
+  };
+}
+
+/** The start and end of a span run samplers and processors of the application. Their exceptions must not stop a replica. */
+function guarded<Result>(host: Observed, step: () => Result): Result | undefined {
+  try {
+    return step();
+  } catch (error) {
+    host.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
+    return undefined;
+  }
+}

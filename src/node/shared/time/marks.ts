@@ -1,0 +1,90 @@
+// The time that a node stores with every write. A mark never goes back, also across restarts: it tells an older copy of a data
+// directory from the newest one, and numbers requests. It is the timestamp of that moment, unless timestamps were set back after
+// a wrong clock. Until they have caught up with the marks, the store has both. So it has while nobody has confirmed the clock with
+// which a node has started: a second start must not take that time for one that the log has reached.
+
+import type { Clock, HybridClock, Timestamp } from '../../../ports/clock.ts';
+import { timestampsPerMs, timestampWallMs } from '../../../time/timestamp.ts';
+import { decodeNumber, encodeNumber, metaKeys } from '../formats/meta.ts';
+
+/** Marks that are ahead of the timestamps count on from here. */
+export interface LeadingMark {
+  mark: Timestamp;
+  /** On the monotonic clock. */
+  readonly sinceMs: number;
+}
+
+export interface StoredTime {
+  /** New timestamps are above it. */
+  readonly floor: Timestamp;
+  /** The last mark, if it is above `floor`. */
+  readonly leadingMark: Timestamp | undefined;
+}
+
+interface Marking {
+  readonly clock: Clock;
+  readonly hybrid: HybridClock;
+  leadingMark: LeadingMark | undefined;
+  hasSecondTime: boolean;
+  readonly start: { readonly floor: Timestamp; readonly hasStamped: boolean } | undefined;
+}
+
+/** Slower than time, so that timestamps catch up; faster than a node can make requests. */
+const leadingMarksPerMs = timestampsPerMs / 4;
+/** For the requests that the last start made after its last write. */
+const restartMarks = 2 ** 32;
+
+/**
+ * @param snapshotsFloor the highest timestamp in the stored snapshots
+ * @throws WAL_CORRUPT
+ */
+export function storedTime(
+  meta: ReadonlyMap<string, Uint8Array>,
+  snapshotsFloor: Timestamp = 0,
+): StoredTime {
+  const mark = decodeNumber(meta.get(metaKeys.clockFloor));
+  const setBack = meta.get(metaKeys.clockSetBack);
+  // Snapshots may be from before the timestamps were set back.
+  if (setBack !== undefined) return { floor: decodeNumber(setBack), leadingMark: mark };
+  return { floor: Math.max(mark, snapshotsFloor), leadingMark: undefined };
+}
+
+export function startingMark(clock: Clock, { leadingMark }: StoredTime): LeadingMark | undefined {
+  if (leadingMark === undefined || timestampWallMs(leadingMark) < clock.wallMs()) return undefined;
+  return { mark: leadingMark + restartMarks, sinceMs: clock.monotonicMs() };
+}
+
+/** Takes the next mark, and adds it to the metadata of a write. */
+export function writeMark(time: Marking, meta: Map<string, Uint8Array | undefined>): Timestamp {
+  const now = time.hybrid.now();
+  const mark = Math.max(now, nextLeadingMark(time));
+  meta.set(metaKeys.clockFloor, encodeNumber(mark));
+  if (mark === now) time.leadingMark = undefined;
+  const floor = time.start?.hasStamped === false ? Math.min(time.start.floor, now) : now;
+  if (floor < mark) {
+    meta.set(metaKeys.clockSetBack, encodeNumber(floor));
+    time.hasSecondTime = true;
+  } else if (time.hasSecondTime) meta.set(metaKeys.clockSetBack, undefined);
+  return mark;
+}
+
+/** The metadata of `writeMark` is stored. */
+export function noteMarkStored(
+  time: Marking,
+  meta: ReadonlyMap<string, Uint8Array | undefined>,
+): void {
+  time.hasSecondTime = meta.get(metaKeys.clockSetBack) !== undefined;
+}
+
+/** Keeps the marks where they are; to be called before timestamps are set back. */
+export function keepMarks(time: Marking): void {
+  const mark = Math.max(time.hybrid.now(), nextLeadingMark(time));
+  time.leadingMark = { mark, sinceMs: time.clock.monotonicMs() };
+}
+
+function nextLeadingMark({ clock, leadingMark }: Marking): Timestamp {
+  if (leadingMark === undefined) return 0;
+  leadingMark.mark += 1;
+  const passedMs = clock.monotonicMs() - leadingMark.sinceMs;
+  return leadingMark.mark + Math.floor(passedMs * leadingMarksPerMs);
+}

@@ -1,0 +1,194 @@
+// Decodes the content of a closed node's store for the command-line tools: the node's metadata, the bases and the
+// payloads of entries. Only the host knows these encodings.
+
+import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
+import { decode } from '../base/codec.ts';
+import { harmless } from '../base/shown-json.ts';
+import { mapCommandCodec, type RangeStep, rangeStepCodec } from '../cluster/map-format.ts';
+import { partitionIdsOf } from '../cluster/partition-map.ts';
+import { type LedgerEntry, ledgerEntryCodec } from '../node/replica/ledger/entries.ts';
+import { baseDescriptor } from '../node/replica/snapshots/stored.ts';
+import { firstRangeState } from '../node/replica/state/ranges.ts';
+import {
+  clusterIdOf,
+  decodeGenesis,
+  storedMap,
+  storedRoster,
+} from '../node/shared/formats/genesis-record.ts';
+import {
+  checkRestored,
+  decodeMetadata,
+  decodeNumber,
+  metaKeys,
+} from '../node/shared/formats/meta.ts';
+import { decodePayload } from '../node/shared/formats/payload.ts';
+import type { NamedSnapshot } from '../node/shared/formats/snapshot-descriptor.ts';
+import { systemTypes } from '../node/shared/formats/system-types.ts';
+import type { Timestamp } from '../ports/clock.ts';
+import type { Endpoint, NodeId } from '../ports/transport.ts';
+import type { LogBase, PartitionId } from '../ports/wal.ts';
+import { ConfChangeKind, decodeConfChange } from '../raft/conf-change.ts';
+import { type Entry, EntryKind, payloadOf, type ReplicaId } from '../raft/types.ts';
+
+/** The metadata of a node's store. */
+export interface NodeFacts {
+  readonly nodeId: NodeId | undefined;
+  /** Undefined if the node never started with this store. */
+  readonly clusterId: string | undefined;
+  /** Number of starts of the node. */
+  readonly incarnation: number;
+  /** Not below any timestamp that the node has assigned to a stored entry. */
+  readonly clockFloor: Timestamp;
+  /** Whether all first members had accepted the genesis record, as far as this node knew. */
+  readonly isFormed: boolean;
+  /** The members, as far as this node knew. */
+  readonly members: readonly {
+    readonly nodeId: NodeId;
+    readonly replicaId: ReplicaId;
+    /** Undefined if the member list contained only ids. */
+    readonly endpoint: Endpoint | undefined;
+  }[];
+  /** Number of application partitions of the cluster. */
+  readonly partitionCount: number;
+  /** Those of the newest map that the node knew, with partition 0. */
+  readonly partitionIds: readonly PartitionId[];
+  /** Other ids below this one were removed or merged. */
+  readonly nextPartitionId: PartitionId;
+}
+
+/** What the base of a partition says about the state at that index. */
+export interface BaseFacts {
+  /**
+   * The stored snapshot; undefined if only the state machine's own store has the state, or there is no state machine.
+   */
+  readonly snapshot: NamedSnapshot | undefined;
+  /** The version of the last split or merge in the state; 0 if there was none. */
+  readonly rangeVersion: number;
+  /** The partition into which this final state is merged. */
+  readonly sealedFor: PartitionId | undefined;
+  /** The node has given up the state: the replica was moved away, or the partition has left the map. */
+  readonly isReleased: boolean;
+}
+
+/** A decoded entry. */
+export interface EntryFacts {
+  /**
+   * `newTerm`: the empty entry with which a leader starts its term. `unknown`: the payload cannot be decoded.
+   */
+  readonly kind: 'normal' | 'newTerm' | 'confChange' | 'unknown';
+  /** The application's type, or one of the library's. */
+  readonly type: string | undefined;
+  readonly timestamp: Timestamp | undefined;
+  /**
+   * The application's data, or a change of members, map or range as text, or the undecoded payload. Bytes are a view of the entry.
+   */
+  readonly data: Uint8Array | string;
+  /** Of a merge: a log may have the entry only if the same store has this base. */
+  readonly neededBase?: { readonly partitionId: PartitionId; readonly rangeVersion: number };
+}
+
+/**
+ * Decodes the node's metadata (`WalContents.meta`).
+ *
+ * @throws WAL_CORRUPT a value is malformed, or the restore of a backup into the store was interrupted
+ * @throws WAL_VERSION a newer version wrote the genesis record
+ */
+export function describeFacts(meta: ReadonlyMap<string, Uint8Array>): NodeFacts {
+  checkRestored(meta);
+  const owner = meta.get(metaKeys.nodeId);
+  const stored = meta.get(metaKeys.genesis);
+  const genesis = stored === undefined ? undefined : decodeGenesis(stored);
+  const members = genesis === undefined ? [] : storedRoster(genesis, meta).members;
+  const map = genesis === undefined ? undefined : storedMap(genesis, meta);
+  return {
+    nodeId: owner === undefined ? undefined : decodeMetadata('a node id', () => utf8Text(owner)),
+    clusterId: genesis === undefined ? undefined : clusterIdOf(genesis),
+    incarnation: decodeNumber(meta.get(metaKeys.incarnation)),
+    clockFloor: decodeNumber(meta.get(metaKeys.clockFloor)),
+    isFormed: genesis?.isComplete ?? false,
+    members: members.map(({ nodeId, replicaId, endpoint, nonce }) => ({
+      nodeId,
+      replicaId,
+      endpoint,
+      nonce,
+    })),
+    partitionCount: map?.entries.size ?? 0,
+    partitionIds: map === undefined ? [] : partitionIdsOf(map),
+    nextPartitionId: map?.nextPartitionId ?? 0,
+  };
+}
+
+/**
+ * Decodes the base of a stored partition (`StoredPartition.base`).
+ *
+ * @throws WAL_CORRUPT it is malformed
+ * @throws WAL_VERSION a newer version wrote it
+ */
+export function describeBase(partitionId: PartitionId, base: LogBase): BaseFacts {
+  const { stored: snapshot, range = firstRangeState } = baseDescriptor(partitionId, base) ?? {};
+  const { version: rangeVersion, sealedFor, isReleased } = range;
+  return { snapshot, rangeVersion, sealedFor, isReleased };
+}
+
+/** Decodes an entry. Never throws. */
+export function describeEntry(entry: Entry): EntryFacts {
+  const payload = payloadOf(entry);
+  try {
+    if (entry.kind === EntryKind.confChange)
+      return { ...plain, kind: 'confChange', data: changeText(payload) };
+    if (payload.byteLength === 0) return { ...plain, kind: 'newTerm', data: payload };
+    const { type, timestamp, data } = decodePayload(entry);
+    return { kind: 'normal', type, timestamp, ...contentOf(type, data) };
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return { ...plain, kind: 'unknown', data: payload };
+  }
+}
+
+const plain = { type: undefined, timestamp: undefined } as const;
+
+type Content = Pick<EntryFacts, 'data' | 'neededBase'>;
+
+function contentOf(type: string, data: Uint8Array): Content {
+  if (type === systemTypes.range) return stepContent(decode(rangeStepCodec, data));
+  if (type === systemTypes.ledger) return { data: ledgerText(decode(ledgerEntryCodec, data)) };
+  if (type !== systemTypes.map) return { data };
+  const { kind, ...fields } = decode(mapCommandCodec, data);
+  const given = Object.entries(fields).filter(([, value]) => value !== undefined);
+  const texts = given.map(
+    ([name, value]) => `${name} ${JSON.stringify(value).replaceAll('"', '')}`,
+  );
+  return { data: `${kind}: ${texts.join(', ')}` };
+}
+
+function stepContent({ kind, range, sourceId, targetId, version }: RangeStep): Content {
+  const data = `${kind}: hashes ${range.fromHash} … ${range.endHash - 1} go from partition ${sourceId} to ${targetId}, version ${version}`;
+  if (kind !== 'merge') return { data };
+  return { data, neededBase: { partitionId: sourceId, rangeVersion: version } };
+}
+
+/** Bytes that are shown of each command. */
+const shownBytesMax = 256;
+
+function ledgerText(entry: LedgerEntry): string {
+  const shown = (bytes: Uint8Array): string =>
+    Buffer.from(bytes.subarray(0, shownBytesMax)).toString();
+  const commands =
+    'commands' in entry ? entry.commands.map(({ type, data }) => `${type} ${shown(data)}`) : [];
+  const rest = commands.length === 0 ? '' : `: ${commands.join(', ')}`;
+  if ('id' in entry)
+    return harmless(`${entry.kind} ${entry.id.session} #${entry.id.sequence}${rest}`);
+  if (entry.kind === 'decide') return harmless(`decide ${entry.ticket} ${entry.decision}${rest}`);
+  if (entry.kind === 'expire')
+    return `expire receipts through entry ${entry.throughIndex}, and overdue tickets`;
+  return harmless(Object.values(entry).join(' '));
+}
+
+function changeText(payload: Uint8Array): string {
+  const { changes } = decodeConfChange(payload);
+  if (changes.length === 0) return 'leave the joint configuration';
+  const names = Object.entries(ConfChangeKind);
+  return changes
+    .map(({ kind, replica }) => `${names.find(([, code]) => code === kind)?.[0]} ${replica}`)
+    .join(', ');
+}

@@ -1,0 +1,246 @@
+// Produces what the stores of the new members hold: the same logs for all, wholly committed, with the new members as voters.
+// Terms stay, and each log is moved up to the end of the gap. Entries about the old cluster's members and map become empty ones.
+
+import { crc32 } from 'node:zlib';
+import { assert, must } from '../../base/assert.ts';
+import { decode, encode } from '../../base/codec.ts';
+import { rangeStepCodec } from '../../cluster/map-format.ts';
+import { encodeSystemState, type SystemState } from '../../cluster/system-state.ts';
+import { ledgerEntryCodec } from '../../node/replica/ledger/entries.ts';
+import {
+  type GapTable,
+  gapsOf,
+  movedEntry,
+  noGaps,
+  originalIndex,
+  withGap,
+} from '../../node/shared/formats/gaps.ts';
+import {
+  type DecodedPayload,
+  decodePayload,
+  encodePayload,
+  OutgoingPayload,
+  typeBytes,
+} from '../../node/shared/formats/payload.ts';
+import {
+  encodeDescriptor,
+  ledgerPart,
+  machinePart,
+  type SnapshotDescriptor,
+} from '../../node/shared/formats/snapshot-descriptor.ts';
+import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { SnapshotStore } from '../../ports/snapshot-store.ts';
+import type { StoreItem } from '../../ports/store-items.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import {
+  type Entry,
+  EntryKind,
+  emptyConfState,
+  type LogIndex,
+  payloadBytesOf,
+  proposedEntry,
+} from '../../raft/types.ts';
+import type { NewLog } from './layout.ts';
+import { isWrite, type Position } from './replicas.ts';
+import type { Prefix } from './stages.ts';
+import { type Survivor, snapshotPieces } from './survivors.ts';
+
+export interface Contents {
+  readonly logs: readonly NewLog[];
+  readonly system: SystemState;
+  /** Not below any timestamp that the survivors have stored. */
+  readonly clock: Timestamp;
+  /** The index that the last kept entry of every partition gets. */
+  readonly gapEnd: LogIndex;
+}
+
+/** The gaps of all logs. */
+export function gapTableOf({ logs, gapEnd: throughIndex }: Contents): GapTable {
+  return new Map(
+    logs.map((log) => {
+      const [first] = log.parts;
+      const gaps = first ? gapsOf(first.survivor.genesis.gaps, first.replica.partitionId) : noGaps;
+      const isMoved = log.sealedFor === undefined;
+      return [
+        log.partitionId,
+        isMoved ? withGap(gaps, { lastIndex: keptIndexOf(log), throughIndex }) : gaps,
+      ];
+    }),
+  );
+}
+
+function keptIndexOf({ parts }: NewLog): LogIndex {
+  return parts.at(-1)?.throughIndex ?? 0;
+}
+
+/** The sealed source of a merge takes no new entries, and stays where it is. */
+function shiftOf({ gapEnd }: Contents, log: NewLog): number {
+  return log.sealedFor === undefined ? gapEnd - keptIndexOf(log) : 0;
+}
+
+/** Copies the snapshots that the bases of `logItems` refer to. */
+export async function writeSnapshots(contents: Contents, target: SnapshotStore): Promise<void> {
+  for (const log of contents.logs) {
+    const state = stateOf(contents, log);
+    if (state?.descriptor.stored === undefined) continue;
+    const writer = await target.create(state.descriptor.stored.name);
+    for await (const piece of state.pieces) await writer.append(piece);
+    await writer.finish();
+  }
+}
+
+/** The records and runs of all logs. The runs of each are together. */
+export async function* logItems(contents: Contents): AsyncGenerator<StoreItem> {
+  // Reading one partition may cost as much as reading its whole store, so most logs share one pass.
+  const shared = new Map<Survivor, Map<PartitionId, NewLog>>();
+  for (const log of contents.logs) {
+    yield* recordsOf(contents, log);
+    const [first] = log.parts;
+    if (first === undefined) continue;
+    const { survivor, replica, throughIndex } = first;
+    if (replica.partitionId === log.partitionId && throughIndex === log.lastIndex) {
+      shared.set(
+        survivor,
+        (shared.get(survivor) ?? new Map<PartitionId, NewLog>()).set(log.partitionId, log),
+      );
+      continue;
+    }
+    for (const part of log.parts) {
+      for await (const item of part.survivor.store.items(part.replica.partitionId)) {
+        if (item.kind === 'run') yield* copied(contents, { log, part }, item.entries);
+      }
+    }
+    yield* endOf(contents, log);
+  }
+  for (const [{ store }, logs] of shared) {
+    for await (const item of store.items()) {
+      if (item.kind !== 'run') continue;
+      const log = logs.get(item.partitionId);
+      if (log?.parts[0] !== undefined)
+        yield* copied(contents, { log, part: log.parts[0] }, item.entries);
+    }
+  }
+}
+
+function* recordsOf(contents: Contents, log: NewLog): Generator<StoreItem> {
+  const { partitionId, parts, lastIndex } = log;
+  const shift = shiftOf(contents, log);
+  // Only index 0 has term 0.
+  const moved = ({ index, term }: Position = { index: 0, term: 0 }): Position => ({
+    index: index + shift,
+    term: shift > 0 ? Math.max(1, term) : term,
+  });
+  const [start, base] = [moved(parts[0]?.replica.start), moved(parts[0]?.replica.base)];
+  const commitIndex = lastIndex + shift;
+  const voters = contents.system.members.map(({ replicaId }) => replicaId);
+  const state = stateOf(contents, log);
+  const data = state && encodeDescriptor(state.descriptor);
+  yield {
+    kind: 'hardState',
+    partitionId,
+    hardState: { term: lastTermOf(log), votedFor: undefined, commitIndex },
+  };
+  yield {
+    kind: 'base',
+    partitionId,
+    base: { ...base, confState: { ...emptyConfState, voters }, data },
+  };
+  if (start.index > 0) yield { kind: 'compaction', partitionId, mark: start };
+}
+
+function lastTermOf({ parts }: NewLog): number {
+  return parts.at(-1)?.replica.last.term ?? 1;
+}
+
+interface State {
+  readonly descriptor: SnapshotDescriptor;
+  readonly pieces: Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+}
+
+function stateOf(
+  { system }: Contents,
+  { partitionId, parts: [first], sealedFor }: NewLog,
+): State | undefined {
+  const old = first?.replica.descriptor;
+  if (first === undefined || old === undefined) return undefined;
+  const descriptor =
+    old.range?.sealedFor === undefined ? old : { ...old, range: { ...old.range, sealedFor } };
+  if (old.stored === undefined) return { descriptor, pieces: [] };
+  const name = old.stored.name.replace(/^p\d+/, `p${partitionId}`);
+  const { store, systemLedger } = first.survivor;
+  if (partitionId !== 0)
+    return {
+      descriptor: { ...descriptor, stored: { ...old.stored, name } },
+      pieces: snapshotPieces(store, old.stored),
+    };
+  const own = new Map([[machinePart, encodeSystemState(system)]]);
+  if (systemLedger !== undefined) own.set(ledgerPart, systemLedger);
+  const bytes = Buffer.concat([...own.values()]);
+  const parts = [...own].map(([part, { byteLength }]) => ({ name: part, byteLength }));
+  const stored = { name, byteLength: bytes.byteLength, checksum: crc32(bytes) };
+  return { descriptor: { ...descriptor, stored, parts }, pieces: [bytes] };
+}
+
+function* copied(
+  contents: Contents,
+  { log, part }: { readonly log: NewLog; readonly part: Prefix },
+  run: readonly Entry[],
+): Generator<StoreItem> {
+  const entries = run
+    .filter(({ index }) => index > part.replica.start.index && index <= part.throughIndex)
+    .map((entry) => (isWrite(entry) ? withNewTicket(log, entry) : ownEntry(contents, log, entry)));
+  if (entries.length > 0) yield runOf(contents, log, entries);
+}
+
+function* endOf(contents: Contents, log: NewLog): Generator<StoreItem> {
+  const { throughIndex } = must(log.parts.at(-1), 'the log is not empty');
+  assert(throughIndex <= log.lastIndex, 'a log has all of its parts');
+  const term = lastTermOf(log);
+  for (let index = throughIndex + 1; index <= log.lastIndex; index++)
+    yield runOf(contents, log, [ownEntry(contents, log, { index, term })]);
+}
+
+function runOf(contents: Contents, log: NewLog, old: readonly Entry[]): StoreItem {
+  const { partitionId } = log;
+  const shift = shiftOf(contents, log);
+  const entries = old.map((entry) => movedEntry(entry, entry.index + shift));
+  return { kind: 'run', partitionId, entries, byteLength: payloadBytesOf(entries) };
+}
+
+/** The log's step at this place, or an empty entry. */
+function ownEntry(
+  { clock: timestamp }: Contents,
+  { steps }: NewLog,
+  { index, term }: Position,
+): Entry {
+  const step = steps.get(index);
+  if (step === undefined) return { ...proposedEntry(EntryKind.normal), index, term };
+  return entryOf(
+    { index, term },
+    { type: systemTypes.range, timestamp, data: encode(rangeStepCodec, step) },
+  );
+}
+
+/** A ticket is named after the partition that applies its entry. Without this, one that was decided would be open again. */
+function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
+  if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;
+  const payload = decodePayload(entry);
+  const content = decode(ledgerEntryCodec, payload.data);
+  if (!('ticket' in content)) return entry;
+  const [owner, index, ...rest] = content.ticket.split('-');
+  const isApplied = parts.some(
+    ({ survivor, replica: { partitionId: id, base } }) =>
+      owner === `t${id}` &&
+      Number(index) > originalIndex(gapsOf(survivor.genesis.gaps, id), base.index),
+  );
+  if (!isApplied) return entry;
+  const ticket = [`t${partitionId}`, index, ...rest].join('-');
+  return entryOf(entry, { ...payload, data: encode(ledgerEntryCodec, { ...content, ticket }) });
+}
+
+function entryOf({ index, term }: Position, { type, timestamp, data }: DecodedPayload): Entry {
+  const payload = new OutgoingPayload(typeBytes(type), data);
+  payload.timestamp = timestamp;
+  return { ...proposedEntry(EntryKind.normal, encodePayload(payload)), index, term };
+}

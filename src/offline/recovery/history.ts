@@ -1,0 +1,167 @@
+// Finds which keys each partition had at each version of its range; pure. A stored state names only the version. The ranges
+// come from the maps that the survivors have or can compute, and from the steps in their logs.
+
+import { must } from '../../base/assert.ts';
+import { decode } from '../../base/codec.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { Hashes } from '../../cluster/hash-ranges.ts';
+import { handedOver, nextMap } from '../../cluster/map-commands.ts';
+import { mapCommandCodec, type RangeStep } from '../../cluster/map-format.ts';
+import type { MapEntry, PartitionMap } from '../../cluster/partition-map.ts';
+import { committedRoster, decodeRoster } from '../../cluster/roster.ts';
+import { decodeReadmission, readmitted, type SystemState } from '../../cluster/system-state.ts';
+import { gapsOf, originalIndex } from '../../node/shared/formats/gaps.ts';
+import { systemTypes } from '../../node/shared/formats/system-types.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { Replica } from './replicas.ts';
+import type { Survivor } from './survivors.ts';
+
+/** By partition and version. */
+type Ranges = Map<PartitionId, Map<number, Hashes>>;
+
+export interface History {
+  readonly ranges: Ranges;
+  /** The newest map that is known to be committed. */
+  readonly committed: PartitionMap;
+  /** The same, or a later one from the tail of partition 0. */
+  readonly newest: PartitionMap;
+}
+
+/** @param leading the survivor with the best log of partition 0 */
+export function historyOf(survivors: readonly Survivor[], leading: Survivor | undefined): History {
+  const ranges: Ranges = new Map();
+  let committed = must(survivors[0], 'there is a survivor').genesis.record.map;
+  const note = (map: PartitionMap): void => {
+    noteChanges(ranges, map);
+    if (map.version > committed.version) committed = map;
+  };
+  noteEntries(ranges, committed.entries.values());
+  for (const survivor of survivors) {
+    for (const map of [survivor.map, survivor.system.map]) {
+      noteEntries(ranges, map.entries.values());
+      note(map);
+    }
+    for (const map of mapsOf(survivor, survivor.replicas.get(0)?.commitIndex ?? 0)) note(map);
+  }
+  noteSteps(ranges, survivors);
+  // Last, so that what may never have been committed only fills gaps.
+  let newest = committed;
+  for (const map of leading === undefined ? [] : mapsOf(leading, Infinity)) {
+    if (map.version <= committed.version) continue;
+    noteChanges(ranges, map);
+    newest = map;
+  }
+  noteSteps(ranges, survivors);
+  return { ranges, committed, newest };
+}
+
+function* mapsOf(
+  { system: atBase, genesis, replicas }: Survivor,
+  throughIndex: number,
+): Generator<PartitionMap> {
+  const replica = replicas.get(0);
+  if (replica?.hasState !== true) return;
+  // The older maps tell the ranges of replicas that are behind.
+  const isWhole = originalIndex(gapsOf(genesis.gaps, 0), replica.start.index) === 0;
+  let system = isWhole ? genesis.record : atBase;
+  for (const entry of replica.clusterEntries) {
+    if (!isWhole && entry.index <= replica.base.index) continue;
+    if (entry.index > throughIndex) return;
+    system = nextSystem(system, entry);
+    yield system.map;
+  }
+}
+
+/** As `apply/system-entries.ts`. The roster decides whether some commands are refused. */
+function nextSystem(
+  system: SystemState,
+  { type, data }: Replica['clusterEntries'][number],
+): SystemState {
+  if (type === systemTypes.readmission) return readmitted(system, decodeReadmission(data));
+  if (type === systemTypes.roster)
+    return { ...system, ...committedRoster(system, decodeRoster(data)) };
+  if (type !== systemTypes.map) return system;
+  try {
+    return { ...system, map: nextMap(system.map, decode(mapCommandCodec, data), system) };
+  } catch (error) {
+    if (isKommanderError(error)) return system;
+    throw error;
+  }
+}
+
+function noteChanges(ranges: Ranges, map: PartitionMap): void {
+  for (const change of map.changes) {
+    if (change.phase !== 'settling') noteEntries(ranges, handedOver(map, change));
+    noteHandover(ranges, change);
+  }
+}
+
+/** The new partition of a split has exactly the range that is handed over, and so has the sealed source of a merge. */
+function noteHandover(ranges: Ranges, step: Pick<RangeStep, keyof RangeStep>): void {
+  const partitionId = step.kind === 'split' ? step.targetId : step.sourceId;
+  noteEntries(ranges, [{ partitionId, rangeVersion: step.version, range: step.range }]);
+}
+
+function noteEntries(
+  ranges: Ranges,
+  entries: Iterable<Pick<MapEntry, 'partitionId' | 'rangeVersion' | 'range'>>,
+): void {
+  for (const { partitionId, rangeVersion, range } of entries) {
+    const known = ranges.get(partitionId) ?? new Map<number, Hashes>();
+    if (range !== undefined && !known.has(rangeVersion))
+      ranges.set(partitionId, known.set(rangeVersion, range));
+  }
+}
+
+/** A step tells the range after it from the one before, and the reverse. */
+function noteSteps(ranges: Ranges, survivors: readonly Survivor[]): void {
+  const links = survivors.flatMap(({ replicas, genesis }) =>
+    // Steps from before an earlier recovery say nothing about this cluster's ranges.
+    [...replicas.values()]
+      .flatMap(linksOf)
+      .filter(({ step }) => step.version > genesis.record.map.version),
+  );
+  links.sort((a, b) => a.step.version - b.step.version);
+  for (const { step } of links) noteHandover(ranges, step);
+  for (const { partitionId, before, step } of links) {
+    const known = before === undefined ? undefined : ranges.get(partitionId)?.get(before);
+    const range = known && (step.kind === 'split' ? without : joined)(known, step.range);
+    noteEntries(ranges, [{ partitionId, rangeVersion: step.version, range }]);
+  }
+  for (const { partitionId, before, step } of links.toReversed()) {
+    const known = ranges.get(partitionId)?.get(step.version);
+    const range = known && (step.kind === 'merge' ? without : joined)(known, step.range);
+    if (before !== undefined) noteEntries(ranges, [{ partitionId, rangeVersion: before, range }]);
+  }
+}
+
+interface Link {
+  readonly partitionId: PartitionId;
+  /** The version before the step, if the log tells it. */
+  readonly before: number | undefined;
+  readonly step: RangeStep;
+}
+
+function linksOf({ partitionId, steps, base, descriptor, hasState }: Replica): Link[] {
+  const { version = 0, isReleased = false } = descriptor?.range ?? {};
+  const first = steps.find(({ index }) => index > base.index);
+  return steps.map((each, at) => ({
+    partitionId,
+    before:
+      each !== first ? steps[at - 1]?.step.version : hasState && !isReleased ? version : undefined,
+    step: each.step,
+  }));
+}
+
+function joined(one: Hashes, other: Hashes): Hashes {
+  return {
+    fromHash: Math.min(one.fromHash, other.fromHash),
+    endHash: Math.max(one.endHash, other.endHash),
+  };
+}
+
+function without(whole: Hashes, end: Hashes): Hashes {
+  return whole.fromHash === end.fromHash
+    ? { fromHash: end.endHash, endHash: whole.endHash }
+    : { fromHash: whole.fromHash, endHash: end.fromHash };
+}

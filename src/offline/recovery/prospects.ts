@@ -1,0 +1,168 @@
+// Says what a recovery keeps and what it may lose; pure. It calls a partition complete only where Raft proves that.
+
+import type { Hashes } from '../../cluster/hash-ranges.ts';
+import { isBorrowed, machinePart, partOf } from '../../node/shared/formats/snapshot-descriptor.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { ConfChangeError, changedConfState } from '../../raft/membership.ts';
+import type { ConfState, LogIndex, ReplicaId } from '../../raft/types.ts';
+import { type Choice, type Chosen, rangeOf } from './choice.ts';
+import type { History } from './history.ts';
+import { compareEnds, type Replica } from './replicas.ts';
+import { isStranded, isSuspect, replicasOf, type Stage } from './stages.ts';
+import { isOlderCopy, type Survivor } from './survivors.ts';
+
+/** What becomes of one partition. */
+export interface Prospect {
+  readonly partitionId: PartitionId;
+  readonly range: Hashes | undefined;
+  /** `complete`: it has every acknowledged write. `uncertain`: the last ones may be lost. `lost`: it begins empty. */
+  readonly outcome: 'complete' | 'uncertain' | 'lost';
+  /** The survivor whose log is taken. */
+  readonly nodeId: NodeId | undefined;
+  /** Entries up to here are known to be committed. */
+  readonly commitIndex: LogIndex;
+  /** Later entries. They take effect, whether or not they were acknowledged. */
+  readonly unconfirmedCount: number;
+  /** Of the last write that is kept, or of the snapshot that has it. */
+  readonly writtenAt: Timestamp | undefined;
+}
+
+export function prospectOf(
+  survivors: readonly Survivor[],
+  history: History,
+  chosen: Chosen,
+): Prospect {
+  const { partitionId, range, stage } = chosen;
+  const { commitIndex = 0, throughIndex = 0, writtenAt, survivor } = stage ?? {};
+  const isComplete =
+    stage && !isRangeDoubted(history, stage) && isFinal(stage) && isElectable(survivors, stage);
+  const outcome = isComplete ? 'complete' : stage ? 'uncertain' : 'lost';
+  const unconfirmedCount = throughIndex - commitIndex;
+  return {
+    partitionId,
+    range,
+    outcome,
+    nodeId: survivor?.nodeId,
+    commitIndex,
+    unconfirmedCount,
+    writtenAt,
+  };
+}
+
+/** Whether the state may have other keys than its version says, or nobody knows which those are. */
+export function isRangeDoubted(history: History, stage: Stage): boolean {
+  const { replica, version, isClosed, throughIndex } = stage;
+  if (version > 0 && rangeOf(history, stage) === undefined) return true;
+  // A machine's own store, or a snapshot of it, may have passed the step.
+  return (
+    isClosed && (isInOwnStore(replica) || (replica.descriptor?.machineIndex ?? 0) > throughIndex)
+  );
+}
+
+/** Whether the log ends without handing the keys to another one. */
+function isFinal({ replica, throughIndex }: Stage): boolean {
+  if (replica.descriptor?.range?.sealedFor !== undefined) return false;
+  return throughIndex === replica.last.index && replica.steps.at(-1)?.step.kind !== 'seal';
+}
+
+/** Whether the survivors could have elected this log, under every set of voters that may be in force (§5.4.1). */
+function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
+  const granted = replicasOf(survivors, stage.replica.partitionId)
+    .filter(({ replica }) => !isDamaged(replica) && compareEnds(stage.replica, replica) >= 0)
+    .filter(({ survivor }) => !isOlderCopy(survivor, survivors))
+    .map(({ survivor }) => survivor.replicaId);
+  const isQuorum = (voters: readonly ReplicaId[]): boolean =>
+    2 * voters.filter((id) => granted.includes(id)).length > voters.length;
+  const isWon = ({ voters, votersOutgoing }: ConfState): boolean =>
+    isQuorum(voters) && (votersOutgoing.length === 0 || isQuorum(votersOutgoing));
+  let { confState } = stage.replica.base;
+  try {
+    for (const { index, change } of stage.replica.confChanges) {
+      if (index > stage.commitIndex && !isWon(confState)) return false;
+      confState = changedConfState(confState, change);
+    }
+  } catch (error) {
+    if (error instanceof ConfChangeError) return false;
+    throw error;
+  }
+  return isWon(confState) && !isSuspect(stage) && !stage.replica.hasEarlyGap;
+}
+
+function isDamaged({ isCut, isSuspect, hasState }: Replica): boolean {
+  return isCut || isSuspect || !hasState;
+}
+
+function isInOwnStore({ descriptor }: Replica): boolean {
+  return (
+    descriptor !== undefined &&
+    !isBorrowed(descriptor) &&
+    partOf(descriptor, machinePart) === undefined
+  );
+}
+
+/** Something that the operator must know about these partitions. */
+export interface Warning {
+  readonly partitionIds: readonly PartitionId[];
+  readonly text: string;
+}
+
+export function warningsOf(
+  survivors: readonly Survivor[],
+  { history, partitions, unplaced }: Choice,
+): Warning[] {
+  const warnings = new Map<string, PartitionId[]>();
+  const warn = (partitionId: PartitionId, texts: Iterable<string>): void => {
+    for (const text of texts)
+      (warnings.get(text) ?? warnings.set(text, []).get(text))?.push(partitionId);
+  };
+  for (const survivor of survivors) {
+    for (const replica of survivor.replicas.values())
+      warn(replica.partitionId, flawsOf(survivors, survivor, replica));
+  }
+  for (const { survivor, replica } of unplaced)
+    warn(replica.partitionId, [
+      `no survivor knows which keys the copy on ${survivor.nodeId} has; some of them may be left out`,
+    ]);
+  for (const chosen of partitions) warn(chosen.partitionId, remarksOn(history, chosen));
+  const ids = new Set(partitions.map(({ partitionId }) => partitionId));
+  for (const { partitionId } of history.committed.ranges.filter(
+    (each) => !ids.has(each.partitionId),
+  ))
+    warn(partitionId, [
+      'not in the new cluster; the keys belong to a partition from before or after a split or merge',
+    ]);
+  return [...warnings].map(([text, partitionIds]) => ({ partitionIds, text }));
+}
+
+function* flawsOf(
+  survivors: readonly Survivor[],
+  survivor: Survivor,
+  replica: Replica,
+): Generator<string> {
+  const { nodeId } = survivor;
+  const { hasState, isCut, last } = replica;
+  if (isOlderCopy(survivor, survivors))
+    yield `the directory of ${nodeId} is an older copy; use the newest one if it exists`;
+  if (isStranded(survivors, { survivor, replica }))
+    yield `the log on ${nodeId} is not used from a split or merge on, because no survivor has the other partition intact`;
+  if (!hasState) yield `the snapshot on ${nodeId} is damaged; that copy is not used`;
+  else if (replica.isSuspect)
+    yield `the store of ${nodeId} has damage of unknown extent; intact copies are preferred, even older ones, and where it is used, any write may be missing`;
+  else if (isCut)
+    yield `the log on ${nodeId} is damaged; its entries after ${last.index} are not used`;
+}
+
+function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator<string> {
+  if (stage === undefined) return;
+  const { survivor, replica, lender } = stage;
+  const oldId = (lender ?? stage).replica.partitionId;
+  if (oldId !== partitionId)
+    yield `made from the log of partition ${oldId}, whose entries are applied under the new id; tickets among them get new names`;
+  if (isRangeDoubted(history, stage)) yield 'the copy may lack a part of its range altogether';
+  if (replica.hasEarlyGap)
+    yield `the entries up to the checkpoint at ${replica.base.index} are damaged; only the state of a state machine keeps their effects`;
+  if (isInOwnStore(replica))
+    yield `if the state machine has a store of its own, every new member needs a copy of the one on ${survivor.nodeId}${oldId === partitionId ? '' : `, of partition ${oldId}`}`;
+}

@@ -1,0 +1,126 @@
+// Makes a new cluster of what the survivors of an old one have (docs/internals/recovery.md). The command line imports only
+// this file, and does the work with directories.
+
+import { must } from '../../base/assert.ts';
+import { utf8Bytes } from '../../base/bytes.ts';
+import { genesisState } from '../../cluster/system-state.ts';
+import type { NodeOptions } from '../../node/shared/api/options.ts';
+import { checkAttempt, gapEndAfter } from '../../node/shared/formats/gaps.ts';
+import {
+  clusterIdOf,
+  encodeGenesis,
+  type Genesis,
+  recoveryOrigin,
+  restoredGenesis,
+} from '../../node/shared/formats/genesis-record.ts';
+import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
+import { checkMembers } from '../../node/shared/options.ts';
+import type { SnapshotStore } from '../../ports/snapshot-store.ts';
+import type { StoreItem } from '../../ports/store-items.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import { drawNonce } from '../../time/seed.ts';
+import { choose } from './choice.ts';
+import { gapTableOf, logItems, writeSnapshots } from './contents.ts';
+import { layOut } from './layout.ts';
+import { type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
+import { type OldStore, type Survivor, survivorsIn } from './survivors.ts';
+
+export type { OldStore };
+
+export interface Recovery {
+  readonly oldClusterId: string;
+  readonly survivors: readonly {
+    readonly nodeId: NodeId;
+    readonly path: string;
+    readonly incarnation: number;
+  }[];
+  /** The other nodes of the newest roster. */
+  readonly missing: readonly NodeId[];
+  /** Ascending, with partition 0. */
+  readonly partitions: readonly Prospect[];
+  readonly warnings: readonly Warning[];
+  /** The logs that every new member gets. */
+  logs(): AsyncIterable<StoreItem>;
+  writeSnapshots(target: SnapshotStore): Promise<void>;
+  /** @param contentHash of `logs`: only members with the same ones form a cluster */
+  clusterId(contentHash: string): string;
+  /** The logs, and the metadata of this member. */
+  items(member: Member): AsyncIterable<StoreItem>;
+}
+
+interface Member {
+  readonly nodeId: NodeId;
+  readonly contentHash: string;
+}
+
+/**
+ * Reads the stores and chooses. They must stay unchanged while the result is used.
+ *
+ * @param stores at least one
+ * @param attempt as that of `restoreBackup`
+ * @throws INVALID_OPTION   the members are not valid
+ * @throws WRONG_CLUSTER    the stores belong to different clusters
+ * @throws INVALID_ARGUMENT one has no cluster, or two belong to the same node
+ */
+export async function prepareRecovery(
+  stores: readonly OldStore[],
+  members: NonNullable<NodeOptions['members']>,
+  attempt = 1,
+): Promise<Recovery> {
+  checkAttempt(attempt);
+  const roster = genesisState(checkMembers(members), 1);
+  const survivors = await survivorsIn(stores);
+  const choice = choose(survivors);
+  const { map, logs } = layOut(choice);
+  const clock = clockOf(survivors);
+  const seed = JSON.stringify([
+    survivors.map(({ nonce }) => nonce),
+    clock,
+    roster.members,
+    attempt,
+  ]);
+  const lastIndexes = survivors.flatMap(({ replicas }) =>
+    [...replicas.values()].map(({ last }) => last.index),
+  );
+  const gapEnd = gapEndAfter([...lastIndexes, ...logs.map(({ lastIndex }) => lastIndex)], seed);
+  const contents = { logs, system: { ...roster, map }, clock, gapEnd };
+  const gaps = gapTableOf(contents);
+  const informed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));
+  const oldClusterId = clusterIdOf(informed.genesis);
+  const genesisOf = ({ nodeId, contentHash }: Member): Genesis => {
+    const origin = recoveryOrigin(informed, contentHash);
+    return restoredGenesis({ record: contents.system, nodeId, nonce: drawNonce(), origin, gaps });
+  };
+  const first = must(roster.members[0], 'a cluster has a member');
+  return {
+    oldClusterId,
+    survivors: survivors.map(({ nodeId, store: { path }, incarnation }) => ({
+      nodeId,
+      path,
+      incarnation,
+    })),
+    missing: informed.roster.members
+      .map(({ nodeId }) => nodeId)
+      .filter((nodeId) => !survivors.some((each) => each.nodeId === nodeId)),
+    partitions: choice.partitions.map((chosen) => prospectOf(survivors, choice.history, chosen)),
+    warnings: warningsOf(survivors, choice),
+    logs: () => logItems(contents),
+    writeSnapshots: (target) => writeSnapshots(contents, target),
+    clusterId: (contentHash) => clusterIdOf(genesisOf({ nodeId: first.nodeId, contentHash })),
+    async *items(member) {
+      yield* logItems(contents);
+      yield { kind: 'metadata', name: metaKeys.genesis, value: encodeGenesis(genesisOf(member)) };
+      yield { kind: 'metadata', name: metaKeys.nodeId, value: utf8Bytes(member.nodeId) };
+      yield { kind: 'metadata', name: metaKeys.clockFloor, value: encodeNumber(contents.clock) };
+    },
+  };
+}
+
+function clockOf(survivors: readonly Survivor[]): number {
+  return survivors
+    .flatMap(({ clockFloor, replicas }) => [
+      clockFloor,
+      ...[...replicas.values()].map(({ writtenAt = 0 }) => writtenAt),
+    ])
+    .reduce((a, b) => Math.max(a, b));
+}

@@ -1,0 +1,200 @@
+// Lists the states that can be made of the survivors' logs, the best first; pure. A *stage* is a log up to its next committed
+// split or merge, or to its end. A step that is not known to be committed has no write after it, and is left out.
+
+import { isRetired } from '../../cluster/partition-map.ts';
+import { isBorrowed } from '../../node/shared/formats/snapshot-descriptor.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import type { LogIndex, Term } from '../../raft/types.ts';
+import { compareEnds, type LoggedStep, type Replica } from './replicas.ts';
+import type { Survivor } from './survivors.ts';
+
+/** A replica's log up to an index, with the other logs that applying it needs. */
+export interface Prefix {
+  readonly survivor: Survivor;
+  readonly replica: Replica;
+  readonly throughIndex: LogIndex;
+  /** The log from which a split has made this one, if its state is not stored yet. */
+  readonly lender: Prefix | undefined;
+  /** The sealed sources of its merges, by the index of the merge. */
+  readonly sources: ReadonlyMap<LogIndex, Prefix>;
+}
+
+export interface Stage extends Prefix {
+  /** Of the range. */
+  readonly version: number;
+  /** A committed step follows, so it has all writes of its version. */
+  readonly isClosed: boolean;
+  /** As far as any survivor knows. Invariant: at most `throughIndex`. */
+  readonly commitIndex: LogIndex;
+  /** Of its last write. */
+  readonly writtenAt: Timestamp | undefined;
+}
+
+/** Of two stages that have the same key, the earlier one in the list has its later state. */
+export function stagesOf(survivors: readonly Survivor[]): Stage[] {
+  const stages = survivors.flatMap((survivor) =>
+    [...survivor.replicas.values()].flatMap((replica) =>
+      stagesIn(survivors, { survivor, replica }),
+    ),
+  );
+  return stages.filter(isOfThisCluster).sort((a, b) => compareStages(b, a));
+}
+
+/** The logs of a recovered cluster begin with states that the recovery has passed over. */
+function isOfThisCluster({ survivor, replica: { partitionId }, version }: Stage): boolean {
+  const { map } = survivor.genesis.record;
+  return (
+    !isRetired(map, partitionId) && version >= (map.entries.get(partitionId)?.rangeVersion ?? 0)
+  );
+}
+
+function compareStages(one: Stage, other: Stage): number {
+  const by = (value: (stage: Stage) => number | boolean): number =>
+    Number(value(one)) - Number(value(other));
+  return (
+    by(({ version }) => version) ||
+    // The source of a merge has the same version as the target that has taken it.
+    by(({ replica }) => replica.descriptor?.range?.sealedFor === undefined) ||
+    by((stage) => !isSuspect(stage)) ||
+    by(({ isClosed }) => isClosed) ||
+    // Without a quorum, Raft's rule alone could prefer a tail that a committed entry has replaced (§5.4.2).
+    by(({ commitIndex }) => commitIndex) ||
+    compareEnds(one.replica, other.replica) ||
+    by(({ lender }) => lender === undefined) ||
+    by(({ replica }) => -replica.start.index)
+  );
+}
+
+type Held = Pick<Prefix, 'survivor' | 'replica'>;
+
+function stagesIn(survivors: readonly Survivor[], held: Held): Stage[] {
+  const { replica } = held;
+  const commitIndex = knownCommit(survivors, replica);
+  const steps = stepsThrough(replica, commitIndex).filter(({ step }) => step.kind !== 'seal');
+  const pending = replica.steps.find(({ index }) => index > commitIndex);
+  return [...steps, undefined].flatMap((end, at) => {
+    const throughIndex = ((end ?? pending)?.index ?? replica.last.index + 1) - 1;
+    const prefix = prefixOf(survivors, held, throughIndex);
+    if (prefix === undefined) return [];
+    return {
+      ...prefix,
+      version: steps[at - 1]?.step.version ?? replica.descriptor?.range?.version ?? 0,
+      isClosed: end !== undefined,
+      commitIndex: Math.min(commitIndex, throughIndex),
+      writtenAt: (end ?? replica).writtenAt,
+    };
+  });
+}
+
+/** The steps that applying the log up to this index meets. */
+export function stepsThrough({ steps, base }: Replica, throughIndex: LogIndex): LoggedStep[] {
+  return steps.filter(({ index }) => index > base.index && index <= throughIndex);
+}
+
+/** Logs that share an entry are equal up to it, so what one knows to be committed holds for the other. */
+function knownCommit(survivors: readonly Survivor[], replica: Replica): LogIndex {
+  const shared = replicasOf(survivors, replica.partitionId).map(({ replica: other }) => {
+    const index = Math.min(other.commitIndex, other.last.index, replica.last.index);
+    const isTrusted = other === replica || (isUsable(other) && !other.isSuspect);
+    return isTrusted && termAt(other, index) === termAt(replica, index) ? index : 0;
+  });
+  return Math.max(...shared);
+}
+
+function termAt({ termRuns, base }: Replica, index: LogIndex): Term | undefined {
+  return index === base.index
+    ? base.term
+    : termRuns.findLast(({ firstIndex }) => firstIndex <= index)?.term;
+}
+
+/** What the survivors have of a partition, usable or not. */
+export function replicasOf(survivors: readonly Survivor[], partitionId: PartitionId): Held[] {
+  return survivors.flatMap((survivor) => {
+    const replica = survivor.replicas.get(partitionId);
+    return replica === undefined ? [] : { survivor, replica };
+  });
+}
+
+function isUsable({ hasState, last, descriptor }: Replica): boolean {
+  return hasState && last.index > 0 && descriptor?.range?.isReleased !== true;
+}
+
+/** Undefined if something that it needs is missing. The recursion ends because each call concerns an earlier step. */
+function prefixOf(
+  survivors: readonly Survivor[],
+  held: Held,
+  throughIndex: LogIndex,
+): Prefix | undefined {
+  const { replica } = held;
+  if (!isUsable(replica)) return undefined;
+  const lender = isBorrowed(replica.descriptor) ? lenderOf(survivors, held) : undefined;
+  if (isBorrowed(replica.descriptor) && lender === undefined) return undefined;
+  const sources = new Map<LogIndex, Prefix>();
+  for (const merge of stepsThrough(replica, throughIndex)) {
+    if (merge.step.kind !== 'merge') continue;
+    const source = sourceOf(survivors, held.survivor, merge);
+    if (source === undefined) return undefined;
+    sources.set(merge.index, source);
+  }
+  return { ...held, throughIndex, lender, sources };
+}
+
+function lenderOf(
+  survivors: readonly Survivor[],
+  { replica: { partitionId, base } }: Held,
+): Prefix | undefined {
+  const isSplit = ({ index, step }: LoggedStep): boolean =>
+    index === base.index && step.kind === 'split' && step.targetId === partitionId;
+  return soundest(
+    survivors.flatMap((survivor) =>
+      [...survivor.replicas.values()]
+        .filter(
+          (replica) =>
+            stepsThrough(replica, base.index).some(isSplit) &&
+            termAt(replica, base.index) === base.term,
+        )
+        .map((replica) => prefixOf(survivors, { survivor, replica }, base.index)),
+    ),
+  );
+}
+
+/** A stored final state, or else a log up to the seal. On `own`, which has the merge, the seal is the committed one. */
+function sourceOf(
+  survivors: readonly Survivor[],
+  own: Survivor,
+  { step }: LoggedStep,
+): Prefix | undefined {
+  const copies = replicasOf(survivors, step.sourceId);
+  const stored = copies.find(
+    ({ replica }) => isUsable(replica) && replica.descriptor?.range?.version === step.version,
+  );
+  if (stored !== undefined) return prefixOf(survivors, stored, stored.replica.base.index);
+  return soundest(
+    copies.map((held) => {
+      const commitIndex = held.survivor === own ? Infinity : knownCommit(survivors, held.replica);
+      const seal = stepsThrough(held.replica, commitIndex).find(
+        (each) => each.step.version === step.version,
+      );
+      return seal && prefixOf(survivors, held, seal.index);
+    }),
+  );
+}
+
+function soundest(prefixes: readonly (Prefix | undefined)[]): Prefix | undefined {
+  return (
+    prefixes.find((each) => each && !isSuspect(each)) ?? prefixes.find((each) => each !== undefined)
+  );
+}
+
+/** Whether one of its logs comes from a store with damage of unknown extent. */
+export function isSuspect({ replica, lender, sources }: Prefix): boolean {
+  return replica.isSuspect || [lender, ...sources.values()].some((each) => each && isSuspect(each));
+}
+
+/** Whether committed entries cannot be applied, because no survivor has the other partition of a split or merge. */
+export function isStranded(survivors: readonly Survivor[], held: Held): boolean {
+  return (
+    isUsable(held.replica) && prefixOf(survivors, held, held.replica.commitIndex) === undefined
+  );
+}
