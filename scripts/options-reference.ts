@@ -2,15 +2,15 @@
 
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { demoOptionTable } from '../src/server/demo/demo-options.ts';
+import { demoOptionTable } from '../src/server/demo/options.ts';
+import { configOption, serveOptionTable } from '../src/server/options/serve.ts';
 import {
   defaultOf,
   flagOf,
   type OptionRow,
   type OptionTable,
   variableOf,
-} from '../src/server/option-table.ts';
-import { configOption, serveOptionTable } from '../src/server/serve-options.ts';
+} from '../src/server/options/table.ts';
 import { fail, root } from './bootstrap.mjs';
 
 export const optionsPage = 'docs/reference/cli.md';
@@ -29,8 +29,8 @@ const links: Readonly<Record<string, string>> = {
 /** The text of the page, with present tables. */
 export function optionsReference(): string {
   const page = readFileSync(path.join(root, optionsPage), 'utf8');
-  const withServe = withTable(page, 'src/server/serve-options.ts', serveTable());
-  return withTable(withServe, 'src/server/demo/demo-options.ts', demoTable());
+  const withServe = withTable(page, 'src/server/options/serve.ts', serveTable());
+  return withTable(withServe, 'src/server/demo/options.ts', demoTable());
 }
 
 /** Replaces the table behind the comment that names its source. */

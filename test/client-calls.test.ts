@@ -12,8 +12,8 @@ import { staticDiscovery } from '../src/discovery/static.ts';
 import { openNode } from '../src/node/node.ts';
 import type { KommanderNode } from '../src/node/shared/api/node.ts';
 import type { StateMachine } from '../src/ports/state-machine.ts';
-import { KeyValueMachine } from '../src/server/key-value.ts';
-import { commandEntryType, encodeCommand } from '../src/server/key-value-command.ts';
+import { commandEntryType, encodeCommand } from '../src/server/store/command.ts';
+import { KeyValueMachine } from '../src/server/store/machine.ts';
 import { grpcTransport } from '../src/transport/grpc.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import {

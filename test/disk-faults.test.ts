@@ -21,15 +21,15 @@ import { rocksdbWal } from '../src/wal/rocksdb.ts';
 import { segmentFormat, segmentWal } from '../src/wal/segment.ts';
 import { sqliteWal } from '../src/wal/sqlite.ts';
 import { walWriterBatch } from './fixtures/wal-writer.ts';
-import { type ServerPlace, ServersInProcess } from './server-in-process.ts';
+import { type ServerPlace, ServersInProcess } from './server/in-process.ts';
 import {
   allReady,
   assertKeys,
   type NodeProcess,
   openProcesses,
   writeKeys,
-} from './server-node-process.ts';
-import { eventually, isReady, type StatusJson, statusOf } from './server-support.ts';
+} from './server/node-process.ts';
+import { eventually, isReady, type StatusJson, statusOf } from './server/support.ts';
 import { exhaustQuota, smallDisk, traceSyncs } from './support/disk-faults.ts';
 import { freePorts } from './support/ports.ts';
 

@@ -13,7 +13,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodeStatus } from '../src/node/shared/api/node.ts';
-import { singleServer } from './server-in-process.ts';
+import { singleServer } from './server/in-process.ts';
 import {
   endOf,
   fencesOf,

@@ -16,7 +16,7 @@ import { isKommanderError } from '../src/base/errors.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
 import { openNode } from '../src/node/node.ts';
 import type { KommanderNode } from '../src/node/shared/api/node.ts';
-import { writeCertificates } from '../src/server/certificates.ts';
+import { writeCertificates } from '../src/server/certificates/certificates.ts';
 import { grpcTransport } from '../src/transport/grpc.ts';
 import type { SecurityOptions } from '../src/transport/security/security-options.ts';
 import { memoryWal } from '../src/wal/memory.ts';

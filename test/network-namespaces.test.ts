@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { must } from '../src/base/assert.ts';
 import type { MulticastOptions } from '../src/discovery/multicast.ts';
 import type { MulticastNodeOptions, MulticastNodeReport } from './fixtures/multicast-node.ts';
-import { eventually } from './server-support.ts';
+import { eventually } from './server/support.ts';
 import { type Namespace, networkNamespaces } from './support/network-namespaces.ts';
 
 const fixture = fileURLToPath(new URL('fixtures/multicast-node.ts', import.meta.url));

@@ -12,7 +12,7 @@ import type {
   TransportNodeOrder,
   TransportNodeReport,
 } from './fixtures/transport-node.ts';
-import { eventually } from './server-support.ts';
+import { eventually } from './server/support.ts';
 import { testCertificates } from './support/certificates.ts';
 import { startNameServer } from './support/name-server.ts';
 import { type Namespace, networkNamespaces } from './support/network-namespaces.ts';

@@ -74,7 +74,7 @@ test(
 test('it serves the dashboard, and every file that this leads to', onOldestNode, async () => {
   await using project = await userProject(files, { withOptional: false });
   const program = String.raw`
-    const { openHttpApi } = await import(new URL('server/http-api.js', import.meta.resolve('kommander')));
+    const { openHttpApi } = await import(new URL('server/http/api.js', import.meta.resolve('kommander')));
     const api = await openHttpApi({ listen: '127.0.0.1:0' });
     const paths = new Set(['/']);
     for (const path of paths) {

@@ -9,7 +9,7 @@ import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { RegistryNodeReport } from './fixtures/registry-node.ts';
-import { eventually } from './server-support.ts';
+import { eventually } from './server/support.ts';
 import { testCertificates } from './support/certificates.ts';
 import { consulServer } from './support/consul-server.ts';
 import { freePorts } from './support/ports.ts';

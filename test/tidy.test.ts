@@ -14,8 +14,8 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/client/runtime.ts': 'is to the web platform what src/time is to Node.js',
   'src/dashboard/polling.ts': 'is the one clock of a page in a browser',
   'src/server/demo/': 'drives real processes from outside, and measures them',
-  'src/server/http-api.ts': 'bounds how long real sockets may take to drain',
-  'src/server/serve.ts': 'bounds the end of a real process',
+  'src/server/http/api.ts': 'bounds how long real sockets may take to drain',
+  'src/server/serve/serve.ts': 'bounds the end of a real process',
   'src/transport/security/challenge.ts': 'draws what makes a proof valid for one handshake only',
   'src/transport/shared/transport-options.ts':
     'draws the seed of the reconnect jitter when none is given',

@@ -1,7 +1,7 @@
 // Keeps the state current, one round of requests at a time, and notices when it is not.
 
 import type { ClusterOverview, Explanation, NodeReport } from '../index.ts';
-import type { Access } from '../server/token-lines.ts';
+import type { Access } from '../server/input/token-lines.ts';
 import { lastReports, withPoint } from './history.ts';
 import { ask, Refusal, reasonOf, tokenKey } from './requests.ts';
 import { state, update } from './state.ts';

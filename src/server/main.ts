@@ -2,7 +2,7 @@
 // The entry point of the command `kommander`. It checks the version of Node.js first, so that users of an old version see what to
 // do instead of a syntax error. A server handles signals from the start.
 
-import { takeSignals } from './signals.ts';
+import { takeSignals } from './serve/signals.ts';
 
 const nodeVersionMin = [22, 18] as const;
 

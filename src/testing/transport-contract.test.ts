@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { sized } from '../../test/support/test-size.ts';
-import { writeCertificates } from '../server/certificates.ts';
+import { writeCertificates } from '../server/certificates/certificates.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { grpcTransport } from '../transport/grpc.ts';
 import { memoryNetwork } from '../transport/memory.ts';

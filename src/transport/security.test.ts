@@ -16,7 +16,7 @@ import { must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { Lane } from '../ports/transport.ts';
-import { writeCertificates } from '../server/certificates.ts';
+import { writeCertificates } from '../server/certificates/certificates.ts';
 import { appendFrame, numberedFrame } from '../testing/sample-frames.ts';
 import { type BenchNode, type TransportBench, transportBench } from '../testing/transport-bench.ts';
 import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';

@@ -1,7 +1,7 @@
 // Makes one replica of a server differ, as a faulty memory module would: the log is right, and the state is not.
 
-import { KeyValueMachine } from '../../src/server/key-value.ts';
-import { decodeCommand, encodeCommand } from '../../src/server/key-value-command.ts';
+import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
+import { KeyValueMachine } from '../../src/server/store/machine.ts';
 
 /** An `apply` for all machines of this process. The first one that applies a put of `key` stores its value with a wrong bit. */
 export function withFlippedBit(key: string): KeyValueMachine['apply'] {

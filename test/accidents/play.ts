@@ -7,7 +7,7 @@ import type { TestContext } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import type { FindingCause } from '../../src/index.ts';
 import type { CheckName, Examination } from '../../src/server/doctor/check.ts';
-import { allReady, type NodeProcess } from '../server-node-process.ts';
+import { allReady, type NodeProcess } from '../server/node-process.ts';
 import { runCommand } from '../support/command-line.ts';
 import { until } from '../support/until.ts';
 import { Load } from './load.ts';

@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ComparisonJson, VerificationJson } from '../../src/server/comparison/json.ts';
-import { rebuildQuestion, verificationText } from '../../src/server/comparison/text.ts';
-import { KeyValueMachine } from '../../src/server/key-value.ts';
+import { rebuildQuestion, verificationText } from '../../src/server/cli/text/comparison.ts';
+import type { ComparisonJson, VerificationJson } from '../../src/server/http/json/comparison.ts';
+import { KeyValueMachine } from '../../src/server/store/machine.ts';
 import { withFlippedBit } from '../accidents/flipped-bit.ts';
-import { ServersInProcess, singleServer } from '../server-in-process.ts';
-import { eventually, isReady } from '../server-support.ts';
+import { ServersInProcess, singleServer } from '../server/in-process.ts';
+import { eventually, isReady } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { scriptedNode } from './support.ts';

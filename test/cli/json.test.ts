@@ -7,7 +7,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { pathOf, treeOf } from '../../src/server/cli/command.ts';
 import { buildProgram } from '../../src/server/cli/program.ts';
-import { singleServer } from '../server-in-process.ts';
+import { singleServer } from '../server/in-process.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { jsonLines, newFolder } from './support.ts';
@@ -60,12 +60,12 @@ const lines: Readonly<Record<string, object | string>> = {
 /** Commands that need more than one node in this process, and the tests that run them with `--output json`. */
 const elsewhere: Readonly<Record<string, string>> = {
   serve: 'cli/json.test.ts',
-  doctor: 'server-doctor.test.ts',
-  demo: 'demo.test.ts',
-  'recover plan': 'server-recover.test.ts',
-  'recover apply': 'server-recover.test.ts',
-  'recover verify': 'server-recover.test.ts',
-  replay: 'server-replay.test.ts',
+  doctor: 'server/doctor.test.ts',
+  demo: 'server/demo.test.ts',
+  'recover plan': 'server/recover.test.ts',
+  'recover apply': 'server/recover.test.ts',
+  'recover verify': 'server/recover.test.ts',
+  replay: 'server/replay.test.ts',
 };
 
 test('every command prints only JSON, and an error only on standard error', async (t) => {

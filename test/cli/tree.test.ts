@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { type Command, CommanderError } from 'commander';
 import { pathOf, treeOf } from '../../src/server/cli/command.ts';
 import { buildProgram } from '../../src/server/cli/program.ts';
-import { readDemoOptions } from '../../src/server/demo/demo-options.ts';
-import { readServeOptions } from '../../src/server/serve-options.ts';
+import { readDemoOptions } from '../../src/server/demo/options.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
 import { entryFile, runCommand, startCommand } from '../support/command-line.ts';
 import { jsonLines } from './support.ts';
 

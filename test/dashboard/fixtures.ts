@@ -8,9 +8,9 @@ import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Locator, Page } from 'playwright-core';
 import { must } from '../../src/base/assert.ts';
-import { openServer, type Server } from '../../src/server/serve.ts';
-import { readServeOptions } from '../../src/server/serve-options.ts';
-import { eventually, isReady } from '../server-support.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
+import { openServer, type Server } from '../../src/server/serve/serve.ts';
+import { eventually, isReady } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
 
 export const tokens = { full: 'the-token-that-acts', readOnly: 'the-token-that-looks' };

@@ -39,9 +39,10 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/replica/calls/requests.ts#readAndUse': 'not from bytes: a read of a replica',
   'raft/raft.ts#readIndex': 'not from bytes: a read of the paper',
   'server/demo/load.ts#readLinearizably': 'asks the nodes that the demo has started',
-  'server/http-tokens.ts#readTokenFile': 'reads a file and gives its text on as it is',
-  'server/written-file.ts#readWrittenBytes': 'reads a file up to a bound and gives it on as it is',
-  'server/written-file.ts#readWrittenText':
+  'server/http/tokens.ts#readTokenFile': 'reads a file and gives its text on as it is',
+  'server/input/written-file.ts#readWrittenBytes':
+    'reads a file up to a bound and gives it on as it is',
+  'server/input/written-file.ts#readWrittenText':
     'reads a file in one of three encodings; src/base/written-text.test.ts',
   'testing/simulation/disk-rows.ts#decodeLog': 'of the simulated disk, which nobody else writes',
   'testing/simulation/ways.ts#readBy': 'not from bytes: a read of a simulated client',

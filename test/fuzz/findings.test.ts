@@ -26,11 +26,11 @@ import {
 } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { encodeRuns, layOutRun } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
-import { request } from '../../src/server/cli/requests.ts';
-import { targetAt } from '../../src/server/cli/target.ts';
-import { readState } from '../../src/server/key-value-snapshot.ts';
-import { readServeOptions } from '../../src/server/serve-options.ts';
-import { askPeer, parsePeerUrls } from '../../src/server/wal-peers.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
+import { request } from '../../src/server/remote/requests.ts';
+import { targetAt } from '../../src/server/remote/target.ts';
+import { readState } from '../../src/server/store/snapshot.ts';
+import { askPeer, parsePeerUrls } from '../../src/server/wal/peers.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import { decodeBatchMark, encodeBatchMark, encodeMeta } from '../../src/wal/engine/record.ts';
 import { memoryFiles } from '../../src/wal/files/memory-files.ts';

@@ -14,8 +14,8 @@ import { stateTopic } from '../../src/node/services/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/services/diagnosis/topics.ts';
 import { pageTopic } from '../../src/node/services/feed/serving.ts';
 import { writeTopic } from '../../src/node/services/routing/remote.ts';
-import { requestCodec } from '../../src/server/key-value-requests.ts';
-import { pageCodec, watchQueryCodec } from '../../src/server/watch/queries.ts';
+import { requestCodec } from '../../src/server/store/requests.ts';
+import { pageCodec, watchQueryCodec } from '../../src/server/store/watch-queries.ts';
 import { sampleNodeReport, sampleReplicaReport } from '../support/sample-reports.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 

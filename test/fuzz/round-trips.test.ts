@@ -40,7 +40,7 @@ import {
   Transition,
 } from '../../src/raft/conf-change.ts';
 import { EntryKind, payloadOf, proposedEntry } from '../../src/raft/types.ts';
-import { decodeCommand, encodeCommand } from '../../src/server/key-value-command.ts';
+import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
 import {
   decodeTimestamp,
   encodeTimestamp,

@@ -4,23 +4,27 @@
 import { crc32 } from 'node:zlib';
 import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
-import { parseProfiles } from '../../src/server/cli/profiles.ts';
-import { readDemoOptions } from '../../src/server/demo/demo-options.ts';
-import { parseBatch, parseOperation, parseValue } from '../../src/server/http-batch-operations.ts';
-import { parseIdempotency } from '../../src/server/http-idempotency.ts';
+import { readDemoOptions } from '../../src/server/demo/options.ts';
+import {
+  parseBatch,
+  parseOperation,
+  parseValue,
+} from '../../src/server/http/keys/batch-operations.ts';
+import { parseIdempotency } from '../../src/server/http/keys/idempotency.ts';
 import {
   parseConsistency,
   parseForward,
   parseIfIndex,
   parseKey,
   parseKeyed,
-} from '../../src/server/http-key-parameters.ts';
-import { decodeCommand, encodeCommand } from '../../src/server/key-value-command.ts';
-import { decodeQuery } from '../../src/server/key-value-query.ts';
-import { readState } from '../../src/server/key-value-snapshot.ts';
-import { readServeOptions } from '../../src/server/serve-options.ts';
-import { parseTokens } from '../../src/server/token-lines.ts';
-import { parsePeerUrls } from '../../src/server/wal-peers.ts';
+} from '../../src/server/http/keys/parameters.ts';
+import { parseTokens } from '../../src/server/input/token-lines.ts';
+import { readServeOptions } from '../../src/server/options/serve.ts';
+import { parseProfiles } from '../../src/server/remote/profiles.ts';
+import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
+import { decodeQuery } from '../../src/server/store/query.ts';
+import { readState } from '../../src/server/store/snapshot.ts';
+import { parsePeerUrls } from '../../src/server/wal/peers.ts';
 import { firstRevision, formatRevision, parseRevision } from '../../src/server/watch/revision.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import {
@@ -104,13 +108,13 @@ export const serverDecoders: readonly Decoder[] = [
     name: 'http-target',
     covers: [
       'transport/http/request-target.ts#parseTarget',
-      'server/http-key-parameters.ts#parseKey',
-      'server/http-key-parameters.ts#parseKeyed',
+      'server/http/keys/parameters.ts#parseKey',
+      'server/http/keys/parameters.ts#parseKeyed',
       'transport/http/request-target.ts#parseQuery',
       'transport/http/request-target.ts#parseInteger',
-      'server/http-key-parameters.ts#parseIfIndex',
-      'server/http-key-parameters.ts#parseForward',
-      'server/http-key-parameters.ts#parseConsistency',
+      'server/http/keys/parameters.ts#parseIfIndex',
+      'server/http/keys/parameters.ts#parseForward',
+      'server/http/keys/parameters.ts#parseConsistency',
       'transport/http/request-target.ts#parseChoice',
     ],
     form: 'text',
@@ -167,7 +171,7 @@ export const serverDecoders: readonly Decoder[] = [
   decoderOf({
     name: 'http-batch',
     covers: ['parseBatch', 'parseOperation', 'parseValue'].map(
-      (name) => `server/http-batch-operations.ts#${name}`,
+      (name) => `server/http/keys/batch-operations.ts#${name}`,
     ),
     form: 'text',
     samples: [
@@ -183,7 +187,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-idempotency',
-    covers: ['server/http-idempotency.ts#parseIdempotency'],
+    covers: ['server/http/keys/idempotency.ts#parseIdempotency'],
     form: 'text',
     samples: ['"a \\"b\\""\n7\n100', '8e03978e-40d5'].map(textSample),
     decode(bytes) {
@@ -207,7 +211,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'key-value-command',
-    covers: ['server/key-value-command.ts#decodeCommand'],
+    covers: ['server/store/command.ts#decodeCommand'],
     form: 'bytes',
     samples: [
       encodeCommand({ operation: 'put', key: 'köy', value: new Uint8Array(40), ifIndex: 300 }),
@@ -220,7 +224,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'key-value-query',
-    covers: ['server/key-value-query.ts#decodeQuery'],
+    covers: ['server/store/query.ts#decodeQuery'],
     form: 'bytes',
     samples: [textSample('\u0001k\u00f6y'), textSample('\u0001a/b')],
     decode: decodeQuery,
@@ -231,7 +235,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'key-value-state',
-    covers: ['server/key-value-snapshot.ts#readState'],
+    covers: ['server/store/snapshot.ts#readState'],
     form: 'bytes',
     samples: [
       stateBytes(['a', 'b', 'c/d', 'ü']),
@@ -249,8 +253,8 @@ export const serverDecoders: readonly Decoder[] = [
   decoderOf({
     name: 'serve-options',
     covers: [
-      'server/serve-options.ts#readServeOptions',
-      'server/written-object.ts#parseWrittenObject',
+      'server/options/serve.ts#readServeOptions',
+      'server/input/written-object.ts#parseWrittenObject',
     ],
     form: 'json',
     samples: [textSample(JSON.stringify(serveConfig))],
@@ -284,7 +288,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'demo-options',
-    covers: ['server/demo/demo-options.ts#readDemoOptions'],
+    covers: ['server/demo/options.ts#readDemoOptions'],
     form: 'text',
     samples: [textSample('seconds=20&wal=sqlite&partitions=8&killLeaderEvery=5&clients=3&data=x')],
     decode: (bytes) => void readDemoOptions(Object.fromEntries(new URLSearchParams(textOf(bytes)))),
@@ -293,7 +297,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-tokens',
-    covers: ['server/token-lines.ts#parseTokens'],
+    covers: ['server/input/token-lines.ts#parseTokens'],
     form: 'text',
     samples: [
       '# of May\nthe-first-token-0\n\n another-token-1! # Ann\r\nTOKEN="a-third-token-222" read-only',
@@ -305,7 +309,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'profiles',
-    covers: ['server/cli/profiles.ts#parseProfiles'],
+    covers: ['server/remote/profiles.ts#parseProfiles'],
     form: 'text',
     samples: [textSample('{"p":{"url":["a:7101","https://b/"],"ca":"~/ca"},"q":{"url":"c,d"}}')],
     decode: (bytes) => parseProfiles(textOf(bytes), '/profiles.json'),
@@ -314,7 +318,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'peer-urls',
-    covers: ['server/wal-peers.ts#parsePeerUrls'],
+    covers: ['server/wal/peers.ts#parsePeerUrls'],
     form: 'text',
     samples: [textSample('http://127.0.0.1:7101,https://b.example/x/')],
     decode: (bytes) => parsePeerUrls(textOf(bytes)),

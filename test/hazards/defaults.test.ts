@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import { checkOptions } from '../../src/node/shared/options.ts';
-import { serveOptionTable } from '../../src/server/serve-options.ts';
+import { serveOptionTable } from '../../src/server/options/serve.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { checkedOptions } from '../../src/transport/shared/transport-options.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
@@ -79,7 +79,10 @@ test('by default a write is synced on a quorum of disks before it is acknowledge
 /** Sources of a folder without tests and without the file that checks the options. */
 function sourcesOf(pattern: string, checking: readonly string[]): string {
   return globSync(pattern, { cwd: root })
-    .filter((file) => !/\.test\.ts$/.test(file) && !checking.includes(path.basename(file)))
+    .filter(
+      (file) =>
+        !/\.test\.ts$/.test(file) && !checking.some((name) => file.endsWith(path.join('/', name))),
+    )
     .map((file) =>
       readFileSync(path.join(root, file), 'utf8').replace(/^\s*(\/\/|\*|\/\*).*$/gm, ''),
     )
@@ -117,7 +120,7 @@ test('every option of the gRPC transport is read by it', () => {
 
 test('every option of the server is read by it', () => {
   const names = Object.keys(serveOptionTable);
-  const source = sourcesOf('src/server/*.ts', ['serve-options.ts']);
+  const source = sourcesOf('src/server/{serve,options}/*.ts', ['options/serve.ts']);
   // These go to the node under their own names, and another test shows that it reads them.
   const passedOn = /const passedOnNames = \[([^\]]*)\]/.exec(source)?.[1] ?? '';
   assert.deepEqual(

@@ -6,7 +6,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.ts';
-import { NodeProcess } from '../server-node-process.ts';
+import { NodeProcess } from '../server/node-process.ts';
 import { letGo, makeVolume, mount, unmount, type Volume } from './volumes.ts';
 
 /** The built command line: it starts in half the time of the sources. */

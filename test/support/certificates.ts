@@ -6,8 +6,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
-import { type CertificateContent, signCertificate } from '../../src/server/certificate-signing.ts';
-import { writeCertificates } from '../../src/server/certificates.ts';
+import { writeCertificates } from '../../src/server/certificates/certificates.ts';
+import { type CertificateContent, signCertificate } from '../../src/server/certificates/signing.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import type { TlsFiles } from '../../src/transport/security/security-options.ts';
 

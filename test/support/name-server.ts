@@ -8,7 +8,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { eventually } from '../server-support.ts';
+import { eventually } from '../server/support.ts';
 import type { Namespace } from './network-namespaces.ts';
 
 export interface NameServer {

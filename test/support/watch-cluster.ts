@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { must } from '../../src/base/assert.ts';
 import { utf8Text } from '../../src/base/bytes.ts';
-import type { KeyValueResult } from '../../src/server/key-value.ts';
-import { commandEntryType, encodeCommand } from '../../src/server/key-value-command.ts';
+import { commandEntryType, encodeCommand } from '../../src/server/store/command.ts';
+import type { KeyValueResult } from '../../src/server/store/machine.ts';
 import { watchedMachines } from '../../src/server/watch/machines.ts';
 import { Watches, type WatchRequest } from '../../src/server/watch/watches.ts';
 import { type NodeCluster, type NodeClusterOptions, nodeCluster, text } from './node-cluster.ts';

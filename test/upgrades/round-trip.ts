@@ -8,9 +8,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ownGeneration } from '../../src/base/release.ts';
 import { createClient } from '../../src/client/index.ts';
 import { features } from '../../src/node/peers/features.ts';
-import type { UpgradeJson } from '../../src/server/upgrade/route.ts';
-import { NodeProcess } from '../server-node-process.ts';
-import { eventually, isReady, type StatusJson, statusOf } from '../server-support.ts';
+import type { UpgradeJson } from '../../src/server/http/operators/upgrade.ts';
+import { NodeProcess } from '../server/node-process.ts';
+import { eventually, isReady, type StatusJson, statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
 import { assertStored, beginLoad, fillLog, type Load, type LoadOptions } from './load.ts';
 

@@ -18,7 +18,7 @@ import { lockStoreForReading } from '../../src/wal/directory/store-lock.ts';
 import { encodeHardState, encodeMeta } from '../../src/wal/engine/record.ts';
 import { KeyKind, metaKey, partitionKey, runKey } from '../../src/wal/rocksdb/keys.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
-import { eventually } from '../server-support.ts';
+import { eventually } from '../server/support.ts';
 import { type Outcome, runCommand, startCommand } from '../support/command-line.ts';
 import { durableEngines } from '../support/durable-engines.ts';
 import { flipBlob } from '../support/sqlite-files.ts';
@@ -431,7 +431,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     const [path, temporary] = [join(directory, 'store'), join(directory, 'tmp')];
     await mkdir(temporary);
     await nodeStore(path);
-    const engines = new URL('../../src/server/wal-engines.ts', import.meta.url);
+    const engines = new URL('../../src/server/wal/engines.ts', import.meta.url);
     const program = `
       import { openClosedStore } from ${JSON.stringify(fileURLToPath(engines))};
       await openClosedStore(process.argv[1]);

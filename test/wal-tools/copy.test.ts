@@ -12,9 +12,9 @@ import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descrip
 import type { SnapshotFacts } from '../../src/ports/snapshot-store.ts';
 import type { Wal } from '../../src/ports/wal.ts';
 import { emptyConfState } from '../../src/raft/types.ts';
-import { buildStore, differences, placeStore } from '../../src/server/wal-build.ts';
-import { convertStore } from '../../src/server/wal-convert.ts';
-import { engineNamed, openClosedStore } from '../../src/server/wal-engines.ts';
+import { buildStore, differences, placeStore } from '../../src/server/wal/build.ts';
+import { convertStore } from '../../src/server/wal/convert.ts';
+import { engineNamed, openClosedStore } from '../../src/server/wal/engines.ts';
 import {
   contentsOf,
   emptyModel,

@@ -4,13 +4,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { LogPeer } from '../../src/server/wal-peers.ts';
+import type { LogPeer } from '../../src/server/wal/peers.ts';
 import {
   checkUpToDate,
   needsOf,
   type PartitionNeed,
   peerFor,
-} from '../../src/server/wal-repair-plan.ts';
+} from '../../src/server/wal/repair-plan.ts';
 import { membersOf } from '../../src/testing/wal-model.ts';
 import type { StoreDamage } from '../../src/wal/closed/store-reader.ts';
 import type { StoreSurvey, SurveyedPartition } from '../../src/wal/closed/store-survey.ts';

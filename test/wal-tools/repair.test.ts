@@ -13,12 +13,12 @@ import { firstRangeState } from '../../src/node/replica/state/ranges.ts';
 import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../../src/ports/run.ts';
 import { type Entry, emptyConfState } from '../../src/raft/types.ts';
-import { openHttpApi } from '../../src/server/http-api.ts';
-import { openServer, type Server } from '../../src/server/serve.ts';
-import { openClosedStore } from '../../src/server/wal-engines.ts';
-import { fetchEntries, type LogPeer, parsePeerUrls } from '../../src/server/wal-peers.ts';
-import { repairStore } from '../../src/server/wal-repair.ts';
-import { repairedItems } from '../../src/server/wal-repair-entries.ts';
+import { openHttpApi } from '../../src/server/http/api.ts';
+import { openServer, type Server } from '../../src/server/serve/serve.ts';
+import { openClosedStore } from '../../src/server/wal/engines.ts';
+import { fetchEntries, type LogPeer, parsePeerUrls } from '../../src/server/wal/peers.ts';
+import { repairStore } from '../../src/server/wal/repair.ts';
+import { repairedItems } from '../../src/server/wal/repair-entries.ts';
 import { factsOf } from '../../src/testing/wal-model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import {
@@ -29,8 +29,8 @@ import {
 import { runKey } from '../../src/wal/rocksdb/keys.ts';
 import { namePattern } from '../../src/wal/segment/open.ts';
 import { StreamKind, tryReadRecord } from '../../src/wal/segment/record.ts';
-import { fakeService } from '../server-fake-node.ts';
-import { eventually, isReady, serveOptions, statusOf } from '../server-support.ts';
+import { fakeService } from '../server/fake-node.ts';
+import { eventually, isReady, serveOptions, statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
 import { flipBlob, tamper as tamperRows } from '../support/sqlite-files.ts';
 import {

@@ -10,7 +10,7 @@ import { type TestContext, test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { encodeRuns } from '../../src/ports/run.ts';
-import { differences } from '../../src/server/wal-build.ts';
+import { differences } from '../../src/server/wal/build.ts';
 import { membersOf } from '../../src/testing/wal-model.ts';
 import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { encodeBase } from '../../src/wal/engine/record.ts';

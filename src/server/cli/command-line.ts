@@ -1,7 +1,7 @@
 // Runs a command line of `kommander`. The commands are listed in `program.ts`.
 
-import { reportFailure } from './failure.ts';
-import { guardOutput } from './output.ts';
+import { reportFailure } from '../terminal/failure.ts';
+import { guardOutput } from '../terminal/output.ts';
 import { buildProgram } from './program.ts';
 
 /**

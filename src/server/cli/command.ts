@@ -2,10 +2,10 @@
 
 import { type Command, Option } from 'commander';
 import { must } from '../../base/assert.ts';
-import { flagOf, helpOf, type OptionTable } from '../option-table.ts';
-import { booleanIn, nameAmong } from '../spellings.ts';
-import { defaultUrl } from './urls.ts';
-import { clientVariables, tokenVariable } from './variables.ts';
+import { clientVariables, tokenVariable } from '../input/client-variables.ts';
+import { booleanIn, nameAmong } from '../input/spellings.ts';
+import { defaultUrl } from '../input/urls.ts';
+import { flagOf, helpOf, type OptionTable } from '../options/table.ts';
 
 export interface CommandText {
   readonly name: string;

@@ -3,27 +3,27 @@
 
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../../base/release.ts';
-import { addRebuildCommand, addVerifyCommand } from '../comparison/commands.ts';
-import { addDoctorCommand } from '../doctor/command.ts';
-import { addExplainCommand } from '../explain/command.ts';
-import { addRecoverCommands } from '../recover/command.ts';
-import { addUpgradeCommand } from '../upgrade/command.ts';
-import { addBackupCommands } from './backup-commands.ts';
-import { addBalanceCommands } from './balance-commands.ts';
-import { addCertificateCommands } from './certificate-commands.ts';
+import { isAllJson, printError } from '../terminal/output.ts';
 import { choosing, examplesText } from './command.ts';
-import { addCompletionCommand } from './completion-command.ts';
+import { addBackupCommands } from './commands/backup.ts';
+import { addBalanceCommands } from './commands/balance.ts';
+import { addCertificateCommands } from './commands/certs.ts';
+import { addRebuildCommand, addVerifyCommand } from './commands/comparison.ts';
+import { addDoctorCommand } from './commands/doctor.ts';
+import { addExplainCommand } from './commands/explain.ts';
+import { addKeyCommands } from './commands/keys.ts';
+import { addMembersCommands } from './commands/members.ts';
+import { addStatusCommand, addTransferCommand } from './commands/node.ts';
+import { addPartitionsCommands } from './commands/partitions.ts';
+import { addProfilesCommand } from './commands/profiles.ts';
+import { addRecoverCommands } from './commands/recover.ts';
+import { addReplayCommand } from './commands/replay.ts';
+import { addDemoCommand, addServeCommand } from './commands/serve.ts';
+import { addUpgradeCommand } from './commands/upgrade.ts';
+import { addWalCommands } from './commands/wal.ts';
+import { addWatchCommand } from './commands/watch.ts';
+import { addCompletionCommand } from './completion/command.ts';
 import { configureHelp } from './help.ts';
-import { addKeyCommands } from './key-commands.ts';
-import { addMembersCommands } from './members-commands.ts';
-import { addStatusCommand, addTransferCommand } from './node-commands.ts';
-import { isAllJson, printError } from './output.ts';
-import { addPartitionsCommands } from './partitions-commands.ts';
-import { addProfilesCommand } from './profiles-command.ts';
-import { addReplayCommand } from './replay-command.ts';
-import { addDemoCommand, addServeCommand } from './serve-commands.ts';
-import { addWalCommands } from './wal-commands.ts';
-import { addWatchCommand } from './watch-command.ts';
 
 /** @param entryFile the script that was started, for commands that start it again */
 export function buildProgram(entryFile: string): Command {

@@ -6,9 +6,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { WriteStream } from 'node:tty';
 import { type Random, seededRandom } from '../../base/random.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { onEndSignals } from '../signals.ts';
+import { onEndSignals } from '../serve/signals.ts';
 import { Cluster, mustBecomeHealthy } from './cluster.ts';
-import type { DemoOptions } from './demo-options.ts';
 import { fill } from './filling.ts';
 import { findFreePorts, type NodePorts } from './free-ports.ts';
 import { growAndShrink, growingIds } from './growth.ts';
@@ -16,6 +15,7 @@ import { type Load, startLoad } from './load.ts';
 import { loopbackMulticast } from './multicast-check.ts';
 import type { NodeProcess } from './node-process.ts';
 import { type NodeSecurity, openNodeSecurity } from './node-security.ts';
+import type { DemoOptions } from './options.ts';
 import {
   invitation,
   type LiveFigures,

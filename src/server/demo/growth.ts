@@ -3,8 +3,8 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../base/assert.ts';
-import { textOf } from '../cli/requests.ts';
-import { targetAt } from '../cli/target.ts';
+import { textOf } from '../remote/requests.ts';
+import { targetAt } from '../remote/target.ts';
 import type { Availability } from './availability.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';

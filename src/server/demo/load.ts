@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { HttpErrorBody } from '../../base/http-errors.ts';
 import type { Random } from '../../base/random.ts';
 import { hashOfKey } from '../../index.ts';
-import { hashEnd } from '../partitions-json.ts';
+import { hashEnd } from '../http/json/partitions.ts';
 import { Availability } from './availability.ts';
 import type { Cluster } from './cluster.ts';
 import { ConnectionFailure, HttpConnection, type HttpReply } from './http-connection.ts';

@@ -5,7 +5,7 @@ import { randomBytes } from 'node:crypto';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import type { DemoOptions } from './demo-options.ts';
+import type { DemoOptions } from './options.ts';
 
 /** Nodes check their secrets every second, and use a file that has stopped changing. */
 const takenMs = 3_000;
@@ -40,7 +40,7 @@ async function withCertificates(
   directory: string,
   nodeIds: readonly string[],
 ): Promise<NodeSecurity> {
-  const { writeCertificates } = await import('../certificates.ts');
+  const { writeCertificates } = await import('../certificates/certificates.ts');
   await writeCertificates({ directory, nodes: nodeIds, hosts: ['127.0.0.1'] });
   const flagsOf = (nodeId: string): readonly string[] => [
     ...['--security', 'mtls', '--tls-ca', join(directory, 'ca.pem')],

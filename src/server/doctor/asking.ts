@@ -10,9 +10,9 @@ import { QuestionClient } from '../../transport/direct/request-client.ts';
 import { openSecurity } from '../../transport/security/security.ts';
 import { SessionMonitor } from '../../transport/shared/session-monitor.ts';
 import { checkedOptions } from '../../transport/shared/transport-options.ts';
-import { isIdList } from '../discovery-option.ts';
-import type { ServeOptions } from '../serve-options.ts';
-import { nodeSecurityOf } from '../serve-security.ts';
+import { isIdList } from '../options/discovery.ts';
+import type { ServeOptions } from '../options/serve.ts';
+import { nodeSecurityOf } from '../serve/security.ts';
 
 export interface Address {
   readonly endpoint: Endpoint;

@@ -2,7 +2,7 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import { harmless } from '../../base/shown-json.ts';
-import { alignedLines } from '../cli/table.ts';
+import { alignedLines } from '../terminal/table.ts';
 
 /** In the order of the output. */
 export const checkNames = [

@@ -2,10 +2,10 @@
 
 import type { Heard, MemberAnswer, NewcomerAnswer } from '../../node/control/joining/questions.ts';
 import { listed, twoVotersAdvice, twoVotersText } from '../../node/shared/wording.ts';
-import { isIdList } from '../discovery-option.ts';
-import { idsOf } from '../option-values.ts';
-import { clusterOptionsOf } from '../serve-cluster.ts';
-import type { ServeOptions } from '../serve-options.ts';
+import { clusterOptionsOf } from '../options/cluster.ts';
+import { isIdList } from '../options/discovery.ts';
+import type { ServeOptions } from '../options/serve.ts';
+import { idsOf } from '../options/values.ts';
 import { type Check, failed, ok, unchecked, warning } from './check.ts';
 
 /** @param isNew whether the node has no data yet */

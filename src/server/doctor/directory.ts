@@ -16,7 +16,7 @@ import { diskFiguresAt, diskSpaceAt } from '../../wal/files/free-bytes.ts';
 import { checkRocksDb } from '../../wal/rocksdb/machine.ts';
 import { reserveBytesByDefault } from '../../wal/rocksdb.ts';
 import { freeBytesMin } from '../../wal/segment/room.ts';
-import type { ServeOptions } from '../serve-options.ts';
+import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';
 import { judgeSpace, judgeSync } from './verdicts.ts';
 

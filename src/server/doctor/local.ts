@@ -5,12 +5,12 @@ import { formatEndpoint, isWildcardEndpoint, parseEndpoint } from '../../base/en
 import { isKommanderError } from '../../base/errors.ts';
 import { listed } from '../../node/shared/wording.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { credentialsOf } from '../cli/http-client.ts';
-import { type Target, targetAt } from '../cli/target.ts';
-import { tokenVariable } from '../cli/variables.ts';
-import { openFilesMax } from '../open-files.ts';
-import type { ServeOptions } from '../serve-options.ts';
-import { checkSecurity } from '../serve-security.ts';
+import { tokenVariable } from '../input/client-variables.ts';
+import type { ServeOptions } from '../options/serve.ts';
+import { credentialsOf } from '../remote/http-client.ts';
+import { type Target, targetAt } from '../remote/target.ts';
+import { openFilesMax } from '../serve/open-files.ts';
+import { checkSecurity } from '../serve/security.ts';
 import { askAt, givenPeers, type Reply } from './asking.ts';
 import { checkCertificates } from './certificates.ts';
 import {

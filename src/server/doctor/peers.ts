@@ -4,7 +4,7 @@ import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
 import { durationText } from '../../node/shared/wording.ts';
 import { portAdvice } from '../../transport/direct/request-client.ts';
-import type { ServeOptions } from '../serve-options.ts';
+import type { ServeOptions } from '../options/serve.ts';
 import type { Reply } from './asking.ts';
 import { type Check, failed, ok, warning } from './check.ts';
 import { judgeClocks, judgeVersions, type NodeRelease, type PeerClock } from './verdicts.ts';

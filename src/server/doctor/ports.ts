@@ -4,7 +4,7 @@ import { createServer } from 'node:net';
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { silentObserver } from '../../ports/observer.ts';
 import { listenAt } from '../../transport/inbound/listen-at.ts';
-import type { ServeOptions } from '../serve-options.ts';
+import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, problemOf, warning } from './check.ts';
 
 /** Both are held at the same time, since they may be in each other's way. */

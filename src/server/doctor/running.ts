@@ -3,8 +3,8 @@
 import { isKommanderError } from '../../base/errors.ts';
 import type { ClusterOverview, ConnectionReport, Finding, NodeReport } from '../../index.ts';
 import { durationText, listed, twoVotersAdvice, twoVotersIn } from '../../node/shared/wording.ts';
-import { askedUrl, callRoute, textOf } from '../cli/requests.ts';
-import { type Target, targetAt } from '../cli/target.ts';
+import { askedUrl, callRoute, textOf } from '../remote/requests.ts';
+import { type Target, targetAt } from '../remote/target.ts';
 import {
   type Check,
   checkNames,

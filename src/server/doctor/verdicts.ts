@@ -3,7 +3,7 @@
 import { isNearlyFull, thresholds } from '../../node/services/diagnosis/thresholds.ts';
 import { durationText, listed, sizeText, timeText } from '../../node/shared/wording.ts';
 import type { DiskSpace } from '../../ports/wal.ts';
-import { connectionShares } from '../open-files.ts';
+import { connectionShares } from '../serve/open-files.ts';
 import { type Check, failed, ok, unchecked, warning } from './check.ts';
 
 export function judgeSpace(space: DiskSpace, isFull: boolean): Check {

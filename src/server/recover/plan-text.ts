@@ -2,7 +2,7 @@
 
 import { formatTimestamp } from '../../index.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { alignedLines } from '../cli/table.ts';
+import { alignedLines } from '../terminal/table.ts';
 import { hashEnd } from '../watch/revision.ts';
 import { memberIds, type Plan } from './plan.ts';
 

@@ -9,7 +9,7 @@ import type { Recovery } from '../../offline/recovery/recovery.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
-import { isIdList } from '../discovery-option.ts';
+import { isIdList } from '../options/discovery.ts';
 
 const format = 'kommander recovery plan 1';
 const idLength = 12;

@@ -7,11 +7,11 @@ import { assert, must } from '../../base/assert.ts';
 import { type OldStore, prepareRecovery, type Recovery } from '../../offline/recovery/recovery.ts';
 import { closedSnapshots } from '../../wal/closed/snapshot-copy.ts';
 import { surveyStore } from '../../wal/closed/store-survey.ts';
-import { show } from '../cli/output.ts';
-import { type Progress, withProgress } from '../cli/progress.ts';
-import { checkOptions } from '../option-table.ts';
-import { serveOptionTable } from '../serve-options.ts';
-import { type ClosedStore, openClosedStore, type WalEngine } from '../wal-engines.ts';
+import { serveOptionTable } from '../options/serve.ts';
+import { checkOptions } from '../options/table.ts';
+import { show } from '../terminal/output.ts';
+import { type Progress, withProgress } from '../terminal/progress.ts';
+import { type ClosedStore, openClosedStore, type WalEngine } from '../wal/engines.ts';
 import { logsIn, type Plan, planOf, savePlan } from './plan.ts';
 import { planText } from './plan-text.ts';
 

@@ -6,12 +6,12 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { describeFacts } from '../../index.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
-import { show } from '../cli/output.ts';
-import { withProgress } from '../cli/progress.ts';
-import { jsonOf } from '../cli/requests.ts';
-import { type Target, targetAt, targetOf } from '../cli/target.ts';
-import { openClosedStore } from '../wal-engines.ts';
-import { reportOf } from '../wal-inspect.ts';
+import { jsonOf } from '../remote/requests.ts';
+import { type Target, targetAt, targetOf } from '../remote/target.ts';
+import { show } from '../terminal/output.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { openClosedStore } from '../wal/engines.ts';
+import { reportOf } from '../wal/inspect.ts';
 import { loadPlan, logsIn, memberIds, type Plan } from './plan.ts';
 import { partitionsText } from './plan-text.ts';
 

@@ -4,7 +4,7 @@
 
 import { must } from '../../base/assert.ts';
 import { ByteReader, tryWriteAscii, utf8Bytes, writeVarint } from '../../base/bytes.ts';
-import { type Change, changeBytes } from './queries.ts';
+import { type Change, changeBytes } from '../store/watch-queries.ts';
 
 /** Bytes of a chunk, unless it is for a single change that needs more. */
 const chunkBytes = 65_536;

@@ -5,7 +5,7 @@ import { isUtf8 } from 'node:buffer';
 import type { KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import { harmless } from '../../base/shown-json.ts';
-import type { Change } from './queries.ts';
+import type { Change } from '../store/watch-queries.ts';
 
 export function markEvent(name: 'reset' | 'ready' | 'progress', id?: string): string {
   return eventText(name, '{}', id);

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyMove } from '../../index.ts';
+import { type Change, changeBytes } from '../store/watch-queries.ts';
 import { History, linksMax, pageOf } from './history.ts';
-import { type Change, changeBytes } from './queries.ts';
 
 const range = { fromHash: 0, endHash: 8 };
 const change = { key: 'a', version: 3, value: undefined };

@@ -4,14 +4,14 @@
 
 import type { KeyMove } from '../../index.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { ChangeLog } from './change-log.ts';
 import {
   type Change,
   type ChangesPage,
   type ChangesQuery,
   changeBytes,
   pageBytes,
-} from './queries.ts';
+} from '../store/watch-queries.ts';
+import { ChangeLog } from './change-log.ts';
 import { countBefore } from './search.ts';
 
 /** Splits and merges that a node remembers. */

@@ -4,9 +4,15 @@ import { must } from '../../base/assert.ts';
 import { decode, encode } from '../../base/codec.ts';
 import type { NodeListeners } from '../../index.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { KeyValueMachine } from '../key-value.ts';
+import { KeyValueMachine } from '../store/machine.ts';
+import {
+  changesCodec,
+  firstPage,
+  pageChangesMax,
+  pageCodec,
+  watchQueryCodec,
+} from '../store/watch-queries.ts';
 import { History, pageOf, type Track } from './history.ts';
-import { changesCodec, firstPage, pageChangesMax, pageCodec, watchQueryCodec } from './queries.ts';
 
 /** `stateMachine` and `listeners` are options of the node. */
 export interface WatchedMachines {

@@ -22,7 +22,7 @@ import {
   pageCodec,
   type WatchQuery,
   watchQueryCodec,
-} from './queries.ts';
+} from '../store/watch-queries.ts';
 import { revisionGone } from './revision.ts';
 import { countBefore } from './search.ts';
 

@@ -2,9 +2,9 @@
 // reader has taken the one before, so a slow reader only falls behind in the history.
 
 import type { Hashes } from '../../index.ts';
-import { askEach } from '../partition-survey.ts';
+import { askEach } from '../store/partition-survey.ts';
+import type { ChangesPage } from '../store/watch-queries.ts';
 import { changeEvent, markEvent } from './events.ts';
-import type { ChangesPage } from './queries.ts';
 import {
   advance,
   formatRevision,

@@ -1,5 +1,5 @@
 // Finds what answers a request by its method and path. Both APIs of a node are tables of routes: the HTTP API in
-// src/server/http-routes.ts, and the JSON routes of the node's own port in src/transport/calls/node-routes.ts.
+// src/server/http/routes.ts, and the JSON routes of the node's own port in src/transport/calls/node-routes.ts.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';

@@ -19,7 +19,7 @@ import { type TestContext, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
 import type { NodeCalls } from '../../ports/calls.ts';
 import { Lane } from '../../ports/transport.ts';
-import { writeCertificates } from '../../server/certificates.ts';
+import { writeCertificates } from '../../server/certificates/certificates.ts';
 import { type BenchNode, transportBench } from '../../testing/transport-bench.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport, type NetworkTransport } from '../grpc.ts';

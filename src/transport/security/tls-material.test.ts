@@ -28,7 +28,7 @@ import {
 } from 'node:tls';
 import { writeSelfSigned } from '../../../test/support/certificates.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
-import { writeCertificates } from '../../server/certificates.ts';
+import { writeCertificates } from '../../server/certificates/certificates.ts';
 import { type VirtualClock, virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { fingerprintOf } from './certificate-owner.ts';

@@ -1,0 +1,39 @@
+// Checks the arguments and options that several client commands have. A bad one ends the command before any request.
+
+import * as v from 'valibot';
+import { KommanderError } from '../../base/errors.ts';
+import { millisecondsIn } from '../input/spellings.ts';
+import type { OptionValue } from '../options/table.ts';
+
+/** Of a cluster, with partition 0. */
+export const partitionCountMax = 65_536;
+
+/** @throws INVALID_OPTION */
+export function valueIn<Value>(option: string, text: string, kind: OptionValue<Value>): Value {
+  const parsed = v.safeParse(kind.schema, text);
+  if (parsed.success) return parsed.output;
+  throw badOption(option, text, parsed.issues[0].message);
+}
+
+/** @throws INVALID_OPTION */
+export function partitionIn(text: string, option = 'PARTITION'): number {
+  if (/^\d{1,10}$/.test(text)) return Number(text);
+  throw new KommanderError(`${option}: "${text}" is not the number of a partition, such as 1`, {
+    code: 'INVALID_OPTION',
+    details: { option, value: text },
+  });
+}
+
+/** The milliseconds of `--timeout`, where a number alone is seconds. @throws INVALID_OPTION */
+export function timeoutMsIn(text: string): number {
+  const timeoutMs = millisecondsIn(/^\d+$/.test(text) ? `${text}s` : text) ?? 0;
+  if (Number.isInteger(timeoutMs) && timeoutMs >= 1 && timeoutMs <= 999_999_000) return timeoutMs;
+  throw badOption('--timeout', text, 'expected seconds from 1 to 999999, or a time such as 10m');
+}
+
+export function badOption(option: string, value: string, expected: string): KommanderError {
+  return new KommanderError(`${option}: "${value}" is not valid: ${expected}`, {
+    code: 'INVALID_OPTION',
+    details: { option, value },
+  });
+}

@@ -1,0 +1,65 @@
+// The status of a node on a terminal.
+
+import type { MemoryStatus } from '../../../index.ts';
+import { memoryLines } from '../../terminal/memory-text.ts';
+import { alignedLines } from '../../terminal/table.ts';
+
+/** `GET /v1/status` */
+export interface StatusJson {
+  readonly node: string;
+  readonly clusterId: string;
+  readonly state: string;
+  readonly roster: readonly {
+    node: string;
+    endpoint: string | null;
+    reachable: boolean;
+    phase?: string;
+  }[];
+  readonly partitions: readonly Readonly<Record<string, string | number | boolean | null>>[];
+  /** Missing in the answers of released nodes. */
+  readonly failure?: string | null;
+  readonly nextPartition?: number | null;
+  readonly memory?: MemoryStatus;
+  readonly diskFull: boolean;
+}
+
+export function statusTable(status: StatusJson): string {
+  const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
+  const columns = [
+    'partition',
+    'role',
+    'term',
+    'leader',
+    'commitIndex',
+    'lastApplied',
+    'lastIndex',
+    ...(hasSizes ? ['stateBytes'] : []),
+  ];
+  const rows = status.partitions
+    .map((each): typeof each =>
+      each.hasReplica === false ? { partition: `${each.partition}`, role: 'none' } : each,
+    )
+    .map((each) => columns.map((name) => String(each[name] ?? '-')));
+  const roster = status.roster.map(
+    ({ node, endpoint, reachable, phase = 'member' }) =>
+      `${node}=${endpoint ?? '?'}${phase === 'member' ? '' : ` (${phase})`}${reachable ? '' : ' (unreachable)'}`,
+  );
+  const stopped = status.partitions.filter(({ stopped: why }) => typeof why === 'string');
+  return [
+    `node ${status.node} is ${status.state}, cluster ${status.clusterId}`,
+    ...(typeof status.failure === 'string' ? [status.failure] : []),
+    `members: ${roster.join(', ')}`,
+    ...(status.state === 'forming'
+      ? ['the cluster forms when all first members are connected']
+      : []),
+    ...(status.diskFull ? ['the disk of its log store is full: it stores nothing new'] : []),
+    ...memoryLines(status.node, status.memory),
+    // The partitions of a refused node are those with which the cluster was formed.
+    ...(status.state === 'refused' ? [] : alignedLines([columns, ...rows])),
+    ...stopped.map(({ partition, stopped: why }) => `partition ${partition} stopped: ${why}`),
+    ...(typeof status.nextPartition === 'number'
+      ? [`more partitions follow: --from ${status.nextPartition}`]
+      : []),
+    '',
+  ].join('\n');
+}

@@ -1,0 +1,80 @@
+// Which web pages may use the HTTP API (CORS, Fetch standard §3.3): those of the named origins, for keys and the status. They
+// authenticate like every client; only the preflight, which browsers send without credentials, is answered before that.
+// CORS only hides answers: where no token is needed, what other pages send has to be refused too.
+
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { isIP } from 'node:net';
+import { hasBody } from '../../transport/http/request-body.ts';
+
+const sharedTargets = /^\/v1\/(?:kv|watch|status)(?:[/?]|$)/;
+
+const preflightHeaders = {
+  'access-control-allow-methods': 'GET, PUT, DELETE',
+  'access-control-allow-headers':
+    'authorization, content-type, idempotency-key, idempotency-sequence, if-match, if-none-match, last-event-id',
+  'access-control-max-age': '600',
+};
+
+/** Lets the page that has sent a request read the answer, if it may. @returns whether it was a preflight, and is answered */
+export function shareWithOrigins(
+  origins: readonly string[],
+  request: IncomingMessage,
+  response: ServerResponse,
+): boolean {
+  const origin = sharingOrigin(origins, request);
+  if (origin === undefined) return false;
+  response.setHeader('access-control-allow-origin', origin);
+  response.setHeader('access-control-expose-headers', '*');
+  response.setHeader('vary', 'origin');
+  // What has a body takes the usual way, which bounds what is read from strangers.
+  if (request.method !== 'OPTIONS' || hasBody(request)) return false;
+  response.writeHead(204, preflightHeaders).end();
+  return true;
+}
+
+/** Which pages a server without tokens believes. */
+export interface PageRules {
+  readonly origins: readonly string[];
+  /** Being on this machine is all that a caller proves. */
+  readonly trustsLoopback: boolean;
+}
+
+/** Why a request is taken for that of a page which may not make it; undefined for programs. */
+export function pageProblem(
+  { origins, trustsLoopback }: PageRules,
+  request: IncomingMessage,
+): 'foreign-page' | 'foreign-host' | undefined {
+  if (!isFromBrowser(request) || sharingOrigin(origins, request) !== undefined) return undefined;
+  const { origin, host = '', 'sec-fetch-site': site } = request.headers;
+  if (trustsLoopback && !isKnownHost(origins, host)) return 'foreign-host';
+  if (request.method === 'GET' || request.method === 'HEAD') return undefined;
+  // Browsers name the site only to HTTPS and loopback addresses. Unlike the host, it passes proxies unchanged.
+  const isOwn =
+    site === undefined
+      ? origin === undefined || URL.parse(origin)?.host === host
+      : site === 'same-origin' || site === 'none';
+  return isOwn ? undefined : 'foreign-page';
+}
+
+function sharingOrigin(
+  origins: readonly string[],
+  { headers, url = '' }: IncomingMessage,
+): string | undefined {
+  return origins.find((each) => each === headers.origin && sharedTargets.test(url));
+}
+
+/**
+ * A page's GET to its own origin over plain HTTP shows only by its language, which a script can change but not remove. The `fetch`
+ * of Node.js has a language too, but a mode without a site, as no browser has.
+ */
+function isFromBrowser({ headers }: IncomingMessage): boolean {
+  if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;
+  return headers['accept-language'] !== undefined && headers['sec-fetch-mode'] === undefined;
+}
+
+/** The owner of any other name can point it at this machine, and so give a page the origin of the API (DNS rebinding). */
+function isKnownHost(origins: readonly string[], host: string): boolean {
+  const name = URL.parse(`http://${host}`)?.hostname ?? '';
+  if (isIP(name.replace(/^\[|\]$/g, '')) !== 0 || /(?:^|\.)localhost$/.test(name)) return true;
+  return origins.some((origin) => URL.parse(origin)?.hostname === name);
+}

@@ -1,0 +1,76 @@
+// The answers of the routes for partitions and their balance, as the commands and the demo read them.
+
+import type {
+  BalanceReport,
+  BalanceStep,
+  Hashes,
+  KeyRouting,
+  MemoryStatus,
+  NodeLoad,
+  PartitionChange,
+  RangeChange,
+} from '../../../index.ts';
+import type { StepsJson } from './members.ts';
+
+/** Hashes of keys are below this. */
+export const hashEnd = 4_294_967_296;
+
+/** What is undefined is sent as null. */
+type Absent = null | undefined;
+
+export interface PartitionJson {
+  readonly partition: number;
+  readonly range: Hashes | Absent;
+  readonly rangeVersion: number;
+  readonly replicationFactor: number | Absent;
+  readonly labels: readonly string[];
+}
+
+/** `GET /v1/partitions` */
+export interface PartitionsJson {
+  readonly version: number;
+  readonly keyRouting: KeyRouting;
+  readonly partitions: readonly (PartitionJson & {
+    readonly leader: string | Absent;
+    readonly voters: readonly string[] | Absent;
+    readonly learners: readonly string[] | Absent;
+    readonly keys: number | Absent;
+    readonly bytes: number | Absent;
+  })[];
+  readonly changes: readonly (Pick<RangeChange, 'kind' | 'phase'> & {
+    readonly source: number;
+    readonly target: number;
+  })[];
+  readonly nextPartition: number | Absent;
+  /** The node that answers, and its memory. An earlier release tells neither. */
+  readonly node?: string;
+  readonly memory?: MemoryStatus;
+  /** Of that node, unless it is running. */
+  readonly state?: string;
+}
+
+/** A creation, removal, split or merge. */
+export interface ChangeJson extends Pick<PartitionChange, 'kind' | 'voters'> {
+  readonly partition: number;
+  readonly partitions: readonly PartitionJson[];
+  readonly steps: StepsJson['steps'];
+}
+
+/** `POST /v1/partitions/{p}/place` */
+export interface PlacementJson {
+  readonly partition: number;
+  /** Its own, or else that of the cluster. */
+  readonly replicationFactor: number;
+  /** The nodes that have its labels and are not leaving. */
+  readonly candidates: readonly string[];
+  readonly balancer: BalanceReport['state'];
+}
+
+export type MoveJson = Omit<BalanceStep, 'partitionId'> & { readonly partition: number };
+
+/** `GET /v1/balance` */
+export interface BalanceJson extends Omit<BalanceReport, 'nodes' | 'recent' | 'next'> {
+  readonly nodes: readonly (Omit<NodeLoad, 'nodeId'> & { readonly node: string })[];
+  readonly recent: readonly MoveJson[];
+  readonly next: readonly MoveJson[];
+}

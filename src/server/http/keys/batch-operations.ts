@@ -1,0 +1,99 @@
+// Checks the body of a batch. An operation that is not valid fails alone. As with query parameters, an unknown field is refused:
+// it may be a misspelt condition.
+
+import { badArgument } from '../../../base/http-errors.ts';
+import { shownJson } from '../../../base/shown-json.ts';
+import { batchLimits, type Operation } from '../../../client/batch-format.ts';
+import { consistencies } from '../../../ports/calls.ts';
+import { bodyTooLarge, jsonOf } from '../../../transport/http/request-body.ts';
+import { isValidKey, keyValueLimits } from '../../store/command.ts';
+
+/** Whether a value is valid, and the same in words. */
+type Rule = readonly [(value: unknown) => boolean, string];
+
+const writeRules = {
+  ifIndex: wholeNumber(Number.MAX_SAFE_INTEGER - 1),
+  idempotencyKey: matching(/^[ -~]{1,255}$/, '1 to 255 characters of printable ASCII'),
+  sequence: wholeNumber(Number.MAX_SAFE_INTEGER),
+  ageMs: wholeNumber(Number.MAX_SAFE_INTEGER),
+};
+
+const rulesByOp: ReadonlyMap<unknown, ReadonlyMap<string, Rule>> = new Map(
+  Object.entries<Record<string, Rule>>({
+    get: {
+      consistency: [
+        (value) => consistencies.some((each) => each === value),
+        `one of ${consistencies.join(', ')}`,
+      ],
+      maxStalenessMs: wholeNumber(2_147_483_647),
+    },
+    put: {
+      value: [
+        (value) => typeof value === 'string' && value.isWellFormed(),
+        'text without lone surrogates',
+      ],
+      valueBase64: [isBase64, 'base64 with padding'],
+      ...writeRules,
+    },
+    delete: writeRules,
+  }).map(([op, rules]) => [op, new Map(Object.entries(rules))]),
+);
+
+/** The operations, still unchecked. @throws INVALID_ARGUMENT */
+export function parseBatch(body: Uint8Array): readonly unknown[] {
+  const list = jsonOf(body);
+  const { operationsMax } = batchLimits;
+  if (Array.isArray(list) && list.length > 0 && list.length <= operationsMax) return list;
+  throw badArgument('body', `the body must be a JSON array of 1 to ${operationsMax} operations`);
+}
+
+/** @throws INVALID_ARGUMENT */
+export function parseOperation(given: unknown): Operation {
+  const fields = Object(given) as Readonly<Record<string, unknown>>;
+  const rules = rulesByOp.get(fields.op);
+  if (rules === undefined) throw badArgument('op', '"op" must be get, put or delete');
+  if (typeof fields.key !== 'string' || !isValidKey(fields.key))
+    throw badArgument('key', `"key" must be 1 to ${keyValueLimits.keyBytesMax} bytes of UTF-8`);
+  for (const name in fields) {
+    if (name === 'op' || name === 'key') continue;
+    const rule = rules.get(name);
+    if (rule === undefined) {
+      const valid = [...rules.keys()].join(', ');
+      throw badArgument(name.slice(0, 64), `unknown field ${shownJson(name, 64)}; valid: ${valid}`);
+    }
+    if (!rule[0](fields[name])) throw badArgument(name, `"${name}" must be ${rule[1]}`);
+  }
+  const operation = given as Operation;
+  if (
+    operation.idempotencyKey === undefined &&
+    (operation.sequence ?? operation.ageMs) !== undefined
+  )
+    throw badArgument('idempotencyKey', '"sequence" and "ageMs" need "idempotencyKey"');
+  return operation;
+}
+
+/** The value of a put. @throws INVALID_ARGUMENT, BODY_TOO_LARGE */
+export function parseValue({ value, valueBase64 }: Operation): Uint8Array {
+  const text = value ?? valueBase64;
+  if (text === undefined || (value !== undefined && valueBase64 !== undefined))
+    throw badArgument('value', 'a put needs either "value" or "valueBase64"');
+  const bytes = Buffer.from(text, value === undefined ? 'base64' : 'utf8');
+  if (bytes.byteLength > batchLimits.valueBytesMax) throw bodyTooLarge(batchLimits.valueBytesMax);
+  return bytes;
+}
+
+function wholeNumber(max: number): Rule {
+  return [
+    (value) => Number.isInteger(value) && Number(value) >= 0 && Number(value) <= max,
+    `an integer from 0 to ${max}`,
+  ];
+}
+
+function matching(pattern: RegExp, expected: string): Rule {
+  return [(value) => typeof value === 'string' && pattern.test(value), expected];
+}
+
+/** `Buffer.from` would pass over what is not. */
+function isBase64(value: unknown): boolean {
+  return typeof value === 'string' && value.length % 4 === 0 && /^[A-Za-z\d+/]*={0,2}$/.test(value);
+}

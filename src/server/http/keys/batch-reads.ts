@@ -1,0 +1,58 @@
+// The reads of a batch. Linearizable ones of a partition that this node leads share one read of the node, and take their values
+// straight from its state machine: a query for each would cost twice as much.
+
+import { must } from '../../../base/assert.ts';
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Operation } from '../../../client/batch-format.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { KeyValueService } from '../service.ts';
+import { type KeyState, queryKey } from './calls.ts';
+import { rangesOf } from './leaders.ts';
+
+interface SharedRead {
+  readonly keys: string[];
+  /** Undefined if the keys must be read one by one. */
+  readonly states: Promise<readonly KeyState[] | undefined>;
+}
+
+/** Invariant: all keys are added in one synchronous run, so by one map, and before a read has its turn. */
+export type SharedReads = Map<PartitionId, SharedRead>;
+
+export function lookUp(
+  service: KeyValueService,
+  reads: SharedReads,
+  operation: Operation,
+): Promise<KeyState> {
+  const { node } = service;
+  const { key, consistency = 'linearizable', maxStalenessMs } = operation;
+  const partitionId = node.partitionOf(key);
+  if (consistency !== 'linearizable' || maxStalenessMs !== undefined || !node.isLeader(partitionId))
+    return queryKey(node, key, { consistency, maxStalenessMs });
+  let read = reads.get(partitionId);
+  if (read === undefined) {
+    const keys: string[] = [];
+    read = { keys, states: statesOf(service, key, keys) };
+    reads.set(partitionId, read);
+  }
+  const at = read.keys.push(key) - 1;
+  return read.states.then((states) => states?.[at] ?? queryKey(node, key, {}));
+}
+
+async function statesOf(
+  { node, machines }: KeyValueService,
+  firstKey: string,
+  keys: readonly string[],
+): SharedRead['states'] {
+  const ranges = rangesOf(node);
+  try {
+    return await node.route(firstKey).read((partitionId) => {
+      // The route follows only the first key through a split.
+      if (rangesOf(node) !== ranges) return undefined;
+      const machine = must(machines.get(partitionId), 'a replica has a state machine');
+      return keys.map((key) => ({ partitionId, stored: machine.get(key) }));
+    });
+  } catch (error) {
+    if (isKommanderError(error, 'NO_REPLICA')) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,164 @@
+// `POST /v1/kv`: many operations on keys for the price of one request. It is no transaction: each runs, counts against the limits
+// and fails as a request of its own would. Outcomes are sent as they come, so a slow partition holds back no other.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { errorFields } from '../../../base/http-errors.ts';
+import { harmless } from '../../../base/shown-json.ts';
+import {
+  batchLimits,
+  type Operation,
+  type Outcome,
+  type OutcomeLine,
+} from '../../../client/batch-format.ts';
+import type { RoutedCommit } from '../../../index.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import { systemClock } from '../../../time/system-clock.ts';
+import type { Answer } from '../../../transport/http/answers.ts';
+import { parseQuery } from '../../../transport/http/request-target.ts';
+import type { RouteContext } from '../../../transport/http/route-server.ts';
+import type { KeyValueCommand } from '../../store/command.ts';
+import { valueField } from '../../watch/events.ts';
+import type { KeyValueService } from '../service.ts';
+import { parseBatch, parseOperation, parseValue } from './batch-operations.ts';
+import { lookUp, type SharedReads } from './batch-reads.ts';
+import { type KeyState, keyNotFound, versionOf, writeKey } from './calls.ts';
+import { onceOptions } from './idempotency.ts';
+import { leaderHints } from './leaders.ts';
+
+/** Milliseconds that an outcome waits for the others, so that most answers are one line. */
+const lingerMs = 2;
+
+const headers = { 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' };
+
+interface Batch {
+  readonly service: KeyValueService;
+  readonly parts: RouteContext['parts'];
+  readonly reads: SharedReads;
+  /** Those that are not sent yet, and their partitions. */
+  readonly outcomes: Outcome[];
+  readonly partitionIds: Set<number>;
+  runningCount: number;
+  /** Of all values in the answer. */
+  valueBytes: number;
+  /** An unexpected error. It ends the answer, and is logged. */
+  bug: { readonly error: unknown } | undefined;
+  /** Called when an operation has ended. */
+  onEnd: (() => void) | undefined;
+}
+
+export async function runBatch(service: KeyValueService, context: RouteContext): Promise<Answer> {
+  parseQuery(context.query, []);
+  const operations = parseBatch(await context.readBody(batchLimits.bytesMax));
+  const batch: Batch = {
+    service,
+    parts: context.parts,
+    reads: new Map(),
+    outcomes: [],
+    partitionIds: new Set(),
+    runningCount: operations.length,
+    valueBytes: 0,
+    bug: undefined,
+    onEnd: undefined,
+  };
+  for (let at = 0; at < operations.length; at++) void run(batch, operations[at], at);
+  const first = await nextLine(batch);
+  if (isSent(batch)) return { status: 200, headers, body: first };
+  return { status: 200, headers, stream: linesFrom(batch, first) };
+}
+
+/** Never rejects. It has no signal, whose listeners would cost more than a read: the node's time-out ends it. */
+async function run(batch: Batch, given: unknown, at: number): Promise<void> {
+  const { service, parts, outcomes } = batch;
+  try {
+    parts.begin();
+    const operation = parseOperation(given);
+    const { op, key } = operation;
+    const done = await (op === 'get'
+      ? lookUp(service, batch.reads, operation)
+      : write(service, operation));
+    batch.partitionIds.add(done.partitionId);
+    outcomes.push('stored' in done ? found(batch, key, done, at) : written(key, done, at));
+  } catch (error) {
+    if (isKommanderError(error)) outcomes.push({ at, error: errorFields(error) });
+    else batch.bug = { error };
+  }
+  parts.end();
+  batch.runningCount -= 1;
+  batch.onEnd?.();
+}
+
+function write({ node, sessionMs }: KeyValueService, operation: Operation): Promise<RoutedCommit> {
+  const { op, key, ifIndex } = operation;
+  const command: KeyValueCommand =
+    op === 'put'
+      ? { operation: 'put', key, value: parseValue(operation), ifIndex }
+      : { operation: 'delete', key, ifIndex };
+  return writeKey(node, command, onceOptions(operation, sessionMs));
+}
+
+function written(key: string, commit: RoutedCommit, at: number): Outcome {
+  const index = versionOf(key, commit);
+  if (typeof index !== 'number') return { at, error: errorFields(index) };
+  const { partitionId: partition, term, timestamp, repeated = false } = commit;
+  return { at, partition, index, term, timestamp, repeated };
+}
+
+function found(
+  batch: Batch,
+  key: string,
+  { partitionId: partition, stored }: KeyState,
+  at: number,
+): Outcome {
+  if (stored === undefined) return { at, error: errorFields(keyNotFound(key, partition)) };
+  const { index, term, value } = stored;
+  const roomBytes = Math.min(batchLimits.valueBytesMax, batchLimits.bytesMax - batch.valueBytes);
+  if (value.byteLength > roomBytes) return { at, tooLarge: true };
+  batch.valueBytes += value.byteLength;
+  const text = shortText(value);
+  return text === undefined
+    ? { at, partition, index, term, ...valueField(value) }
+    : { at, partition, index, term, value: text };
+}
+
+/** A few printable ASCII characters, without the native calls of `valueField`. */
+function shortText(value: Uint8Array): string | undefined {
+  if (value.length > 64) return undefined;
+  const codes: number[] = [];
+  for (const code of value) {
+    if (code < 0x20 || code > 0x7e) return undefined;
+    codes.push(code);
+  }
+  return String.fromCharCode(...codes);
+}
+
+async function* linesFrom(batch: Batch, first: string): AsyncGenerator<Uint8Array> {
+  yield Buffer.from(first);
+  while (!isSent(batch)) yield Buffer.from(await nextLine(batch));
+}
+
+function isSent({ runningCount, outcomes, bug }: Batch): boolean {
+  return runningCount === 0 && outcomes.length === 0 && bug === undefined;
+}
+
+async function nextLine(batch: Batch): Promise<string> {
+  const {
+    service: { node },
+    outcomes,
+    partitionIds,
+  } = batch;
+  let timer: Timer | undefined;
+  await new Promise<void>((resolve) => {
+    batch.onEnd = () => {
+      if (batch.runningCount === 0) resolve();
+      else if (outcomes.length > 0) timer ??= systemClock.setTimer(lingerMs, resolve);
+    };
+    batch.onEnd();
+  });
+  batch.onEnd = undefined;
+  timer?.cancel();
+  if (batch.bug !== undefined) throw batch.bug.error;
+  const leaders = leaderHints(node, [...partitionIds]);
+  partitionIds.clear();
+  const line: OutcomeLine = { node: node.nodeId, leaders, outcomes: outcomes.splice(0) };
+  return `${harmless(JSON.stringify(line))}\n`;
+}

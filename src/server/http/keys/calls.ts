@@ -1,0 +1,106 @@
+// What the HTTP API asks its node for one key, and what the result means: the same for a request and for an operation of a batch.
+
+import { assert } from '../../../base/assert.ts';
+import { decode, encodeShared } from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { KommanderNode, ReadOptions, RoutedCommit, WriteOptions } from '../../../index.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { commandEntryType, encodeCommand, type KeyValueCommand } from '../../store/command.ts';
+import type { KeyValueResult } from '../../store/machine.ts';
+import { requestCodec, valueCodec } from '../../store/requests.ts';
+import type { StoredValue } from '../../store/stored-value.ts';
+
+/** For each held key, when its last holder is done. The promises never reject. */
+const heldKeysByNode = new WeakMap<KommanderNode, Map<string, Promise<unknown>>>();
+
+export function writeKey(
+  node: KommanderNode,
+  command: KeyValueCommand,
+  options: WriteOptions,
+): Promise<RoutedCommit> {
+  const released = heldKeysByNode.get(node)?.get(command.key);
+  if (released === undefined) return writeHeldKey(node, command, options);
+  return released.then(() => writeHeldKey(node, command, options));
+}
+
+/**
+ * Holds back this node's other writes of a key during `work`, so that a busy key does not starve a write of several steps.
+ * No result depends on it: other nodes write meanwhile.
+ */
+export async function withKeyHeld<Result>(
+  node: KommanderNode,
+  key: string,
+  work: () => Promise<Result>,
+): Promise<Result> {
+  const heldKeys = heldKeysByNode.get(node) ?? new Map<string, Promise<unknown>>();
+  heldKeysByNode.set(node, heldKeys);
+  const result = Promise.resolve(heldKeys.get(key)).then(work);
+  const released = Promise.allSettled([result]);
+  heldKeys.set(key, released);
+  await released;
+  if (heldKeys.get(key) === released) heldKeys.delete(key);
+  return await result;
+}
+
+/** As `writeKey`, for the holder of the key. */
+export function writeHeldKey(
+  node: KommanderNode,
+  command: KeyValueCommand,
+  options: WriteOptions,
+): Promise<RoutedCommit> {
+  return node.route(command.key).replicate(commandEntryType, encodeCommand(command), options);
+}
+
+export interface KeyState {
+  readonly partitionId: PartitionId;
+  /** Undefined if there is no such key. */
+  readonly stored: StoredValue | undefined;
+}
+
+export async function queryKey(
+  node: KommanderNode,
+  key: string,
+  options: ReadOptions,
+): Promise<KeyState> {
+  const request = encodeShared(requestCodec, { kind: 'value', key });
+  const { partitionId, answer } = await node.route(key).query(request, options);
+  const stored = decode(valueCodec, answer);
+  if (stored === undefined && knowsNothing(node, options))
+    return await queryKey(node, key, { ...options, consistency: 'linearizable' });
+  return { partitionId, stored };
+}
+
+/**
+ * Whether a local read has found nothing only because the node has no cluster yet, perhaps after the loss of its disk. A
+ * linearizable one then says whom the node waits for.
+ */
+export function knowsNothing(node: KommanderNode, { consistency }: ReadOptions): boolean {
+  return consistency === 'local' && node.status({ limit: 0 }).state === 'forming';
+}
+
+/** The version that a write has given its key, or why the state machine has refused it. */
+export function versionOf(key: string, commit: RoutedCommit): number | KommanderError {
+  const { partitionId } = commit;
+  const result = commit.result as KeyValueResult | undefined;
+  assert(result?.outcome !== undefined, 'the key-value machine returns a result for every command');
+  if (result.outcome === 'applied') return result.index;
+  if (result.outcome === 'notFound') return keyNotFound(key, partitionId);
+  return conditionFailed(partitionId, result.presentIndex);
+}
+
+/** @param presentIndex 0: there is no such key */
+export function conditionFailed(partitionId: PartitionId, presentIndex: number): KommanderError {
+  const message =
+    presentIndex === 0
+      ? 'the condition failed: there is no such key'
+      : `the condition failed: the key's last write has index ${presentIndex}`;
+  const details = { partitionId, presentIndex };
+  return new KommanderError(message, { code: 'CONDITION_FAILED', details });
+}
+
+export function keyNotFound(key: string, partitionId: PartitionId): KommanderError {
+  return new KommanderError('there is no such key', {
+    code: 'KEY_NOT_FOUND',
+    details: { key, partitionId },
+  });
+}

@@ -1,0 +1,69 @@
+// Reads what makes a write safe to repeat: the header `Idempotency-Key` (draft-ietf-httpapi-idempotency-key-header), and our
+// additions to it, a sequence and an age. The node does the rest.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { badArgument } from '../../../base/http-errors.ts';
+import type { Operation } from '../../../client/batch-format.ts';
+import type { WriteOptions } from '../../../index.ts';
+import { parseInteger } from '../../../transport/http/request-target.ts';
+import type { RouteContext } from '../../../transport/http/route-server.ts';
+
+/** Milliseconds that the node tries, as long as it does without a key: then another node may do better. */
+export const writeTimeoutMs = 5_000;
+/** The shortest session: half of it is for the client, and half for the way and the node's own attempts. */
+export const sessionMsMin: number = 4 * writeTimeoutMs;
+
+const wholeNumbers = { min: 0, max: Number.MAX_SAFE_INTEGER };
+/** A string of RFC 8941 §3.3.3. */
+const quotedKey = /^"((?:[ !#-[\]-~]|\\["\\]){1,255})"$/;
+/** It has no space, so that two headers, which arrive joined by one, are not taken for a key. */
+const bareKey = /^[!#-~]{1,255}$/;
+
+/**
+ * The options of a write; none if its request has no key.
+ *
+ * @param age the parameter `idempotency-age-ms`
+ * @throws INVALID_ARGUMENT
+ * @throws SESSION_EXPIRED  the first attempt is so old that it may be forgotten
+ */
+export function parseIdempotency(
+  headers: RouteContext['headers'],
+  age: string | undefined,
+  sessionMs: number,
+): WriteOptions {
+  const given = headers['idempotency-key']?.toString();
+  const name = 'idempotency-sequence';
+  const sequence = parseInteger(name, headers[name]?.toString(), wholeNumbers);
+  const ageMs = parseInteger('idempotency-age-ms', age, wholeNumbers);
+  if (given === undefined) {
+    if (sequence === undefined && ageMs === undefined) return {};
+    const message =
+      'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
+    throw badArgument('idempotency-key', message);
+  }
+  return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, sessionMs);
+}
+
+/** The same for checked fields. @throws SESSION_EXPIRED */
+export function onceOptions(
+  { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
+  sessionMs: number,
+): WriteOptions {
+  if (idempotencyKey === undefined) return {};
+  if (ageMs !== undefined && ageMs > sessionMs / 2) {
+    throw new KommanderError(
+      `the first attempt is ${ageMs} ms old, more than half of --session-ms, and may be forgotten: read the key to find out whether it took effect`,
+      { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
+    );
+  }
+  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence };
+}
+
+function keyIn(header: string): string {
+  const key = bareKey.test(header) ? header : quotedKey.exec(header)?.[1]?.replace(/\\(.)/g, '$1');
+  if (key !== undefined) return key;
+  throw badArgument(
+    'idempotency-key',
+    'Idempotency-Key must be given once, as 1 to 255 characters of printable ASCII; in double quotes if it has spaces',
+  );
+}

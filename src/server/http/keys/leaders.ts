@@ -1,0 +1,47 @@
+// Headers from which a client learns where to send its next requests: who has answered, who leads the key's partition, and
+// which keys that partition owns. They are hints: a request that follows an old one is forwarded.
+
+import type { LeaderHint } from '../../../client/batch-format.ts';
+import type { KommanderNode } from '../../../index.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { AnswerHeaders } from '../../../transport/http/answers.ts';
+
+/** Values of `kommander-range`, until the map changes: a copy of the map for each request would cost more than the request. */
+const rangesByNode = new WeakMap<KommanderNode, Map<PartitionId, string> | undefined>();
+
+export function leaderHeaders(node: KommanderNode, key: string): AnswerHeaders {
+  const partitionId = node.partitionOf(key);
+  const leader = node.leaderOf(partitionId);
+  const range = rangesOf(node).get(partitionId);
+  return leader === undefined || range === undefined
+    ? { 'kommander-node': node.nodeId }
+    : { 'kommander-node': node.nodeId, 'kommander-leader': leader, 'kommander-range': range };
+}
+
+/** The same for the partitions of a batch, as far as they still exist. */
+export function leaderHints(
+  node: KommanderNode,
+  partitionIds: readonly PartitionId[],
+): LeaderHint[] {
+  const hints: LeaderHint[] = [];
+  for (const partitionId of partitionIds) {
+    const range = rangesOf(node).get(partitionId);
+    const leader = range && node.leaderOf(partitionId);
+    if (range && leader) hints.push({ leader, range });
+  }
+  return hints;
+}
+
+/** The same object for as long as the node has the same map. */
+export function rangesOf(node: KommanderNode): ReadonlyMap<PartitionId, string> {
+  const known = rangesByNode.get(node);
+  if (known !== undefined) return known;
+  if (!rangesByNode.has(node))
+    node.on('partitionsChanged', () => rangesByNode.set(node, undefined));
+  const ranges = new Map<PartitionId, string>();
+  rangesByNode.set(node, ranges);
+  const { keyRouting, partitions } = node.partitionMap();
+  for (const { partitionId, range } of partitions)
+    if (range) ranges.set(partitionId, `${keyRouting} ${range.fromHash} ${range.endHash}`);
+  return ranges;
+}

@@ -1,0 +1,75 @@
+// Parameters of requests for a key: the key itself, in the path or in the query, and conditions. What is not valid becomes an
+// error that names it.
+
+import { badArgument } from '../../../base/http-errors.ts';
+import type { ReadOptions } from '../../../index.ts';
+import { consistencies } from '../../../ports/calls.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import {
+  parseChoice,
+  parseInteger,
+  parseQuery,
+  percentDecoded,
+} from '../../../transport/http/request-target.ts';
+import { isValidKey, keyValueLimits } from '../../store/command.ts';
+
+/**
+ * The key of a request and its other parameters. The key is in the path; where that has none, in the parameter `key`:
+ * clients and proxies take `.` and `..` out of paths, and leave parameters as they are.
+ *
+ * @param captured what the path has behind `/v1/kv/`
+ * @throws INVALID_ARGUMENT
+ */
+export function parseKeyed<Name extends string>(
+  { captured, query }: { readonly captured: string; readonly query: URLSearchParams | undefined },
+  names: readonly Name[],
+): { readonly key: string; readonly parameters: Readonly<Partial<Record<Name, string>>> } {
+  if (captured !== '') {
+    const parameters = parseQuery(query, names);
+    return { key: parseKey(captured), parameters };
+  }
+  const parameters = parseQuery<Name | 'key'>(query, [...names, 'key']);
+  return { key: checkedKey(parameters.key), parameters };
+}
+
+/**
+ * The key in a path, decoded.
+ *
+ * @throws INVALID_ARGUMENT not valid UTF-8, empty, or too long
+ */
+export function parseKey(encoded: string): string {
+  return checkedKey(percentDecoded(encoded));
+}
+
+function checkedKey(key: string | undefined): string {
+  if (key !== undefined && isValidKey(key)) return key;
+  const { keyBytesMax } = keyValueLimits;
+  throw badArgument('key', `the key must be 1 to ${keyBytesMax} bytes of UTF-8, URL-encoded`);
+}
+
+/** @throws INVALID_ARGUMENT */
+export function parseIfIndex(text: string | undefined): LogIndex | undefined {
+  return parseInteger('if-index', text, { min: 0, max: Number.MAX_SAFE_INTEGER - 1 });
+}
+
+/** @throws INVALID_ARGUMENT */
+export function parseForward(text: string | undefined): boolean {
+  return parseChoice('forward', text, ['true', 'false']) !== 'false';
+}
+
+export const consistencyNames = ['consistency', 'max-staleness-ms'] as const;
+
+/** @throws INVALID_ARGUMENT */
+export function parseConsistency(
+  parameters: Readonly<Partial<Record<(typeof consistencyNames)[number], string>>>,
+  byDefault: 'linearizable' | 'local',
+): ReadOptions {
+  const consistency =
+    parseChoice('consistency', parameters.consistency, consistencies) ?? byDefault;
+  const name = 'max-staleness-ms';
+  const maxStalenessMs = parseInteger(name, parameters[name], { min: 0, max: 2_147_483_647 });
+  if (consistency === 'bounded' && maxStalenessMs !== undefined)
+    return { consistency, maxStalenessMs };
+  if (consistency !== 'bounded' && maxStalenessMs === undefined) return { consistency };
+  throw badArgument(name, `"${name}" belongs to consistency=bounded, which requires it`);
+}

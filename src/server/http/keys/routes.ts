@@ -1,0 +1,137 @@
+// The routes of the key-value store: reads and writes of one key, and listings.
+
+import type { WriteOptions } from '../../../index.ts';
+import { type Answer, errorAnswer, jsonAnswer } from '../../../transport/http/answers.ts';
+import {
+  falsePrecondition,
+  type Preconditions,
+  parsePreconditions,
+} from '../../../transport/http/preconditions.ts';
+import { parseInteger, parseQuery } from '../../../transport/http/request-target.ts';
+import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { type KeyValueCommand, keyValueLimits } from '../../store/command.ts';
+import { listAllKeys } from '../../store/listing.ts';
+import { listedKeysDefault, listedKeysMax } from '../limits.ts';
+import type { KeyValueService } from '../service.ts';
+import {
+  conditionFailed,
+  keyNotFound,
+  knowsNothing,
+  queryKey,
+  versionOf,
+  writeKey,
+} from './calls.ts';
+import { etagOf, writeConditionally } from './conditional-writes.ts';
+import { parseIdempotency } from './idempotency.ts';
+import { leaderHeaders } from './leaders.ts';
+import {
+  consistencyNames,
+  parseConsistency,
+  parseForward,
+  parseIfIndex,
+  parseKeyed,
+} from './parameters.ts';
+
+/** What a request says of a write besides its command. */
+interface WriteTerms {
+  readonly preconditions: Preconditions | undefined;
+  readonly options: WriteOptions;
+}
+
+export async function putValue(service: KeyValueService, context: RouteContext): Promise<Answer> {
+  const { key, ifIndex, terms } = writeOf(service, context);
+  const value = await context.readBody(keyValueLimits.valueBytesMax);
+  return await writeCommand(service, { operation: 'put', key, value, ifIndex }, terms);
+}
+
+export async function deleteValue(
+  service: KeyValueService,
+  context: RouteContext,
+): Promise<Answer> {
+  const { key, ifIndex, terms } = writeOf(service, context);
+  return await writeCommand(service, { operation: 'delete', key, ifIndex }, terms);
+}
+
+function writeOf(
+  { sessionMs }: KeyValueService,
+  context: RouteContext,
+): Pick<KeyValueCommand, 'key' | 'ifIndex'> & { readonly terms: WriteTerms } {
+  const { key, parameters } = parseKeyed(context, ['if-index', 'forward', 'idempotency-age-ms']);
+  const options = {
+    forward: parseForward(parameters.forward),
+    signal: context.signal,
+    ...parseIdempotency(context.headers, parameters['idempotency-age-ms'], sessionMs),
+  };
+  const terms = { preconditions: parsePreconditions(context.headers), options };
+  return { key, ifIndex: parseIfIndex(parameters['if-index']), terms };
+}
+
+async function writeCommand(
+  { node }: KeyValueService,
+  command: KeyValueCommand,
+  { preconditions, options }: WriteTerms,
+): Promise<Answer> {
+  const { key, operation, ifIndex } = command;
+  const commit = await (preconditions === undefined
+    ? writeKey(node, command, options)
+    : writeConditionally(node, { command, preconditions, options }));
+  const { partitionId: partition, term, timestamp, repeated } = commit;
+  const hints = leaderHeaders(node, key);
+  const headers = repeated ? { ...hints, 'idempotent-replayed': 'true' } : hints;
+  const index = versionOf(key, commit);
+  if (typeof index !== 'number') {
+    // The headers do not count where the answer without them is an error (RFC 9110 §13.2.1).
+    const isAbsent = operation === 'delete' && !ifIndex && index.details.presentIndex === 0;
+    return { ...errorAnswer(isAbsent ? keyNotFound(key, partition) : index), headers };
+  }
+  return {
+    status: 200,
+    headers: operation === 'put' ? { etag: etagOf(index), ...headers } : headers,
+    body: `${JSON.stringify({ partition, index, term, timestamp })}\n`,
+  };
+}
+
+export async function getValue(service: KeyValueService, context: RouteContext): Promise<Answer> {
+  const { key, parameters } = parseKeyed(context, [...consistencyNames, 'forward']);
+  const consistency = parseConsistency(parameters, 'linearizable');
+  const forward = parseForward(parameters.forward);
+  const options = { forward, signal: context.signal, ...consistency };
+  const preconditions = parsePreconditions(context.headers);
+  const { partitionId: partition, stored } = await queryKey(service.node, key, options);
+  const headers = leaderHeaders(service.node, key);
+  if (stored === undefined) return { ...errorAnswer(keyNotFound(key, partition)), headers };
+  const etag = etagOf(stored.index);
+  const failed = preconditions && falsePrecondition(preconditions, { etag });
+  if (failed === 'If-Match')
+    return { ...errorAnswer(conditionFailed(partition, stored.index)), headers };
+  return {
+    status: failed ? 304 : 200,
+    headers: {
+      etag,
+      'kommander-partition': partition,
+      'kommander-index': stored.index,
+      'kommander-term': stored.term,
+      ...headers,
+    },
+    body: failed ? '' : stored.value,
+  };
+}
+
+export async function listKeys(service: KeyValueService, context: RouteContext): Promise<Answer> {
+  const query = parseQuery(context.query, ['prefix', 'after', 'limit', ...consistencyNames]);
+  const range = { min: 1, max: listedKeysMax };
+  const limit = parseInteger('limit', query.limit, range) ?? listedKeysDefault;
+  const { prefix = '', after } = query;
+  const selection = { prefix, after, limit: limit + 1 };
+  const read = { ...parseConsistency(query, 'local'), signal: context.signal };
+  const instead = knowsNothing(service.node, read) && ({ consistency: 'linearizable' } as const);
+  const listed = await listAllKeys(service.node, selection, { ...read, ...instead });
+  const keys = listed.slice(0, limit).map(({ key, partitionId, index, term, valueBytes }) => ({
+    key,
+    partition: partitionId,
+    index,
+    term,
+    bytes: valueBytes,
+  }));
+  return jsonAnswer(200, { keys, truncated: listed.length > limit });
+}

@@ -1,0 +1,49 @@
+// The route of watches: reads the request, and answers with a stream of server-sent events.
+
+import type { KommanderError } from '../../../base/errors.ts';
+import { badArgument, httpStatusOf, retryAfterSeconds } from '../../../base/http-errors.ts';
+import type { Answer } from '../../../transport/http/answers.ts';
+import type { HttpRequest } from '../../../transport/http/request-body.ts';
+import { parseChoice, parseQuery } from '../../../transport/http/request-target.ts';
+import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { failureEvent } from '../../watch/events.ts';
+import type { KeyValueService } from '../service.ts';
+
+/** Enough for the revision of the largest cluster, which no header could hold. */
+const revisionBytesMax = 1_048_576;
+
+/** The second one keeps nginx from collecting the events. */
+const headers = { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' };
+
+export async function watchKeys(service: KeyValueService, context: RouteContext): Promise<Answer> {
+  const { method, signal, authorize } = context;
+  const query = parseQuery(context.query, ['prefix', 'from', 'list']);
+  const wantsList = parseChoice('list', query.list, ['true', 'false']) === 'true';
+  if (wantsList && query.from !== undefined)
+    throw badArgument('list', 'a list shows the present: give either "list" or "from"');
+  if (method === 'HEAD') return { status: 200, headers, body: '' };
+  // `EventSource` repeats its first URL when it reconnects, so the header counts more.
+  const resumed =
+    method === 'POST'
+      ? Buffer.from(await context.readBody(revisionBytesMax)).toString()
+      : String(context.headers['last-event-id'] ?? '');
+  const from = resumed.trim() || query.from;
+  const request = { prefix: query.prefix ?? '', from, isListing: wantsList && from === undefined };
+  const stream = await service.watches.open({
+    ...request,
+    signal,
+    authorize,
+    address: context.address(),
+  });
+  return { status: 200, headers, stream };
+}
+
+/** An `EventSource` gives up for good at any status but 200, so it gets an error that may pass as an event. */
+export function answerEventSource(error: KommanderError, request: HttpRequest): Answer | undefined {
+  const { accept = '', 'last-event-id': lastId } = request.headers;
+  const mayPass = error.retryable || httpStatusOf[error.code] >= 503;
+  if (!mayPass || !/\btext\/event-stream\b/i.test(accept)) return undefined;
+  // By the HTML standard, a first event without an id would make it forget where to continue.
+  const event = failureEvent(error, lastId?.toString());
+  return { status: 200, headers, body: `retry: ${1_000 * retryAfterSeconds}\n${event}` };
+}

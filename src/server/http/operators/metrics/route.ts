@@ -1,0 +1,14 @@
+// `GET /metrics`. It answers from what this node knows, also before there is a node.
+
+import { measured } from '../../../../node/services/metrics/collecting.ts';
+import { findingsRow } from '../../../../node/services/metrics/table.ts';
+import type { HttpRoute } from '../../service.ts';
+import { startingFindings } from '../starting.ts';
+import { metricsAnswer } from './exposition.ts';
+
+export const metricsRoute: HttpRoute = {
+  isForOperators: true,
+  answer: ({ node }) => metricsAnswer(node.metrics()),
+  answerStarting: (start) =>
+    metricsAnswer([measured(start.nodeId, findingsRow, { findings: startingFindings(start) })]),
+};

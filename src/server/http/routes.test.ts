@@ -1,0 +1,15 @@
+// The table of routes and its page.
+
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { httpRoutes } from './routes.ts';
+
+test('the reference lists every route of the HTTP API, and no other', () => {
+  const page = readFileSync(
+    new URL('../../../docs/reference/http-api.md', import.meta.url),
+    'utf8',
+  );
+  const listed = [...page.matchAll(/^\| \[`([A-Z]+ [^`]+)`\]/gm)].map(([, request]) => request);
+  assert.deepEqual(new Set(listed), new Set(Object.keys(httpRoutes)));
+});

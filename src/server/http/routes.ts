@@ -1,0 +1,80 @@
+// The table of all requests that the HTTP API answers, the most frequent first. To add one, add a row, write its function in one
+// of the files that are imported here, and describe it in docs/reference/http-api.md.
+
+import type { RouteTable } from '../../transport/http/router.ts';
+import { runBatch } from './keys/batch.ts';
+import { deleteValue, getValue, listKeys, putValue } from './keys/routes.ts';
+import { answerEventSource, watchKeys } from './keys/watch.ts';
+import { rebuildReplica, verifyReplicas } from './operators/comparison.ts';
+import { getAccess, getDashboardFile } from './operators/dashboard.ts';
+import { clusterRoute, explainRoute } from './operators/explain.ts';
+import { getLog } from './operators/log.ts';
+import { metricsRoute } from './operators/metrics/route.ts';
+import {
+  changeMembers,
+  getMembers,
+  setMembers,
+  startReadmission,
+  takeBackup,
+  transferLeadership,
+} from './operators/node.ts';
+import {
+  createPartition,
+  getBalance,
+  getPartitions,
+  mergePartitions,
+  placePartition,
+  removePartition,
+  setBalance,
+  splitPartition,
+} from './operators/partitions.ts';
+import { getHealth, getReadiness, getStatus } from './operators/status.ts';
+import { getUpgrade } from './operators/upgrade.ts';
+import type { HttpRoute } from './service.ts';
+
+const isForOperators = true;
+
+export const httpRoutes: RouteTable<HttpRoute> = {
+  'GET /v1/kv/{key}': { answer: getValue, hasTags: true },
+  'PUT /v1/kv/{key}': { answer: putValue, hasTags: true },
+  'DELETE /v1/kv/{key}': { answer: deleteValue, hasTags: true },
+  'GET /v1/kv': { answer: listKeys },
+  'POST /v1/kv': { answer: runBatch },
+  'GET /v1/watch': { answer: watchKeys, answerError: answerEventSource },
+  'POST /v1/watch': { answer: watchKeys },
+  'GET /v1/status': { answer: getStatus, isForOperators },
+  'GET /v1/explain': explainRoute,
+  'GET /v1/cluster': clusterRoute,
+  'POST /v1/partitions/{p}/transfer': { answer: transferLeadership, isForOperators },
+  'POST /v1/partitions/{p}/members': { answer: changeMembers, isForOperators },
+  'GET /v1/partitions/{p}/log': { answer: getLog, isForOperators },
+  'GET /v1/partitions': { answer: getPartitions, isForOperators },
+  'POST /v1/partitions': { answer: createPartition, isForOperators },
+  'POST /v1/partitions/{p}/remove': { answer: removePartition, isForOperators },
+  'POST /v1/partitions/{p}/split': { answer: splitPartition, isForOperators },
+  'POST /v1/partitions/{p}/merge': { answer: mergePartitions, isForOperators },
+  'POST /v1/partitions/{p}/place': { answer: placePartition, isForOperators },
+  'POST /v1/verify': { answer: verifyReplicas, isForOperators },
+  'POST /v1/partitions/{p}/rebuild': { answer: rebuildReplica, isForOperators },
+  'GET /v1/balance': { answer: getBalance, isForOperators },
+  'POST /v1/balance': { answer: setBalance, isForOperators },
+  'GET /v1/upgrade': { answer: getUpgrade, isForOperators },
+  'POST /v1/backup': { answer: takeBackup, isForOperators },
+  'GET /v1/members': { answer: getMembers, isForOperators },
+  'POST /v1/members': { answer: setMembers, isForOperators },
+  'POST /v1/members/{node}/readmit': { answer: startReadmission, isForOperators },
+  'GET /metrics': metricsRoute,
+  'GET /healthz': { answer: getHealth, isForOperators },
+  'GET /readyz': { answer: getReadiness, isForOperators },
+  'GET /v1/access': { answerAlways: getAccess, isForOperators },
+  'GET /': { answerAlways: getDashboardFile, isForOperators },
+  'GET /dashboard/{file}': { answerAlways: getDashboardFile, isForOperators },
+};
+
+/** What the parameters in the paths match. A key may have slashes. */
+export const httpParameters: Readonly<Record<string, string>> = {
+  key: '.*',
+  file: '[^/]{1,64}',
+  p: '\\d{1,10}',
+  node: '[^/]{1,192}',
+};

@@ -1,0 +1,44 @@
+// What the routes of the HTTP API work with.
+
+import type { KommanderNode } from '../../index.ts';
+import type { PartitionId, Wal } from '../../ports/wal.ts';
+import type { Answer } from '../../transport/http/answers.ts';
+import type { BoundedRoute, RouteContext } from '../../transport/http/route-server.ts';
+import type { KeyValueMachine } from '../store/machine.ts';
+import type { Watches } from '../watch/watches.ts';
+import type { CatchUp } from './catch-up.ts';
+import type { HttpGuard } from './guard.ts';
+
+/** What the API serves: a node and the state machine of each of its partitions 1 … n. */
+export interface KeyValueService {
+  readonly node: KommanderNode;
+  readonly machines: ReadonlyMap<PartitionId, KeyValueMachine>;
+  readonly watches: Watches;
+  readonly catchUp?: CatchUp;
+  /** The node's log store. */
+  readonly log: Pick<Wal, 'read'>;
+  /** The node's option of this name. */
+  readonly sessionMs: number;
+}
+
+/** How far the start of a server is. */
+export interface ServerStart {
+  readonly nodeId: string;
+  /** Why the node has no cluster yet; undefined when it does not wait for one. */
+  waitReason: string | undefined;
+  /** It waits because the cluster knows it with another data directory. */
+  isRefused: boolean;
+}
+
+export type HttpRoute = NodeRoute | ServerRoute;
+
+/** A route that needs no node. */
+interface ServerRoute extends BoundedRoute {
+  readonly answerAlways: (context: RouteContext, guard: HttpGuard) => Answer | Promise<Answer>;
+}
+
+interface NodeRoute extends BoundedRoute {
+  /** Answers while there is no node yet. Absent: SERVER_STARTING. */
+  readonly answerStarting?: (start: ServerStart, context: RouteContext) => Answer | Promise<Answer>;
+  readonly answer: (service: KeyValueService, context: RouteContext) => Answer | Promise<Answer>;
+}

@@ -1,0 +1,94 @@
+// How `serve` comes to its cluster: as a listed first member, by joining, or by forming one with the nodes that it finds. The
+// node checks the same combinations, but its messages do not name flags.
+
+import { isWildcardEndpoint } from '../../base/endpoint.ts';
+import type { MemberRole, NodeOptions } from '../../index.ts';
+import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import { discoveryFor, type MemberList } from './discovery.ts';
+import { flagOf, type OptionProblem } from './table.ts';
+import { idsOf } from './values.ts';
+
+/** Application partitions of a new cluster, without `--partitions`. */
+export const usualPartitionCount = 8;
+/** The longest wait that a node allows: 24 days. */
+const joinTimeoutMs = 2_147_483_647;
+
+/** The options of `serve` that matter here. */
+interface ClusterOptions {
+  readonly nodeId: NodeId;
+  readonly advertise: Endpoint;
+  readonly discovery: string;
+  readonly members?: MemberList | undefined;
+  readonly join?: readonly Endpoint[] | true | undefined;
+  readonly joinAs?: MemberRole | undefined;
+  readonly bootstrapExpect?: number | undefined;
+  readonly partitions?: number | undefined;
+}
+
+/**
+ * The first contradiction among the options; undefined when there is none.
+ *
+ * @param shown an option as the user gave it: its flag, or also its variable or file
+ */
+export function clusterProblem(
+  options: ClusterOptions,
+  shown: (name: string) => string,
+): OptionProblem | undefined {
+  const { nodeId, members, join, joinAs, bootstrapExpect } = options;
+  if (joinAs !== undefined && join === undefined && bootstrapExpect === undefined)
+    return { name: 'joinAs', problem: `${shown('joinAs')} has no effect without --join` };
+  if (members === undefined) return searchProblem(options, shown);
+  const other = (['join', 'bootstrapExpect'] as const).find((name) => options[name] !== undefined);
+  if (other !== undefined) {
+    const problem = `${shown('members')} and ${shown(other)} are both given: --members only lists the first members of a new cluster; with ${flagOf(other)}, leave it out and give this node's address with --listen`;
+    return { name: 'members', problem };
+  }
+  const ids = idsOf(members);
+  if (ids.includes(nodeId)) return undefined;
+  const problem = `--node-id: "${nodeId}" is not among the members (${ids.join(', ')}); to add a node to a running cluster, give --join instead of --members`;
+  return { name: 'nodeId', problem };
+}
+
+function searchProblem(
+  { join, joinAs = 'voter', bootstrapExpect, discovery, advertise }: ClusterOptions,
+  shown: (name: string) => string,
+): OptionProblem | undefined {
+  if (join === undefined && bootstrapExpect === undefined) {
+    const problem =
+      '--members is required, or --bootstrap-expect N to form a cluster without a list, or --join HOST:PORT to join a running one';
+    return { name: 'members', problem };
+  }
+  if (bootstrapExpect !== undefined && joinAs !== 'voter') {
+    const problem = `${shown('joinAs')} is ${joinAs}, but nodes that form a cluster vote: give --join without ${shown('bootstrapExpect')}`;
+    return { name: 'joinAs', problem };
+  }
+  const isAlone = bootstrapExpect === 1 && join === undefined;
+  if (discovery.startsWith('static') && !Array.isArray(join) && !isAlone) {
+    const name = join === undefined ? 'bootstrapExpect' : 'join';
+    const problem = `${shown(name)} needs a way to find other nodes: give --join HOST:PORT,… with their --listen addresses, or a --discovery other than static`;
+    return { name, problem };
+  }
+  if (!isWildcardEndpoint(advertise)) return undefined;
+  const problem = `other nodes cannot reach this one at ${advertise}: give its address with --advertise HOST:PORT`;
+  return { name: 'advertise', problem };
+}
+
+/**
+ * The same as options of `openNode`, with a discovery that is not open yet.
+ *
+ * @throws INVALID_OPTION of `--discovery`
+ */
+export function clusterOptionsOf(options: ClusterOptions): Partial<NodeOptions> {
+  const { nodeId, advertise, members, join, joinAs, bootstrapExpect } = options;
+  const mayForm = members !== undefined || bootstrapExpect !== undefined;
+  const partitions = options.partitions ?? (mayForm ? usualPartitionCount : undefined);
+  return {
+    discovery: discoveryFor(options.discovery, members ?? { [nodeId]: advertise }),
+    joinTimeoutMs,
+    ...(members && { members }),
+    ...(join && { join }),
+    ...(joinAs && { joinAs }),
+    ...(bootstrapExpect && { bootstrapExpect }),
+    ...(partitions && { partitions }),
+  };
+}

@@ -1,0 +1,421 @@
+// The options of `kommander serve`. Each is one row of the table below, from which its flag, its `KOMMANDER_*` variable, its
+// key in the file of options, its check, its type, its help and its row in docs/reference/cli.md are made.
+//
+// To add an option, add a row: the name in camelCase, a kind of value from option-values.ts, the help, and a default. Read it
+// where it is needed as `options.NAME`, and run `npm run docs`.
+
+import { KommanderError } from '../../base/errors.ts';
+import { ownGeneration } from '../../base/release.ts';
+import type { Endpoint } from '../../ports/transport.ts';
+import { protocolVersionMax, protocolVersionMin } from '../../transport/protocol/handshake.ts';
+import { sessionMsMin } from '../http/keys/idempotency.ts';
+import { clientVariables } from '../input/client-variables.ts';
+import { nameAmong } from '../input/spellings.ts';
+import { checkVariables, plainText } from '../input/variables.ts';
+import { checkDirectory, readWrittenText } from '../input/written-file.ts';
+import { parseWrittenObject } from '../input/written-object.ts';
+import { addressProblem } from './addresses.ts';
+import { clusterOptionsOf, clusterProblem, usualPartitionCount } from './cluster.ts';
+import { isIdList } from './discovery.ts';
+import {
+  badOptions,
+  checkOptions,
+  flagOf,
+  type GivenOption,
+  type OptionRow,
+  type OptionsOf,
+  variableOf,
+} from './table.ts';
+import {
+  byteCount,
+  calledEndpoint,
+  choice,
+  directory,
+  discovery,
+  duration,
+  file,
+  integer,
+  joinAddresses,
+  labels,
+  listenEndpoint,
+  members,
+  nodeId,
+  origins,
+  replicationFactor,
+  secret,
+  switched,
+  trueOrFalse,
+} from './values.ts';
+
+export const logLevels = ['debug', 'info', 'warn', 'error', 'silent'] as const;
+export type LogLevel = (typeof logLevels)[number];
+export const walNames = ['rocksdb', 'segment', 'sqlite', 'memory'] as const;
+export type WalName = (typeof walNames)[number];
+
+/** In the order of the help. */
+export const serveOptionTable = {
+  nodeId: { value: nodeId, help: 'id of this node', isRequired: true },
+  members: {
+    value: members,
+    help: 'first members of the cluster',
+    note: 'the same on every node',
+  },
+  join: {
+    value: joinAddresses,
+    help: 'instead of --members: join the cluster of the nodes at HOST:PORT,…',
+    note: 'without a list (variable and file: true), the one that --discovery finds',
+  },
+  joinAs: {
+    value: choice('ROLE', ['voter', 'learner', 'none']),
+    help: 'role that a joining node takes in every partition',
+    otherwise: 'voter',
+  },
+  bootstrapExpect: {
+    value: integer('N', 1, 1_024),
+    help: 'instead of --members: this many nodes form a cluster, unless --join or --discovery leads to one',
+    note: 'the same on every node',
+  },
+  listen: {
+    value: listenEndpoint(1),
+    help: 'address on which this node listens for other nodes',
+    otherwise: 'its address in the member list, or 127.0.0.1:8001',
+  },
+  advertise: {
+    value: calledEndpoint,
+    help: 'address at which other nodes reach this one',
+    otherwise: 'its address in the member list, or --listen',
+  },
+  discovery: { value: discovery, help: 'how nodes find each other', byDefault: 'static' },
+  transport: {
+    value: choice('HOW', ['grpc', 'rest']),
+    help: 'how this node sends to other nodes',
+    note: 'every node accepts both',
+    byDefault: 'grpc',
+  },
+  security: {
+    value: choice('HOW', ['mtls', 'shared-secret', 'tls']),
+    help: 'how nodes authenticate each other',
+    note: 'the same on every node; tls does not authenticate the caller',
+    otherwise: 'no authentication, and loopback addresses only',
+  },
+  insecure: {
+    value: switched,
+    help: 'allow unauthenticated access to this node and its HTTP API from other machines',
+    byDefault: false,
+  },
+  tlsCertificate: {
+    value: file,
+    help: 'certificate of this node, in PEM, for --security and --http-security',
+  },
+  tlsKey: { value: file, help: 'private key of that certificate, in PEM' },
+  tlsCa: { value: file, help: 'authorities that sign the certificates of other nodes, in PEM' },
+  tlsPins: {
+    value: file,
+    help: 'instead of --tls-ca: a JSON object with the key fingerprints of other nodes, {"b": "sha256/…"}',
+  },
+  secretFile: {
+    value: file,
+    help: 'secrets for --security shared-secret, one per line: the first is used, all are accepted (or: KOMMANDER_SECRET)',
+  },
+  secret: { value: secret, help: 'instead of --secret-file: one secret' },
+  http: {
+    value: listenEndpoint(0),
+    help: 'address of the HTTP API; port 0 takes a free one',
+    byDefault: '127.0.0.1:7101',
+  },
+  httpSecurity: {
+    value: choice('HOW', ['tls', 'mtls']),
+    help: 'encryption of the HTTP API',
+    note: 'with mtls clients need a certificate',
+    otherwise: 'not encrypted',
+  },
+  httpTokenFile: {
+    value: file,
+    help: 'tokens for the HTTP API, one per line: clients need one of them (or: KOMMANDER_HTTP_TOKEN)',
+  },
+  httpToken: { value: secret, help: 'instead of --http-token-file: one token' },
+  httpOrigins: {
+    value: origins,
+    help: 'origins of the web pages that may use the keys of the HTTP API (CORS): https://app.example.com,…',
+    otherwise: 'none',
+  },
+  httpKeepAliveMs: {
+    value: duration('milliseconds', 1_000, 86_400_000),
+    help: 'milliseconds that an idle connection to the HTTP API stays open',
+    note: 'longer than a load balancer keeps its own',
+    byDefault: 60_000,
+  },
+  data: { value: directory, help: 'directory of the durable log; required unless --wal memory' },
+  wal: {
+    value: choice('ENGINE', walNames),
+    help: 'engine of the log',
+    note: 'memory is lost with the process',
+    otherwise: 'the engine that wrote the directory; in a new one segment',
+  },
+  partitions: {
+    value: integer('N', 1, 65_535),
+    help: 'number of application partitions that the cluster begins with',
+    note: 'the same on every node, also after splits and merges',
+    otherwise: `${usualPartitionCount}; a node that joins takes the number of its cluster`,
+  },
+  keyRouting: {
+    value: choice('HOW', ['key', 'prefix']),
+    help: 'which part of a key decides its partition',
+    note: 'prefix is the text before the last /; the same on every first member, and for ever',
+    otherwise: 'key, or that of its cluster',
+  },
+  replicationFactor: {
+    value: replicationFactor,
+    help: 'voters of each partition',
+    note: 'counts until the cluster has a factor, which kommander balance set changes',
+    otherwise: '0, which means all nodes',
+  },
+  balance: {
+    value: trueOrFalse,
+    help: 'spread replicas and leaders over the nodes',
+    note: 'counts until the cluster has a setting, which kommander balance pause and resume change',
+    otherwise: 'only with --replication-factor',
+  },
+  zone: {
+    value: { ...nodeId, placeholder: 'NAME' },
+    help: 'zone of this node',
+    note: 'the replicas of a partition are placed in different zones',
+  },
+  labels: { value: labels, help: 'labels of this node that a partition may ask for: ssd,eu' },
+  splitBytes: {
+    value: byteCount(65_536, 1_099_511_627_776),
+    help: 'split partitions above this size, and merge small ones',
+    note: 'the same on every node',
+    otherwise: 'off',
+  },
+  splitWritesPerSecond: {
+    value: integer('N', 10, 10_000_000),
+    help: 'split partitions with more writes than this, and merge small ones',
+    note: 'the same on every node',
+    otherwise: 'off',
+  },
+  partitionsMin: {
+    value: integer('N', 1, 65_535),
+    help: 'number of partitions that automatic merges leave',
+    note: 'the same on every node',
+    otherwise: `--partitions, or ${usualPartitionCount}`,
+  },
+  quotaBytes: {
+    value: byteCount(1_024, 1_099_511_627_776),
+    help: 'refuse puts while the keys and values on this node have this size',
+    otherwise: 'no quota',
+  },
+  memoryBytesMax: {
+    value: byteCount(67_108_864, 1_099_511_627_776),
+    help: 'memory that this process may use, if that is less than its container or machine has',
+    otherwise: 'all of that',
+  },
+  memoryGuard: {
+    value: trueOrFalse,
+    help: 'refuse puts before the memory runs out, and do not load data that does not fit',
+    note: 'false turns this off, but not a quota',
+    otherwise: 'true',
+  },
+  compareReplicas: {
+    value: trueOrFalse,
+    help: 'compare the replicas of each partition at checkpoints and after writes',
+    note: 'false leaves only kommander verify',
+    otherwise: 'true',
+  },
+  sessionMs: {
+    value: duration('milliseconds', sessionMsMin, 2_147_483_647),
+    help: 'milliseconds for which an Idempotency-Key is remembered after its write',
+    note: 'the same on every node',
+    byDefault: 300_000,
+  },
+  sessionsMax: {
+    value: integer('N', 1, 1_000_000),
+    help: 'idempotency keys that a partition remembers; writes with further ones are refused',
+    note: 'the same on every node',
+    byDefault: 100_000,
+  },
+  tickMs: {
+    value: duration('milliseconds', 5, 10_000),
+    help: 'milliseconds of a tick',
+    byDefault: 50,
+  },
+  electionTicks: {
+    value: integer('N', 3, 10_000),
+    help: 'ticks without a leader before an election',
+    byDefault: 20,
+  },
+  checkpointBytes: {
+    value: byteCount(65_536, 1_099_511_627_776),
+    help: 'size of the log of a partition at which it is compacted',
+    byDefault: 67_108_864,
+  },
+  watchesMax: {
+    // Each is a request that is being worked on; half of `requestsMax` remains for others.
+    value: integer('N', 1, 2_048),
+    help: 'watches that may be open on this node',
+    byDefault: 1_024,
+  },
+  watchHistoryBytes: {
+    value: byteCount(65_536, 1_073_741_824),
+    help: 'memory for the latest changes, from which watches continue',
+    byDefault: 33_554_432,
+  },
+  snapshotsFrom: {
+    value: choice('WHO', ['leader', 'followers']),
+    help: 'which replicas send snapshots to those that lag behind',
+    byDefault: 'leader',
+  },
+  protocolVersionMax: {
+    value: integer('N', protocolVersionMin, protocolVersionMax),
+    help: 'newest protocol version that this node uses',
+    note: 'a lower one holds a cluster back during an upgrade',
+    byDefault: protocolVersionMax,
+  },
+  holdGeneration: {
+    value: integer('N', 1, ownGeneration),
+    help: 'refuse the features that would end the way back to this generation of releases',
+    note: 'the same on every node',
+    otherwise: 'none',
+  },
+  logLevel: {
+    value: choice('LEVEL', logLevels, { warning: 'warn' }),
+    help: 'least important events that are logged',
+    byDefault: 'info',
+  },
+  stopWithParent: {
+    value: switched,
+    help: 'stop when the standard input ends, as it does when the parent process is gone',
+    byDefault: false,
+  },
+} as const satisfies Readonly<Record<string, OptionRow>>;
+
+/** Where the others may be written. It is itself no key of that file. */
+export const configOption: OptionRow = { value: file, help: 'file with options, in JSON or YAML' };
+const configName = 'config';
+
+export type ServeOptionName = keyof typeof serveOptionTable;
+
+/** What a server needs to know; checked and complete. What fits together in security is checked in `serve-security.ts`. */
+export type ServeOptions = OptionsOf<typeof serveOptionTable> & {
+  readonly listen: Endpoint;
+  readonly advertise: Endpoint;
+};
+
+export interface OptionSources {
+  /** Flags as given, by camelCase name; `config` among them. */
+  readonly flags: Readonly<Record<string, string | boolean | undefined>>;
+  readonly environment: Readonly<Record<string, string | undefined>>;
+  /** For a command that can only prepare a listed first member. */
+  readonly needsMembers?: true;
+  /** Reads the config file; default: the file system. */
+  readonly readText?: (path: string) => string;
+}
+
+const help = 'kommander serve --help';
+
+/**
+ * Gathers and checks the options. A flag wins over a variable, and a variable over the file. Nothing unknown is ignored: it may
+ * be a misspelt option.
+ *
+ * @throws INVALID_OPTION the message names every bad option, its value, where it came from, and what is valid
+ */
+export function readServeOptions(sources: OptionSources): ServeOptions {
+  const { flags, environment, readText = readWrittenText } = sources;
+  const rows: readonly (readonly [string, OptionRow])[] = Object.entries(serveOptionTable);
+  const variables = [...rows.map(([name]) => name), configName].map(variableOf);
+  checkVariables(environment, [...variables, ...Object.values(clientVariables)]);
+  const configPath = flags[configName]?.toString() ?? environment[variableOf(configName)];
+  const given =
+    configPath === undefined ? new Map<string, GivenOption>() : givenInFile(configPath, readText);
+  for (const [name, { value: kind }] of rows) {
+    const inFile = given.get(name);
+    if (kind.isSecret && inFile !== undefined) throw secretInFile(name, inFile);
+    const flag = kind.isSecret ? undefined : flags[name];
+    const variable = environment[variableOf(name)];
+    if (flag !== undefined) given.set(name, { value: flag, origin: flagOf(name) });
+    else if (variable !== undefined) given.set(name, { value: variable, origin: variableOf(name) });
+    const option = given.get(name);
+    if (typeof option?.value !== 'string' || kind.isVerbatim) continue;
+    given.set(name, { ...option, value: plainText(option.value) });
+  }
+  const options = completed(checkOptions(serveOptionTable, given, help));
+  if (sources.needsMembers && options.members === undefined)
+    throw badOptions([{ name: 'members', problem: '--members is required' }], help);
+  checkTogether(options, given);
+  return options;
+}
+
+/** A key may also be spelt as the flag or the variable. */
+function givenInFile(path: string, readText: (path: string) => string): Map<string, GivenOption> {
+  const names = Object.keys(serveOptionTable);
+  const given = new Map<string, GivenOption>();
+  for (const [key, value] of Object.entries(readConfig(path, readText))) {
+    const name = nameAmong(names, key.replace(/^KOMMANDER_/, '')) ?? key;
+    const origin = `"${key}" in ${path}`;
+    const earlier = given.get(name);
+    if (earlier !== undefined) {
+      const problem = `${origin}: it is the same option as ${earlier.origin}: leave one of them out`;
+      throw badOptions([{ name, problem }], help);
+    }
+    given.set(name, { value, origin });
+  }
+  return given;
+}
+
+function secretInFile(name: string, { origin }: GivenOption): KommanderError {
+  const problem = `${origin}: a secret does not belong there: use a file of its own (${flagOf(name)}-file), or ${variableOf(name)}`;
+  return badOptions([{ name, problem }], help);
+}
+
+/** Checks what depends on several options. */
+function checkTogether(options: ServeOptions, given: ReadonlyMap<string, GivenOption>): void {
+  const { wal, data } = options;
+  const contradiction = clusterProblem(options, (name) => {
+    const flag = flagOf(name);
+    const origin = given.get(name)?.origin ?? flag;
+    return origin === flag ? flag : `${flag} (${origin})`;
+  });
+  if (contradiction !== undefined) throw badOptions([contradiction], help);
+  const misleading = addressProblem(options, given);
+  if (misleading !== undefined) throw badOptions([misleading], help);
+  if (options.partitionsMin && !options.splitBytes && !options.splitWritesPerSecond) {
+    const problem =
+      '--partitions-min has no effect without --split-bytes or --split-writes-per-second';
+    throw badOptions([{ name: 'partitionsMin', problem }], help);
+  }
+  if (wal !== 'memory' && data === undefined) {
+    const withWal = wal === undefined ? '' : ` with --wal ${wal}`;
+    const problem = `--data is required${withWal}: the directory of the durable log`;
+    throw badOptions([{ name: 'data', problem }], help);
+  }
+  if (wal !== 'memory' && data !== undefined) checkDirectory(data, 'data');
+  clusterOptionsOf(options);
+}
+
+/** Fills in the defaults that depend on other options. */
+function completed(checked: OptionsOf<typeof serveOptionTable>): ServeOptions {
+  const listed =
+    checked.members === undefined || isIdList(checked.members)
+      ? undefined
+      : Object.entries(checked.members).find(([id]) => id === checked.nodeId)?.[1];
+  const listen = checked.listen ?? listed ?? '127.0.0.1:8001';
+  return { ...checked, listen, advertise: checked.advertise ?? listed ?? listen };
+}
+
+function readConfig(
+  path: string,
+  readText: (path: string) => string,
+): Readonly<Record<string, unknown>> {
+  const fail = (problem: string, cause?: unknown): KommanderError =>
+    new KommanderError(`--config: ${path} ${problem}`, {
+      code: 'INVALID_OPTION',
+      details: { option: configName, value: path },
+      cause,
+    });
+  try {
+    return parseWrittenObject(readText(path), path);
+  } catch (error) {
+    if (error instanceof SyntaxError) throw fail(error.message);
+    throw fail(`cannot be read: ${error instanceof Error ? error.message : String(error)}`, error);
+  }
+}

@@ -1,0 +1,40 @@
+// Divides the number of files that this process may have open (`ulimit -n`) between its ports. Every connection is an open file.
+// Connections must leave enough files for the log store: a node that cannot open a file of its log stops.
+
+import { readFileSync } from 'node:fs';
+import { defaultHttpLimits } from '../http/limits.ts';
+
+/** Reserved for the log store, snapshots and Node.js itself. */
+const reserved = 72;
+/** Connections at each of the two ports, even with fewer files. */
+const connectionsMin = 8;
+/** Connections at the node's own port when there are enough files. */
+const nodeConnectionsMax = 1_024;
+
+export interface ConnectionShares {
+  /** Of the HTTP API. */
+  readonly http: number;
+  /** Of the node's own port. */
+  readonly node: number;
+}
+
+/** How many connections each port takes when `openFilesMax` files may be open. */
+export function connectionShares(openFilesMax: number): ConnectionShares {
+  const free = openFilesMax - reserved;
+  const share = (part: number, max: number): number =>
+    Math.min(max, Math.max(connectionsMin, Math.floor(free * part)));
+  return {
+    http: share(2 / 3, defaultHttpLimits.connectionsMax),
+    node: share(1 / 3, nodeConnectionsMax),
+  };
+}
+
+/** The limit of this process; infinite where the system has none or does not report it. */
+export function openFilesMax(): number {
+  try {
+    const limits = readFileSync('/proc/self/limits', 'utf8');
+    return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Number.POSITIVE_INFINITY);
+  } catch {
+    return Number.POSITIVE_INFINITY;
+  }
+}

@@ -1,0 +1,230 @@
+// The security options of `serve`: which combinations are valid, and what they mean for the node's own port and for its HTTP API.
+// An option without effect is refused, because the operator would rely on a protection that does not exist.
+
+import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { type Observer, silentObserver } from '../../ports/observer.ts';
+import type { Transport } from '../../ports/transport.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { grpcTransport } from '../../transport/grpc.ts';
+import { insideOf } from '../../transport/network-transport.ts';
+import { restTransport } from '../../transport/rest.ts';
+import { openSecurity, prepareSecurity } from '../../transport/security/security.ts';
+import {
+  checkedSecurity,
+  type SecurityOptions,
+  type TlsFiles,
+} from '../../transport/security/security-options.ts';
+import { loadTlsContents } from '../../transport/security/tls-contents.ts';
+import type { HttpApi, HttpApiOptions } from '../http/api.ts';
+import { checkHttpListen } from '../http/guard.ts';
+import { openTokens } from '../http/tokens.ts';
+import { readWrittenText } from '../input/written-file.ts';
+import { parseWrittenObject } from '../input/written-object.ts';
+import type { ServeOptionName, ServeOptions } from '../options/serve.ts';
+import { flagOf, variableOf } from '../options/table.ts';
+
+/**
+ * The transport that the options name, not opened.
+ *
+ * @throws INVALID_OPTION
+ */
+export function openTransport(
+  options: ServeOptions,
+  limits: { readonly inboundSessionsMax?: number } = {},
+): Transport {
+  const security = nodeSecurityOf(options);
+  const { protocolVersionMax } = options;
+  const settings = { protocolVersionMax, ...limits, ...(security && { security }) };
+  return options.transport === 'rest' ? restTransport(settings) : grpcTransport(settings);
+}
+
+/**
+ * How nodes authenticate each other. Undefined: they do not, and only this machine can reach the node.
+ *
+ * @throws INVALID_OPTION options that do not fit together; the message says what to do
+ */
+export function nodeSecurityOf(options: ServeOptions): SecurityOptions | undefined {
+  const { security, insecure } = options;
+  checkUsed(options);
+  checkListen(options);
+  switch (security) {
+    case undefined:
+      return insecure ? { mode: 'insecure' } : undefined;
+    case 'tls':
+      return checkedSecurity({ mode: 'tls', insecure, ...peerFiles(options, 'security') });
+    case 'mtls':
+      return checkedSecurity({ mode: 'mtls', ...peerFiles(options, 'security') });
+    case 'shared-secret': {
+      const tls = isEncrypted(options) ? { tls: peerFiles(options, 'security') } : {};
+      return checkedSecurity({ mode: 'shared-secret', ...secretOf(options), ...tls });
+    }
+  }
+}
+
+/**
+ * Authentication and encryption of the HTTP API.
+ *
+ * @throws INVALID_OPTION options that do not fit together; the message says what to do
+ */
+export function httpSecurityOf(
+  options: ServeOptions,
+): Pick<HttpApiOptions, 'tokens' | 'tls' | 'insecure'> {
+  const { httpSecurity: mode, httpTokenFile: file, httpToken: token, insecure } = options;
+  if (file !== undefined && token !== undefined) throw twice('httpTokenFile', 'httpToken');
+  const tokens = file === undefined ? token && { token } : { file };
+  if (mode === undefined) return { insecure, ...(tokens ? { tokens } : {}) };
+  const files =
+    mode === 'mtls' ? peerFiles(options, 'httpSecurity') : ownFiles(options, 'httpSecurity');
+  return { insecure, tls: { mode, files }, ...(tokens ? { tokens } : {}) };
+}
+
+/**
+ * Checks the security options and their files as a start does, but opens no port.
+ *
+ * @returns the warnings about tokens that a start would log
+ * @throws INVALID_OPTION
+ */
+export async function checkSecurity(options: ServeOptions): Promise<readonly string[]> {
+  const { nodeId, http, insecure } = options;
+  const context = { nodeId, clock: systemClock, observer: silentObserver };
+  (await openSecurity(nodeSecurityOf(options), context)).close();
+  const { tokens, tls } = httpSecurityOf(options);
+  checkHttpListen(http, { isGuarded: tokens !== undefined || tls?.mode === 'mtls', insecure });
+  const warnings: string[] = [];
+  const observer: Observer = ({ fields }) => void warnings.push(String(fields.advice));
+  if (tokens !== undefined) openTokens(tokens, { ...context, observer });
+  if (tls !== undefined) await loadTlsContents(tls.files, systemClock.wallMs());
+  return warnings;
+}
+
+/** Where a server is reached. */
+export interface ServerPorts {
+  readonly transport: Transport;
+  readonly api: HttpApi;
+}
+
+/**
+ * Reads the credentials of `options`, and returns the function that puts them to use at both ports.
+ *
+ * @throws INVALID_OPTION, SERVER_STARTING
+ */
+export async function prepareCredentials(
+  ports: ServerPorts | undefined,
+  options: ServeOptions,
+): Promise<() => void> {
+  const security = ports && insideOf(ports.transport).security;
+  if (ports === undefined || security === undefined) {
+    throw new KommanderError('the node has not opened its ports yet; reload again later', {
+      code: 'SERVER_STARTING',
+    });
+  }
+  const useForNodes = await prepareSecurity(security, nodeSecurityOf(options));
+  const useForClients = await ports.api.prepare(httpSecurityOf(options));
+  return () => {
+    useForNodes();
+    useForClients();
+  };
+}
+
+function checkUsed(options: ServeOptions): void {
+  const { security, httpSecurity } = options;
+  for (const name of ['tlsCertificate', 'tlsKey', 'tlsCa', 'tlsPins'] as const) {
+    if (options[name] === undefined || security !== undefined || httpSecurity !== undefined)
+      continue;
+    throw misfit(name, `${flagOf(name)} has no effect: add --security mtls, or --http-security`);
+  }
+  for (const name of ['secretFile', 'secret'] as const) {
+    if (options[name] === undefined || security === 'shared-secret') continue;
+    const given = name === 'secret' ? variableOf(name) : flagOf(name);
+    throw misfit(name, `${given} has no effect: add --security shared-secret, or leave it out`);
+  }
+}
+
+/** The same check as in the transport, with the names of the command line. */
+function checkListen({ listen, security, insecure }: ServeOptions): void {
+  const { host } = parseEndpoint(listen, { option: 'listen' });
+  const isProved = security === 'mtls' || security === 'shared-secret';
+  if (isProved || insecure || isLoopbackHost(host)) return;
+  throw misfit(
+    'listen',
+    `--listen: other machines can reach ${listen} without authentication: ` +
+      'give --security mtls or --security shared-secret; or listen on 127.0.0.1; or give --insecure if the network is trusted',
+  );
+}
+
+/** Whether nodes with a shared secret also use TLS: if there is an authority or a pin, or the files have no other use. */
+function isEncrypted(options: ServeOptions): boolean {
+  const { tlsCertificate, tlsKey, tlsCa, tlsPins, httpSecurity } = options;
+  if (tlsCa !== undefined || tlsPins !== undefined) return true;
+  return httpSecurity === undefined && (tlsCertificate !== undefined || tlsKey !== undefined);
+}
+
+type SecurityOption = 'security' | 'httpSecurity';
+
+function ownFiles(options: ServeOptions, user: SecurityOption): TlsFiles {
+  const { tlsCertificate: certificateFile, tlsKey: keyFile } = options;
+  if (certificateFile !== undefined && keyFile !== undefined) return { certificateFile, keyFile };
+  const missing = certificateFile === undefined ? 'tlsCertificate' : 'tlsKey';
+  throw misfit(
+    missing,
+    `${wordsOf(options, user)} needs ${flagOf(missing)} FILE; "kommander certs dev" makes files for a trial`,
+  );
+}
+
+/** The same, with the authorities or pins for other nodes. */
+function peerFiles(options: ServeOptions, user: SecurityOption): TlsFiles {
+  const files = ownFiles(options, user);
+  const { tlsCa: caFile, tlsPins } = options;
+  if (caFile !== undefined && tlsPins !== undefined) throw twice('tlsCa', 'tlsPins');
+  if (caFile !== undefined) return { ...files, caFile };
+  if (tlsPins !== undefined) return { ...files, pins: readPinFile(tlsPins) };
+  throw misfit(
+    'tlsCa',
+    `${wordsOf(options, user)} needs --tls-ca FILE, the authorities of the other nodes, or --tls-pins FILE, their keys`,
+  );
+}
+
+/** `--security mtls` */
+function wordsOf(options: ServeOptions, name: SecurityOption): string {
+  return `${flagOf(name)} ${options[name]}`;
+}
+
+function secretOf({
+  secretFile,
+  secret,
+}: ServeOptions): { readonly secretFile: string } | { readonly secrets: readonly string[] } {
+  if (secretFile !== undefined && secret !== undefined) throw twice('secretFile', 'secret');
+  if (secretFile !== undefined) return { secretFile };
+  if (secret !== undefined) return { secrets: [secret] };
+  throw misfit(
+    'secretFile',
+    '--security shared-secret needs --secret-file FILE or KOMMANDER_SECRET, the same on every node: generate one with "openssl rand -hex 32"',
+  );
+}
+
+/**
+ * Fingerprints by name, from an object in JSON or YAML. `checkedSecurity` checks their form.
+ *
+ * @throws INVALID_OPTION
+ */
+function readPinFile(file: string): Readonly<Record<string, string | readonly string[]>> {
+  try {
+    return parseWrittenObject(readWrittenText(file), file) as ReturnType<typeof readPinFile>;
+  } catch (cause) {
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    const problem = cause instanceof SyntaxError ? reason : `cannot be read: ${reason}`;
+    throw misfit('tlsPins', `--tls-pins: ${file} ${problem}; expected {"b": "sha256/…"}`, cause);
+  }
+}
+
+function twice(one: ServeOptionName, other: ServeOptionName): KommanderError {
+  const [first, second] = [one, other].map((name) =>
+    name === 'secret' || name === 'httpToken' ? variableOf(name) : flagOf(name),
+  );
+  return misfit(one, `${first} and ${second} are both given: leave one of them out`);
+}
+
+function misfit(option: ServeOptionName, message: string, cause?: unknown): KommanderError {
+  return new KommanderError(message, { code: 'INVALID_OPTION', details: { option }, cause });
+}

@@ -1,0 +1,335 @@
+// `kommander serve`: one node with a key-value store behind HTTP. It opens the node with the adapters that the options name. At the
+// end it refuses new requests, answers pending ones, hands leadership over and closes everything.
+
+import { write } from 'node:fs';
+import { join } from 'node:path';
+import { must } from '../../base/assert.ts';
+import { ownGeneration } from '../../base/release.ts';
+import { type KommanderNode, type NodeOptions, openNode } from '../../index.ts';
+import type { Observer } from '../../ports/observer.ts';
+import type { Endpoint, Transport } from '../../ports/transport.ts';
+import type { Wal } from '../../ports/wal.ts';
+import { systemClock } from '../../time/system-clock.ts';
+import { insideOf } from '../../transport/network-transport.ts';
+import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';
+import { memoryWal } from '../../wal/memory.ts';
+import { type HttpApi, openHttpApi } from '../http/api.ts';
+import { followCatchUp, newCatchUp } from '../http/catch-up.ts';
+import type { KeyValueService, ServerStart } from '../http/service.ts';
+import { clusterOptionsOf, usualPartitionCount } from '../options/cluster.ts';
+import type { OptionSources, ServeOptions, WalName } from '../options/serve.ts';
+import { watchedMachines } from '../watch/machines.ts';
+import { Watches } from '../watch/watches.ts';
+import { type Log, openLog } from './log.ts';
+import { connectionShares, openFilesMax } from './open-files.ts';
+import { reloader } from './reload.ts';
+import { startResizing } from './resizing.ts';
+import { httpSecurityOf, openTransport, prepareCredentials, type ServerPorts } from './security.ts';
+import { onEndSignals, onOtherSignals } from './signals.ts';
+
+/** Milliseconds for pending requests to finish when the server closes. */
+const drainMsMax = 5_000;
+/** Milliseconds after which an orderly shutdown is abandoned. */
+const closeMsMax = 20_000;
+/** Milliseconds for an unfinished start to end when the server has to stop. */
+const startMsMax = 2_000;
+/** Election timeouts after which a cluster that has not formed is reported. */
+const formingElections = 5;
+/** Milliseconds for the last lines of the log. */
+const flushMsMax = 500;
+const standardOutput = 1;
+/** Options that the node has under the same name, and whose defaults are the node's. */
+const passedOnNames = [
+  'keyRouting',
+  'replicationFactor',
+  'balance',
+  'zone',
+  'labels',
+  'quotaBytes',
+  'memoryBytesMax',
+  'memoryGuard',
+  'compareReplicas',
+] as const satisfies readonly (keyof ServeOptions & keyof NodeOptions)[];
+
+export interface Server {
+  readonly node: KommanderNode;
+  /** Address of the HTTP API. */
+  readonly http: Endpoint;
+  readonly log: ServerLog;
+  /** Resolves when the node was removed from its cluster. The server still has to be closed. */
+  readonly removed: Promise<void>;
+  /** Idempotent. */
+  close(): Promise<void>;
+}
+
+interface Start extends ServerStart {
+  /** Absent until the HTTP API listens. */
+  ports?: ServerPorts;
+}
+
+/**
+ * Opens a node and its HTTP API. The API listens first, so that a node that restores its data or waits for its cluster passes
+ * liveness probes.
+ *
+ * @param start is kept up to date
+ * @throws what `openNode` and `openHttpApi` throw; nothing stays open then
+ */
+export async function openServer(
+  options: ServeOptions,
+  observer: Observer,
+  start: Start = newStart(options),
+): Promise<Server> {
+  const shares = connectionShares(openFilesMax());
+  const transport = openTransport(options, { inboundSessionsMax: shares.node });
+  const api = await openHttpApi({
+    listen: options.http,
+    observer,
+    origins: options.httpOrigins,
+    start,
+    limits: { connectionsMax: shares.http, keepAliveTimeoutMs: options.httpKeepAliveMs },
+    ...httpSecurityOf(options),
+  });
+  start.ports = { transport, api };
+  try {
+    const logger = notingWaits(observer, start);
+    const { node, machines, log, removed } = await openService(options, transport, logger);
+    const watches = new Watches(node, systemClock, options.watchesMax);
+    const catchUp = newCatchUp(node);
+    followCatchUp({ node, transport: insideOf(transport), clock: systemClock }, catchUp).catch(
+      (error: unknown) => observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
+    );
+    api.attach({ node, catchUp, machines, watches, log: log.wal, sessionMs: options.sessionMs });
+    const closing = new AbortController();
+    const partitionsMin = options.partitionsMin ?? options.partitions ?? usualPartitionCount;
+    const limits = { ...options, partitionsMin };
+    startResizing({ node, machines, limits, clock: systemClock, observer, signal: closing.signal });
+    const close = once(() => {
+      closing.abort();
+      watches.close();
+      return closeServer(api, node);
+    });
+    return { node, http: api.endpoint, log, removed, close };
+  } catch (error) {
+    await api.close();
+    throw error;
+  }
+}
+
+export function newStart({ nodeId }: ServeOptions): Start {
+  return { nodeId, waitReason: undefined, isRefused: false };
+}
+
+/** Until `openNode` resolves, only its events tell what it waits for. */
+function notingWaits(observer: Observer, start: ServerStart): Observer {
+  return (event) => {
+    const { name, fields } = event;
+    if (name === 'join-waits' || name === 'node-refused') start.isRefused = name !== 'join-waits';
+    if (name === 'join-waits') start.waitReason = String(fields.reason);
+    if (name === 'node-refused' && fields.error instanceof Error)
+      start.waitReason = fields.error.message;
+    observer(event);
+  };
+}
+
+async function openService(
+  options: ServeOptions,
+  transport: Transport,
+  logger: Observer,
+): Promise<Pick<Server, 'node' | 'log' | 'removed'> & Pick<KeyValueService, 'machines'>> {
+  const { machines, stateMachine, listeners } = watchedMachines(options.watchHistoryBytes);
+  const removal = Promise.withResolvers<void>();
+  const log = await openWal(options, logger);
+  const node = await openNode({
+    ...clusterOptionsOf(options),
+    ...givenOptionsOf(options),
+    nodeId: options.nodeId,
+    listen: options.listen,
+    advertise: options.advertise,
+    wal: log.wal,
+    transport,
+    stateMachine,
+    listeners: { ...listeners, removed: () => removal.resolve() },
+    logger,
+    tickMs: options.tickMs,
+    electionTicks: options.electionTicks,
+    checkpointBytes: options.checkpointBytes,
+    sessionMs: options.sessionMs,
+    sessionsMax: options.sessionsMax,
+    holdGeneration: options.holdGeneration ?? ownGeneration,
+    snapshotsFrom: options.snapshotsFrom,
+    ...(options.wal === 'memory'
+      ? {}
+      : { evidenceDirectory: join(directoryOf(options), 'evidence') }),
+  });
+  return { node, machines, log, removed: removal.promise };
+}
+
+function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {
+  const given = passedOnNames.filter((name) => options[name] !== undefined);
+  return Object.fromEntries(given.map((name) => [name, options[name]]));
+}
+
+/**
+ * Runs a server until SIGTERM, SIGINT or SIGQUIT, until its node is removed, or with `stopWithParent` until the end of standard
+ * input. A second signal ends the process at once. SIGHUP reads `sources` again. Other signals, and output streams without a
+ * reader, have no effect.
+ *
+ * @param isJson the form of the lines on standard output
+ * @returns the exit code
+ */
+export async function runServe(
+  options: ServeOptions,
+  sources: OptionSources,
+  isJson: boolean,
+): Promise<number> {
+  const log = openLog({ level: options.logLevel, fields: { node: options.nodeId } });
+  const stopped = waitForStop(options);
+  const start = newStart(options);
+  const reload = reloader(
+    { sources, log, prepare: (next) => prepareCredentials(start.ports, next) },
+    options,
+  );
+  onOtherSignals((signal) => {
+    if (signal === 'SIGHUP') void reload();
+    else log.observer({ level: 'info', name: 'signal-ignored', fields: { signal } });
+  });
+  process.on('uncaughtException', (error, origin) => endBroken(log, error, origin));
+  try {
+    const opening = openServer(options, log.observer, start);
+    const isReady = await Promise.race([opening.then(() => true), stopped.then(() => false)]);
+    if (isReady) announce({ ...options, isJson }, await opening, log.observer);
+    const reason = await (isReady
+      ? Promise.race([stopped, removalOf(await opening, isJson)])
+      : stopped);
+    log.observer({ level: 'info', name: 'server-closing', fields: { reason } });
+    const closed = opening.then((server) => server.close());
+    // A start that waits for other nodes will not end by itself.
+    const startMs = start.waitReason === undefined ? startMsMax : 0;
+    const isOrderly = await endsWithin(closed, isReady ? closeMsMax : startMs);
+    log.observer({ level: 'info', name: 'server-closed', fields: { isOrderly } });
+    // Before it was ready, this process had acknowledged nothing: a long restore may end as in a power failure.
+    return isOrderly || !isReady ? 0 : 1;
+  } finally {
+    await endsWithin(log.flush(), flushMsMax);
+  }
+}
+
+/** Resolves with the reason to stop when the node was removed, and says so at every log level. */
+async function removalOf({ node, removed }: Server, isJson: boolean): Promise<string> {
+  await removed;
+  write(standardOutput, eventLine('removed', { node: node.nodeId }, isJson), () => {});
+  return 'the node was removed from its cluster';
+}
+
+/** After an uncaught error the state of the process is unknown: it logs the error and ends. */
+function endBroken(log: Log, error: unknown, origin: string): void {
+  log.observer({ level: 'error', name: 'server-crashed', fields: { error, origin } });
+  log.flushNow();
+  process.exit(1);
+}
+
+type AnnounceOptions = ServeOptions & { readonly isJson: boolean };
+
+function announce(options: AnnounceOptions, server: Server, observer: Observer): void {
+  // The node runs whether or not the line can be written.
+  write(standardOutput, readyText(options, server), () => {});
+  const electionMs = options.tickMs * options.electionTicks;
+  setTimeout(reportMissing, formingElections * electionMs, server.node, observer).unref();
+}
+
+/** A majority is not enough to form a cluster: this tells an operator who started two of three nodes what is missing. */
+function reportMissing(node: KommanderNode, observer: Observer): void {
+  const { state, roster } = node.status({ limit: 0 });
+  if (state !== 'forming') return;
+  const missing = roster.flatMap(({ nodeId, reachable }) => (reachable ? [] : [nodeId]));
+  observer({ level: 'warn', name: 'cluster-waits-for-first-members', fields: { missing } });
+}
+
+/**
+ * The line on standard output that says that this node accepts requests. Another line comes first when the log store has an
+ * unusual engine.
+ */
+function readyText(options: AnnounceOptions, { node, http, log }: Server): string {
+  const { nodeId, listen, data, httpSecurity, isJson } = options;
+  const partitions = node.partitionIds().length - 1;
+  const { name, choice } = log;
+  const scheme = httpSecurity === undefined ? 'http' : 'https';
+  const where = name === 'memory' ? {} : { data };
+  const why =
+    choice?.isNotable === true && !isJson
+      ? `kommander log store: ${name}, because ${choice.reason}\n`
+      : '';
+  const fields = { node: nodeId, http: `${scheme}://${http}`, raft: listen, partitions, wal: name };
+  return why + eventLine('ready', { ...fields, ...where }, isJson);
+}
+
+function eventLine(event: string, fields: object, isJson: boolean): string {
+  if (isJson) return `${JSON.stringify({ event, ...fields })}\n`;
+  const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+  return `kommander ${event} ${pairs.join(' ')}\n`;
+}
+
+/** A log store, not open yet. */
+interface ServerLog {
+  readonly name: WalName;
+  readonly wal: Wal;
+  /** Absent: the options name the engine. */
+  readonly choice?: EngineChoice;
+}
+
+/**
+ * The log store that the options name, or the one that suits the directory.
+ *
+ * @throws what `chooseEngine` throws
+ */
+export async function openWal(options: ServeOptions, observer: Observer): Promise<ServerLog> {
+  const { wal: name } = options;
+  if (name === 'memory') return { name, wal: memoryWal() };
+  const path = directoryOf(options);
+  if (name !== undefined) return { name, wal: durableEngines[name].wal(path) };
+  const choice = await chooseEngine(path);
+  observer(choiceEvent(path, choice));
+  return { name: choice.engine, wal: durableEngines[choice.engine].wal(path), choice };
+}
+
+function directoryOf({ data }: ServeOptions): string {
+  return must(data, 'the options have a directory for a durable engine');
+}
+
+/** Resolves with the reason to stop. */
+function waitForStop(options: ServeOptions): Promise<string> {
+  return new Promise((resolve) => {
+    onEndSignals(systemClock, { end: resolve, endNow: () => process.exit(1) });
+    if (!options.stopWithParent) return;
+    process.stdin.on('end', () => resolve('the standard input ended'));
+    process.stdin.on('error', () => resolve('the standard input failed'));
+    process.stdin.resume();
+  });
+}
+
+async function closeServer(api: HttpApi, node: KommanderNode): Promise<void> {
+  await api.drain(drainMsMax);
+  await node.close();
+  await api.close();
+}
+
+function once(close: () => Promise<void>): () => Promise<void> {
+  let closing: Promise<void> | undefined;
+  return () => {
+    closing ??= close();
+    return closing;
+  };
+}
+
+/** Whether `work` ended in time. @throws its error */
+async function endsWithin(work: Promise<void>, waitMs: number): Promise<boolean> {
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise<boolean>((resolve) => {
+    timer = setTimeout(resolve, waitMs, false);
+  });
+  try {
+    return await Promise.race([work.then(() => true), late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}

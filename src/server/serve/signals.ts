@@ -1,0 +1,54 @@
+// Signals of a long-running program. Some ask it to stop, and SIGHUP to reload its settings. Others are meant for other
+// programs, but would end a Node.js program or open its debugger: they are ignored.
+
+import type { Clock } from '../../ports/clock.ts';
+
+const endSignals = ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const;
+const otherSignals = ['SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const;
+/** Milliseconds in which a repeated signal counts once: `npx` forwards signals that the terminal has sent already. */
+const repeatMs = 500;
+
+/**
+ * Handles signals from the start of a server until `serve` does. The server has nothing to close yet, so it just ends. Without a
+ * handler, the system would not deliver the signals to process 1 of a container.
+ */
+export function takeSignals(): void {
+  for (const signal of otherSignals) process.on(signal, () => {});
+  for (const signal of endSignals) process.on(signal, endEarly);
+}
+
+function endEarly(): void {
+  process.exit(0);
+}
+
+/**
+ * Calls `end` with the first signal that asks for the end, and `endNow` with another one.
+ *
+ * @returns removes the handlers when it is disposed
+ */
+export function onEndSignals(
+  clock: Clock,
+  { end, endNow }: { readonly end: (signal: string) => void; readonly endNow: () => void },
+): Disposable {
+  let first: { readonly signal: string; readonly atMs: number } | undefined;
+  function take(signal: string): void {
+    const nowMs = clock.monotonicMs();
+    if (first === undefined) {
+      first = { signal, atMs: nowMs };
+      end(signal);
+    } else if (signal !== first.signal || nowMs - first.atMs >= repeatMs) {
+      endNow();
+    }
+  }
+  for (const signal of endSignals) process.on(signal, take).off(signal, endEarly);
+  return {
+    [Symbol.dispose]() {
+      for (const signal of endSignals) process.off(signal, take);
+    },
+  };
+}
+
+/** Calls `listen` with every signal that does not ask for the end. */
+export function onOtherSignals(listen: (signal: string) => void): void {
+  for (const signal of otherSignals) process.on(signal, listen);
+}

@@ -1,0 +1,13 @@
+// What the key-value machine keeps for a key: shared by the machine, its snapshots and its answers to queries.
+
+import type { LogIndex, Term } from '../../raft/types.ts';
+
+/** What a key holds. */
+export interface StoredValue {
+  /** Never changed; a later write replaces it. */
+  readonly value: Uint8Array;
+  /** The key's version: the log index of its last write, or more after a merge. */
+  readonly index: LogIndex;
+  /** Term of that entry. */
+  readonly term: Term;
+}

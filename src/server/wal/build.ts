@@ -1,0 +1,157 @@
+// How the tools create a store: in a temporary directory, marked as unfinished until everything is written, read again
+// and compared. If a tool is interrupted, it leaves nothing that a node could mistake for its log.
+
+import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
+import { KommanderError } from '../../base/errors.ts';
+import type { SnapshotStore } from '../../ports/snapshot-store.ts';
+import { emptyConfState, emptyHardState } from '../../raft/types.ts';
+import { copySnapshots } from '../../wal/closed/snapshot-copy.ts';
+import { copyStore } from '../../wal/closed/store-copy.ts';
+import type { StoreItem } from '../../wal/closed/store-reader.ts';
+import {
+  type StoreSurvey,
+  type SurveyedPartition,
+  surveyStore,
+} from '../../wal/closed/store-survey.ts';
+import { publishMark, syncDirectory, withholdMark } from '../../wal/directory/store-directory.ts';
+import type { WalEngine } from './engines.ts';
+import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
+
+/**
+ * Creates a store of `engine` from `items` in the new directory `draft`. When it resolves, the store is complete and
+ * durable.
+ *
+ * @param check compares what was read back, and returns the problems
+ * @throws INVALID_ARGUMENT the directory exists: an earlier run was interrupted
+ * @throws WAL_FAILED       what was read back is wrong; the directory is removed, as after every other error
+ */
+export async function buildStore(build: {
+  readonly engine: WalEngine;
+  readonly draft: string;
+  /** The store from which the bases come. Their snapshots are copied as well. Or a function that writes them. */
+  readonly source: string | ((snapshots: SnapshotStore) => Promise<void>);
+  readonly items: AsyncIterable<StoreItem>;
+  readonly check: (survey: StoreSurvey) => readonly string[];
+}): Promise<void> {
+  const { engine, draft, source } = build;
+  await makeDirectory(draft);
+  try {
+    const wal = engine.wal(draft);
+    try {
+      await wal.open();
+      await withholdMark(draft);
+      await (typeof source === 'string'
+        ? copySnapshots(source, wal.snapshots)
+        : source(wal.snapshots));
+      await copyStore(build.items, wal);
+    } finally {
+      await wal.close();
+    }
+    const problems = build.check(await surveyOf(engine, draft));
+    if (problems.length > 0) {
+      throw new KommanderError(
+        `the new store is not what was written (${problems.slice(0, 5).join('; ')}): check the disk`,
+        { code: 'WAL_FAILED', details: { path: draft } },
+      );
+    }
+    await publishMark(draft);
+  } catch (error) {
+    await rm(draft, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+/**
+ * Moves the finished store to its final place, which must be free or an empty directory.
+ *
+ * @throws WAL_FAILED it cannot be moved; it stays where it is
+ */
+export async function placeStore(draft: string, target: string): Promise<void> {
+  try {
+    if ((await namesIn(target)) !== undefined) await rmdir(target);
+    await rename(draft, target);
+    await syncDirectory(dirname(resolve(target)));
+  } catch (cause) {
+    throw notPlaced({ draft, target }, cause);
+  }
+}
+
+/** A mount point cannot be renamed, but the files in it can be moved. */
+export function notPlaced(
+  { draft, target }: { readonly draft: string; readonly target: string },
+  cause: unknown,
+): KommanderError {
+  return new KommanderError(
+    `the new store is complete, but cannot replace ${target} (${String(cause)}): move what is in ${target} ` +
+      `elsewhere, and then what is in ${draft} into it`,
+    { code: 'WAL_FAILED', details: { path: target, draft }, cause },
+  );
+}
+
+/** Names in a directory; undefined if it does not exist. */
+export async function namesIn(path: string): Promise<readonly string[] | undefined> {
+  try {
+    return await readdir(path);
+  } catch (error) {
+    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
+    throw error;
+  }
+}
+
+/** The differences between two stores, in words. Only the division of the entries into runs may differ. */
+export function differences(expected: StoreSurvey, found: StoreSurvey): string[] {
+  const problems: string[] = [];
+  if (found.damageCount > 0) problems.push(`${found.damageCount} places are damaged`);
+  if (metadataText(expected) !== metadataText(found))
+    problems.push('the metadata of the node differs');
+  const textsOf = ({ partitions }: StoreSurvey): Map<number, string> =>
+    new Map(partitions.map((each) => [each.partitionId, partitionText(each)]));
+  const [one, other] = [textsOf(expected), textsOf(found)];
+  for (const id of new Set([...one.keys(), ...other.keys()])) {
+    if (one.get(id) !== other.get(id)) problems.push(`partition ${id} differs`);
+  }
+  return problems;
+}
+
+async function makeDirectory(draft: string): Promise<void> {
+  try {
+    await mkdir(dirname(resolve(draft)), { recursive: true });
+    await mkdir(draft, { mode: 0o700 });
+  } catch (cause) {
+    throw new KommanderError(
+      `the directory ${draft} cannot be created (${String(cause)}): an earlier run may have been interrupted; remove it and try again`,
+      { code: 'INVALID_ARGUMENT', details: { argument: 'TO', path: draft }, cause },
+    );
+  }
+}
+
+async function surveyOf(engine: WalEngine, path: string): Promise<StoreSurvey> {
+  const reader = await engine.read(path);
+  try {
+    const bases: StoredBases = new Map();
+    const survey = await surveyStore(withBasesNoted(reader.items(), bases), { digest: true });
+    const { damages } = await checkedBases(path, bases);
+    return { ...survey, damageCount: survey.damageCount + damages.length };
+  } finally {
+    await reader.close();
+  }
+}
+
+function metadataText({ metadata }: StoreSurvey): string {
+  return JSON.stringify(
+    [...metadata]
+      .map(([name, value]) => [name, Buffer.from(value).toString('hex')])
+      .sort(([one = ''], [other = '']) => (one < other ? -1 : 1)),
+  );
+}
+
+/** Treats absent records and their default values as equal, because engines differ in what they store. */
+export function partitionText(partition: SurveyedPartition): string {
+  const { byteLength: _bytes, hardState, base, ...rest } = partition;
+  return JSON.stringify([
+    Object.entries(rest).sort(([one], [other]) => (one < other ? -1 : 1)),
+    hardState ?? emptyHardState,
+    base ?? { index: 0, term: 0, confState: emptyConfState },
+  ]);
+}

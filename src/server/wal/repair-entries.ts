@@ -1,0 +1,143 @@
+// The items of a damaged store after its repair: damaged entries are replaced with those of the peers. Fetched entries
+// must match the stored ones: the indexes and terms must continue, and the last entry before the damage must be the
+// same.
+
+import type { PartitionId } from '../../ports/wal.ts';
+import {
+  type Entry,
+  type HardState,
+  type LogIndex,
+  payloadOf,
+  type Term,
+} from '../../raft/types.ts';
+import type { StoreItem } from '../../wal/closed/store-reader.ts';
+import { fetchEntries, type LogPeer } from './peers.ts';
+import { type IndexRange, type PartitionNeed, refused } from './repair-plan.ts';
+
+/** The repair of one partition. */
+export interface PartitionRepair {
+  readonly need: PartitionNeed;
+  readonly peer: LogPeer;
+  /** Where the log ends after the repair, if everything after the replica's own commit index is replaced. */
+  readonly committed: { readonly index: LogIndex; readonly term: Term } | undefined;
+}
+
+interface OngoingRepair extends PartitionRepair {
+  /** Ranges that are not replaced yet. */
+  ranges: readonly IndexRange[];
+  compactedIndex: LogIndex;
+  /** The last entry so far. */
+  last: Entry | undefined;
+}
+
+/**
+ * @throws REPAIR_REFUSED   the entries of the peer do not match the stored ones
+ * @throws TRANSPORT_FAILED the peer no longer answers
+ */
+export async function* repairedItems(
+  items: AsyncIterable<StoreItem>,
+  repairs: readonly PartitionRepair[],
+): AsyncGenerator<StoreItem> {
+  const waiting = new Map<PartitionId, OngoingRepair>();
+  for (const repair of repairs) {
+    const { partitionId, ranges } = repair.need;
+    waiting.set(partitionId, { ...repair, ranges, compactedIndex: 0, last: undefined });
+  }
+  let current: OngoingRepair | undefined;
+  for await (const item of items) {
+    const ongoing = 'partitionId' in item ? waiting.get(item.partitionId) : undefined;
+    if (item.kind === 'damage') continue;
+    if (item.kind === 'run' && current !== undefined && ongoing !== current) {
+      yield* restOf(current);
+      waiting.delete(current.need.partitionId);
+      current = undefined;
+    }
+    if (ongoing === undefined) yield item;
+    else if (item.kind === 'run') {
+      current = ongoing;
+      yield* aroundDamages(ongoing, item.entries);
+    } else if (item.kind === 'hardState') yield { ...item, hardState: hardStateAfter(ongoing) };
+    else {
+      if (item.kind === 'compaction') ongoing.compactedIndex = item.mark.index;
+      yield item;
+    }
+  }
+  for (const ongoing of waiting.values()) yield* restOf(ongoing);
+}
+
+/** In a later term than its own, the replica has not voted. */
+export function hardStateAfter({ need, committed }: PartitionRepair): HardState {
+  const { hardState } = need;
+  if (committed === undefined) return hardState;
+  const commitIndex = Math.max(hardState.commitIndex, committed.index);
+  if (committed.term <= hardState.term) return { ...hardState, commitIndex };
+  return { term: committed.term, votedFor: undefined, commitIndex };
+}
+
+async function* aroundDamages(
+  ongoing: OngoingRepair,
+  entries: readonly Entry[],
+): AsyncGenerator<StoreItem> {
+  const { need, committed } = ongoing;
+  let kept: Entry[] = [];
+  let skipThrough = ongoing.last?.index ?? 0;
+  for (const entry of entries) {
+    if (committed !== undefined && entry.index > need.commitIndex) break;
+    const [range] = ongoing.ranges;
+    if (range !== undefined && range.from <= entry.index) {
+      yield* given(ongoing, kept);
+      kept = [];
+      yield* fetched(ongoing, range);
+      ongoing.ranges = ongoing.ranges.slice(1);
+      skipThrough = range.last;
+    }
+    if (entry.index > skipThrough) kept.push(entry);
+  }
+  yield* given(ongoing, kept);
+}
+
+/** What was damaged at the end of the partition, and the committed entries after it. */
+async function* restOf(ongoing: OngoingRepair): AsyncGenerator<StoreItem> {
+  for (const range of ongoing.ranges) yield* fetched(ongoing, range);
+  const from = Math.max(ongoing.last?.index ?? 0, ongoing.compactedIndex) + 1;
+  const last = ongoing.committed?.index ?? 0;
+  if (from <= last) yield* fetched(ongoing, { from, last });
+}
+
+async function* fetched(ongoing: OngoingRepair, range: IndexRange): AsyncGenerator<StoreItem> {
+  const { need, peer, last } = ongoing;
+  const { partitionId } = need;
+  // Starts one entry earlier: if two logs have the same entry, they are the same up to it (§5.3).
+  const peerFirst = (peer.partitions.get(partitionId)?.compactedIndex ?? 0) + 1;
+  const isProven = last !== undefined && last.index === range.from - 1 && last.index >= peerFirst;
+  const from = isProven ? last.index : range.from;
+  let isFirst = isProven;
+  for await (const entries of fetchEntries(peer, partitionId, { ...range, from })) {
+    const [first, ...others] = entries;
+    if (isFirst && (first === undefined || last === undefined || !isSame(first, last)))
+      throw refused(
+        `${peer.nodeId} has another entry ${range.from - 1} in partition ${partitionId} than this store, although both are committed`,
+      );
+    yield* given(ongoing, isFirst ? others : entries);
+    isFirst = false;
+  }
+}
+
+function* given(ongoing: OngoingRepair, entries: readonly Entry[]): Generator<StoreItem> {
+  const { partitionId } = ongoing.need;
+  for (const entry of entries) {
+    const { last } = ongoing;
+    const joins = last === undefined || (entry.index === last.index + 1 && entry.term >= last.term);
+    if (!joins)
+      throw refused(
+        `entry ${entry.index} of term ${entry.term} does not join entry ${last.index} of term ${last.term} in partition ${partitionId}`,
+      );
+    ongoing.last = entry;
+  }
+  if (entries.length > 0) yield { kind: 'run', partitionId, entries, byteLength: 0 };
+}
+
+function isSame(one: Entry, other: Entry): boolean {
+  const isPlace = one.index === other.index && one.term === other.term && one.kind === other.kind;
+  return isPlace && Buffer.compare(payloadOf(one), payloadOf(other)) === 0;
+}

@@ -1,0 +1,227 @@
+// `kommander wal repair`: repairs the store of a stopped node with entries that its peers have committed. The repaired
+// store is created beside the damaged one, checked, and moved to its place at the very end. The damaged one is kept
+// under another name. wal-repair-plan.ts decides what may be repaired.
+
+import { rename } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
+import { KommanderError } from '../../base/errors.ts';
+import { describeEntry } from '../../index.ts';
+import type { LogIndex, Term } from '../../raft/types.ts';
+import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
+import { syncDirectory } from '../../wal/directory/store-directory.ts';
+import type { Credentials } from '../remote/http-client.ts';
+import type { Progress } from '../terminal/progress.ts';
+import { buildStore, differences, namesIn, notPlaced, partitionText, placeStore } from './build.ts';
+import { openClosedStore } from './engines.ts';
+import { reportOf, type WalReport } from './inspect.ts';
+import { askPeer, fetchEntries, type LogPeer } from './peers.ts';
+import { countedItems, entryCounter } from './progress.ts';
+import { hardStateAfter, type PartitionRepair, repairedItems } from './repair-entries.ts';
+import { appliedBy, checkUpToDate, isUpToDate, needsOf, peerFor, refused } from './repair-plan.ts';
+
+/** Running nodes of the store's cluster. */
+export interface RepairPeers {
+  /** URLs of their HTTP APIs. */
+  readonly urls: readonly string[];
+  readonly credentials: Credentials;
+}
+
+export interface RepairResult {
+  /** `resumed`: the repaired store of an earlier run was put in its place. */
+  readonly outcome: 'intact' | 'resumed' | 'repaired';
+  /** What was replaced in each partition, in words. */
+  readonly repairs: readonly string[];
+  /** Where the damaged store is now. */
+  readonly keptAs?: string;
+}
+
+/** Maximum number of damaged stores that are kept beside a store. */
+const keptMax = 1_000;
+
+/**
+ * Repairs the store in `path`, if it is damaged.
+ *
+ * @throws REPAIR_REFUSED   these peers cannot provide what is damaged; nothing was changed
+ * @throws TRANSPORT_FAILED a peer does not answer; nothing was changed
+ * @throws WRONG_CLUSTER    a peer belongs to another cluster or is the damaged node itself; nothing was changed
+ * @throws WAL_LOCKED, WAL_VERSION, WAL_FAILED, INVALID_ARGUMENT, MISSING_DEPENDENCY
+ */
+export async function repairStore(
+  path: string,
+  peers: RepairPeers,
+  progress: Progress,
+): Promise<RepairResult> {
+  const target = resolve(path);
+  const draft = `${target}.repaired`;
+  if ((await namesIn(target)) === undefined && (await isFinished(draft))) {
+    // An earlier run was interrupted between the last two steps.
+    await placeStore(draft, target);
+    return { outcome: 'resumed', repairs: [] };
+  }
+  const store = await openClosedStore(target);
+  try {
+    const report = await reportOf(store, {
+      digest: true,
+      progress: entryCounter('read', progress),
+    });
+    const { survey } = report;
+    if (survey.damageCount === 0) return { outcome: 'intact', repairs: [] };
+    const repairs = await repairsOf(report, peers);
+    const items = countedItems(
+      repairedItems(store.items(), repairs),
+      entryCounter('written', progress),
+    );
+    const check = (found: StoreSurvey): string[] => mistakesIn(found, survey, repairs);
+    await buildStore({ engine: store.engine, draft, source: store.path, items, check });
+    const keptAs = await swap(target, draft);
+    return { outcome: 'repaired', repairs: repairs.map(repairText), keptAs };
+  } finally {
+    await store.close();
+  }
+}
+
+async function isFinished(draft: string): Promise<boolean> {
+  return (await namesIn(draft))?.includes('KOMMANDER') ?? false;
+}
+
+/** The repair of each damaged partition, and the peer that provides its entries. */
+async function repairsOf(
+  { survey, node, states }: WalReport,
+  { urls, credentials }: RepairPeers,
+): Promise<PartitionRepair[]> {
+  const needs = needsOf(survey);
+  if (node?.clusterId === undefined) throw refused('the node that it belongs to cannot be read');
+  const peers: LogPeer[] = [];
+  for (const url of urls) {
+    const peer = await askPeer(url, credentials);
+    const isOther = peer.clusterId !== node.clusterId;
+    if (isOther || peer.nodeId === node.nodeId) {
+      const why = isOther ? `belongs to cluster ${peer.clusterId}` : 'is the damaged node itself';
+      throw new KommanderError(
+        `${url} ${why}: give the peers of node ${node.nodeId} in cluster ${node.clusterId}`,
+        { code: 'WRONG_CLUSTER', details: { url } },
+      );
+    }
+    peers.push(peer);
+  }
+  const repairs: PartitionRepair[] = [];
+  for (const need of needs) {
+    const peer = peerFor(need, peers);
+    const committed = need.end && (await newEnd({ need, peer }, states));
+    repairs.push({ need, peer, committed });
+  }
+  return repairs;
+}
+
+type Fetching = Pick<PartitionRepair, 'need' | 'peer'>;
+
+/** The committed entry with which a log ends whose end was damaged. */
+async function newEnd(
+  { need, peer }: Fetching,
+  states: WalReport['states'],
+): Promise<PartitionRepair['committed']> {
+  const { partitionId } = need;
+  // With a longer log, it would ignore the snapshot that brings it back.
+  if (states.get(partitionId)?.isReleased === true)
+    throw refused(
+      `the end of partition ${partitionId}, which was moved to other nodes, is damaged`,
+    );
+  const mergeIndex = await firstMergeWithoutSource({ need, peer }, states);
+  const index = mergeIndex === undefined ? appliedBy(peer, partitionId) : mergeIndex - 1;
+  const committed = { index, term: await termAt(peer, partitionId, index) };
+  if (mergeIndex !== undefined && !isUpToDate(need, committed))
+    throw refused(
+      `entry ${mergeIndex} of partition ${partitionId} is a merge whose source has no sealed snapshot in this store`,
+    );
+  checkUpToDate(need, committed);
+  return committed;
+}
+
+/** The node could not apply such an entry. Without it, it asks its leader for a snapshot. */
+async function firstMergeWithoutSource(
+  { need, peer }: Fetching,
+  states: WalReport['states'],
+): Promise<LogIndex | undefined> {
+  const range = { from: need.commitIndex + 1, last: appliedBy(peer, need.partitionId) };
+  for await (const entries of fetchEntries(peer, need.partitionId, range)) {
+    for (const entry of entries) {
+      const { neededBase } = describeEntry(entry);
+      if (neededBase === undefined) continue;
+      if (states.get(neededBase.partitionId)?.rangeVersion !== neededBase.rangeVersion)
+        return entry.index;
+    }
+  }
+  return undefined;
+}
+
+async function termAt(peer: LogPeer, partitionId: number, index: LogIndex): Promise<Term> {
+  for await (const [entry] of fetchEntries(peer, partitionId, { from: index, last: index })) {
+    if (entry !== undefined) return entry.term;
+  }
+  throw refused(`${peer.nodeId} has no entry ${index} of partition ${partitionId}`);
+}
+
+/** What is wrong with the new store. Only the repaired parts may differ from the damaged one. */
+function mistakesIn(
+  found: StoreSurvey,
+  before: StoreSurvey,
+  repairs: readonly PartitionRepair[],
+): string[] {
+  const repaired = new Map(repairs.map((repair) => [repair.need.partitionId, repair]));
+  const others = (survey: StoreSurvey): StoreSurvey => ({
+    ...survey,
+    damageCount: 0,
+    partitions: survey.partitions.filter(({ partitionId }) => !repaired.has(partitionId)),
+  });
+  const problems = differences(others(before), others(found));
+  if (found.damageCount > 0) problems.push(`${found.damageCount} places are damaged`);
+  for (const [partitionId, repair] of repaired) {
+    const [was, is] = [before, found].map(({ partitions }) =>
+      partitions.find((partition) => partition.partitionId === partitionId),
+    );
+    if (was === undefined || is === undefined) problems.push(`partition ${partitionId} is missing`);
+    else {
+      const expected = {
+        ...is,
+        ...{ base: was.base, dataBytes: was.dataBytes },
+        ...{ compactedIndex: was.compactedIndex, compactedTerm: was.compactedTerm },
+        lastIndex: repair.committed?.index ?? Math.max(was.lastIndex, is.lastIndex),
+        hardState: hardStateAfter(repair),
+      };
+      if (partitionText(expected) !== partitionText(is))
+        problems.push(`partition ${partitionId} differs beside its entries`);
+    }
+  }
+  return problems;
+}
+
+function repairText({ need, peer, committed }: PartitionRepair): string {
+  const { partitionId, ranges, commitIndex } = need;
+  const parts = ranges.map(({ from, last }) => `entries ${from} … ${last} replaced`);
+  if (committed !== undefined)
+    parts.push(
+      `the log after ${commitIndex} replaced with the committed one, up to ${committed.index} of term ${committed.term}`,
+    );
+  return `partition ${partitionId}: ${parts.join(', ')} (from ${peer.nodeId})`;
+}
+
+/** Renames the damaged store and moves the new one to its place. Returns the new name of the damaged one. */
+async function swap(target: string, draft: string): Promise<string> {
+  const names = (await namesIn(dirname(target))) ?? [];
+  const base = target.slice(dirname(target).length + 1);
+  for (let number = 1; number <= keptMax; number++) {
+    const name = `${base}.damaged-${number}`;
+    if (names.includes(name)) continue;
+    const kept = resolve(dirname(target), name);
+    await rename(target, kept).catch((cause: unknown) => {
+      throw notPlaced({ draft, target }, cause);
+    });
+    await placeStore(draft, target);
+    await syncDirectory(dirname(target));
+    return kept;
+  }
+  throw new KommanderError(
+    `${keptMax} damaged stores are kept beside ${target}: remove those that nobody needs, and ${draft}, and try again`,
+    { code: 'INVALID_ARGUMENT', details: { argument: 'DIR', path: target } },
+  );
+}

@@ -1,0 +1,69 @@
+// Servers that know each other's ids and a registry: they find each other in it, go on while it is down, and
+// find a member that comes back elsewhere.
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { freePorts } from '../support/ports.ts';
+import {
+  etcdCommand,
+  redisCommand,
+  redisPassword,
+  skipWithout,
+  startServer,
+} from '../support/registry-servers.ts';
+import { ServersInProcess } from './in-process.ts';
+import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
+import { eventually, isReady } from './support.ts';
+
+for (const [command, discoveryAt] of [
+  [
+    redisCommand,
+    (port: number) =>
+      `redis://:${encodeURIComponent(redisPassword)}@127.0.0.1:${port}?cluster=orders`,
+  ],
+  [etcdCommand, (port: number) => `etcd://127.0.0.1:${port}?cluster=orders`],
+] as const) {
+  const limits = { skip: skipWithout(command.command), timeout: 120_000 };
+  test(
+    `servers form a cluster through ${command.command}, and go on without it`,
+    limits,
+    async (t) => {
+      const directory = mkdtempSync(join(tmpdir(), 'kommander-'));
+      t.after(() => rmSync(directory, { recursive: true, force: true }));
+      await using registry = await startServer(command);
+      await using servers = new ServersInProcess();
+      const ports = await freePorts(8);
+      const optionsOf = (nodeId: string, [raft, http]: readonly [number, number]) => ({
+        ...{ members: 'a,b,c', listen: `127.0.0.1:${ports[raft]}`, partitions: '2' },
+        ...{ data: join(directory, nodeId), discovery: discoveryAt(registry.port) },
+        http: `127.0.0.1:${ports[http]}`,
+      });
+
+      // The one that is killed is a process.
+      const { http, ...options } = optionsOf('c', [4, 5]);
+      const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, value]);
+      const c = new NodeProcess('c', http, [...flags, '--stop-with-parent']);
+      t.after(async () => {
+        if (!c.hasEnded) await c.end('SIGKILL');
+      });
+      const a = await servers.open('a', optionsOf('a', [0, 1]));
+      const b = await servers.open('b', optionsOf('b', [2, 3]));
+      await allReady([c]);
+      for (const { url } of [a, b]) await eventually(`${url} is ready`, () => isReady(url));
+      await writeKeys(a, 'first', 10);
+
+      await registry.stop();
+      await writeKeys(b, 'without', 10);
+      await c.end('SIGKILL');
+      await writeKeys(a, 'two', 10);
+
+      await registry.start();
+      const back = await servers.open('c', optionsOf('c', [6, 7]));
+      await eventually('c is back', () => isReady(back.url));
+      await writeKeys(back, 'three', 10);
+      for (const prefix of ['first', 'without', 'two', 'three']) await assertKeys(back, prefix, 10);
+    },
+  );
+}
