@@ -10,6 +10,7 @@ import {
   pieceBytes,
   reported,
   slow,
+  storedNames,
   watched,
 } from '../support/snapshot-cluster.ts';
 
@@ -94,3 +95,45 @@ test('a member sends four pieces of what it is asked for at one time, and nothin
   await cluster.run(electionMs / 2);
   assert.equal(piecesFrom.get('b'), 4);
 });
+
+for (const [sender, settings] of [
+  ['a', {}],
+  ['b', sparing],
+] as const) {
+  test(`node ${sender} keeps a superseded snapshot until the read of an ended transfer is over`, async () => {
+    const { cluster } = watched(2, settings);
+    await using _ = cluster;
+    await cluster.openAll();
+    const seat = cluster.seat(sender);
+    const slowOpen = Promise.withResolvers<void>();
+    let isOpening = false;
+    await cluster.restart(sender, {
+      get wal() {
+        assert.ok(seat.clock !== undefined);
+        const inner = seat.disk.attach(seat.clock);
+        const open: typeof inner.snapshots.open = async (name, expected) => {
+          isOpening = true;
+          await slowOpen.promise;
+          return inner.snapshots.open(name, expected);
+        };
+        return { ...inner, snapshots: { ...inner.snapshots, open } };
+      },
+    });
+    await leaveBehind(cluster);
+    await cluster.open('c');
+    await cluster.until(() => isOpening, 'the transfer opens the snapshot');
+    const [old] = await storedNames(cluster, sender);
+    await cluster.crash('c');
+    await cluster.drive(cluster.node('a').checkpoint(1));
+    await cluster.run(3 * electionMs);
+    const kept = await storedNames(cluster, sender);
+    assert.equal(kept.length, 2);
+    slowOpen.resolve();
+    await cluster.run(electionMs);
+    assert.equal(reported(cluster, sender, 'snapshot-not-read'), false);
+    assert.deepEqual(
+      await storedNames(cluster, sender),
+      kept.filter((name) => name !== old),
+    );
+  });
+}

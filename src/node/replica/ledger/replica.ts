@@ -13,7 +13,7 @@ import {
   partOf,
   type SnapshotDescriptor,
 } from '../../shared/formats/snapshot-descriptor.ts';
-import { damagedBase } from '../snapshots/stored.ts';
+import { damagedBase, openStored } from '../snapshots/stored.ts';
 import { storedData } from '../snapshots/stream.ts';
 import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
@@ -107,14 +107,15 @@ export function mergeLedger(
 /** @throws WAL_CORRUPT */
 export async function storedLedger(
   host: Host,
-  { id: partitionId, storage: { baseIndex: index } }: Partition,
+  partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<Ledger | undefined> {
   const part = partOf(descriptor, ledgerPart);
   if (descriptor?.stored === undefined || part === undefined) return undefined;
-  const { name, ...metadata } = descriptor.stored;
+  const partitionId = partition.id;
+  const index = partition.storage.baseIndex;
   try {
-    const reader = await host.wal.snapshots.open(name, metadata);
+    const reader = await openStored(host, partition, descriptor.stored);
     try {
       return await ledgerIn(host, storedData(reader, part));
     } finally {

@@ -7,7 +7,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { Host } from '../../host.ts';
 import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { mergeLedger, storedLedger } from '../ledger/replica.ts';
-import { damagedBase, holdSnapshot, releaseSnapshot } from '../snapshots/stored.ts';
+import { damagedBase, holdSnapshot, openStored, releaseSnapshot } from '../snapshots/stored.ts';
 import { storedData } from '../snapshots/stream.ts';
 import { isInUse } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
@@ -52,20 +52,18 @@ async function readSource(
   { source, target }: Sides,
   { step, index }: Merge,
 ): Promise<void> {
-  const { name, ...metadata } = must(
-    source.storage.durableBase?.stored,
-    'a sealed state is a snapshot',
-  );
+  const stored = must(source.storage.durableBase?.stored, 'a sealed state is a snapshot');
   const part = must(
     partOf(source.storage.durableBase, machinePart),
     'a sealed state has that of its machine',
   );
-  holdSnapshot(source, name);
+  // The hold spans the reads of the ledger and of the state.
+  holdSnapshot(source, stored.name);
   try {
     const ledger = await storedLedger(host, source, source.storage.durableBase);
     if (ledger !== undefined) mergeLedger(host, target, { ledger, index });
     if (target.applying.machineIndex >= index) return;
-    const reader = await host.wal.snapshots.open(name, metadata);
+    const reader = await openStored(host, source, stored);
     const data = storedData(reader, part, takingTurns(host));
     const [outcome] = await Promise.allSettled([replaceRange(host, target, { ...step, data })]);
     await reader.close();
@@ -75,7 +73,7 @@ async function readSource(
   } catch (error) {
     throw damagedBase(source.id, source.storage.baseIndex, error);
   } finally {
-    releaseSnapshot(host, source, name);
+    releaseSnapshot(host, source, stored.name);
   }
 }
 

@@ -20,7 +20,7 @@ import { emptyMachine } from '../ranges/range-machine.ts';
 import type { Partition } from '../state/partition.ts';
 import { durableIndexOf } from './bases.ts';
 import { settleSnapshotWait } from './snapshots.ts';
-import { damagedBase, holdSnapshot } from './stored.ts';
+import { damagedBase, holdSnapshot, openStored } from './stored.ts';
 import { storedData } from './stream.ts';
 
 /**
@@ -68,8 +68,7 @@ async function restoreMachine(host: Host, partition: Partition, snapshot: Snapsh
     const part = partOf(descriptor, machinePart);
     if (descriptor?.stored === undefined || part === undefined)
       throw new Error('the log was written without a state machine');
-    const { name, ...metadata } = descriptor.stored;
-    const reader = await host.wal.snapshots.open(name, metadata).catch((error: unknown) => {
+    const reader = await openStored(host, partition, descriptor.stored).catch((error: unknown) => {
       failure = error;
       throw error;
     });

@@ -28,7 +28,7 @@ import {
   sendPiece,
   transmit,
 } from './pieces.ts';
-import { holdSnapshot, releaseSnapshot } from './stored.ts';
+import { holdSnapshot, openStored, releaseSnapshot } from './stored.ts';
 
 /** Starts a transfer that the core has requested. */
 export function startSnapshotSend(
@@ -40,8 +40,10 @@ export function startSnapshotSend(
   if (peer === undefined) return;
   const key = keyOf(partition, peer);
   const present = host.snapshots.sends.get(key);
-  if (present !== undefined) endSend(host, present);
   const stored = descriptorOf(message.snapshot.data)?.stored;
+  // The hold comes first, because the end of the present transfer removes all snapshots that nothing holds.
+  holdSnapshot(partition, stored?.name);
+  if (present !== undefined) endSend(host, present);
   const send: SnapshotSend = {
     partition,
     peer,
@@ -57,7 +59,6 @@ export function startSnapshotSend(
     isPumping: false,
     timer: undefined,
   };
-  holdSnapshot(partition, stored?.name);
   host.snapshots.sends.set(key, send);
 }
 
@@ -211,7 +212,7 @@ function pump(host: Host, send: SnapshotSend): void {
 
 async function sendPieces(host: Host, send: SnapshotSend): Promise<void> {
   const { partition } = send;
-  const { name, ...metadata } = must(send.stored, 'only a stored snapshot has pieces');
+  const stored = must(send.stored, 'only a stored snapshot has pieces');
   try {
     while (isPresent(host, send) && hasRoom(host, send)) {
       const waitMs = rateWaitMs(host);
@@ -223,7 +224,7 @@ async function sendPieces(host: Host, send: SnapshotSend): Promise<void> {
         askForPiece(host, send, send.source);
         continue;
       }
-      send.reader ??= await host.wal.snapshots.open(name, metadata);
+      send.reader ??= await openStored(host, partition, stored);
       const offset = send.sentBytes;
       const piece = await readPiece(host.snapshots.idleBuffers, send.reader, offset);
       // The receiver may have reported another position during the read.

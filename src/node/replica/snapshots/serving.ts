@@ -18,7 +18,7 @@ import {
   sendPiece,
   transmit,
 } from './pieces.ts';
-import { holdSnapshot, releaseSnapshot } from './stored.ts';
+import { holdSnapshot, openStored, releaseSnapshot } from './stored.ts';
 
 /** Requested pieces queued for one peer; a leader never requests more at a time. */
 const waitingMax = peerWindowBytes / pieceBytesMax;
@@ -118,7 +118,6 @@ function pump(host: Host, serve: SnapshotServe): void {
 
 async function sendRequested(host: Host, serve: SnapshotServe): Promise<void> {
   const { partition, to, identity, offsets } = serve;
-  const { name, ...metadata } = serve.stored;
   try {
     while (isPresent(host, serve) && offsets.length > 0) {
       const waitMs = rateWaitMs(host);
@@ -126,7 +125,7 @@ async function sendRequested(host: Host, serve: SnapshotServe): Promise<void> {
         pumpLater(host, serve, waitMs);
         break;
       }
-      serve.reader ??= await host.wal.snapshots.open(name, metadata);
+      serve.reader ??= await openStored(host, partition, serve.stored);
       const offset = offsets[0] as number;
       const piece = await readPiece(host.snapshots.idleBuffers, serve.reader, offset);
       if (!isPresent(host, serve)) break;

@@ -3,11 +3,13 @@
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
 import type { LogBase, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Host } from '../../host.ts';
 import {
   descriptorOf,
+  type NamedSnapshot,
   receivedPlace,
   type SnapshotDescriptor,
   storedName,
@@ -26,6 +28,36 @@ export function releaseSnapshot(host: Host, partition: Partition, name: string |
   const at = name === undefined ? -1 : partition.snapshots.holds.indexOf(name);
   if (at >= 0) partition.snapshots.holds.splice(at, 1);
   sweepSnapshots(host, partition);
+}
+
+/**
+ * Opens a stored snapshot of a partition, and holds the snapshot until the reader is closed. A read that is in flight
+ * can outlast the transfer or backup that began it, and must not find the file removed.
+ *
+ * @throws SNAPSHOT_CORRUPT, WAL_FAILED
+ */
+export async function openStored(
+  host: Host,
+  partition: Partition,
+  { name, ...facts }: NamedSnapshot,
+): Promise<SnapshotReader> {
+  let isHeld = true;
+  const endHold = (): void => {
+    // The store of a closed node removes nothing; the next start does.
+    if (isHeld && !host.isDrained) releaseSnapshot(host, partition, name);
+    isHeld = false;
+  };
+  holdSnapshot(partition, name);
+  try {
+    const reader = await host.wal.snapshots.open(name, facts);
+    return {
+      read: (...range) => reader.read(...range),
+      close: () => reader.close().finally(endHold),
+    };
+  } catch (error) {
+    endHold();
+    throw error;
+  }
 }
 
 /** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
@@ -58,7 +90,13 @@ export function isNeeded(partition: Partition, name: string): boolean {
   const { baseNames } = partition.storage;
   const { raft } = partition;
   if (baseNames.includes(name) || holds.includes(name)) return true;
-  return name === storedName(snapshot?.data) || name === storedName(raft.log.pendingSnapshot?.data);
+  // The transfer of a snapshot that the core has offered begins only in the next turn.
+  const offered = raft.messages.flatMap((each) =>
+    each.type === 'installSnapshot' ? each.snapshot : [],
+  );
+  return [snapshot, raft.log.pendingSnapshot, ...offered].some(
+    (each) => storedName(each?.data) === name,
+  );
 }
 
 /**

@@ -15,7 +15,7 @@ import { isAtVersion, partitionMoved } from '../../replica/ranges/fence.ts';
 import { pieceBytesMax } from '../../replica/snapshots/piece-buffers.ts';
 import { holdLog } from '../../replica/snapshots/retention.ts';
 import { submitSnapshotWait } from '../../replica/snapshots/snapshots.ts';
-import { releaseSnapshot } from '../../replica/snapshots/stored.ts';
+import { openStored, releaseSnapshot } from '../../replica/snapshots/stored.ts';
 import { storedData } from '../../replica/snapshots/stream.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { firstRangeState } from '../../replica/state/ranges.ts';
@@ -101,22 +101,23 @@ async function holdState(
   }
   return {
     facts: { kind: 'state', index, term, timestamp: clock, machineIndex, parts },
-    pieces: (start) => statePieces(host, snapshot, start),
+    pieces: (start) => statePieces(host, partition, snapshot, start),
     release,
   };
 }
 
 async function* statePieces(
   host: Host,
-  { name, ...metadata }: NamedSnapshot,
+  partition: Partition,
+  stored: NamedSnapshot,
   offset: number,
 ): AsyncGenerator<CopyPiece> {
-  const reader = await host.wal.snapshots.open(name, metadata);
+  const reader = await openStored(host, partition, stored);
   try {
     let end = offset;
     for await (const bytes of storedData(reader, {
       offset,
-      byteLength: metadata.byteLength - offset,
+      byteLength: stored.byteLength - offset,
     })) {
       end += bytes.byteLength;
       yield { bytes, end };
