@@ -9,7 +9,7 @@ import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { fingerprintOf } from '../src/transport/security/certificate-owner.ts';
+import { fingerprintOf } from '../src/net/tls/certificate-owner.ts';
 import { writeSelfSigned } from './support/certificates.ts';
 import {
   endOf,

@@ -32,6 +32,19 @@ const lengthExceptions: Readonly<Record<string, string>> = {
 };
 const linesMax = 600;
 
+interface Manifest {
+  readonly exports: Readonly<Record<string, string>>;
+  readonly bin: Readonly<Record<string, string>>;
+  readonly dependencies: Readonly<Record<string, string>>;
+  readonly devDependencies: Readonly<Record<string, string>>;
+  readonly optionalDependencies: Readonly<Record<string, string>>;
+}
+const manifest = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8')) as Manifest;
+/** The modules that users can import, as `index` or `wal/memory`. */
+const publicEntries = Object.values(manifest.exports).flatMap(
+  (target) => /^\.\/dist\/(.*)\.js$/.exec(target)?.[1] ?? [],
+);
+
 /** Whom the code of each folder of `src/` may import (DESIGN §3). `raft/types` is that one file. */
 const borders: Readonly<Record<string, readonly string[]>> = {
   base: [],
@@ -41,7 +54,8 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   client: ['base', 'cluster/hash-ranges'],
   time: ['base', 'ports'],
   wal: ['base', 'raft/types', 'ports'],
-  transport: ['base', 'raft/types', 'ports'],
+  net: ['base', 'ports'],
+  transport: ['base', 'raft/types', 'ports', 'net/index'],
   discovery: ['base', 'ports'],
   node: ['base', 'raft', 'cluster', 'ports', 'time'],
   worker: ['base', 'raft/types', 'cluster', 'ports', 'time', 'node'],
@@ -60,6 +74,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'wal',
     'transport',
     'discovery',
+    'net/index',
     'node/shared/wording',
     'node/services/metrics/collecting',
     'node/services/metrics/table',
@@ -207,15 +222,6 @@ test('every error code is provoked by a test', () => {
   expectNone(missing, 'codes without a test');
 });
 
-interface Manifest {
-  readonly exports: Readonly<Record<string, string>>;
-  readonly bin: Readonly<Record<string, string>>;
-  readonly dependencies: Readonly<Record<string, string>>;
-  readonly devDependencies: Readonly<Record<string, string>>;
-  readonly optionalDependencies: Readonly<Record<string, string>>;
-}
-const manifest = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8')) as Manifest;
-
 test('everything that the package exports has a source', () => {
   const targets = [...Object.values(manifest.exports), ...Object.values(manifest.bin)];
   expectNone(
@@ -265,7 +271,7 @@ function isTest(file: SourceFile): boolean {
 }
 
 function isIndex(file: string): boolean {
-  return file === 'src/index.ts' || file.endsWith('/index.ts');
+  return file.endsWith('/index.ts') && publicEntries.includes(file.slice(4, -3));
 }
 
 /** The folder of `src/` that a file belongs to; `index` for the files of `src/` itself. */

@@ -11,8 +11,7 @@ import { noteReachable, receiveFrame } from './inbox.ts';
 import type { Partition } from './replica/state/partition.ts';
 import { newProposals } from './replica/state/proposals.ts';
 import { newQuiet } from './replica/state/quiet.ts';
-import type { SnapshotReceive } from './replica/state/snapshots.ts';
-import { newSnapshots } from './replica/state/snapshots.ts';
+import { newSnapshots, type SnapshotReceive } from './replica/state/snapshots.ts';
 import { newNodeSnapshots } from './replica/state/transfers.ts';
 import { newHistory } from './services/state/diagnosis.ts';
 

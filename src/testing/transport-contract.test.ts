@@ -7,12 +7,12 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { sized } from '../../test/support/test-size.ts';
+import { fingerprintOf } from '../net/tls/certificate-owner.ts';
 import { writeCertificates } from '../server/certificates/certificates.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { grpcTransport } from '../transport/grpc.ts';
 import { memoryNetwork } from '../transport/memory.ts';
 import { restTransport } from '../transport/rest.ts';
-import { fingerprintOf } from '../transport/security/certificate-owner.ts';
 import type { SecurityOptions } from '../transport/security/security-options.ts';
 import { transportContract } from './transport-contract.ts';
 

@@ -11,6 +11,7 @@ import {
 } from 'node:http2';
 import type { Socket } from 'node:net';
 import { KommanderError } from '../base/errors.ts';
+import type { HttpRequest, HttpResponse } from '../net/index.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import { type LoadedCalls, loadedCalls } from './calls/call-loader.ts';
 import { nodeRouteServer } from './calls/node-routes.ts';
@@ -18,7 +19,6 @@ import { QuestionHandler } from './direct/request-handler.ts';
 import { askRoute, introduceRoute } from './direct/request-wire.ts';
 import { streamPath } from './grpc/grpc-framing.ts';
 import { takeGrpcStream } from './grpc/grpc-stream.ts';
-import type { HttpRequest, HttpResponse } from './http/request-body.ts';
 import { type Listener, openListener } from './inbound/listener.ts';
 import { PeerGate } from './inbound/peer-gate.ts';
 import { isPeerRoute, RestHandler } from './rest/rest-handler.ts';

@@ -14,6 +14,7 @@ import { type TestContext, test } from 'node:test';
 import { writeSelfSigned } from '../../test/support/certificates.ts';
 import { must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
+import { fingerprintOf } from '../net/tls/certificate-owner.ts';
 import type { Clock } from '../ports/clock.ts';
 import { Lane } from '../ports/transport.ts';
 import { writeCertificates } from '../server/certificates/certificates.ts';
@@ -27,7 +28,6 @@ import type { NetworkTransport } from './network-transport.ts';
 import { handshakeWith } from './protocol/handshake.ts';
 import { encodeHandshake, handshakeRoute } from './rest/handshake-json.ts';
 import { restTransport } from './rest.ts';
-import { fingerprintOf } from './security/certificate-owner.ts';
 import type { SecurityOptions } from './security/security-options.ts';
 
 const timeout = 20_000;

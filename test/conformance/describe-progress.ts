@@ -1,8 +1,7 @@
 // The printed form of what a leader knows of its followers, in the words of the data files.
 
 import { isFull } from '../../src/raft/inflights.ts';
-import type { Progress, ProgressState } from '../../src/raft/progress.ts';
-import { isHeldBack } from '../../src/raft/progress.ts';
+import { isHeldBack, type Progress, type ProgressState } from '../../src/raft/progress.ts';
 import type { ReplicaId } from '../../src/raft/types.ts';
 
 const stateNames: Readonly<Record<ProgressState, string>> = {

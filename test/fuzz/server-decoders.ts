@@ -4,6 +4,8 @@
 import { crc32 } from 'node:zlib';
 import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
+import { parsePreconditions } from '../../src/net/http/preconditions.ts';
+import { parseInteger, parseQuery, parseTarget } from '../../src/net/http/request-target.ts';
 import { readDemoOptions } from '../../src/server/demo/options.ts';
 import {
   parseBatch,
@@ -33,8 +35,6 @@ import {
   formatTimestamp,
   parseTimestamp,
 } from '../../src/time/timestamp.ts';
-import { parsePreconditions } from '../../src/transport/http/preconditions.ts';
-import { parseInteger, parseQuery, parseTarget } from '../../src/transport/http/request-target.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
 
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
@@ -107,15 +107,15 @@ export const serverDecoders: readonly Decoder[] = [
   decoderOf({
     name: 'http-target',
     covers: [
-      'transport/http/request-target.ts#parseTarget',
+      'net/http/request-target.ts#parseTarget',
       'server/http/keys/parameters.ts#parseKey',
       'server/http/keys/parameters.ts#parseKeyed',
-      'transport/http/request-target.ts#parseQuery',
-      'transport/http/request-target.ts#parseInteger',
+      'net/http/request-target.ts#parseQuery',
+      'net/http/request-target.ts#parseInteger',
       'server/http/keys/parameters.ts#parseIfIndex',
       'server/http/keys/parameters.ts#parseForward',
       'server/http/keys/parameters.ts#parseConsistency',
-      'transport/http/request-target.ts#parseChoice',
+      'net/http/request-target.ts#parseChoice',
     ],
     form: 'text',
     samples: [
@@ -199,7 +199,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'http-preconditions',
-    covers: ['transport/http/preconditions.ts#parsePreconditions'],
+    covers: ['net/http/preconditions.ts#parsePreconditions'],
     form: 'text',
     samples: ['"7", W/"a,b" ,, ""\n*', '*\nW/"8"'].map(textSample),
     decode(bytes) {

@@ -9,8 +9,7 @@ import {
   encodeAnnouncement,
 } from '../../src/discovery/announcement.ts';
 import { encodePayload, OutgoingPayload } from '../../src/node/shared/formats/payload.ts';
-import type { Frame, FrameItem } from '../../src/ports/transport.ts';
-import { Lane } from '../../src/ports/transport.ts';
+import { type Frame, type FrameItem, Lane } from '../../src/ports/transport.ts';
 import type { PeerMessage } from '../../src/raft/types.ts';
 import { sampleEntries, sampleItems } from '../../src/testing/sample-frames.ts';
 import { parseJoin, parseLeave } from '../../src/transport/calls/node-routes.ts';

@@ -6,10 +6,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
+import type { TlsFiles } from '../../src/net/tls/files.ts';
 import { writeCertificates } from '../../src/server/certificates/certificates.ts';
 import { type CertificateContent, signCertificate } from '../../src/server/certificates/signing.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import type { TlsFiles } from '../../src/transport/security/security-options.ts';
 
 /** The files of `name`, which is a node or `client`. */
 export type CertificatesOf = (name: string) => TlsFiles & { readonly caFile: string };

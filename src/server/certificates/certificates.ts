@@ -14,9 +14,9 @@ import path from 'node:path';
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { writtenPem } from '../../base/written-text.ts';
+import { belongsTo } from '../../net/index.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { belongsTo } from '../../transport/security/certificate-owner.ts';
 import { type CertificateContent, signCertificate } from './signing.ts';
 
 export interface CertificateOrder {

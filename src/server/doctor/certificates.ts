@@ -3,7 +3,7 @@
 
 import type { X509Certificate } from 'node:crypto';
 import { isKommanderError } from '../../base/errors.ts';
-import { certificatesIn } from '../../transport/security/tls-contents.ts';
+import { certificatesIn } from '../../net/index.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { type Check, ok, unchecked, warning } from './check.ts';
 import { judgeExpiry } from './verdicts.ts';

@@ -2,8 +2,8 @@
 
 import { createServer } from 'node:net';
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
+import { listenAt } from '../../net/index.ts';
 import { silentObserver } from '../../ports/observer.ts';
-import { listenAt } from '../../transport/inbound/listen-at.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, problemOf, warning } from './check.ts';
 

@@ -7,17 +7,23 @@ import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
+import {
+  type Answer,
+  bodyTooLarge,
+  jsonAnswer,
+  listenAt,
+  openRouter,
+  openTlsMaterial,
+  parseTarget,
+  type RouteContext,
+  RouteServer,
+  statedBytes,
+  type TlsMaterial,
+} from '../../net/index.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { type Observer, silentObserver } from '../../ports/observer.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { type Answer, jsonAnswer } from '../../transport/http/answers.ts';
-import { bodyTooLarge, statedBytes } from '../../transport/http/request-body.ts';
-import { parseTarget } from '../../transport/http/request-target.ts';
-import { type RouteContext, RouteServer } from '../../transport/http/route-server.ts';
-import { openRouter } from '../../transport/http/router.ts';
-import { listenAt } from '../../transport/inbound/listen-at.ts';
-import { openTlsMaterial, type TlsMaterial } from '../../transport/security/tls-material.ts';
 import { keyValueLimits } from '../store/command.ts';
 import { HttpConnections } from './connections.ts';
 import { shareWithOrigins } from './cors.ts';

@@ -4,7 +4,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
-import { hasBody } from '../../transport/http/request-body.ts';
+import { hasBody } from '../../net/index.ts';
 
 const sharedTargets = /^\/v1\/(?:kv|watch|status)(?:[/?]|$)/;
 

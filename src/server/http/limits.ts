@@ -1,7 +1,7 @@
 // Bounds of the HTTP API: what one client, or many, can make a server hold at a time. Each is reached by a test.
 
 import { assert } from '../../base/assert.ts';
-import type { RequestLimits } from '../../transport/http/route-server.ts';
+import type { RequestLimits } from '../../net/index.ts';
 import { keyValueLimits } from '../store/command.ts';
 
 export interface HttpLimits extends RequestLimits {

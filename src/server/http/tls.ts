@@ -6,8 +6,7 @@ import { createServer, type ServerOptions } from 'node:https';
 import type { Socket } from 'node:net';
 import { TLSSocket, type TlsOptions } from 'node:tls';
 import { assert } from '../../base/assert.ts';
-import type { TlsFiles } from '../../transport/security/security-options.ts';
-import type { TlsMaterial } from '../../transport/security/tls-material.ts';
+import type { TlsFiles, TlsMaterial } from '../../net/index.ts';
 import type { CredentialProblem } from './guard.ts';
 
 export interface HttpTlsOptions {

@@ -3,6 +3,7 @@
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { loadTlsContents, type TlsFiles } from '../../net/index.ts';
 import { type Observer, silentObserver } from '../../ports/observer.ts';
 import type { Transport } from '../../ports/transport.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -13,9 +14,7 @@ import { openSecurity, prepareSecurity } from '../../transport/security/security
 import {
   checkedSecurity,
   type SecurityOptions,
-  type TlsFiles,
 } from '../../transport/security/security-options.ts';
-import { loadTlsContents } from '../../transport/security/tls-contents.ts';
 import type { HttpApi, HttpApiOptions } from '../http/api.ts';
 import { checkHttpListen } from '../http/guard.ts';
 import { openTokens } from '../http/tokens.ts';

@@ -3,8 +3,11 @@
 // break need now few keys and many readers, now long logs, now large entries that travel one by one.
 
 import { keyRoutings } from '../../cluster/hash-ranges.ts';
-import type { KeyValueInput, KeyValueOutput } from '../linearizability/models.ts';
-import { keyValueModel } from '../linearizability/models.ts';
+import {
+  type KeyValueInput,
+  type KeyValueOutput,
+  keyValueModel,
+} from '../linearizability/models.ts';
 import { type KeyValueMachine, keyValueMachine, keyValueWorkload } from './key-value-workload.ts';
 import { oneOf, type SimulationOptions, streamOf } from './options.ts';
 import type { ProfileName } from './profiles.ts';

@@ -1,7 +1,7 @@
 // Loads the calls of other programs (`client-calls.ts`) with the first of them. The RPC library behind them is a third of all
 // that a node would load at its start, and many nodes never get such a call.
 
-import type { HttpRequest, HttpResponse } from '../http/request-body.ts';
+import type { HttpRequest, HttpResponse } from '../../net/index.ts';
 import type { ClientCalls, ClientCallsContext, ClientCallsOptions } from './client-calls.ts';
 
 /** What every call of gRPC, gRPC-web and Connect has: the full name of a service, and a method. */

@@ -13,13 +13,6 @@ import {
   universalResponseToNodeResponse,
 } from '@connectrpc/connect-node';
 import { KommanderError } from '../../base/errors.ts';
-import type { NodeCalls } from '../../ports/calls.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Observer } from '../../ports/observer.ts';
-import { Health } from '../generated/grpc/health/v1/health_pb.ts';
-import { Node } from '../generated/kommander/v1/client_pb.ts';
-import { Raft } from '../generated/kommander/v1/raft_pb.ts';
-import { grpcMessage } from '../grpc/grpc-framing.ts';
 import {
   closesBeforeBody,
   type HeldBodies,
@@ -28,7 +21,14 @@ import {
   hangUp,
   hangUpUnless,
   wholeBody,
-} from '../http/request-body.ts';
+} from '../../net/index.ts';
+import type { NodeCalls } from '../../ports/calls.ts';
+import type { Clock } from '../../ports/clock.ts';
+import type { Observer } from '../../ports/observer.ts';
+import { Health } from '../generated/grpc/health/v1/health_pb.ts';
+import { Node } from '../generated/kommander/v1/client_pb.ts';
+import { Raft } from '../generated/kommander/v1/raft_pb.ts';
+import { grpcMessage } from '../grpc/grpc-framing.ts';
 import { callError, reportBug } from './call-errors.ts';
 import { healthService } from './health-service.ts';
 import { nodeService } from './node-service.ts';

@@ -5,14 +5,21 @@
 import * as v from 'valibot';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { badArgument, nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
+import {
+  type BoundedRoute,
+  type HttpRequest,
+  jsonOf,
+  openRouter,
+  parseQuery,
+  type RequestLimits,
+  type Router,
+  RouteServer,
+  type RouteTable,
+} from '../../net/index.ts';
 import type { MembershipChange, NodeCalls } from '../../ports/calls.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { type HttpRequest, jsonOf } from '../http/request-body.ts';
-import { parseQuery } from '../http/request-target.ts';
-import { type BoundedRoute, type RequestLimits, RouteServer } from '../http/route-server.ts';
-import { openRouter, type Router, type RouteTable } from '../http/router.ts';
 
 interface NodeRoute extends BoundedRoute {
   /** Gives the JSON of the answer. */

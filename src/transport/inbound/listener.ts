@@ -12,13 +12,12 @@ import {
 } from 'node:tls';
 import { formatEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { listenAt, type TlsMaterial } from '../../net/index.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
-import type { TlsMaterial } from '../security/tls-material.ts';
 import { firstHttp2Settings, type NetworkNode, sessionMemory } from '../shared/network-node.ts';
 import { idleTurnsMax } from '../shared/session-monitor.ts';
 import { AcceptLimiter, type WaitingConnection } from './accept-limiter.ts';
-import { listenAt } from './listen-at.ts';
 
 /** HTTP/2 connections begin with these bytes, HTTP/1.1 requests never do. */
 const http2Beginning = Buffer.from('PRI');

@@ -3,22 +3,8 @@
 
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
+import type { TlsFiles } from '../../net/index.ts';
 import { problemOfSecrets } from './secret-ring.ts';
-
-/** Files in PEM format. They are read again when they change. */
-export interface TlsFiles {
-  /** This node's certificate, followed by the intermediate certificates. */
-  readonly certificateFile: string;
-  /** Its private key, not encrypted. */
-  readonly keyFile: string;
-  /** Authorities for the certificates of other nodes and clients. Either this or `pins`. */
-  readonly caFile?: string;
-  /**
-   * Public keys of other nodes and clients by name, one or more each: `sha256/BASE64` of the SubjectPublicKeyInfo. The
-   * issuer and the expiry date of a certificate are then ignored.
-   */
-  readonly pins?: Readonly<Record<string, string | readonly string[]>>;
-}
 
 /**
  * - `insecure`: no authentication and no encryption. Since that is explicit, the node may listen on any address.

@@ -6,13 +6,13 @@ import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { openTlsMaterial, type TlsFiles, type TlsMaterial } from '../../net/index.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import { openSecretRing, type SecretRing } from './secret-ring.ts';
-import type { SecurityOptions, TlsFiles } from './security-options.ts';
+import type { SecurityOptions } from './security-options.ts';
 import { RequestChecker } from './signed-request.ts';
-import { openTlsMaterial, type TlsMaterial } from './tls-material.ts';
 
 /** The security of an open transport. */
 export interface Security {

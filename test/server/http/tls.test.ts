@@ -10,6 +10,7 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
+import { fingerprintOf } from '../../../src/net/tls/certificate-owner.ts';
 import { writeCertificates } from '../../../src/server/certificates/certificates.ts';
 import { type HttpApi, openHttpApi } from '../../../src/server/http/api.ts';
 import type { HttpTlsOptions } from '../../../src/server/http/tls.ts';
@@ -19,7 +20,6 @@ import {
   credentialsOf,
   send,
 } from '../../../src/server/remote/http-client.ts';
-import { fingerprintOf } from '../../../src/transport/security/certificate-owner.ts';
 import { writeSelfSigned } from '../../support/certificates.ts';
 import { freePorts } from '../../support/ports.ts';
 import { fakeService } from '../fake-node.ts';

@@ -12,8 +12,7 @@ import {
   type SnapshotPieceItem,
 } from '../../../ports/transport.ts';
 import { type Host, nowMs } from '../../host.ts';
-import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
-import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import { type NamedSnapshot, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import type { Partition } from '../state/partition.ts';
 import { giveBack, pieceBytesMax, type ReadPiece } from './piece-buffers.ts';
 import { discarded, isStoreFailure } from './stored.ts';

@@ -5,14 +5,13 @@ import type { Random } from '../../../base/random.ts';
 import type { FirstReplicas } from '../../../cluster/partition-map.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { LogBase, PartitionId, StoredPartition } from '../../../ports/wal.ts';
-import type { LogStorage } from '../../../raft/log.ts';
-import { lastTerm } from '../../../raft/log.ts';
+import { type LogStorage, lastTerm } from '../../../raft/log.ts';
 import { openRaft, type Raft } from '../../../raft/raft.ts';
 import type { TraceEvent } from '../../../raft/trace.ts';
-import type { LogIndex } from '../../../raft/types.ts';
 import {
   emptyConfState,
   emptyHardState,
+  type LogIndex,
   type ReplicaId,
   type Snapshot,
 } from '../../../raft/types.ts';
@@ -26,8 +25,13 @@ import type { NodeSettings } from '../../shared/options.ts';
 import { type Applying, newApplying } from './apply.ts';
 import type { Feeding } from './feed.ts';
 import { type Lag, newLag } from './lag.ts';
-import type { Leadership, Membership, MissedRemoval } from './leadership.ts';
-import { newLeadership, newMembership } from './leadership.ts';
+import {
+  type Leadership,
+  type Membership,
+  type MissedRemoval,
+  newLeadership,
+  newMembership,
+} from './leadership.ts';
 import type { Ledger } from './ledger.ts';
 import type { LogPages } from './log-pages.ts';
 import type { Pace } from './pacing.ts';

@@ -13,8 +13,13 @@ import {
   type Write,
   type WriteArguments,
 } from '../../replica/calls/arguments.ts';
-import type { RoutedRead } from '../../replica/calls/requests.ts';
-import { queryHere, readAndUse, routedRead, writeHere } from '../../replica/calls/requests.ts';
+import {
+  queryHere,
+  type RoutedRead,
+  readAndUse,
+  routedRead,
+  writeHere,
+} from '../../replica/calls/requests.ts';
 import { checkRoom } from '../../replica/memory/admission.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
 import type { Partition } from '../../replica/state/partition.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { keyPath } from '../../../client/paths.ts';
-import { parseTarget } from '../../../transport/http/request-target.ts';
+import { parseTarget } from '../../../net/http/request-target.ts';
 import { parseKeyed } from '../../http/keys/parameters.ts';
 import { keyOf, lineOf } from './keys.ts';
 

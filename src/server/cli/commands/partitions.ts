@@ -2,8 +2,12 @@
 
 import { type Command, Option } from 'commander';
 import type { PlacementOptions } from '../../../index.ts';
-import type { ChangeJson, PartitionsJson, PlacementJson } from '../../http/json/partitions.ts';
-import { hashEnd } from '../../http/json/partitions.ts';
+import {
+  type ChangeJson,
+  hashEnd,
+  type PartitionsJson,
+  type PlacementJson,
+} from '../../http/json/partitions.ts';
 import { integer, labels, replicationFactor } from '../../options/values.ts';
 import { callRoute, fetchPartitions } from '../../remote/requests.ts';
 import { targetOf } from '../../remote/target.ts';

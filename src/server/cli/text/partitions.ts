@@ -1,14 +1,14 @@
 // Partitions, their changes and the balancer on a terminal. In a table, `-` is nothing and `?` is not known now.
 
-import type {
-  BalanceJson,
-  ChangeJson,
-  MoveJson,
-  PartitionJson,
-  PartitionsJson,
-  PlacementJson,
+import {
+  type BalanceJson,
+  type ChangeJson,
+  hashEnd,
+  type MoveJson,
+  type PartitionJson,
+  type PartitionsJson,
+  type PlacementJson,
 } from '../../http/json/partitions.ts';
-import { hashEnd } from '../../http/json/partitions.ts';
 import { alignedLines } from '../../terminal/table.ts';
 import { notRunningLine, stepsTable } from './members.ts';
 

@@ -11,11 +11,9 @@ import {
   type OutcomeLine,
 } from '../../../client/batch-format.ts';
 import type { RoutedCommit } from '../../../index.ts';
+import { type Answer, parseQuery, type RouteContext } from '../../../net/index.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import { systemClock } from '../../../time/system-clock.ts';
-import type { Answer } from '../../../transport/http/answers.ts';
-import { parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
 import type { KeyValueCommand } from '../../store/command.ts';
 import { valueField } from '../../watch/events.ts';
 import type { KeyValueService } from '../service.ts';

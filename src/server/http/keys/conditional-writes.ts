@@ -6,12 +6,8 @@ import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../../base/errors.ts';
 import type { KommanderNode, RoutedCommit, WriteOptions } from '../../../index.ts';
+import { falsePrecondition, type Preconditions, type Representation } from '../../../net/index.ts';
 import { systemClock } from '../../../time/system-clock.ts';
-import {
-  falsePrecondition,
-  type Preconditions,
-  type Representation,
-} from '../../../transport/http/preconditions.ts';
 import { encodeCommand, type KeyValueCommand } from '../../store/command.ts';
 import type { KeyValueResult } from '../../store/machine.ts';
 import { withKeyHeld, writeHeldKey, writeKey } from './calls.ts';

@@ -5,8 +5,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import { badArgument } from '../../../base/http-errors.ts';
 import type { Operation } from '../../../client/batch-format.ts';
 import type { WriteOptions } from '../../../index.ts';
-import { parseInteger } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { parseInteger, type RouteContext } from '../../../net/index.ts';
 
 /** Milliseconds that the node tries, as long as it does without a key: then another node may do better. */
 export const writeTimeoutMs = 5_000;

@@ -3,8 +3,8 @@
 
 import type { LeaderHint } from '../../../client/batch-format.ts';
 import type { KommanderNode } from '../../../index.ts';
+import type { AnswerHeaders } from '../../../net/index.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { AnswerHeaders } from '../../../transport/http/answers.ts';
 
 /** Values of `kommander-range`, until the map changes: a copy of the map for each request would cost more than the request. */
 const rangesByNode = new WeakMap<KommanderNode, Map<PartitionId, string> | undefined>();

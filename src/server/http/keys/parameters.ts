@@ -3,14 +3,9 @@
 
 import { badArgument } from '../../../base/http-errors.ts';
 import type { ReadOptions } from '../../../index.ts';
+import { parseChoice, parseInteger, parseQuery, percentDecoded } from '../../../net/index.ts';
 import { consistencies } from '../../../ports/calls.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import {
-  parseChoice,
-  parseInteger,
-  parseQuery,
-  percentDecoded,
-} from '../../../transport/http/request-target.ts';
 import { isValidKey, keyValueLimits } from '../../store/command.ts';
 
 /**

@@ -1,14 +1,17 @@
 // The routes of the key-value store: reads and writes of one key, and listings.
 
 import type { WriteOptions } from '../../../index.ts';
-import { type Answer, errorAnswer, jsonAnswer } from '../../../transport/http/answers.ts';
 import {
+  type Answer,
+  errorAnswer,
   falsePrecondition,
+  jsonAnswer,
   type Preconditions,
+  parseInteger,
   parsePreconditions,
-} from '../../../transport/http/preconditions.ts';
-import { parseInteger, parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+  parseQuery,
+  type RouteContext,
+} from '../../../net/index.ts';
 import { type KeyValueCommand, keyValueLimits } from '../../store/command.ts';
 import { listAllKeys } from '../../store/listing.ts';
 import { listedKeysDefault, listedKeysMax } from '../limits.ts';

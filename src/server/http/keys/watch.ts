@@ -2,10 +2,13 @@
 
 import type { KommanderError } from '../../../base/errors.ts';
 import { badArgument, httpStatusOf, retryAfterSeconds } from '../../../base/http-errors.ts';
-import type { Answer } from '../../../transport/http/answers.ts';
-import type { HttpRequest } from '../../../transport/http/request-body.ts';
-import { parseChoice, parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import {
+  type Answer,
+  type HttpRequest,
+  parseChoice,
+  parseQuery,
+  type RouteContext,
+} from '../../../net/index.ts';
 import { failureEvent } from '../../watch/events.ts';
 import type { KeyValueService } from '../service.ts';
 

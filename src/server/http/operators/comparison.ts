@@ -3,8 +3,7 @@
 
 import { badArgument } from '../../../base/http-errors.ts';
 import type { Comparison } from '../../../index.ts';
-import { type Answer, jsonAnswer } from '../../../transport/http/answers.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { type Answer, jsonAnswer, type RouteContext } from '../../../net/index.ts';
 import type { ComparisonJson, RebuildJson, VerificationJson } from '../json/comparison.ts';
 import type { KeyValueService } from '../service.ts';
 import { optionsOf, someNumber, someText } from './options.ts';

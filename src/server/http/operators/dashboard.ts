@@ -5,9 +5,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import nodeModule from 'node:module';
 import { basename, extname } from 'node:path';
 import { KommanderError } from '../../../base/errors.ts';
-import { type Answer, jsonAnswer } from '../../../transport/http/answers.ts';
-import { parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../../net/index.ts';
 import type { HttpGuard } from '../guard.ts';
 
 const mediaTypes: Readonly<Record<string, string>> = {

@@ -3,9 +3,13 @@
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { ClusterOverview, ExplainOptions, Explanation } from '../../../index.ts';
-import { jsonAnswer, type WholeAnswer } from '../../../transport/http/answers.ts';
-import { parseInteger, parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import {
+  jsonAnswer,
+  parseInteger,
+  parseQuery,
+  type RouteContext,
+  type WholeAnswer,
+} from '../../../net/index.ts';
 import type { HttpRoute } from '../service.ts';
 import { startingFindings } from './starting.ts';
 

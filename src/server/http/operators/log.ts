@@ -3,10 +3,8 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { badArgument } from '../../../base/http-errors.ts';
+import { type Answer, parseInteger, parseQuery, type RouteContext } from '../../../net/index.ts';
 import { encodeRuns } from '../../../ports/run.ts';
-import type { Answer } from '../../../transport/http/answers.ts';
-import { parseInteger, parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
 import { logBytesMax } from '../limits.ts';
 import type { KeyValueService } from '../service.ts';
 

@@ -3,12 +3,16 @@
 import * as v from 'valibot';
 import { badArgument } from '../../../base/http-errors.ts';
 import type { MemberStep, SetMembersOptions, WantedMembers } from '../../../index.ts';
+import {
+  type Answer,
+  jsonAnswer,
+  jsonOf,
+  parseQuery,
+  percentDecoded,
+  type RouteContext,
+} from '../../../net/index.ts';
 import type { MembershipChange } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { type Answer, jsonAnswer } from '../../../transport/http/answers.ts';
-import { jsonOf } from '../../../transport/http/request-body.ts';
-import { parseQuery, percentDecoded } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
 import { type Members, surveyMembers } from '../../store/partition-survey.ts';
 import type { StepsJson } from '../json/members.ts';
 import { parseForward } from '../keys/parameters.ts';

@@ -2,9 +2,7 @@
 
 import * as v from 'valibot';
 import { badArgument } from '../../../base/http-errors.ts';
-import { jsonOf } from '../../../transport/http/request-body.ts';
-import { parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { jsonOf, parseQuery, type RouteContext } from '../../../net/index.ts';
 import { jsonBytesMax } from '../limits.ts';
 
 /** A field that may be left out. */

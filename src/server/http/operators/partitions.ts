@@ -3,9 +3,7 @@
 import * as v from 'valibot';
 import { badArgument } from '../../../base/http-errors.ts';
 import type { BalanceStep, PartitionChange, PartitionInfo } from '../../../index.ts';
-import { type Answer, jsonAnswer } from '../../../transport/http/answers.ts';
-import { parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../../net/index.ts';
 import { surveyMembers, surveySizes } from '../../store/partition-survey.ts';
 import type {
   BalanceJson,

@@ -2,9 +2,13 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { NodeStatus, PartitionStatus, StatusOptions } from '../../../index.ts';
-import { type Answer, jsonAnswer } from '../../../transport/http/answers.ts';
-import { parseInteger, parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import {
+  type Answer,
+  jsonAnswer,
+  parseInteger,
+  parseQuery,
+  type RouteContext,
+} from '../../../net/index.ts';
 import { pagePartitions, readinessReasonsMax } from '../limits.ts';
 import type { KeyValueService } from '../service.ts';
 

@@ -7,9 +7,7 @@ import type {
   RestartVerdict,
   WayBack,
 } from '../../../index.ts';
-import { type Answer, jsonAnswer } from '../../../transport/http/answers.ts';
-import { parseQuery } from '../../../transport/http/request-target.ts';
-import type { RouteContext } from '../../../transport/http/route-server.ts';
+import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../../net/index.ts';
 import type { KeyValueService } from '../service.ts';
 
 export interface NodeJson extends Omit<NodeRelease, 'nodeId' | 'restart'> {

@@ -4,7 +4,7 @@
 import { collectDefaultMetrics, Registry } from '@prometheus-io/client';
 import { utf8Bytes } from '../../../../base/bytes.ts';
 import type { Metric, MetricPoint } from '../../../../index.ts';
-import type { WholeAnswer } from '../../../../transport/http/answers.ts';
+import type { WholeAnswer } from '../../../../net/index.ts';
 import { prometheusName, underscored } from './names.ts';
 
 const processRegistry = new Registry();

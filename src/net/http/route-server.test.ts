@@ -11,7 +11,7 @@ import type { MembershipResult } from '../../ports/calls.ts';
 import { silentObserver } from '../../ports/observer.ts';
 import { fakeCalls } from '../../testing/fake-calls.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { nodeRouteServer } from '../calls/node-routes.ts';
+import { nodeRouteServer } from '../../transport/calls/node-routes.ts';
 import type { HttpRequest, HttpResponse } from './request-body.ts';
 
 const path = '/v1/raft/join';

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
-import { listenProblem } from '../../base/endpoint.ts';
-import type { ObservedEvent } from '../../ports/observer.ts';
+import { listenProblem } from '../base/endpoint.ts';
+import type { ObservedEvent } from '../ports/observer.ts';
 import { listenAt } from './listen-at.ts';
 
 test('connections that the system refuses are reported, and the next one is served', async (t) => {

@@ -2,10 +2,10 @@
 // file descriptors or memory, which does not stop the server.
 
 import type { Server } from 'node:net';
-import { listenProblem, parseEndpoint } from '../../base/endpoint.ts';
-import { KommanderError } from '../../base/errors.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type { Endpoint } from '../../ports/transport.ts';
+import { listenProblem, parseEndpoint } from '../base/endpoint.ts';
+import { KommanderError } from '../base/errors.ts';
+import type { Observer } from '../ports/observer.ts';
+import type { Endpoint } from '../ports/transport.ts';
 
 export interface ListenOptions {
   /** With port 0 the system chooses a free one. */

@@ -6,7 +6,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
 import { writtenPem } from '../../base/written-text.ts';
-import type { TlsFiles } from './security-options.ts';
+import type { TlsFiles } from './files.ts';
 
 /** Only TLS 1.3. */
 export const tlsVersions = { minVersion: 'TLSv1.3', maxVersion: 'TLSv1.3' } as const;

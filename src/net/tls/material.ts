@@ -16,8 +16,8 @@ import {
   type PinnedKeys,
   pinnedKeys,
 } from './certificate-owner.ts';
-import type { TlsFiles } from './security-options.ts';
-import { loadTlsContents, stampOf, type TlsContents, tlsVersions } from './tls-contents.ts';
+import { loadTlsContents, stampOf, type TlsContents, tlsVersions } from './contents.ts';
+import type { TlsFiles } from './files.ts';
 
 const lookMs = 1_000;
 const dayMs = 86_400_000;

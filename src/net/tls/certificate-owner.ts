@@ -2,7 +2,7 @@
 
 import { createHash, type X509Certificate } from 'node:crypto';
 import type { NodeId } from '../../ports/transport.ts';
-import type { TlsFiles } from './security-options.ts';
+import type { TlsFiles } from './files.ts';
 
 /** Names shown per certificate; one may have thousands. */
 const shownNamesMax = 8;

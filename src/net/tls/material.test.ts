@@ -32,8 +32,8 @@ import { writeCertificates } from '../../server/certificates/certificates.ts';
 import { type VirtualClock, virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { fingerprintOf } from './certificate-owner.ts';
-import type { TlsFiles } from './security-options.ts';
-import { openTlsMaterial, type TlsMaterial } from './tls-material.ts';
+import type { TlsFiles } from './files.ts';
+import { openTlsMaterial, type TlsMaterial } from './material.ts';
 
 const dayMs = 86_400_000;
 

@@ -1,0 +1,48 @@
+// What the port of a node and the HTTP API of the server share: listening, TLS files that may change, and HTTP routes with
+// their bodies, limits and answers. Nothing here knows Raft or a cluster. Other folders import only this file.
+
+export {
+  type Answer,
+  type AnswerHeaders,
+  errorAnswer,
+  jsonAnswer,
+  type WholeAnswer,
+} from './http/answers.ts';
+export {
+  falsePrecondition,
+  type Preconditions,
+  parsePreconditions,
+  type Representation,
+} from './http/preconditions.ts';
+export {
+  bodyTooLarge,
+  closesBeforeBody,
+  type HeldBodies,
+  type HttpRequest,
+  type HttpResponse,
+  hangUp,
+  hangUpUnless,
+  hasBody,
+  jsonOf,
+  statedBytes,
+  wholeBody,
+} from './http/request-body.ts';
+export {
+  parseChoice,
+  parseInteger,
+  parseQuery,
+  parseTarget,
+  percentDecoded,
+} from './http/request-target.ts';
+export {
+  type BoundedRoute,
+  type RequestLimits,
+  type RouteContext,
+  RouteServer,
+} from './http/route-server.ts';
+export { openRouter, type Router, type RouteTable } from './http/router.ts';
+export { listenAt } from './listen-at.ts';
+export { belongsTo } from './tls/certificate-owner.ts';
+export { certificatesIn, loadTlsContents } from './tls/contents.ts';
+export type { TlsFiles } from './tls/files.ts';
+export { openTlsMaterial, type TlsMaterial } from './tls/material.ts';
