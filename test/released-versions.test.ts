@@ -19,9 +19,10 @@ import { runCommand } from './support/command-line.ts';
 import { endOf, root } from './support/pages.ts';
 import { freePorts } from './support/ports.ts';
 import { sized } from './support/test-size.ts';
+import { releases } from './upgrades/releases.ts';
 
-const releases = path.join(root, '../shared/compat');
-const program = path.join(releases, 'check.mjs');
+const archives = path.join(root, '../shared/compat');
+const program = path.join(archives, 'check.mjs');
 const withReleases = { skip: !existsSync(program) && `there is no ${program}` };
 
 /** Of the released clusters. */
@@ -30,11 +31,11 @@ const partitions = 4;
 
 test('a released version has stored something with every engine', withReleases, () => {
   for (const wal of ['rocksdb', 'segment', 'sqlite'])
-    assert.ok(globSync(`*/${wal}.tar.xz`, { cwd: releases }).length > 0, wal);
+    assert.ok(globSync(`*/${wal}.tar.xz`, { cwd: archives }).length > 0, wal);
 });
 
 for (const wal of ['rocksdb', 'segment', 'sqlite'] as const) {
-  for (const archive of globSync(`*/${wal}.tar.xz`, { cwd: releases })) {
+  for (const archive of globSync(`*/${wal}.tar.xz`, { cwd: archives })) {
     test(`what a released version stored in ${archive} opens whole, twice, and takes new writes`, async (t) => {
       const directory = await mkdtemp(path.join(tmpdir(), 'kommander-released-'));
       let servers: readonly Server[] = [];
@@ -43,7 +44,7 @@ for (const wal of ['rocksdb', 'segment', 'sqlite'] as const) {
         await close();
         await rm(directory, { recursive: true });
       });
-      const unpacking = ['xJf', path.join(releases, archive), '-C', directory];
+      const unpacking = ['xJf', path.join(archives, archive), '-C', directory];
       const { status, stderr } = spawnSync('tar', unpacking, { encoding: 'utf8' });
       assert.equal(status, 0, stderr);
       /** Of each value, by its key. */
@@ -95,12 +96,12 @@ test(
     });
     const [said, code] = await Promise.all([text(child.stdout), endOf(child)]);
     assert.equal(code, 0, said);
-    assert.match(said, /^ok /m, 'something was checked');
+    for (const commit of releases.keys()) assert.match(said, new RegExp(`^ok .*${commit}`, 'm'));
   },
 );
 
-/** The last release whose nodes cannot join or leave. */
-const fixedRelease = path.join(releases, '98b10a7/released.tgz');
+/** The first release, whose nodes cannot join or leave. */
+const fixedRelease = path.join(archives, '98b10a7/released.tgz');
 
 test(
   'joins, removals and splits are refused while a node of a release without them runs, and work after the last upgrade',

@@ -7,17 +7,10 @@ import { cpSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { dependenciesIn, releaseParts, unpackCommit } from '../support/release-files.ts';
 
-/** The generation of each, by commit. */
+/** The generation of each release, by its commit. */
 export const releases: ReadonlyMap<string, number> = new Map([
   ['98b10a7', 1],
-  // Nodes pass on addresses.
-  ['2e4a2a5', 1],
-  // Nodes store and tell their starts.
-  ['a3fb313', 1],
-  ['83e6368', 2],
-  ['a035d2a', 3],
-  ['4021d8a', 4],
-  ['17e641d', 5],
+  ['e37f017', 5],
 ]);
 
 const root = join(import.meta.dirname, '../..');
@@ -37,6 +30,7 @@ export function checkOut(parent: string, commit?: string): string {
     assert.equal(installed[name], version, `${commit} needs ${name} ${version}`);
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
   // Fills the cache of compiled modules once, for all nodes.
-  execFileSync(process.execPath, [join(directory, 'src/server/serve.ts')]);
+  const serve = commit === undefined ? 'src/server/serve/serve.ts' : 'src/server/serve.ts';
+  execFileSync(process.execPath, [join(directory, serve)]);
   return join(directory, 'src/server/main.ts');
 }

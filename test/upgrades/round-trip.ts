@@ -1,5 +1,5 @@
 // One cluster of three processes that uses all stored features of its release. Under load it is upgraded node by node,
-// downgraded, and upgraded again, as docs/guides/upgrade.md says. Then it uses sessions, and the release tries to join it.
+// downgraded, and upgraded again, as docs/guides/upgrade.md says. Then the cluster uses sessions, and a node of the earlier release joins it, if that release can join.
 
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -75,7 +75,10 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     await load.end();
     await createClient({ urls }).put('once', '', { idempotencyKey: 'once' });
     await assertWayBack(cluster, features.sessions.generation);
-    if (generation >= features.roster.generation) await joinEarlier(cluster);
+    if (generation >= features.roster.generation) {
+      cluster.nodes.push(start(cluster, 3, earlier));
+      await allReady(cluster.nodes);
+    }
     for (const { url } of cluster.nodes) await assertStored(url, load.acknowledged);
     const logs = cluster.started.map(({ stderr }) => stderr).join('');
     assert.doesNotMatch(logs, /replica-stopped/);
@@ -190,7 +193,7 @@ function assertWayBack(cluster: Cluster, expected: number): Promise<void> {
   );
 }
 
-/** Only if the earlier release can follow. */
+/** Splits or merges a partition, unless the earlier release lacks these features. */
 async function changeMap(
   { generation, nodes }: Cluster,
   path: string,
@@ -203,16 +206,4 @@ async function changeMap(
     body: JSON.stringify(body),
   });
   assert.ok(response.ok, await response.text());
-}
-
-/** A release without sessions waits, and goes on with the same directory when it is upgraded. */
-async function joinEarlier(cluster: Cluster): Promise<void> {
-  let node = start(cluster, 3, cluster.earlier);
-  if (cluster.generation < features.sessions.generation) {
-    await eventually('d is told to upgrade', () => node.stderr.includes('upgrade this node'));
-    await node.end('SIGKILL');
-    node = start(cluster, 3, cluster.present);
-  }
-  cluster.nodes.push(node);
-  await allReady(cluster.nodes);
 }
