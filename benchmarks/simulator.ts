@@ -4,9 +4,12 @@
 
 import process from 'node:process';
 import { parseArgs } from 'node:util';
-import { keyValueProof } from '../src/testing/simulation/key-value-proof.ts';
-import { keyValueMachine, keyValueWorkload } from '../src/testing/simulation/key-value-workload.ts';
-import { simulate } from '../src/testing/simulation/simulate.ts';
+import {
+  keyValueMachine,
+  keyValueWorkload,
+} from '../src/testing/simulation/clients/key-value-workload.ts';
+import { keyValueProof } from '../src/testing/simulation/run/key-value-proof.ts';
+import { simulate } from '../src/testing/simulation/run/simulate.ts';
 
 const { values } = parseArgs({ options: { seeds: { type: 'string', default: '10' } } });
 const seedCount = Number(values.seeds);

@@ -18,7 +18,7 @@ import { parseArgs } from 'node:util';
 import { layOutRun } from '../src/ports/run.ts';
 import { type Frame, Lane, type TransportContext } from '../src/ports/transport.ts';
 import { type Entry, EntryKind } from '../src/raft/types.ts';
-import { fakeCalls } from '../src/testing/fake-calls.ts';
+import { fakeCalls } from '../src/testing/contracts/transport/fake-calls.ts';
 import { systemClock } from '../src/time/system-clock.ts';
 import { choicesOf, numberOf } from './support/arguments.ts';
 import { type MachineMark, markMachine, othersCores } from './support/machine-load.ts';

@@ -14,7 +14,7 @@ import {
   factsOf,
   lastIndexOf,
   writeToModel,
-} from '../src/testing/wal-model.ts';
+} from '../src/testing/contracts/wal/model.ts';
 import { nodeFiles } from '../src/wal/directory/node-files.ts';
 import { fileDirectory } from '../src/wal/rocksdb/directory.ts';
 import { rocksdbWal } from '../src/wal/rocksdb.ts';

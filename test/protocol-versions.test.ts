@@ -10,7 +10,7 @@ import { utf8Bytes } from '../src/base/bytes.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
 import { type KommanderNode, openNode } from '../src/index.ts';
 import type { Frame, NodeId } from '../src/ports/transport.ts';
-import { sampleItems } from '../src/testing/sample-frames.ts';
+import { sampleItems } from '../src/testing/contracts/transport/sample-frames.ts';
 import { FrameDecoder } from '../src/transport/frames/frame-decoder.ts';
 import { FrameEncoder } from '../src/transport/frames/frame-encoder.ts';
 import { FrameSchema, StreamEventSchema } from '../src/transport/generated/kommander/v1/raft_pb.ts';

@@ -28,7 +28,7 @@ const timeExceptions: Readonly<Record<string, string>> = {
 
 /** Files that may be longer than `linesMax`, and why they read better so. */
 const lengthExceptions: Readonly<Record<string, string>> = {
-  'src/testing/wal-contract.ts': 'one list of the rules of one port',
+  'src/testing/contracts/wal/contract.ts': 'one list of the rules of one port',
 };
 const linesMax = 600;
 

@@ -21,7 +21,7 @@ import {
   lastIndexOf,
   type WalModel,
   writeToModel,
-} from '../src/testing/wal-model.ts';
+} from '../src/testing/contracts/wal/model.ts';
 import { walWriterBatch, walWriterPartitions } from './fixtures/wal-writer.ts';
 import { durableEngines } from './support/durable-engines.ts';
 import { sized, testSeed } from './support/test-size.ts';

@@ -14,7 +14,7 @@ import {
 import { isKommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, DiscoveryContext } from '../ports/discovery.ts';
 import type { ObservedEvent } from '../ports/observer.ts';
-import { discoveryContract } from '../testing/discovery-contract.ts';
+import { discoveryContract } from '../testing/contracts/discovery.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { type DnsDiscoveryOptions, dnsDiscovery } from './dns.ts';
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../base/errors.ts';
-import { discoveryContract } from '../testing/discovery-contract.ts';
+import { discoveryContract } from '../testing/contracts/discovery.ts';
 import { dynamicDiscovery } from './dynamic.ts';
 
 const a = { nodeId: 'a', endpoint: '127.0.0.1:8001' };

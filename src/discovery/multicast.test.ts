@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { isKommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, DiscoveryContext } from '../ports/discovery.ts';
 import type { ObservedEvent } from '../ports/observer.ts';
-import { discoveryContract } from '../testing/discovery-contract.ts';
+import { discoveryContract } from '../testing/contracts/discovery.ts';
 import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { type Announcement, encodeAnnouncement } from './announcement.ts';

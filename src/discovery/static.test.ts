@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { isKommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, DiscoveryContext } from '../ports/discovery.ts';
 import { silentObserver } from '../ports/observer.ts';
-import { discoveryContract } from '../testing/discovery-contract.ts';
+import { discoveryContract } from '../testing/contracts/discovery.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { staticDiscovery } from './static.ts';
 

@@ -1,5 +1,5 @@
 // Stores snapshots of a node's partitions as streams of bytes, next to the logs that refer to them. Every log store has
-// one (`Wal.snapshots`). The content of the bytes is up to the node. `testing/snapshot-contract.ts`, a part of the
+// one (`Wal.snapshots`). The content of the bytes is up to the node. `testing/contracts/wal/snapshots.ts`, a part of the
 // contract suite for log stores, tests implementations.
 
 /** The bytes of a finished snapshot. */

@@ -1,4 +1,4 @@
-// Sends frames between nodes. `testing/transport-contract.ts` tests implementations of `Transport`. As long as a
+// Sends frames between nodes. `testing/contracts/transport/contract.ts` tests implementations of `Transport`. As long as a
 // connection lasts, frames arrive in order and at most once per peer and lane. Any frame may be lost.
 
 import type { ErrorCode, ErrorDetails, KommanderError } from '../base/errors.ts';

@@ -1,4 +1,4 @@
-// The durable log store of a node, shared by all its partitions. Engines implement `Wal`, and `testing/wal-contract.ts`
+// The durable log store of a node, shared by all its partitions. Engines implement `Wal`, and `testing/contracts/wal/contract.ts`
 // tests them. The ready loop calls `write`, once at a time.
 
 import type { KommanderError } from '../base/errors.ts';

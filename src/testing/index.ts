@@ -2,10 +2,13 @@
 // their own, the simulator for whole services, a checker of linearizability, and a clock that is moved by hand. The suites take
 // any test runner that can name and run a test.
 
-export { checkMachine, type MachineCheck } from './check-machine.ts';
-export { clockContract } from './clock-contract.ts';
-export type { ContractRunner } from './contract-runner.ts';
-export { discoveryContract } from './discovery-contract.ts';
+export { clockContract } from './contracts/clock.ts';
+export { discoveryContract } from './contracts/discovery.ts';
+export type { ContractRunner } from './contracts/runner.ts';
+export { checkMachine, type MachineCheck } from './contracts/state-machine/check-machine.ts';
+export { stateMachineContract } from './contracts/state-machine/contract.ts';
+export { transportContract } from './contracts/transport/contract.ts';
+export { walContract } from './contracts/wal/contract.ts';
 export {
   checkLinearizability,
   type IllegalHistory,
@@ -40,21 +43,18 @@ export {
   type SwapOutcome,
 } from './linearizability/models.ts';
 export type { PictureOptions } from './linearizability/picture.ts';
-export type { CoverageState } from './simulation/coverage.ts';
-export type { FaultKind } from './simulation/fault-kinds.ts';
+export type { CoverageState } from './simulation/plan/coverage.ts';
+export type { FaultKind } from './simulation/plan/fault-kinds.ts';
 export type {
   MachineKind,
   SimulatedNodeOptions,
   SimulatedOperation,
   SimulatedWorkload,
   SimulationOptions,
-} from './simulation/options.ts';
-export type { FaultProfile, ProfileName } from './simulation/profiles.ts';
-export { type SmallerRun, shrink } from './simulation/shrink.ts';
-export { type SimulationResult, simulate } from './simulation/simulate.ts';
-export { ViolationError } from './simulation/violation.ts';
+} from './simulation/plan/options.ts';
+export type { FaultProfile, ProfileName } from './simulation/plan/profiles.ts';
+export { ViolationError } from './simulation/records/violation.ts';
+export { type SmallerRun, shrink } from './simulation/run/shrink.ts';
+export { type SimulationResult, simulate } from './simulation/run/simulate.ts';
 export { bytesOfSnapshot, snapshotDataOf } from './snapshot-bytes.ts';
-export { stateMachineContract } from './state-machine-contract.ts';
-export { transportContract } from './transport-contract.ts';
 export { type VirtualClock, type VirtualClockOptions, virtualClock } from './virtual-clock.ts';
-export { walContract } from './wal-contract.ts';

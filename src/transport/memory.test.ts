@@ -1,12 +1,12 @@
 // The network in memory on a virtual clock: links that are cut or lossy, filters, and what the codec refuses.
-// The contract of all transports is run elsewhere (testing/transport-contract.test.ts).
+// The contract of all transports is run elsewhere (testing/contracts/transport/contract.test.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../base/errors.ts';
 import { Lane } from '../ports/transport.ts';
-import { numberedFrame, sampleEntries } from '../testing/sample-frames.ts';
-import { type BenchNode, transportBench } from '../testing/transport-bench.ts';
+import { type BenchNode, transportBench } from '../testing/contracts/transport/bench.ts';
+import { numberedFrame, sampleEntries } from '../testing/contracts/transport/sample-frames.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
 import { openQuestionsMax } from './direct/pending-requests.ts';
 import { type MemoryNetworkOptions, memoryNetwork } from './memory.ts';

@@ -18,8 +18,12 @@ import { fingerprintOf } from '../net/tls/certificate-owner.ts';
 import type { Clock } from '../ports/clock.ts';
 import { Lane } from '../ports/transport.ts';
 import { writeCertificates } from '../server/certificates/certificates.ts';
-import { appendFrame, numberedFrame } from '../testing/sample-frames.ts';
-import { type BenchNode, type TransportBench, transportBench } from '../testing/transport-bench.ts';
+import {
+  type BenchNode,
+  type TransportBench,
+  transportBench,
+} from '../testing/contracts/transport/bench.ts';
+import { appendFrame, numberedFrame } from '../testing/contracts/transport/sample-frames.ts';
 import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { refusedEvent } from './grpc/grpc-framing.ts';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { ObservedEvent } from '../ports/observer.ts';
-import { walContract } from '../testing/wal-contract.ts';
+import { walContract } from '../testing/contracts/wal/contract.ts';
 import { chooseEngine, type DurableEngineName, durableEngines, durableWal } from './durable.ts';
 
 async function newDirectory(): Promise<string> {

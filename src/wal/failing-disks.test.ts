@@ -9,7 +9,10 @@ import { inDirectory } from '../../test/support/sqlite-files.ts';
 import { must } from '../base/assert.ts';
 import { seededRandom } from '../base/random.ts';
 import type { UnreadableEnd, Wal, WalBatch } from '../ports/wal.ts';
-import { type SimulatedFiles, simulatedFiles } from '../testing/simulation/simulated-files.ts';
+import {
+  type SimulatedFiles,
+  simulatedFiles,
+} from '../testing/simulation/platform/simulated-files.ts';
 import { blockBytes, blockStart } from './files/direct-writes.ts';
 import type { Files } from './files/files.ts';
 import { rocksdbWal } from './rocksdb.ts';

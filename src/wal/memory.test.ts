@@ -2,7 +2,7 @@
 // Rules that only a store on a disk can break (damage, locks) are not asked of it.
 
 import { test } from 'node:test';
-import { walContract } from '../testing/wal-contract.ts';
+import { walContract } from '../testing/contracts/wal/contract.ts';
 import { memoryWal } from './memory.ts';
 
 walContract({ test }, async () => {

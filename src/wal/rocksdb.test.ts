@@ -11,8 +11,8 @@ import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { encodeRuns } from '../ports/run.ts';
 import type { PartitionWrite, WalBatch } from '../ports/wal.ts';
 import { type Entry, EntryKind } from '../raft/types.ts';
-import { type WalPlace, walContract } from '../testing/wal-contract.ts';
-import { factsOf, laidOut, membersOf, numbered } from '../testing/wal-model.ts';
+import { type WalPlace, walContract } from '../testing/contracts/wal/contract.ts';
+import { factsOf, laidOut, membersOf, numbered } from '../testing/contracts/wal/model.ts';
 import { encodeBatchMark } from './engine/record.ts';
 import { batchMarkKey, KeyKind, metaKey, partitionKey, runKey } from './rocksdb/keys.ts';
 import {

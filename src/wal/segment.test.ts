@@ -13,13 +13,7 @@ import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { seededRandom } from '../base/random.ts';
 import type { PartitionId, PartitionWrite, Wal, WalBatch } from '../ports/wal.ts';
 import { EntryKind, type LogIndex } from '../raft/types.ts';
-import {
-  type FileStep,
-  type FilesOwner,
-  type SimulatedFiles,
-  simulatedFiles,
-} from '../testing/simulation/simulated-files.ts';
-import { walContract } from '../testing/wal-contract.ts';
+import { walContract } from '../testing/contracts/wal/contract.ts';
 import {
   contentsOf,
   copyModel,
@@ -32,7 +26,13 @@ import {
   randomBatch,
   type WalModel,
   writeToModel,
-} from '../testing/wal-model.ts';
+} from '../testing/contracts/wal/model.ts';
+import {
+  type FileStep,
+  type FilesOwner,
+  type SimulatedFiles,
+  simulatedFiles,
+} from '../testing/simulation/platform/simulated-files.ts';
 import type { Files } from './files/files.ts';
 import { readTrailer, trailerBytes } from './segment/summary.ts';
 import { witnessOffset } from './segment/witness.ts';

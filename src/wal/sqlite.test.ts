@@ -20,8 +20,8 @@ import {
 import { seedsOf } from '../../test/support/test-size.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { decodeRun, encodeRuns } from '../ports/run.ts';
-import { walContract } from '../testing/wal-contract.ts';
-import { factsOf, membersOf } from '../testing/wal-model.ts';
+import { walContract } from '../testing/contracts/wal/contract.ts';
+import { factsOf, membersOf } from '../testing/contracts/wal/model.ts';
 import { databaseName } from './sqlite/store.ts';
 import { sqliteWal } from './sqlite.ts';
 

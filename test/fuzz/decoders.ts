@@ -44,8 +44,9 @@ export const notFuzzed: Readonly<Record<string, string>> = {
     'reads a file up to a bound and gives it on as it is',
   'server/input/written-file.ts#readWrittenText':
     'reads a file in one of three encodings; src/base/written-text.test.ts',
-  'testing/simulation/disk-rows.ts#decodeLog': 'of the simulated disk, which nobody else writes',
-  'testing/simulation/ways.ts#readBy': 'not from bytes: a read of a simulated client',
+  'testing/simulation/platform/disk-rows.ts#decodeLog':
+    'of the simulated disk, which nobody else writes',
+  'testing/simulation/clients/ways.ts#readBy': 'not from bytes: a read of a simulated client',
   'transport/rest/streams.ts#readWhole':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
   'wal/engine/damage.ts#decoded': 'only gives an error its type; its callers are fuzzed',
@@ -57,7 +58,8 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'wal/rocksdb/reader.ts#readRocksDbStore':
     'the files are those of RocksDB; its rows are fuzzed one by one, damaged files are in test/wal-tools/reader.test.ts',
   'wal/rocksdb/record.ts#decodeRecord': 'chooses between decoders that are fuzzed',
-  'wal/segment/entries.ts#readEntries': 'joins runs, which are fuzzed; src/testing/wal-contract.ts',
+  'wal/segment/entries.ts#readEntries':
+    'joins runs, which are fuzzed; src/testing/contracts/wal/contract.ts',
   'wal/segment/store.ts#readFrom': 'reads bytes and gives them on as they are',
   'wal/sqlite/reader.ts#readSqliteStore':
     'the file is that of SQLite; its records are fuzzed one by one, damaged files are in test/wal-tools/sqlite-reader.test.ts',

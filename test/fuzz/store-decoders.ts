@@ -14,7 +14,7 @@ import {
   runHeaderBytes,
 } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
-import { sampleEntries } from '../../src/testing/sample-frames.ts';
+import { sampleEntries } from '../../src/testing/contracts/transport/sample-frames.ts';
 import { readStoreFormat } from '../../src/wal/directory/store-directory.ts';
 import {
   decodeBase,

@@ -11,7 +11,7 @@ import {
 import { encodePayload, OutgoingPayload } from '../../src/node/shared/formats/payload.ts';
 import { type Frame, type FrameItem, Lane } from '../../src/ports/transport.ts';
 import type { PeerMessage } from '../../src/raft/types.ts';
-import { sampleEntries, sampleItems } from '../../src/testing/sample-frames.ts';
+import { sampleEntries, sampleItems } from '../../src/testing/contracts/transport/sample-frames.ts';
 import { parseJoin, parseLeave } from '../../src/transport/calls/node-routes.ts';
 import { unanswered } from '../../src/transport/direct/pending-requests.ts';
 import {

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import { openNode } from '../../src/node/node.ts';
 import type { GenesisItem } from '../../src/ports/transport.ts';
-import { fakeCalls } from '../../src/testing/fake-calls.ts';
+import { fakeCalls } from '../../src/testing/contracts/transport/fake-calls.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { ackOf } from '../support/core-messages.ts';
 import { fakeMember } from '../support/fake-member.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { processClock } from '../../src/testing/simulation/process-clock.ts';
+import { processClock } from '../../src/testing/simulation/platform/process-clock.ts';
 import { timestampWallMs } from '../../src/time/timestamp.ts';
 import { type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 

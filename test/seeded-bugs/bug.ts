@@ -1,6 +1,6 @@
 // What a seeded bug is: a change of the sources, and the run of the simulator that finds it.
 
-import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
+import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
 import type { Change } from './change.ts';
 
 export interface SeededBug {

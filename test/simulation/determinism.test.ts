@@ -7,9 +7,9 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
-import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
-import { simulate } from '../../src/testing/simulation/simulate.ts';
+import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
+import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
+import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { seedsOf } from '../support/test-size.ts';
 
 const root = path.dirname(path.dirname(import.meta.dirname));

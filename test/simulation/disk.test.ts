@@ -7,16 +7,19 @@ import { seededRandom } from '../../src/base/random.ts';
 import { partitionWrite } from '../../src/node/replica/storage/queue.ts';
 import type { Wal, WalBatch } from '../../src/ports/wal.ts';
 import { EntryKind } from '../../src/raft/types.ts';
+import { walContract } from '../../src/testing/contracts/wal/contract.ts';
+import { laidOut, numbered } from '../../src/testing/contracts/wal/model.ts';
 import {
   type CrashKind,
   type RocksDbDisk,
   simulatedDisk,
   type WritePhase,
-} from '../../src/testing/simulation/disk.ts';
-import { type ProcessClock, processClock } from '../../src/testing/simulation/process-clock.ts';
+} from '../../src/testing/simulation/platform/disk.ts';
+import {
+  type ProcessClock,
+  processClock,
+} from '../../src/testing/simulation/platform/process-clock.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
-import { walContract } from '../../src/testing/wal-contract.ts';
-import { laidOut, numbered } from '../../src/testing/wal-model.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
 import { codeOf } from '../support/node-cluster.ts';

@@ -3,7 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../src/base/random.ts';
-import { type FilesOwner, simulatedFiles } from '../../src/testing/simulation/simulated-files.ts';
+import {
+  type FilesOwner,
+  simulatedFiles,
+} from '../../src/testing/simulation/platform/simulated-files.ts';
 
 /** Lets each sync end when the test says so, in whatever order. */
 function openFiles() {

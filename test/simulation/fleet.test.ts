@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
-import { profiles } from '../../src/testing/simulation/profiles.ts';
-import { simulate } from '../../src/testing/simulation/simulate.ts';
+import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
+import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
+import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
 

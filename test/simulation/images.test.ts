@@ -4,13 +4,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../src/base/random.ts';
-import { addCoverage, newCoverage } from '../../src/testing/simulation/coverage.ts';
-import { type SimulatedDisk, simulatedDisk } from '../../src/testing/simulation/disk.ts';
-import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
-import { processClock } from '../../src/testing/simulation/process-clock.ts';
-import { profiles } from '../../src/testing/simulation/profiles.ts';
-import { segmentDisk } from '../../src/testing/simulation/segment-disk.ts';
-import { simulate } from '../../src/testing/simulation/simulate.ts';
+import { addCoverage, newCoverage } from '../../src/testing/simulation/plan/coverage.ts';
+import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
+import { type SimulatedDisk, simulatedDisk } from '../../src/testing/simulation/platform/disk.ts';
+import { processClock } from '../../src/testing/simulation/platform/process-clock.ts';
+import { segmentDisk } from '../../src/testing/simulation/platform/segment-disk.ts';
+import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
+import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
 
 const disks: Readonly<Record<string, (time: VirtualClock) => SimulatedDisk>> = {

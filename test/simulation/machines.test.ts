@@ -6,26 +6,26 @@ import { test } from 'node:test';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import type { CommittedEntry } from '../../src/ports/state-machine.ts';
-import {
-  appliedNothing,
-  newAppliedOrder,
-  noteApplied,
-} from '../../src/testing/simulation/applied-order.ts';
-import { addCoverage, newCoverage } from '../../src/testing/simulation/coverage.ts';
-import { diskFiles } from '../../src/testing/simulation/disk-files.ts';
-import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
-import { keyValueMachine } from '../../src/testing/simulation/key-value-workload.ts';
-import { machineOnDisk } from '../../src/testing/simulation/machine-on-disk.ts';
+import { keyValueMachine } from '../../src/testing/simulation/clients/key-value-workload.ts';
+import { addCoverage, newCoverage } from '../../src/testing/simulation/plan/coverage.ts';
+import type { MachineKind } from '../../src/testing/simulation/plan/options.ts';
+import { diskFiles } from '../../src/testing/simulation/platform/disk-files.ts';
+import { machineOnDisk } from '../../src/testing/simulation/platform/machine-on-disk.ts';
 import {
   crashStates,
   newMachineStore,
   presentState,
   syncStates,
   writeState,
-} from '../../src/testing/simulation/machine-store.ts';
-import type { MachineKind } from '../../src/testing/simulation/options.ts';
-import { type SimulationResult, simulate } from '../../src/testing/simulation/simulate.ts';
-import { watchedLog } from '../../src/testing/simulation/watched-log.ts';
+} from '../../src/testing/simulation/platform/machine-store.ts';
+import {
+  appliedNothing,
+  newAppliedOrder,
+  noteApplied,
+} from '../../src/testing/simulation/records/applied-order.ts';
+import { watchedLog } from '../../src/testing/simulation/records/watched-log.ts';
+import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
+import { type SimulationResult, simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';
 

@@ -6,11 +6,11 @@ import {
   addCoverage,
   type CoverageState,
   newCoverage,
-} from '../../src/testing/simulation/coverage.ts';
-import type { FaultKind } from '../../src/testing/simulation/fault-kinds.ts';
-import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
-import { profiles } from '../../src/testing/simulation/profiles.ts';
-import { simulate } from '../../src/testing/simulation/simulate.ts';
+} from '../../src/testing/simulation/plan/coverage.ts';
+import type { FaultKind } from '../../src/testing/simulation/plan/fault-kinds.ts';
+import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
+import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
+import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 
 const seedsMax = 4;
 

@@ -5,14 +5,17 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../src/base/random.ts';
 import { type Frame, Lane, type Transport } from '../../src/ports/transport.ts';
-import { fakeCalls } from '../../src/testing/fake-calls.ts';
-import { newCoverage } from '../../src/testing/simulation/coverage.ts';
+import { fakeCalls } from '../../src/testing/contracts/transport/fake-calls.ts';
+import { newCoverage } from '../../src/testing/simulation/plan/coverage.ts';
 import {
   healthyLink,
   type LinkQuality,
   simulatedNetwork,
-} from '../../src/testing/simulation/network.ts';
-import { type ProcessClock, processClock } from '../../src/testing/simulation/process-clock.ts';
+} from '../../src/testing/simulation/platform/network.ts';
+import {
+  type ProcessClock,
+  processClock,
+} from '../../src/testing/simulation/platform/process-clock.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 
 interface End {

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
+import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
 import { runSeed } from '../support/simulated-runs.ts';
 import { seedsOf } from '../support/test-size.ts';
 

@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { CoverageState } from '../../src/testing/simulation/coverage.ts';
-import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
 import {
   keyValueMachine,
   keyValueWorkload,
-} from '../../src/testing/simulation/key-value-workload.ts';
-import { type ProfileName, profiles } from '../../src/testing/simulation/profiles.ts';
-import { simulate } from '../../src/testing/simulation/simulate.ts';
+} from '../../src/testing/simulation/clients/key-value-workload.ts';
+import type { CoverageState } from '../../src/testing/simulation/plan/coverage.ts';
+import { type ProfileName, profiles } from '../../src/testing/simulation/plan/profiles.ts';
+import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
+import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
 
 const seedsMax = 30;

@@ -6,25 +6,25 @@ import { test } from 'node:test';
 import { utf8Bytes, utf8Text } from '../../src/base/bytes.ts';
 import type { CommittedEntry, StateMachine } from '../../src/ports/state-machine.ts';
 import { keyValueModel } from '../../src/testing/linearizability/models.ts';
-import { coverageStates } from '../../src/testing/simulation/coverage.ts';
-import { planFaults } from '../../src/testing/simulation/fault-plan.ts';
-import { keyValueProof } from '../../src/testing/simulation/key-value-proof.ts';
 import {
   type KeyValueMachine,
   keyValueMachine,
-} from '../../src/testing/simulation/key-value-workload.ts';
+} from '../../src/testing/simulation/clients/key-value-workload.ts';
+import { coverageStates } from '../../src/testing/simulation/plan/coverage.ts';
 import {
   type AnySimulationOptions,
   type SimulationOptions,
   settingsOf,
-} from '../../src/testing/simulation/options.ts';
+} from '../../src/testing/simulation/plan/options.ts';
 import {
   type FaultProfile,
   type ProfileName,
   profiles,
-} from '../../src/testing/simulation/profiles.ts';
-import { shrink } from '../../src/testing/simulation/shrink.ts';
-import { type SimulationResult, simulate } from '../../src/testing/simulation/simulate.ts';
+} from '../../src/testing/simulation/plan/profiles.ts';
+import { planFaults } from '../../src/testing/simulation/plan/schedule.ts';
+import { keyValueProof } from '../../src/testing/simulation/run/key-value-proof.ts';
+import { shrink } from '../../src/testing/simulation/run/shrink.ts';
+import { type SimulationResult, simulate } from '../../src/testing/simulation/run/simulate.ts';
 
 /** A counter: entries are numbers that are added. */
 interface Counter extends StateMachine {

@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { CoverageState } from '../../src/testing/simulation/coverage.ts';
-import type { TrialKind } from '../../src/testing/simulation/fault-kinds.ts';
-import { modelProof } from '../../src/testing/simulation/model-play.ts';
-import { profiles } from '../../src/testing/simulation/profiles.ts';
-import { simulate } from '../../src/testing/simulation/simulate.ts';
+import { modelProof } from '../../src/testing/simulation/models/support/play.ts';
+import type { CoverageState } from '../../src/testing/simulation/plan/coverage.ts';
+import type { TrialKind } from '../../src/testing/simulation/plan/fault-kinds.ts';
+import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
+import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { loadModel } from '../support/models.ts';
 import { sized } from '../support/test-size.ts';
 

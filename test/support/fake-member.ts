@@ -3,7 +3,7 @@
 
 import type { FrameItem, NodeId, Transport } from '../../src/ports/transport.ts';
 import type { PeerMessage, ReplicaId } from '../../src/raft/types.ts';
-import { fakeCalls } from '../../src/testing/fake-calls.ts';
+import { fakeCalls } from '../../src/testing/contracts/transport/fake-calls.ts';
 import type { NodeCluster } from './node-cluster.ts';
 
 /** The partition that it plays a part in. */

@@ -3,7 +3,7 @@
 import type { NodeId } from '../../src/ports/transport.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';
 import type { AppendEntries } from '../../src/raft/types.ts';
-import { fakeCalls } from '../../src/testing/fake-calls.ts';
+import { fakeCalls } from '../../src/testing/contracts/transport/fake-calls.ts';
 import type { NodeCluster } from './node-cluster.ts';
 
 export interface Impostor extends AsyncDisposable {

@@ -1,7 +1,7 @@
 // Finds the models of the simulator: every file directly in `src/testing/simulation/models` is one.
 
 import { readdirSync } from 'node:fs';
-import type { Model } from '../../src/testing/simulation/model.ts';
+import type { Model } from '../../src/testing/simulation/models/support/model.ts';
 
 const folder = new URL('../../src/testing/simulation/models/', import.meta.url);
 

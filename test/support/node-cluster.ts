@@ -12,7 +12,10 @@ import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import type { Endpoint, NodeId, Transport } from '../../src/ports/transport.ts';
-import { type ProcessClock, processClock } from '../../src/testing/simulation/process-clock.ts';
+import {
+  type ProcessClock,
+  processClock,
+} from '../../src/testing/simulation/platform/process-clock.ts';
 import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../src/transport/memory.ts';
 import { type Journal, journal } from './journal.ts';

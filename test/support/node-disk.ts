@@ -6,7 +6,7 @@ import { KommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { Wal, WalBatch } from '../../src/ports/wal.ts';
-import { diskFiles } from '../../src/testing/simulation/disk-files.ts';
+import { diskFiles } from '../../src/testing/simulation/platform/disk-files.ts';
 import type { Files } from '../../src/wal/files/files.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';

@@ -11,7 +11,7 @@ import type { Clock } from '../../src/ports/clock.ts';
 import type { DiscoveredNode, Discovery } from '../../src/ports/discovery.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
 import type { Endpoint, NodeId } from '../../src/ports/transport.ts';
-import { discoveryContract } from '../../src/testing/discovery-contract.ts';
+import { discoveryContract } from '../../src/testing/contracts/discovery.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { until } from './registry-servers.ts';

@@ -6,7 +6,7 @@ import type { IncomingHttpHeaders } from 'node:http2';
 import { utf8Bytes } from '../../src/base/bytes.ts';
 import type { KommanderNode, PartitionStatus } from '../../src/node/shared/api/node.ts';
 import type { Frame, FrameItem, NodeId } from '../../src/ports/transport.ts';
-import { plainFrame } from '../../src/testing/sample-frames.ts';
+import { plainFrame } from '../../src/testing/contracts/transport/sample-frames.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import type { Journal, JournalEntry } from './journal.ts';
 

@@ -4,8 +4,12 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after } from 'node:test';
 import { Worker } from 'node:worker_threads';
-import { addCoverage, type Coverage, newCoverage } from '../../src/testing/simulation/coverage.ts';
-import type { ProfileName } from '../../src/testing/simulation/profiles.ts';
+import {
+  addCoverage,
+  type Coverage,
+  newCoverage,
+} from '../../src/testing/simulation/plan/coverage.ts';
+import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
 import type { SeedResult, SimulatedSeed } from '../fixtures/simulated-seed.ts';
 
 const worker = new Worker(new URL('../fixtures/simulated-seed.ts', import.meta.url));

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { isKommanderError } from '../../src/base/errors.ts';
 import type { PartitionWrite, Wal, WalBatch } from '../../src/ports/wal.ts';
 import { type Entry, EntryKind } from '../../src/raft/types.ts';
-import { laidOut, numbered } from '../../src/testing/wal-model.ts';
+import { laidOut, numbered } from '../../src/testing/contracts/wal/model.ts';
 import { importSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { databaseName } from '../../src/wal/sqlite/store.ts';
 import { sqliteWal } from '../../src/wal/sqlite.ts';

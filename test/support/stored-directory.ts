@@ -15,7 +15,7 @@ import {
   numbered,
   type WalModel,
   writeToModel,
-} from '../../src/testing/wal-model.ts';
+} from '../../src/testing/contracts/wal/model.ts';
 import { importRocksDb, type RocksDbOperation } from '../../src/wal/rocksdb/library.ts';
 import { durableEngines } from './durable-engines.ts';
 

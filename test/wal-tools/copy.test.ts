@@ -22,7 +22,7 @@ import {
   randomBatch,
   type WalModel,
   writeToModel,
-} from '../../src/testing/wal-model.ts';
+} from '../../src/testing/contracts/wal/model.ts';
 import { copyStore } from '../../src/wal/closed/store-copy.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';

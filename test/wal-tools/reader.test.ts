@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { encodeRuns } from '../../src/ports/run.ts';
-import { membersOf } from '../../src/testing/wal-model.ts';
+import { membersOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import { damagesMax, type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { KeyKind, metaKey, partitionKey, runKey } from '../../src/wal/rocksdb/keys.ts';

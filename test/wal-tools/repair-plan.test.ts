@@ -11,7 +11,7 @@ import {
   type PartitionNeed,
   peerFor,
 } from '../../src/server/wal/repair-plan.ts';
-import { membersOf } from '../../src/testing/wal-model.ts';
+import { membersOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreDamage } from '../../src/wal/closed/store-reader.ts';
 import type { StoreSurvey, SurveyedPartition } from '../../src/wal/closed/store-survey.ts';
 

@@ -19,7 +19,7 @@ import { openClosedStore } from '../../src/server/wal/engines.ts';
 import { fetchEntries, type LogPeer, parsePeerUrls } from '../../src/server/wal/peers.ts';
 import { repairStore } from '../../src/server/wal/repair.ts';
 import { repairedItems } from '../../src/server/wal/repair-entries.ts';
-import { factsOf } from '../../src/testing/wal-model.ts';
+import { factsOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import {
   type StoreSurvey,

@@ -18,7 +18,7 @@ import {
   randomBatch,
   type WalModel,
   writeToModel,
-} from '../../src/testing/wal-model.ts';
+} from '../../src/testing/contracts/wal/model.ts';
 import { copyStore } from '../../src/wal/closed/store-copy.ts';
 import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { memoryWal } from '../../src/wal/memory.ts';

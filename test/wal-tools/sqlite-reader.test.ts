@@ -11,7 +11,7 @@ import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { encodeRuns } from '../../src/ports/run.ts';
 import { differences } from '../../src/server/wal/build.ts';
-import { membersOf } from '../../src/testing/wal-model.ts';
+import { membersOf } from '../../src/testing/contracts/wal/model.ts';
 import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { encodeBase } from '../../src/wal/engine/record.ts';
 import { readSqliteStore } from '../../src/wal/sqlite/reader.ts';

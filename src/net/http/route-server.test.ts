@@ -9,7 +9,7 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { MembershipResult } from '../../ports/calls.ts';
 import { silentObserver } from '../../ports/observer.ts';
-import { fakeCalls } from '../../testing/fake-calls.ts';
+import { fakeCalls } from '../../testing/contracts/transport/fake-calls.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { nodeRouteServer } from '../../transport/calls/node-routes.ts';
 import type { HttpRequest, HttpResponse } from './request-body.ts';

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Random } from '../../base/random.ts';
-import { stateMachineContract } from '../../testing/state-machine-contract.ts';
+import { stateMachineContract } from '../../testing/contracts/state-machine/contract.ts';
 import { commandEntryType, encodeCommand, type KeyValueCommand } from './command.ts';
 import { KeyValueMachine } from './machine.ts';
 

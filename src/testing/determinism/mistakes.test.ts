@@ -5,9 +5,9 @@ import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 import { defineMachine, type Machine } from '../../node/services/typed/machine.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
-import { checkMachine } from '../check-machine.ts';
-import { simulate } from '../simulation/simulate.ts';
-import { stateMachineContract } from '../state-machine-contract.ts';
+import { checkMachine } from '../contracts/state-machine/check-machine.ts';
+import { stateMachineContract } from '../contracts/state-machine/contract.ts';
+import { simulate } from '../simulation/run/simulate.ts';
 
 interface State {
   items: number[];

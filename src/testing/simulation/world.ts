@@ -11,24 +11,24 @@ import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { LogIndex, ReplicaId } from '../../raft/types.ts';
+import { type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
 import type { VirtualClock } from '../virtual-clock.ts';
-import type { Coverage } from './coverage.ts';
-import type { SimulatedDisk } from './disk.ts';
-import { type DurableView, newDurableView } from './durable-view.ts';
-import type { EventLog } from './event-log.ts';
-import type { Fleet } from './fleet/state.ts';
-import type { MachineWork } from './machine-on-disk.ts';
-import type { MachineStore } from './machine-store.ts';
-import type { LinkQuality, SimulatedNetwork } from './network.ts';
-import type { SimulationSettings } from './options.ts';
-import type { ProcessClock } from './process-clock.ts';
-import type { Ranges } from './ranges/state.ts';
-import type { ReplicaWatch, Safety } from './safety.ts';
-import type { Trial, TrialView } from './trials/state.ts';
-import { ViolationError } from './violation.ts';
-import type { WatchedLog } from './watched-log.ts';
-import type { MachineFate, WatchedMachine } from './watched-machine.ts';
+import type { Coverage } from './plan/coverage.ts';
+import type { SimulationSettings } from './plan/options.ts';
+import type { SimulatedDisk } from './platform/disk.ts';
+import type { MachineWork } from './platform/machine-on-disk.ts';
+import type { MachineStore } from './platform/machine-store.ts';
+import type { LinkQuality, SimulatedNetwork } from './platform/network.ts';
+import type { ProcessClock } from './platform/process-clock.ts';
+import { type DurableView, newDurableView } from './records/durable-view.ts';
+import type { EventLog } from './records/event-log.ts';
+import type { Fleet } from './records/fleet.ts';
+import type { Ranges } from './records/ranges.ts';
+import type { ReplicaWatch, Safety } from './records/safety.ts';
+import type { Trial, TrialView } from './records/trial.ts';
+import { ViolationError } from './records/violation.ts';
+import type { WatchedLog } from './records/watched-log.ts';
+import type { MachineFate, WatchedMachine } from './records/watched-machine.ts';
 
 /** A planned failure of the first state machine that does some work. */
 export interface MachineTrouble {
@@ -264,6 +264,19 @@ export function openLives(world: World): Life[] {
   const lives: Life[] = [];
   for (const { life } of world.seats.values()) if (life?.host !== undefined) lives.push(life);
   return lives;
+}
+
+/** The leader of the highest term. */
+export function leaderOf(world: World, partitionId: PartitionId): Life | undefined {
+  let found: Life | undefined;
+  let foundTerm = -1;
+  for (const life of openLives(world)) {
+    const raft = life.host?.partitions.get(partitionId)?.raft;
+    if (raft?.role !== Role.leader || raft.currentTerm <= foundTerm) continue;
+    found = life;
+    foundTerm = raft.currentTerm;
+  }
+  return found;
 }
 
 export function tellMoment(

@@ -18,7 +18,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { KommanderError } from '../../base/errors.ts';
 import type { NodeCalls, ProposeAnswer, ProposeCall } from '../../ports/calls.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
-import { fakeCalls } from '../../testing/fake-calls.ts';
+import { fakeCalls } from '../../testing/contracts/transport/fake-calls.ts';
 import { type VirtualClock, virtualClock } from '../../testing/virtual-clock.ts';
 import { NodeProposeRequestSchema } from '../generated/kommander/v1/client_pb.ts';
 import { type ClientCallsOptions, clientCalls } from './client-calls.ts';

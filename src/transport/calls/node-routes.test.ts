@@ -13,7 +13,7 @@ import { test } from 'node:test';
 import { KommanderError } from '../../base/errors.ts';
 import type { ChangeMembershipCall, MemberFacts, NodeCalls } from '../../ports/calls.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
-import { fakeCalls } from '../../testing/fake-calls.ts';
+import { fakeCalls } from '../../testing/contracts/transport/fake-calls.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { nodeRouteServer } from './node-routes.ts';
 

@@ -21,7 +21,7 @@ import { must } from '../../base/assert.ts';
 import { fingerprintOf } from '../../net/tls/certificate-owner.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { noClusterId, questionBytesMax } from '../../ports/transport.ts';
-import { type NodeWish, transportBench } from '../../testing/transport-bench.ts';
+import { type NodeWish, transportBench } from '../../testing/contracts/transport/bench.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport } from '../grpc.ts';

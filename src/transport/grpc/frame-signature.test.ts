@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { test } from 'node:test';
 import { isKommanderError } from '../../base/errors.ts';
-import { sampleItems } from '../../testing/sample-frames.ts';
+import { sampleItems } from '../../testing/contracts/transport/sample-frames.ts';
 import { FrameDecoder } from '../frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from '../frames/frame-encoder.ts';
 import { protocolVersionMax } from '../protocol/handshake.ts';

@@ -12,12 +12,12 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import { test } from 'node:test';
 import { seededRandom } from '../../base/random.ts';
 import { Lane } from '../../ports/transport.ts';
-import { numberedFrame, plainFrame } from '../../testing/sample-frames.ts';
 import {
   type BenchNode,
   type TransportBench,
   transportBench,
-} from '../../testing/transport-bench.ts';
+} from '../../testing/contracts/transport/bench.ts';
+import { numberedFrame, plainFrame } from '../../testing/contracts/transport/sample-frames.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
 import { grpcTransport, type NetworkTransport } from '../grpc.ts';

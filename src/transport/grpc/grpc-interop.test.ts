@@ -15,13 +15,17 @@ import {
 } from '@connectrpc/connect-node';
 import * as grpc from '@grpc/grpc-js';
 import { Lane } from '../../ports/transport.ts';
-import { fakeCalls } from '../../testing/fake-calls.ts';
-import { numberedFrame, plainFrame, sampleItems } from '../../testing/sample-frames.ts';
 import {
   type BenchNode,
   type TransportBench,
   transportBench,
-} from '../../testing/transport-bench.ts';
+} from '../../testing/contracts/transport/bench.ts';
+import { fakeCalls } from '../../testing/contracts/transport/fake-calls.ts';
+import {
+  numberedFrame,
+  plainFrame,
+  sampleItems,
+} from '../../testing/contracts/transport/sample-frames.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
 import {

@@ -20,7 +20,7 @@ import { connect as connectTls } from 'node:tls';
 import type { NodeCalls } from '../../ports/calls.ts';
 import { Lane } from '../../ports/transport.ts';
 import { writeCertificates } from '../../server/certificates/certificates.ts';
-import { type BenchNode, transportBench } from '../../testing/transport-bench.ts';
+import { type BenchNode, transportBench } from '../../testing/contracts/transport/bench.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport, type NetworkTransport } from '../grpc.ts';
 import { handshakeWith } from '../protocol/handshake.ts';

@@ -15,7 +15,11 @@ import {
 import { decodeRun, encodeRuns, layOutRun } from '../../ports/run.ts';
 import type { FrameItem } from '../../ports/transport.ts';
 import { type Entry, EntryKind, type PeerMessage, proposedEntry } from '../../raft/types.ts';
-import { plainFrame, sampleEntries, sampleItems } from '../../testing/sample-frames.ts';
+import {
+  plainFrame,
+  sampleEntries,
+  sampleItems,
+} from '../../testing/contracts/transport/sample-frames.ts';
 import { FrameDecoder } from '../frames/frame-decoder.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
 import { protocolVersionMax } from '../protocol/handshake.ts';

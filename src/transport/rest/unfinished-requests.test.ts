@@ -10,7 +10,7 @@ import {
 } from 'node:http2';
 import { test } from 'node:test';
 import type { Clock } from '../../ports/clock.ts';
-import { transportBench } from '../../testing/transport-bench.ts';
+import { transportBench } from '../../testing/contracts/transport/bench.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type NetworkTransportOptions, restTransport } from '../rest.ts';
 import { handshakeRoute } from './handshake-json.ts';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { laidOut, numbered } from '../../testing/wal-model.ts';
+import { laidOut, numbered } from '../../testing/contracts/wal/model.ts';
 import { rocksdbWal } from '../rocksdb.ts';
 import { importRocksDb, type RocksDbLibrary } from './library.ts';
 

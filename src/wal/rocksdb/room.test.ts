@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { KommanderError } from '../../base/errors.ts';
 import type { Wal, WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { laidOut, membersOf, numbered } from '../../testing/wal-model.ts';
+import { laidOut, membersOf, numbered } from '../../testing/contracts/wal/model.ts';
 import { rocksdbWal } from '../rocksdb.ts';
 import { fileDirectory } from './directory.ts';
 import { batchMarkKey } from './keys.ts';

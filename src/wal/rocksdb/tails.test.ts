@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { partitionWrite } from '../../node/replica/storage/queue.ts';
 import type { PartitionWrite } from '../../ports/wal.ts';
 import { type Entry, EntryKind, emptyConfState } from '../../raft/types.ts';
-import { laidOut, numbered } from '../../testing/wal-model.ts';
+import { laidOut, numbered } from '../../testing/contracts/wal/model.ts';
 import { rocksdbWal } from '../rocksdb.ts';
 import { importRocksDb, type RocksDbLibrary } from './library.ts';
 import { tailLimits } from './tails.ts';

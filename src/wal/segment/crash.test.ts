@@ -11,11 +11,6 @@ import { isKommanderError } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
 import type { Wal, WalBatch, WalContents } from '../../ports/wal.ts';
 import {
-  type FilesOwner,
-  type SimulatedFiles,
-  simulatedFiles,
-} from '../../testing/simulation/simulated-files.ts';
-import {
   contentsOf,
   copyModel,
   emptyModel,
@@ -24,7 +19,12 @@ import {
   randomBatch,
   type WalModel,
   writeToModel,
-} from '../../testing/wal-model.ts';
+} from '../../testing/contracts/wal/model.ts';
+import {
+  type FilesOwner,
+  type SimulatedFiles,
+  simulatedFiles,
+} from '../../testing/simulation/platform/simulated-files.ts';
 import { segmentWal } from '../segment.ts';
 
 const segmentBytes = 65_536;

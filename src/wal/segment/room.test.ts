@@ -10,8 +10,11 @@ import { isKommanderError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
 import type { PartitionWrite, WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { type FileStep, simulatedFiles } from '../../testing/simulation/simulated-files.ts';
-import { laidOut, membersOf, numbered } from '../../testing/wal-model.ts';
+import { laidOut, membersOf, numbered } from '../../testing/contracts/wal/model.ts';
+import {
+  type FileStep,
+  simulatedFiles,
+} from '../../testing/simulation/platform/simulated-files.ts';
 import { segmentWal } from '../segment.ts';
 import { readSegmentStore } from './reader.ts';
 import { encodeBatchRecords, StreamKind } from './record.ts';

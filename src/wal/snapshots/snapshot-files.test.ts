@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { seedsOf } from '../../../test/support/test-size.ts';
 import { seededRandom } from '../../base/random.ts';
 import type { SnapshotFacts } from '../../ports/snapshot-store.ts';
-import { type DiskFiles, diskFiles } from '../../testing/simulation/disk-files.ts';
+import { type DiskFiles, diskFiles } from '../../testing/simulation/platform/disk-files.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { Files, StoredFile } from '../files/files.ts';
 import { memoryFiles } from '../files/memory-files.ts';

@@ -31,7 +31,7 @@ import {
 import { isKommanderError } from '../../base/errors.ts';
 import { encodeRuns } from '../../ports/run.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { factsOf, laidOut, membersOf, numbered } from '../../testing/wal-model.ts';
+import { factsOf, laidOut, membersOf, numbered } from '../../testing/contracts/wal/model.ts';
 import { encodeBase, encodeBatchMark } from '../engine/record.ts';
 import { sqliteWal } from '../sqlite.ts';
 import { keptJournalName } from './recovery.ts';

@@ -11,7 +11,7 @@ import { batchOf, entriesFrom, inDirectory, opened } from '../../../test/support
 import { isKommanderError } from '../../base/errors.ts';
 import type { WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
-import { factsOf, laidOut, numbered } from '../../testing/wal-model.ts';
+import { factsOf, laidOut, numbered } from '../../testing/contracts/wal/model.ts';
 import { sqliteWal } from '../sqlite.ts';
 import {
   closeDatabase,

@@ -8,9 +8,9 @@ import { comparisonDelayMs } from '../../../node/replica/comparison/schedule.ts'
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { KeyValueMachine } from '../key-value-workload.ts';
-import type { Model, ModelClient, ModelProcess, ModelRun } from '../model.ts';
-import { oneOf } from '../options.ts';
+import type { KeyValueMachine } from '../clients/key-value-workload.ts';
+import { oneOf } from '../plan/options.ts';
+import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 import {
   callFor,
   checkWhole,
@@ -19,7 +19,7 @@ import {
   recording,
   send,
   type Write,
-} from './ledger/writes.ts';
+} from './support/writes.ts';
 
 const counters = {
   rebuilt: 'a replica was rebuilt among faults',

@@ -5,8 +5,7 @@ import { assert, must } from '../../../base/assert.ts';
 import { evenRanges, partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import { recipeMachine } from '../../../recipes/recipes.ts';
-import type { Model, ModelParts, ModelRun } from '../model.ts';
-import { oneOf, streamOf } from '../options.ts';
+import { oneOf, streamOf } from '../plan/options.ts';
 import { model as feed } from './feed.ts';
 import { model as leaderTask } from './leader-task.ts';
 import { model as lock } from './lock.ts';
@@ -18,6 +17,7 @@ import { writeSteadily } from './progress/steady-writes.ts';
 import { model as queue } from './queue.ts';
 import { model as sequence } from './sequence.ts';
 import { model as sessions } from './sessions.ts';
+import type { Model, ModelParts, ModelRun } from './support/model.ts';
 import { model as tickets } from './tickets.ts';
 
 const recipeModels = { lock, queue, map, sequence, leaderTask };

@@ -7,9 +7,9 @@ import type { FeedEntry, KeyMove } from '../../../node/shared/api/feed.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { contentOf } from '../applied-order.ts';
-import type { Model, ModelProcess, ModelRun } from '../model.ts';
-import { oneOf } from '../options.ts';
+import { oneOf } from '../plan/options.ts';
+import { contentOf } from '../records/applied-order.ts';
+import type { Model, ModelProcess, ModelRun } from './support/model.ts';
 
 const counters = {
   entries: 'entries that feeds delivered',

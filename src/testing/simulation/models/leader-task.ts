@@ -1,14 +1,14 @@
 // The recipe of the leader task. A run that stops in time has ended before the next begins; only one whose process has stood
 // still is excused, and its token is lower. In the healed cluster the task runs again.
 
-import type { Model } from '../model.ts';
+import type { Model } from './support/model.ts';
 import {
   expectFault,
   leaseMs,
   patience,
   recipeModel,
   type Worker,
-} from './recipes/recipe-model.ts';
+} from './support/recipe-model.ts';
 
 const counters = { started: 'runs of the task', moved: 'runs on another node than the last' };
 const stepMs = 10;

@@ -2,8 +2,8 @@
 // clocks do and however long a process stands still. And no dead holder keeps the lock for ever.
 
 import type { Lease } from '../../../recipes/lease.ts';
-import type { Model } from '../model.ts';
-import { leaseMs, patience, recipeModel, type Worker } from './recipes/recipe-model.ts';
+import type { Model } from './support/model.ts';
+import { leaseMs, patience, recipeModel, type Worker } from './support/recipe-model.ts';
 
 const counters = { held: 'times the lock was held', lost: 'leases that their holders lost' };
 

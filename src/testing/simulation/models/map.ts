@@ -2,8 +2,8 @@
 // never old, and watchers get every change once, in order, also when they go on in another process.
 
 import type { MapChange } from '../../../recipes/map.ts';
-import type { Model } from '../model.ts';
-import { patience, recipeModel, type Worker } from './recipes/recipe-model.ts';
+import type { Model } from './support/model.ts';
+import { patience, recipeModel, type Worker } from './support/recipe-model.ts';
 
 const counters = { watched: 'changes that watchers got', refused: 'writes whose condition failed' };
 

@@ -8,8 +8,8 @@ import { noticeElectionsMax } from '../../../node/replica/memory/measuring.ts';
 import type { MemoryGauge } from '../../../ports/memory-gauge.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Model, ModelClient, ModelProcess, ModelRun } from '../model.ts';
-import { oneOf } from '../options.ts';
+import { oneOf } from '../plan/options.ts';
+import type { Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 import {
   callFor,
   checkWhole,
@@ -20,7 +20,7 @@ import {
   textOf,
   type Write,
   ways,
-} from './ledger/writes.ts';
+} from './support/writes.ts';
 
 const counters = {
   refused: 'a write was refused with MEMORY_FULL',

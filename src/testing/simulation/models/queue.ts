@@ -1,14 +1,14 @@
 // The recipe of the queue. An item has one holder at a time and is done once, and none that was pushed is lost or doubled.
 
 import type { Job } from '../../../recipes/queue.ts';
-import type { Model } from '../model.ts';
+import type { Model } from './support/model.ts';
 import {
   expectFault,
   leaseMs,
   patience,
   recipeModel,
   type Worker,
-} from './recipes/recipe-model.ts';
+} from './support/recipe-model.ts';
 
 const counters = { done: 'items that were done', again: 'items that were taken again' };
 

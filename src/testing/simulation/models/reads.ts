@@ -7,9 +7,9 @@ import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { ReadOptions } from '../../../node/shared/api/node.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
-import { type KeyValueMachine, keyValueMachine } from '../key-value-workload.ts';
-import type { Model, ModelProcess, ModelRun } from '../model.ts';
-import { oneOf } from '../options.ts';
+import { type KeyValueMachine, keyValueMachine } from '../clients/key-value-workload.ts';
+import { oneOf } from '../plan/options.ts';
+import type { Model, ModelProcess, ModelRun } from './support/model.ts';
 
 const counters = {
   leaseAtOnce: 'lease reads that waited for nothing',

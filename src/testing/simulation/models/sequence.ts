@@ -1,8 +1,8 @@
 // The recipe of the sequence. No number is given twice, a later call gets a higher one, and only calls without an answer
 // leave gaps.
 
-import type { Model } from '../model.ts';
-import { patience, recipeModel, type Worker } from './recipes/recipe-model.ts';
+import type { Model } from './support/model.ts';
+import { patience, recipeModel, type Worker } from './support/recipe-model.ts';
 
 export const model: Model = recipeModel({ reserved: 'calls that got numbers' }, (run) => {
   const given = new Set<number>();

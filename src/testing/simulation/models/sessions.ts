@@ -3,8 +3,8 @@
 
 import type { ErrorCode } from '../../../base/errors.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
-import type { Model, ModelClient, ModelRun } from '../model.ts';
-import { oneOf } from '../options.ts';
+import { oneOf } from '../plan/options.ts';
+import type { Model, ModelClient, ModelRun } from './support/model.ts';
 import {
   callFor,
   checkWhole,
@@ -16,7 +16,7 @@ import {
   textOf,
   type Write,
   ways,
-} from './ledger/writes.ts';
+} from './support/writes.ts';
 
 const counters = {
   repeated: 'a call with a key got the result of an earlier attempt',

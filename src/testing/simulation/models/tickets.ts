@@ -8,8 +8,8 @@ import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { OpenTicket } from '../../../node/shared/api/tickets.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import type { Answer, Model, ModelClient, ModelProcess, ModelRun } from '../model.ts';
-import { oneOf } from '../options.ts';
+import { oneOf } from '../plan/options.ts';
+import type { Answer, Model, ModelClient, ModelProcess, ModelRun } from './support/model.ts';
 import {
   callFor,
   checkCommit,
@@ -22,7 +22,7 @@ import {
   textOf,
   type Write,
   ways,
-} from './ledger/writes.ts';
+} from './support/writes.ts';
 
 const counters = {
   opened: 'a ticket was opened',

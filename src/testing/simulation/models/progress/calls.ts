@@ -3,8 +3,8 @@
 import { utf8Bytes } from '../../../../base/bytes.ts';
 import type { KommanderNode, WaitOptions } from '../../../../node/shared/api/node.ts';
 import type { RoutedCommit } from '../../../../node/shared/api/routing.ts';
-import type { ModelProcess, ModelRun } from '../../model.ts';
-import { expectFault } from '../recipes/recipe-model.ts';
+import type { ModelProcess, ModelRun } from '../support/model.ts';
+import { expectFault } from '../support/recipe-model.ts';
 
 export const progressCounters = {
   served: 'calls that a healthy node served beside a sick one',

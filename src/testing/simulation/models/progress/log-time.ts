@@ -1,7 +1,7 @@
 // The time of the log follows the true time once all clocks are right: it neither stays shifted nor stands still.
 
 import { timestampWallMs } from '../../../../time/timestamp.ts';
-import type { ModelProcess } from '../../model.ts';
+import type { ModelProcess } from '../support/model.ts';
 import { boundMs, inside, type ProgressRun, put } from './calls.ts';
 
 /** Clocks that count as right are up to ten seconds off, and a restart sets a hybrid clock somewhat ahead. */

@@ -3,9 +3,9 @@
 
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { openRecipes, type Recipes } from '../../../../recipes/recipes.ts';
-import type { ModelProcess } from '../../model.ts';
-import { oneOf } from '../../options.ts';
-import type { SicknessView } from '../../trials/state.ts';
+import { oneOf } from '../../plan/options.ts';
+import type { SicknessView } from '../../records/trial.ts';
+import type { ModelProcess } from '../support/model.ts';
 import { boundMs, inside, type ProgressRun, put } from './calls.ts';
 
 interface Party extends ModelProcess {

@@ -1,7 +1,7 @@
 // The writes among which a follower must catch up. `trials/catch-up.ts` has the rule.
 
-import type { ModelProcess } from '../../model.ts';
-import type { CatchUpView } from '../../trials/state.ts';
+import type { CatchUpView } from '../../records/trial.ts';
+import type { ModelProcess } from '../support/model.ts';
 import { inside, type ProgressRun, put } from './calls.ts';
 
 /** Keys that are tried. A partition with a narrow range may own none of them. */

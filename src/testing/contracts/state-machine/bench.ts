@@ -1,0 +1,190 @@
+// What the rules of the state machine contract work with: machines under test, and entries that are drawn from a seed.
+
+import assert from 'node:assert/strict';
+import { type Random, seededRandom } from '../../../base/random.ts';
+import { jsonCodec } from '../../../node/services/typed/json-codec.ts';
+import { instanceOf, type Machine as TypedMachine } from '../../../node/services/typed/machine.ts';
+import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../../ports/state-machine.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { Specimen } from '../../determinism/differences.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
+
+/** What a proposer would write: the type and the data of an entry. */
+export interface SampleCommand {
+  readonly type: string;
+  readonly data: Uint8Array;
+}
+
+/** A kind of state machine to try out. */
+export interface StateMachineSubject<Machine extends StateMachine = StateMachine> {
+  /** A machine in its first state. Called often: the rules compare machines with each other. */
+  machine(): Machine;
+  /**
+   * The next valid command, all of whose decisions are drawn from `random`. Commands should meet: write what others
+   * wrote, delete what is there and what is not, hold data of 0 bytes if that is valid.
+   *
+   * @param index that the entry will have: larger than those before, with gaps
+   */
+  command(random: Random, index: LogIndex): SampleCommand;
+  /**
+   * The state as a value that `deepStrictEqual` can compare, sharing nothing with the machine. Without it states are
+   * compared by the bytes of their snapshots, so these must be equal for equal states.
+   */
+  state?(machine: Machine): unknown;
+  /** The next query for machines that have `query`. Default: bytes that mean nothing, or a typed machine's queries without an argument. */
+  query?(random: Random): Uint8Array;
+  /** Releases what the factory made. Called once, after the rule. */
+  dispose?(): Promise<void>;
+}
+
+/** Defines one test for each seed. */
+export type Rule = (name: string, body: (bench: Bench) => Promise<void>) => void;
+
+/** A machine under test, and what it has answered. */
+export interface Trial {
+  readonly machine: StateMachine;
+  /** Applies one batch; the results are checked to be one per entry, or none at all. */
+  apply(entries: readonly CommittedEntry[]): Promise<void>;
+  /** The result of every entry that was applied so far, in order. */
+  readonly results: unknown[];
+  state(): Promise<unknown>;
+}
+
+/** What a rule works with. */
+export interface Bench {
+  readonly specimen: Specimen;
+  /** A trial with a machine in its first state. */
+  trial(): Trial;
+  /** The commands of this seed as committed entries: fresh objects and fresh buffers at each call. */
+  entries(placing?: Placing): CommittedEntry[];
+  /** Other valid commands, at later places of the log. */
+  otherEntries(): CommittedEntry[];
+  /** A new stream of decisions of the rule itself. */
+  random(): Random;
+  query(random: Random, machine: StateMachine): Uint8Array;
+}
+
+interface Placing {
+  /** Kind of view in which the data comes (default bytes). */
+  readonly kind?: 'bytes' | 'buffer';
+  readonly restored?: boolean;
+}
+
+/** First index of `otherEntries`, beyond those of any seed. */
+export const otherFirstIndex = 1_000_000;
+
+/** The bench of one seed. */
+export function benchOf<Machine extends StateMachine>(
+  subject: StateMachineSubject<Machine>,
+  options: { readonly seed: number; readonly commandCount: number },
+): Bench {
+  const { seed, commandCount } = options;
+  const draw = (from: number, firstIndex: number, placing: Placing): CommittedEntry[] =>
+    drawEntries(subject, { seed: from, commandCount, firstIndex, placing });
+  const state = async (machine: Machine): Promise<unknown> =>
+    subject.state === undefined
+      ? new Uint8Array(await snapshotOf(machine))
+      : await subject.state(machine);
+  return {
+    specimen: { machine: () => subject.machine(), state },
+    trial() {
+      const machine = subject.machine();
+      const results: unknown[] = [];
+      return {
+        machine,
+        results,
+        async apply(entries) {
+          const answer: readonly unknown[] | void = await machine.apply(entries);
+          if (answer === undefined) return;
+          assert.equal(Array.isArray(answer), true, 'apply returns an array, or nothing');
+          assert.equal(answer.length, entries.length, 'apply returns one result per entry');
+          results.push(...answer);
+        },
+        state: () => state(machine),
+      };
+    },
+    entries: (placing = {}) => draw(seed, 1, placing),
+    otherEntries: () => draw(seed + 1_000, otherFirstIndex, {}),
+    random: () => seededRandom(seed),
+    query: (random, machine) => subject.query?.(random) ?? anyQuery(random, machine),
+  };
+}
+
+function anyQuery(random: Random, machine: StateMachine): Uint8Array {
+  const typed = instanceOf(machine)?.machine as TypedMachine<never, never, never> | undefined;
+  const names = Object.keys(typed?.definition.queries ?? {});
+  if (names.length > 0) return jsonCodec.encode({ name: names[random.below(names.length)] });
+  return Uint8Array.from({ length: random.below(20) }, () => random.below(256));
+}
+
+/**
+ * Entries as a partition would hand them over: ascending with gaps (the library's own entries take places, too), terms
+ * that never fall, data somewhere inside of a buffer that holds other things around it.
+ */
+function drawEntries(
+  subject: Pick<StateMachineSubject, 'command'>,
+  options: {
+    readonly seed: number;
+    readonly commandCount: number;
+    readonly firstIndex: number;
+    readonly placing: Placing;
+  },
+): CommittedEntry[] {
+  const { seed, commandCount, firstIndex, placing } = options;
+  const random = seededRandom(seed);
+  let index = firstIndex - 1;
+  let term = 1;
+  return Array.from({ length: commandCount }, () => {
+    index += 1 + (random.below(8) === 0 ? random.below(3) : 0);
+    if (random.below(20) === 0) term += 1 + random.below(2);
+    const { type, data } = subject.command(random, index);
+    const start = random.below(16);
+    const buffer = new ArrayBuffer(start + data.byteLength + random.below(16));
+    new Uint8Array(buffer).fill(0x5a).set(data, start);
+    return {
+      partitionId: 1,
+      index,
+      term,
+      timestamp: index * 4_096,
+      type,
+      data:
+        placing.kind === 'buffer'
+          ? Buffer.from(buffer, start, data.byteLength)
+          : new Uint8Array(buffer, start, data.byteLength),
+      restored: placing.restored ?? false,
+    };
+  });
+}
+
+/** A fresh machine that was given `batches`. */
+export async function applied(
+  bench: Bench,
+  batches: readonly (readonly CommittedEntry[])[],
+): Promise<Trial> {
+  const trial = bench.trial();
+  for (const batch of batches) await trial.apply(batch);
+  return trial;
+}
+
+/** The machine's snapshot in one buffer. */
+export async function snapshotOf(machine: StateMachine): Promise<Uint8Array> {
+  const bytes = await bytesOfSnapshot(await sourceOf(machine));
+  assert.ok(bytes instanceof Uint8Array, 'a snapshot is a Uint8Array, or pieces that are');
+  return bytes;
+}
+
+/** The machine's snapshot as it gives it. */
+export async function sourceOf(machine: StateMachine): Promise<SnapshotBytes> {
+  assert.ok(machine.snapshot !== undefined, 'the machine has snapshot(), or its subject state()');
+  return await machine.snapshot();
+}
+
+/** Restores `data`, in pieces of `pieceBytes`. */
+export async function restoreOf(
+  machine: StateMachine,
+  data: Uint8Array,
+  pieceBytes?: number,
+): Promise<void> {
+  assert.ok(machine.restore !== undefined, 'a machine with snapshot() has restore()');
+  await machine.restore(snapshotDataOf(data, pieceBytes));
+}

@@ -1,0 +1,92 @@
+// The rules of the state machine contract for splits and merges.
+
+import assert from 'node:assert/strict';
+import { hashEnd, keyRange } from '../../../cluster/hash-ranges.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
+import {
+  applied,
+  type Bench,
+  otherFirstIndex,
+  type Rule,
+  restoreOf,
+  snapshotOf,
+  type Trial,
+} from './bench.ts';
+import { digestOf } from './figures.ts';
+
+/** Defines the rules for `snapshotRange`, `restoreRange` and `copyRange`. */
+export function defineRanges(rule: Rule): void {
+  const lower = keyRange({ fromHash: 0, endHash: hashEnd / 2 }, 'key');
+  const upper = keyRange({ fromHash: hashEnd / 2, endHash: hashEnd }, 'key');
+
+  rule(
+    'a split gives every key to one side, and a merge unites them, even if repeated',
+    async (bench) => {
+      const source = await applied(bench, [bench.entries()]);
+      const { machine } = source;
+      assert.ok(
+        machine.snapshotRange !== undefined && machine.restoreRange !== undefined,
+        'it has both methods',
+      );
+      const whole = await source.state();
+      await digestOf(machine);
+      const target = bench.trial();
+      await restoreOf(target.machine, await bytesOfSnapshot(await machine.snapshotRange(upper)));
+      assert.deepStrictEqual(await source.state(), whole, 'giving a range changes nothing');
+      const given = await target.state();
+      await checkDigest(bench, target, 'of the new partition of a split');
+      await target.machine.restoreRange?.(lower, undefined);
+      assert.deepStrictEqual(await target.state(), given, 'only the keys of the range are given');
+      await machine.restoreRange(upper, undefined);
+      assert.notDeepStrictEqual(await source.state(), whole, 'the range is forgotten');
+      await checkDigest(bench, source, 'of the source of a split');
+      for (const pieceBytes of [undefined, 7]) {
+        await machine.restoreRange(
+          upper,
+          snapshotDataOf(await snapshotOf(target.machine), pieceBytes),
+          otherFirstIndex,
+        );
+        assert.deepStrictEqual(await source.state(), whole, 'a merge undoes the split');
+        await checkDigest(bench, source, 'after a merge');
+      }
+    },
+  );
+
+  rule('copyRange, if there is one, ends as the way through a snapshot does', async (bench) => {
+    const source = await applied(bench, [bench.entries()]);
+    const [whole, copied, restored] = [await source.state(), bench.trial(), bench.trial()];
+    if (copied.machine.copyRange === undefined) return;
+    await copied.machine.copyRange(upper, source.machine);
+    assert.deepStrictEqual(await source.state(), whole, 'the source does not change');
+    const given = (await source.machine.snapshotRange?.(upper)) ?? [];
+    await restoreOf(restored.machine, await bytesOfSnapshot(given));
+    await source.machine.restoreRange?.(upper, undefined);
+    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a split');
+    assert.equal(
+      await digestOf(copied.machine),
+      await digestOf(restored.machine),
+      'the digests of a split differ',
+    );
+    await copied.machine.copyRange(lower, source.machine, otherFirstIndex);
+    const rest = snapshotDataOf(await snapshotOf(source.machine));
+    await restored.machine.restoreRange?.(lower, rest, otherFirstIndex);
+    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a merge');
+    assert.equal(
+      await digestOf(copied.machine),
+      await digestOf(restored.machine),
+      'the digests of a merge differ',
+    );
+  });
+}
+
+/** Another replica may pass the split or merge by a snapshot. */
+async function checkDigest(bench: Bench, { machine }: Trial, which: string): Promise<void> {
+  if (machine.stateDigest === undefined) return;
+  const restored = bench.trial().machine;
+  await restoreOf(restored, await snapshotOf(machine));
+  assert.equal(
+    await digestOf(machine),
+    await digestOf(restored),
+    `the digest ${which} is not that of its snapshot`,
+  );
+}

@@ -1,0 +1,25 @@
+// Answers to other programs where a test opens a transport without a node behind it.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { NodeCalls } from '../../../ports/calls.ts';
+
+/** A node that is ready and knows nothing, but for what `answers` says. */
+export function fakeCalls(answers: Partial<NodeCalls> = {}): NodeCalls {
+  const refuse = (): never => {
+    throw new KommanderError('this transport has no node', {
+      code: 'NO_REPLICA',
+      details: { partitionId: 0, members: [] },
+    });
+  };
+  return {
+    entryBytesMax: 65_536,
+    statusJson: () => '{}',
+    isReady: () => true,
+    propose: async () => refuse(),
+    read: async () => refuse(),
+    members: () => [],
+    leaderOf: refuse,
+    changeMembership: async () => refuse(),
+    ...answers,
+  };
+}

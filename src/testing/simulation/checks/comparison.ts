@@ -1,0 +1,74 @@
+// The rules of the comparison of replicas: equal states never raise an alarm, whatever happens, and a healed cluster compares all
+// its replicas. Beside the comparisons that nodes begin themselves, an operator asks for one now and then.
+
+import type { Verdict } from '../../../node/shared/api/comparison.ts';
+import type { KommanderNode } from '../../../node/shared/api/node.ts';
+import type { ObservedEvent } from '../../../ports/observer.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { oneOf, streamOf } from '../plan/options.ts';
+import { ViolationError } from '../records/violation.ts';
+import { checkTyped, type Life, openLives, type World } from '../world.ts';
+
+/** Whether the machines of this process give digests, and the run has not switched comparisons off. */
+export function isCompared({ settings }: World, { machines }: Life): boolean {
+  if (settings.nodeSettings.compareReplicas === false) return false;
+  return [...machines.values()].some(({ machine }) => machine.stateDigest !== undefined);
+}
+
+/** Calls `verify` on any node until the faults end. The calls may overlap. */
+export function keepVerifying(world: World): void {
+  const { settings, time } = world;
+  if (settings.nodeSettings.compareReplicas === false) return;
+  const random = streamOf(settings.seed, 'verify');
+  const gapMs = oneOf(random, [500, 2_000, 8_000]);
+  function verify(): void {
+    if (world.isOver) return;
+    time.setTimer(1 + random.below(gapMs), verify);
+    const lives = openLives(world).filter((life) => isCompared(world, life));
+    if (lives.length === 0) return;
+    const { node, clock } = oneOf(random, lives);
+    const timeoutMs = oneOf(random, [100, 3_000]);
+    clock.input(() => {
+      node?.verify(undefined, { timeoutMs }).then(
+        ({ outcome }) => {
+          if (outcome === 'equal') world.coverage.verifiedEqual += 1;
+        },
+        (error: unknown) => checkTyped(world, error),
+      );
+    });
+  }
+  time.setTimer(1 + random.below(gapMs), verify);
+}
+
+/** Judges what a node logs about comparisons. */
+export function checkComparisonEvent(world: World, life: Life, event: ObservedEvent): void {
+  const { name, level, fields } = event;
+  const { nodeId } = life.seat;
+  const partitionId = Number(fields.partitionId);
+  if (name === 'digest-failed' || (name === 'comparison-failed' && level === 'error')) {
+    const { error } = fields;
+    const what = `${nodeId}: ${error instanceof Error ? error.stack : JSON.stringify(error)}`;
+    world.violation ??= new ViolationError('Every replica gives its digest', what, partitionId);
+  }
+  if (name !== 'replicas-differ') return;
+  const { index, groups, path } = fields as unknown as Verdict;
+  if (groups.flat().some((each) => world.alteredDigests.has(`${partitionId} ${each}`))) return;
+  world.violation ??= new ViolationError(
+    'Replicas that have applied the same entries give the same digest, and raise no alarm',
+    `${nodeId} reports the groups ${JSON.stringify(groups)} at index ${index}${path === undefined ? '' : `, which differ at ${path}`}`,
+    partitionId,
+  );
+}
+
+/** Rejects unless these members are found equal. Members that were lost for good cannot be compared. */
+export async function expectEqual(
+  node: KommanderNode,
+  partitionId: PartitionId,
+  members: readonly Life[],
+): Promise<void> {
+  const [comparison] = (await node.verify(partitionId, { timeoutMs: 10_000 })).partitions;
+  const [group = []] = comparison?.groups ?? [];
+  if (comparison?.outcome === 'notOffered') return;
+  if (!members.every(({ seat }) => group.includes(seat.nodeId)))
+    throw new Error(JSON.stringify(comparison));
+}

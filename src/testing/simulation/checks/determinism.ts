@@ -1,0 +1,81 @@
+// After a run, gives its entries and reads to fresh machines, to find a dependence on the clock or on randomness, or a read that
+// changes the state. The run itself shows those only by luck, as replicas that differ, and cannot name the cause.
+
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import { systemClock } from '../../../time/system-clock.ts';
+import { findChangingRead } from '../../determinism/changing-reads.ts';
+import { dependenceText, findDependence } from '../../determinism/dependence.ts';
+import { type Specimen, specimenOf } from '../../determinism/differences.ts';
+import { withDisguises } from '../../determinism/disguises.ts';
+import type { SeenRead } from '../clients/clients.ts';
+import { type AppliedOrder, entriesOf, resultRule } from '../records/applied-order.ts';
+import { ViolationError } from '../records/violation.ts';
+import type { World } from '../world.ts';
+
+/** Each takes a snapshot. Of more reads of a partition, an even selection is tried. */
+const readsMax = 1_000;
+/** A machine that waits for something real is given up after this time. */
+const patienceMs = 1_000;
+
+/** @returns the violation of the run with its cause, or one that the run has missed */
+export async function withCause(
+  world: World,
+  reads: readonly SeenRead[],
+): Promise<ViolationError | undefined> {
+  const { violation } = world;
+  const mistake = await withDisguises(() => patiently(findMistake(world, reads)));
+  if (mistake === undefined || violation === undefined) return violation ?? mistake;
+  const what = `${violation.message.slice(violation.rule.length + 2)}\n  ${mistake.message.slice(mistake.rule.length + 2)}`;
+  return new ViolationError(violation.rule, what, violation.partitionId, violation.cause);
+}
+
+async function patiently<Value>(work: Promise<Value>): Promise<Value | undefined> {
+  const { promise: late, resolve } = Promise.withResolvers<undefined>();
+  const timers = [
+    systemClock.setTimer(patienceMs, () => resolve(undefined)),
+    systemClock.keepAlive?.(),
+  ];
+  try {
+    return await Promise.race([work, late]);
+  } finally {
+    for (const timer of timers) timer?.cancel();
+  }
+}
+
+async function findMistake(
+  world: World,
+  reads: readonly SeenRead[],
+): Promise<ViolationError | undefined> {
+  for (const { partitionId, order } of world.safety.partitions.values()) {
+    if (partitionId === 0) continue;
+    const specimen = specimenOf(() => world.makeMachine(partitionId));
+    const own = reads.filter((read) => read.partitionId === partitionId);
+    // After a split or merge, the entries alone may be more than a fresh machine takes. Other errors are those of the run.
+    const mistake = await mistakeIn(specimen, order, own).catch(() => undefined);
+    if (mistake !== undefined) return mistake;
+  }
+  return undefined;
+}
+
+async function mistakeIn(
+  specimen: Specimen,
+  order: AppliedOrder,
+  reads: readonly SeenRead[],
+): Promise<ViolationError | undefined> {
+  const { partitionId } = order;
+  const nameOf = ({ index }: CommittedEntry): string => `entry ${index}`;
+  const dependence = await findDependence(specimen, { entries: () => entriesOf(order), nameOf });
+  if (dependence.difference !== undefined && dependence.sources.length > 0)
+    return new ViolationError(resultRule, dependenceText(dependence), partitionId);
+  const stride = Math.ceil(reads.length / readsMax);
+  const tried = reads.filter((_, at) => at % stride === 0);
+  const readsAt = Map.groupBy(tried, ({ index }) => index);
+  const machine = specimen.machine();
+  for (const entry of [undefined, ...entriesOf(order)]) {
+    if (entry !== undefined) await machine.apply([entry]);
+    const mistake = await findChangingRead(specimen, machine, readsAt.get(entry?.index ?? 0) ?? []);
+    if (mistake !== undefined)
+      return new ViolationError('A read does not change the state', mistake, partitionId);
+  }
+  return undefined;
+}

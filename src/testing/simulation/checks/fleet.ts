@@ -1,0 +1,205 @@
+// The safety rules of a cluster whose nodes change, checked after every step: one cluster, one roster per version, one
+// disk per replica id, votes only for learners that have caught up, and none for nodes that were removed.
+
+import { isDeepStrictEqual } from 'node:util';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../../cluster/roster.ts';
+import { type Host, ownReplicaId } from '../../../node/host.ts';
+import type { Partition } from '../../../node/replica/state/partition.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { isJoint, membersOf, votersOf } from '../../../raft/membership.ts';
+import { quorumSize } from '../../../raft/quorum.ts';
+import { storedCommitIndex } from '../records/durable-view.ts';
+import { type Fleet, setWish } from '../records/fleet.ts';
+import { ViolationError } from '../records/violation.ts';
+import { fleetOf, type Seat, type World } from '../world.ts';
+import { checkVoterCount, noteWishes } from './voter-count.ts';
+
+/** @throws ViolationError */
+export function checkFleetNode(world: World, seat: Seat, host: Host): void {
+  if (!host.genesis.isComplete) return;
+  const fleet = fleetOf(world);
+  if (fleet.recordHash === undefined) {
+    fleet.recordHash = host.genesis.recordHash;
+    if (host.genesis.record.version > 0) world.coverage.founded += 1;
+  }
+  if (fleet.recordHash !== host.genesis.recordHash)
+    throw new ViolationError('The nodes form one cluster', `${seat.nodeId} has another one`);
+  checkDisk(fleet, seat, host);
+  for (const partitionId of fleet.configurations.keys()) {
+    if (isGone(world, partitionId)) fleet.configurations.delete(partitionId);
+  }
+  for (const roster of [host.system, host.roster]) {
+    if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
+  }
+  for (const partition of host.partitions.values()) checkConfiguration(world, partition);
+}
+
+function isGone({ ranges }: World, partitionId: PartitionId): boolean {
+  return ranges !== undefined && isRetired(ranges.map, partitionId);
+}
+
+/** Rosters are immutable, so each is compared once. */
+const checkedRosters = new WeakSet<Roster>();
+
+const idRule = 'A replica id is never used again';
+
+function checkDisk({ disks }: Fleet, seat: Seat, host: Host): void {
+  seat.replicaId = ownReplicaId(host);
+  const known = disks.get(seat.replicaId);
+  if (known === undefined) disks.set(seat.replicaId, seat.durable);
+  else if (known !== seat.durable)
+    throw new ViolationError(idRule, `${seat.nodeId} is ${seat.replicaId}, as another disk was`);
+}
+
+function checkRoster(world: World, seat: Seat, roster: Roster): void {
+  const fleet = fleetOf(world);
+  const { version, members, removedIdMax } = roster;
+  checkedRosters.add(roster);
+  const known = fleet.rosters.get(version) ?? roster;
+  fleet.rosters.set(version, known);
+  // Version 0 does not count its readmissions.
+  if (
+    version > 0 &&
+    !isDeepStrictEqual([known.members, known.removedIdMax], [members, removedIdMax])
+  )
+    throw new ViolationError(
+      'Rosters of one version are equal',
+      `${seat.nodeId} has another version ${version}`,
+    );
+  for (const { nodeId, replicaId } of members) {
+    const owner = fleet.owners.get(replicaId) ?? nodeId;
+    if (owner !== nodeId)
+      throw new ViolationError(idRule, `${owner} and ${nodeId} got ${replicaId}`);
+    fleet.owners.set(replicaId, nodeId);
+  }
+  if (fleet.roster === undefined || version > fleet.roster.version) followRoster(world, roster);
+}
+
+function followRoster(world: World, roster: Roster): void {
+  const fleet = fleetOf(world);
+  for (const member of fleet.roster?.members ?? []) {
+    const { nodeId, replicaId, endpoint } = member;
+    if (!isRemoved(roster, replicaId)) {
+      if (memberNamed(roster, nodeId)?.endpoint !== endpoint) world.coverage.moveCommitted += 1;
+      continue;
+    }
+    if (fleet.wishes.get(nodeId)?.mayBeRemoved !== true)
+      throw new ViolationError('A node is removed only on request', `${nodeId} was removed`);
+    checkSettled(fleet, member);
+    fleet.wishes.delete(nodeId);
+    if (world.seats.get(nodeId)?.life === undefined) world.coverage.removedWhileDown += 1;
+  }
+  for (const member of roster.members) {
+    if (!fleet.wishes.has(member.nodeId)) noteAdmitted(world, member);
+  }
+  fleet.roster = roster;
+  world.log.note(
+    'roster',
+    {},
+    { version: roster.version, members: roster.members.map(memberText).join(', ') },
+  );
+  checkVoters(fleet);
+}
+
+function memberText({ nodeId, replicaId, phase, endpoint }: RosterMember): string {
+  return `${nodeId} ${replicaId} ${phase} ${endpoint}`;
+}
+
+const joinedAs = {
+  voter: 'joinedAsVoter',
+  learner: 'joinedAsLearner',
+  none: 'joinedAsNone',
+} as const;
+
+function noteAdmitted(world: World, { nodeId }: RosterMember): void {
+  const fleet = fleetOf(world);
+  const entrance = fleet.entrances.get(nodeId);
+  const role = entrance === 'learner' || entrance === 'none' ? entrance : 'voter';
+  setWish(fleet, nodeId, { role, order: undefined });
+  if (fleet.roster === undefined) return;
+  world.coverage[joinedAs[role]] += 1;
+  if (entrance === 'founder') world.coverage.founderJoined += 1;
+  if ([...fleet.owners.values()].filter((owner) => owner === nodeId).length > 1)
+    world.coverage.nameJoinedAgain += 1;
+  for (const partitionId of fleet.configurations.keys())
+    world.formerMembers.add(`${partitionId} ${nodeId}`);
+}
+
+function checkConfiguration(world: World, { id: partitionId, raft }: Partition): void {
+  const fleet = fleetOf(world);
+  const { confIndex: index, confState } = raft;
+  const former = fleet.configurations.get(partitionId);
+  if (former !== undefined && index <= former.index) return;
+  if (confState.voters.length === 0 || isGone(world, partitionId)) return;
+  const addedAt = new Map(membersOf(confState).map((id) => [id, former?.addedAt.get(id) ?? index]));
+  const votedUntil = new Map(former?.votedUntil);
+  for (const id of former === undefined ? [] : votersOf(former.confState))
+    votedUntil.set(id, index);
+  const plain = isJoint(confState) ? (former?.plain ?? confState) : confState;
+  noteWishes(world);
+  fleet.configurations.set(partitionId, { index, confState, plain, addedAt, votedUntil });
+  if (former !== undefined)
+    checkVoterCount(world, partitionId, { before: former.plain, after: plain });
+  checkVoters(fleet);
+  for (const id of confState.voters) {
+    if (former === undefined || former.confState.voters.includes(id)) continue;
+    world.coverage.learnerPromoted += 1;
+    const storedIndex = fleet.disks.get(id)?.partitions.get(partitionId)?.lastIndex ?? 0;
+    if (storedIndex >= (former.addedAt.get(id) ?? Infinity)) continue;
+    throw new ViolationError(
+      'A node gets a vote only as a learner that has stored the log up to its own addition',
+      `${fleet.owners.get(id)} (${id}) was added at ${addedAt.get(id)}, votes from ${index} on, and has stored ${storedIndex}`,
+      partitionId,
+    );
+  }
+}
+
+const droppedRule = 'No partition needs the vote of a node that the roster has dropped';
+
+/** Even after a power failure, most voters know that the node has lost its vote. */
+function checkSettled({ configurations, disks }: Fleet, { nodeId, replicaId }: RosterMember): void {
+  for (const [partitionId, { confState, votedUntil }] of configurations) {
+    const index = votedUntil.get(replicaId) ?? 0;
+    const voters =
+      confState.votersOutgoing.length > 0 ? confState.votersOutgoing : confState.voters;
+    const knowing = voters.filter((id) => storedCommitIndex(disks.get(id), partitionId) >= index);
+    if (knowing.length >= quorumSize(voters.length)) continue;
+    const what = `${knowing.length} of ${voters.length} voters have stored that ${nodeId} lost its vote at ${index}`;
+    throw new ViolationError(droppedRule, what, partitionId);
+  }
+}
+
+function checkVoters({ roster, configurations, owners }: Fleet): void {
+  for (const [partitionId, { confState }] of configurations) {
+    const gone = votersOf(confState).find((id) => roster !== undefined && isRemoved(roster, id));
+    if (gone === undefined) continue;
+    throw new ViolationError(
+      droppedRule,
+      `${owners.get(gone)} (${gone}) is one at version ${roster?.version}`,
+      partitionId,
+    );
+  }
+}
+
+/** A node says that it was removed. */
+export function checkRemoved(world: World, { nodeId, replicaId, durable }: Seat): void {
+  const { roster, disks } = fleetOf(world);
+  // A directory that never took part has only its name.
+  const isTrue =
+    roster !== undefined &&
+    (disks.get(replicaId) === durable
+      ? isRemoved(roster, replicaId)
+      : memberNamed(roster, nodeId) === undefined);
+  if (!isTrue)
+    world.violation ??= new ViolationError(
+      'Only a removed node stops as removed',
+      `${nodeId} is a member`,
+    );
+}
+
+/** A node sends a frame. @throws ViolationError */
+export function checkMaySend({ nodeId, life }: Seat): void {
+  if (life?.isRemoved !== true) return;
+  throw new ViolationError('A removed node that has stopped sends nothing', `${nodeId} does`);
+}

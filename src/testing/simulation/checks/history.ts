@@ -1,0 +1,144 @@
+// What the clients saw of a run, against the model of what they called. The order of the log is tried first: if the
+// library is right it explains everything, and nothing is left to search. Only when it does not are all orders tried.
+
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { checkLinearizability, type LinearizabilityResult } from '../../linearizability/check.ts';
+import type { SequentialModel } from '../../linearizability/history.ts';
+import { historyText } from '../../linearizability/history-text.ts';
+import {
+  type Clients,
+  type SeenOperation,
+  type UnknownWrite,
+  writeName,
+} from '../clients/clients.ts';
+import { partitionRecord, type Safety } from '../records/safety.ts';
+import { callUsers, ViolationError } from '../records/violation.ts';
+import type { World } from '../world.ts';
+
+interface AppliedWrite {
+  readonly partitionId: PartitionId;
+  readonly index: LogIndex;
+  readonly moment: number;
+  readonly isAnswered: boolean;
+  readonly result: unknown;
+}
+
+type Model = SequentialModel<unknown, unknown, unknown>;
+
+/** Milliseconds of real time for the comparison with the model. */
+const checkMsMax = 20_000;
+
+/** @returns whether the check came to an end */
+export function checkHistory(
+  world: World,
+  clients: Clients,
+  parts: { readonly model: Model; readonly isUnique: boolean },
+): boolean {
+  const unknown = parts.isUnique ? knownBetter(world, clients) : clients.unknown.map(neverTold);
+  const histories = Map.groupBy([...clients.history, ...unknown], (row) => row.object);
+  let isChecked = true;
+  // If each object is linearizable, all together are.
+  for (const history of histories.values()) {
+    const result = callUsers('the model', () => check(parts.model, history, world.safety));
+    if (result.verdict === 'unknown') isChecked = false;
+    if (result.verdict !== 'illegal') continue;
+    const where = result.key === undefined ? '' : ` on ${result.key}`;
+    throw new ViolationError(
+      'Linearizability: the operations look as if they had happened one by one, each while it was under way',
+      `no order of the operations${where} explains what the clients saw\n${historyText(parts.model, history, { result })}`,
+      history[0]?.partitionId,
+    );
+  }
+  return isChecked;
+}
+
+function check(
+  model: Model,
+  history: readonly SeenOperation[],
+  safety: Safety,
+): LinearizabilityResult<unknown, unknown> {
+  const options = { timeLimitMs: checkMsMax };
+  const ordered = inLogOrder(history, safety);
+  if (ordered !== undefined) {
+    const result = checkLinearizability(model, ordered, options);
+    if (result.verdict === 'linearizable') return result;
+  }
+  return checkLinearizability(model, history, options);
+}
+
+/**
+ * The history as if every write had been called right behind the one before it in the log, and had returned when a state
+ * machine first had it. An order that explains this explains the history too. Undefined when the log is at odds with what
+ * the clients saw.
+ */
+function inLogOrder(
+  history: readonly SeenOperation[],
+  safety: Safety,
+): readonly SeenOperation[] | undefined {
+  const ordered: SeenOperation[] = [];
+  for (const operation of history) {
+    const { entries } = partitionRecord(safety, operation.partitionId).order;
+    const entry = operation.index === undefined ? undefined : entries.get(operation.index);
+    if (entry === undefined || operation.returnedAt === undefined) {
+      ordered.push(operation);
+      continue;
+    }
+    // Moments are whole numbers: between two of them nothing happens.
+    const behindLast = (entries.get(entry.after)?.moment ?? 0) + 0.5;
+    const calledAt = Math.max(operation.calledAt, behindLast);
+    const returnedAt = Math.min(operation.returnedAt, entry.moment);
+    if (calledAt > returnedAt) return undefined;
+    ordered.push({ ...operation, calledAt, returnedAt });
+  }
+  return ordered;
+}
+
+function neverTold({ partitionId, object, client, input, calledAt }: UnknownWrite): SeenOperation {
+  const nothing = { index: undefined, output: undefined, returnedAt: undefined };
+  return { partitionId, object, client, input, calledAt, ...nothing };
+}
+
+/**
+ * What the clients were not told, the run knows: a write that was never applied had no effect, and one that was took
+ * effect before the first state machine had it. That is more than the clients may rely on, and makes the check quick.
+ */
+function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
+  const applied = new Map<string, AppliedWrite>();
+  for (const { partitionId, order } of world.safety.partitions.values()) {
+    for (const [index, { content, isAnswered, moment, result }] of order.entries) {
+      applied.set(writeName(world, partitionId, content), {
+        partitionId,
+        index,
+        moment,
+        isAnswered,
+        result,
+      });
+    }
+  }
+  let count = 0;
+  return clients.unknown.flatMap((write) => {
+    const { partitionId, object, content, input, output, calledAt } = write;
+    const entry = applied.get(writeName(world, partitionId, content));
+    if (entry === undefined) return [];
+    count += 1;
+    // A row of its own: the client went on without the answer.
+    const client = `unknown ${count}`;
+    // A lone replica may store the write and die before `apply` returns; the others then get it in a snapshot.
+    if (!entry.isAnswered) return [neverTold({ ...write, client })];
+    const seen = callUsers('the output of a write', () => output(entry.result));
+    const { index, moment: returnedAt } = entry;
+    return [
+      {
+        partitionId: entry.partitionId,
+        object,
+        index,
+        client,
+        input,
+        output: seen,
+        calledAt,
+        returnedAt,
+      },
+    ];
+  });
+}

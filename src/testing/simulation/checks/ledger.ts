@@ -1,0 +1,58 @@
+// The rules of the sessions and tickets that replicas keep: equal after equal entries, bounded, and forgotten in the end.
+
+import { crc32 } from 'node:zlib';
+import { receiptsOf } from '../../../node/replica/ledger/bookkeeping.ts';
+import { isInUse, keyPrefix, type Ledger } from '../../../node/replica/state/ledger.ts';
+import type { Partition } from '../../../node/replica/state/partition.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { partitionRecord } from '../records/safety.ts';
+import { ViolationError } from '../records/violation.ts';
+import type { Life, World } from '../world.ts';
+
+const checkedIndexes = new WeakMap<Ledger, LogIndex>();
+
+/** The end of a run waits for the expiry of sessions that are at most this long. */
+const awaitedSessionMsMax = 3_000;
+
+/** @throws ViolationError */
+export function checkLedger(world: World, { seat }: Life, partition: Partition): void {
+  const { id, ledger, applying, raft } = partition;
+  // A restore empties the ledger before it reads the next one.
+  if (applying.lastApplied < raft.log.compactedIndex) return;
+  if (!isInUse(ledger) || checkedIndexes.get(ledger) === ledger.index) return;
+  checkedIndexes.set(ledger, ledger.index);
+  const { ledgers } = partitionRecord(world.safety, id).order;
+  const checksum = checksumOf(ledger);
+  if ((ledgers.get(ledger.index) ?? checksum) !== checksum)
+    throw new ViolationError(
+      'All replicas have the same sessions and tickets after the same entry',
+      `${seat.nodeId} differs after entry ${ledger.index}`,
+      id,
+    );
+  ledgers.set(ledger.index, checksum);
+  const { sessionsMax = Infinity } = world.settings.nodeSettings;
+  // A merge adds two tables.
+  if (ledger.writes.size <= sessionsMax || world.ranges !== undefined) return;
+  const keyCount = [...ledger.writes.keys()].filter((name) => name.startsWith(keyPrefix)).length;
+  if (keyCount > sessionsMax)
+    throw new ViolationError(
+      'A partition remembers at most sessionsMax keys',
+      `${seat.nodeId} has ${keyCount}`,
+      id,
+    );
+}
+
+/** Without the results, which a replica may lack. */
+function checksumOf(ledger: Ledger): number {
+  let sum = crc32([ledger.horizon, ...ledger.open.keys()].join());
+  for (const { place, sinceIndex, id } of receiptsOf(ledger))
+    sum += place.index + sinceIndex + (id === undefined ? 0 : id.sequence + (id.stamp % 1_000_003));
+  return sum;
+}
+
+/** Whether the replica still has receipts that must expire before the run ends. */
+export function awaitsExpiry({ settings }: World, partition: Partition | undefined): boolean {
+  const { sessionMs = Infinity } = settings.nodeSettings;
+  const ledger = partition?.ledger;
+  return sessionMs <= awaitedSessionMsMax && ledger !== undefined && receiptsOf(ledger).length > 0;
+}

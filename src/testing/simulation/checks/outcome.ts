@@ -1,0 +1,270 @@
+// What is checked when a run is over: what callers were told against what took effect, the history against the model,
+// and that a healed cluster comes to rest: one leader per partition, equal replicas, new writes (liveness).
+
+import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
+import { applicationEntries, ledgerEntryIn } from '../../../node/replica/ledger/entries.ts';
+import { replayCrashReport } from '../../../offline/replay.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { isJoint, isMember } from '../../../raft/membership.ts';
+import type { RaftState } from '../../../raft/state.ts';
+import { type Entry, type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
+import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
+import { type Clients, checkAcknowledged, writeName } from '../clients/clients.ts';
+import {
+  type AppliedOrder,
+  type AppliedPlace,
+  contentOf,
+  lastPlace,
+} from '../records/applied-order.ts';
+import { partitionRecord } from '../records/safety.ts';
+import { ViolationError } from '../records/violation.ts';
+import { type Life, openLives, partitionIds, type Unrest, type World } from '../world.ts';
+import { fleetUnrest } from './fleet-at-rest.ts';
+import { awaitsExpiry } from './ledger.ts';
+import { rangesUnrest } from './ranges-at-rest.ts';
+import { isSleepless } from './sleep.ts';
+
+/** Elections that a healed cluster may take, in election timeouts, and everything that follows from them. */
+const recoveryElections = 60;
+/** The balancer moves one replica at a time, and pauses after a move that has failed. */
+const balanceElections = 300;
+/** Milliseconds beside that: connections are noticed to be dead, and made again. */
+const recoveryMs = 20_000;
+
+/** Waits until the healed cluster is at rest. */
+export async function recover(world: World): Promise<void> {
+  const { time, settings } = world;
+  const elections = recoveryElections + (world.ranges?.isPlaced ? balanceElections : 0);
+  const endMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
+  for (;;) {
+    if (world.violation !== undefined) return;
+    const unrest = firstUnrest(world);
+    if (unrest === undefined) break;
+    if (time.monotonicMs() >= endMs) {
+      throw new ViolationError(
+        'Liveness: a healed cluster has one leader per partition and equal replicas within a bound',
+        `after ${Math.round(endMs)} ms ${unrest.what}`,
+        unrest.partitionId,
+      );
+    }
+    await time.run(settings.electionMs / 4);
+  }
+}
+
+/** What is not yet as it must become, or undefined. */
+function firstUnrest(world: World): Unrest | undefined {
+  for (const seat of world.seats.values()) {
+    if (!seat.isLost && seat.life?.host?.state !== 'running') {
+      return { partitionId: undefined, what: `node ${seat.nodeId} does not run` };
+    }
+    if (seat.expected === 'outdated') {
+      return { partitionId: undefined, what: `node ${seat.nodeId} runs on an older image` };
+    }
+    if (seat.expected === 'readmission') {
+      return { partitionId: undefined, what: `node ${seat.nodeId} is not readmitted` };
+    }
+  }
+  for (const partitionId of [0, ...partitionIds(world)]) {
+    const what = partitionUnrest(world, partitionId);
+    if (what !== undefined) return { partitionId, what };
+  }
+  const what = world.fleet === undefined ? undefined : fleetUnrest(world);
+  if (what !== undefined) return { partitionId: undefined, what };
+  return world.ranges === undefined ? undefined : rangesUnrest(world);
+}
+
+function partitionUnrest(world: World, partitionId: PartitionId): string | undefined {
+  const replicas = replicasOf(world, partitionId);
+  const leaders = replicas.filter(({ raft }) => raft.role === Role.leader);
+  const [leader] = leaders;
+  if (leader === undefined || leaders.length > 1) return `${leaders.length} replicas lead`;
+  const { confState, log } = leader.raft;
+  if (isJoint(confState)) return 'the configuration is joint';
+  for (const { life, raft } of replicas) {
+    if (!isMember(confState, raft.id)) continue;
+    const { nodeId } = life.seat;
+    const position = `${nodeId} is at ${raft.log.appliedIndex} of ${log.lastIndex}`;
+    if (raft.leader !== leader.raft.id) return `${nodeId} does not know the leader`;
+    if (raft.log.lastIndex !== log.lastIndex) return position;
+    if (raft.log.appliedIndex !== log.lastIndex) return position;
+    const applying = life.host?.partitions.get(partitionId)?.applying;
+    if (applying?.lastApplied !== log.lastIndex || applying.isBusy) return position;
+    if (awaitsExpiry(world, life.host?.partitions.get(partitionId)))
+      return `${nodeId} keeps old sessions`;
+    if (isSleepless(world, life, partitionId)) return `${nodeId} does not fall asleep`;
+  }
+  return undefined;
+}
+
+function replicasOf(
+  world: World,
+  partitionId: PartitionId,
+): { readonly life: Life; readonly raft: RaftState }[] {
+  return openLives(world).flatMap((life) => {
+    const raft = life.host?.partitions.get(partitionId)?.raft;
+    return raft === undefined ? [] : [{ life, raft }];
+  });
+}
+
+/** Members of a partition that run, by the leader's word. */
+export function membersOfPartition(world: World, partitionId: PartitionId): Life[] {
+  const replicas = replicasOf(world, partitionId);
+  const leader = replicas.find(({ raft }) => raft.role === Role.leader)?.raft;
+  if (leader === undefined) return [];
+  return replicas.filter(({ raft }) => isMember(leader.confState, raft.id)).map(({ life }) => life);
+}
+
+/** Replicas that have the same have the same state. */
+export async function checkEqualStates(world: World): Promise<void> {
+  for (const partitionId of partitionIds(world)) {
+    let first: { readonly nodeId: string; readonly state: string } | undefined;
+    const end = lastPlace(partitionRecord(world.safety, partitionId).order);
+    for (const life of membersOfPartition(world, partitionId)) {
+      const watched = life.machines.get(partitionId);
+      checkPlace(life, (watched ?? life.logs.get(partitionId))?.place, { partitionId, end });
+      const state = await stateText(watched?.inner);
+      const { nodeId } = life.seat;
+      if (state === undefined) break;
+      first ??= { nodeId, state };
+      if (first.state === state) continue;
+      throw new ViolationError(
+        'All replicas that have applied the same have the same state',
+        `the snapshots of ${first.nodeId} and ${nodeId} differ:\n  ${first.state.slice(0, 400)}\n  ${state.slice(0, 400)}`,
+        partitionId,
+      );
+    }
+  }
+}
+
+/** A replica that has applied everything was given everything: judged by what its machine got, not by what it says. */
+function checkPlace(
+  life: Life,
+  place: AppliedPlace | undefined,
+  expected: { readonly partitionId: PartitionId; readonly end: AppliedPlace },
+): void {
+  const { partitionId, end } = expected;
+  if (place?.index === end.index && place.chain === end.chain) return;
+  throw new ViolationError(
+    'A replica that says it has applied everything has given its state machine everything',
+    `${life.seat.nodeId} ends with entry ${place?.index}, others with ${end.index}`,
+    partitionId,
+  );
+}
+
+/** Payload bytes that are read from a log in one piece. */
+const logPieceBytes = 1_048_576;
+
+/** The stored log of a member has the same entries as the logs of the others. */
+export async function checkStoredLog(
+  world: World,
+  life: Life,
+  partitionId: PartitionId,
+): Promise<void> {
+  const log = life.host?.partitions.get(partitionId)?.raft.log;
+  // This would find damage that was not noticed yet.
+  if (life.host === undefined || log === undefined || life.seat.expected === 'damaged') return;
+  const { order } = partitionRecord(world.safety, partitionId);
+  const endIndex = log.lastIndex + 1;
+  for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex; ) {
+    const range = { partitionId, fromIndex, endIndex, bytesMax: logPieceBytes };
+    const stored = await life.host.wal.read(range);
+    for (const entry of stored) checkStoredEntry(life, order, entry);
+    fromIndex += stored.length;
+  }
+}
+
+function checkStoredEntry({ seat }: Life, order: AppliedOrder, entry: Entry): void {
+  // What was given at its index is in a later entry.
+  if (ledgerEntryIn(entry)?.kind === 'placeholder') return;
+  const contents = new Map<LogIndex, string | undefined>([[entry.index, undefined]]);
+  for (const { index, type, data } of applicationEntries(entry))
+    contents.set(index, contentOf(type, data));
+  for (const [index, content] of contents) {
+    const given = order.entries.get(index);
+    if (given?.content === content && (given?.term ?? entry.term) === entry.term) continue;
+    throw new ViolationError(
+      'The stored logs of all members are equal',
+      `entry ${index} of ${seat.nodeId} is of term ${entry.term}, ${JSON.stringify(content)}; given was one of term ${given?.term}, ${JSON.stringify(given?.content)}`,
+      order.partitionId,
+    );
+  }
+}
+
+async function stateText(machine: StateMachine | undefined): Promise<string | undefined> {
+  const source = await machine?.snapshot?.();
+  if (source === undefined) return undefined;
+  return Buffer.from(await bytesOfSnapshot(source)).toString('latin1');
+}
+
+/** What a replica has recorded of its last inputs leads a fresh core to where it stands; one replica is tried. */
+export function checkRecording(world: World): void {
+  const lives = openLives(world);
+  const life = lives[world.settings.seed % Math.max(1, lives.length)];
+  const partitions = [...(life?.host?.partitions.values() ?? [])];
+  const partition = partitions[world.settings.seed % Math.max(1, partitions.length)];
+  if (life?.host === undefined || partition === undefined) return;
+  const { kind, differences } = replayCrashReport(crashReportOf(life.host, partition), () => {});
+  if (kind === 'clean' && differences.length === 0) return;
+  throw new ViolationError(
+    'The recorded inputs of a replica lead a fresh core to the same state',
+    `those of ${life.seat.nodeId} do not: ${kind}, ${differences.join(', ')}`,
+    partition.id,
+  );
+}
+
+/** What callers were told against what took effect. */
+export function checkOutcomes(world: World, clients: Clients, isUnique: boolean): void {
+  for (const write of clients.acknowledged) checkAcknowledged(world, write);
+  if (!isUnique) return;
+  const counts = new Map<string, number>();
+  for (const { partitionId, order } of world.safety.partitions.values()) {
+    for (const [index, { content }] of order.entries) {
+      const key = writeName(world, partitionId, content);
+      const count = (counts.get(key) ?? 0) + 1;
+      counts.set(key, count);
+      if (count === 1) continue;
+      throw new ViolationError(
+        'A write takes effect at most once',
+        `${JSON.stringify(content)} was applied again at entry ${index}`,
+        partitionId,
+      );
+    }
+  }
+  for (const { partitionId, content, code } of clients.failed) {
+    if (!counts.has(writeName(world, partitionId, content))) continue;
+    throw new ViolationError(
+      'A write that was reported as without effect has none',
+      `${JSON.stringify(content)} failed with ${code} and was applied`,
+      partitionId,
+    );
+  }
+  for (const { partitionId, content } of clients.unknown) {
+    if (counts.has(writeName(world, partitionId, content))) world.coverage.unknownTookEffect += 1;
+  }
+}
+
+/** Where the replicas of a partition stand, as text for reports. */
+export function partitionSummary(world: World, partitionId: PartitionId): string {
+  const record = partitionRecord(world.safety, partitionId);
+  const nameOf = (id: ReplicaId): string => world.safety.nodeIdOf(id) ?? String(id);
+  const replicas = replicasOf(world, partitionId).map(({ life, raft }) => {
+    const { lastIndex, commitIndex, appliedIndex, compactedIndex } = raft.log;
+    const { voters, votersOutgoing, learners } = raft.confState;
+    const parts = [
+      `${life.seat.nodeId} (life ${life.number})`,
+      raft.role,
+      `term ${raft.currentTerm}`,
+      `leader ${raft.leader === undefined ? '-' : nameOf(raft.leader)}`,
+      `log ${compactedIndex + 1}..${lastIndex}`,
+      `committed ${commitIndex}`,
+      `applied ${appliedIndex}`,
+      `voters ${voters.map(nameOf).join(' ')}`,
+      ...(votersOutgoing.length === 0 ? [] : [`and ${votersOutgoing.map(nameOf).join(' ')}`]),
+      ...(learners.length === 0 ? [] : [`learners ${learners.map(nameOf).join(' ')}`]),
+    ];
+    return `  ${parts.join('  ')}`;
+  });
+  const heading = `partition ${partitionId}: committed up to ${record.highestCommit}`;
+  return [heading, ...replicas].join('\n');
+}

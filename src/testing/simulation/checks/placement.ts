@@ -1,0 +1,82 @@
+// The zones and labels of simulated nodes, the placements that are asked for, and what the balancer must make of them
+// when the faults have ended.
+
+import type { Random } from '../../../base/random.ts';
+import type { MapEntry } from '../../../cluster/partition-map.ts';
+import type { PlacementOptions } from '../../../node/shared/api/balance.ts';
+import type { NodeOptions } from '../../../node/shared/api/options.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { oneOf, streamOf } from '../plan/options.ts';
+import { leaderOf, rangesOf, type Unrest, type World } from '../world.ts';
+
+/** All nodes have this label, except the fourth. */
+const label = 'fast';
+/** Election timeouts without a move after which the balancer counts as resting. */
+const restElections = 8;
+
+/** The options of a node, the same at every start. */
+export function siteOptions(
+  world: World,
+  nodeId: NodeId,
+): Pick<NodeOptions, 'zone' | 'labels' | 'replicationFactor'> {
+  if (world.ranges?.isPlaced !== true) return {};
+  const random = streamOf(world.settings.seed, 'sites');
+  const place = world.settings.nodeIds.indexOf(nodeId);
+  const zoneCount = oneOf(random, [0, 2, 3]);
+  return {
+    ...(zoneCount === 0 ? {} : { zone: `zone-${place % zoneCount}` }),
+    labels: place === 3 ? [] : [label],
+    replicationFactor: drawFactor(world, random),
+  };
+}
+
+export function drawFactor(world: World, random: Random): number {
+  const { votersMin } = rangesOf(world);
+  return oneOf(random, [0, votersMin, votersMin, votersMin + 1]);
+}
+
+export function drawPlacement(world: World, random: Random): PlacementOptions {
+  const { isPlaced, votersMin } = rangesOf(world);
+  // Among the voters of partition 0, too few may have the label to survive an emptied disk. A fleet could not remove
+  // the last node that has it.
+  const hasLabel = votersMin < 3 && world.fleet === undefined && random.below(3) === 0;
+  if (!isPlaced || random.below(3) === 0) return {};
+  return { replicationFactor: drawFactor(world, random), labels: hasLabel ? [label] : [] };
+}
+
+/** What the balancer has not done yet, or undefined. */
+export function placementUnrest(world: World): Unrest | undefined {
+  const { map, balancedAtMs } = rangesOf(world);
+  if (map.policy.isBalancing !== true) return undefined;
+  for (const entry of map.entries.values()) {
+    const what = flawOf(world, entry);
+    if (what !== undefined) return { partitionId: entry.partitionId, what };
+  }
+  const restMs = world.time.monotonicMs() - balancedAtMs;
+  if (restMs >= restElections * world.settings.electionMs) return undefined;
+  return { partitionId: undefined, what: 'the balancer still makes moves' };
+}
+
+function flawOf(world: World, { partitionId, placement }: MapEntry): string | undefined {
+  const able = votersOf(world, 0).filter((nodeId) =>
+    placement.labels.every((each) => siteOptions(world, nodeId).labels?.includes(each)),
+  );
+  const factor =
+    (placement.replicationFactor ?? rangesOf(world).map.policy.replicationFactor) || able.length;
+  const voters = votersOf(world, partitionId);
+  const zoneCount = (nodeIds: readonly NodeId[]): number =>
+    new Set(nodeIds.map((nodeId) => siteOptions(world, nodeId).zone ?? nodeId)).size;
+  // While there are too few such nodes, others may stay.
+  const isMet =
+    voters.filter((nodeId) => able.includes(nodeId)).length === Math.min(factor, able.length) &&
+    (voters.length <= factor || able.length === 0) &&
+    zoneCount(voters) >= Math.min(factor, zoneCount(able));
+  if (isMet) return undefined;
+  return `the voters are ${voters.join(' ')}, not ${factor} of ${able.join(' ')} in the most zones`;
+}
+
+function votersOf(world: World, partitionId: PartitionId): NodeId[] {
+  const raft = leaderOf(world, partitionId)?.host?.partitions.get(partitionId)?.raft;
+  return raft?.confState.voters.flatMap((id) => world.safety.nodeIdOf(id) ?? []) ?? [];
+}

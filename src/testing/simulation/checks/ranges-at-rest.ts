@@ -1,0 +1,48 @@
+// What partitions that change must come to when the faults have ended: all changes are finished, every replica has exactly
+// the writes of its keys, and other nodes have nothing of them.
+
+import { isDeepStrictEqual } from 'node:util';
+import { isRetired } from '../../../cluster/partition-map.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { isMember } from '../../../raft/membership.ts';
+import { type Life, leaderOf, openLives, rangesOf, type Unrest, type World } from '../world.ts';
+import { placementUnrest } from './placement.ts';
+import { countsIn } from './tally.ts';
+
+/** What is not yet as it must become, or undefined. Every partition has its leader. */
+export function rangesUnrest(world: World): Unrest | undefined {
+  const { map, callCount } = rangesOf(world);
+  for (const { kind, sourceId, targetId, phase } of map.changes)
+    return { partitionId: targetId, what: `the ${kind} of ${sourceId} is ${phase}` };
+  if (callCount > 0) return { partitionId: 0, what: 'a change of the partitions has no answer' };
+  for (const life of openLives(world)) {
+    const { nodeId } = life.seat;
+    if (life.host?.map.version !== map.version)
+      return { partitionId: 0, what: `${nodeId} lacks version ${map.version} of the map` };
+    for (let partitionId = 1; partitionId < map.nextPartitionId; partitionId++) {
+      const what = replicaUnrest(world, life, partitionId);
+      if (what !== undefined) return { partitionId, what: `${nodeId} ${what}` };
+    }
+  }
+  return placementUnrest(world);
+}
+
+function replicaUnrest(world: World, life: Life, partitionId: PartitionId): string | undefined {
+  const { map, counts, keylessCounts } = rangesOf(world);
+  const partition = life.host?.partitions.get(partitionId);
+  const members = leaderOf(world, partitionId)?.host?.partitions.get(partitionId)?.raft.confState;
+  const found = countsIn(life.machines.get(partitionId)?.tally?.counts ?? new Map());
+  if (partition !== undefined && isRetired(map, partitionId))
+    return 'keeps a partition that has left the map';
+  if (partition !== undefined && members !== undefined && isMember(members, partition.raft.id)) {
+    const range = map.entries.get(partitionId)?.range;
+    const wanted = countsIn(keylessCounts.get(partitionId) ?? counts, range);
+    if (isDeepStrictEqual(found, wanted)) return undefined;
+    return `has the writes ${JSON.stringify(found)} instead of ${JSON.stringify(wanted)}`;
+  }
+  // Nothing is released before the first change of the map.
+  if (map.version === 0) return undefined;
+  if ((partition?.raft.log.lastIndex ?? 0) > 0 && partition?.ranging.applied.isReleased === false)
+    return 'has not released its removed replica';
+  return found.length > 0 ? 'has no replica, and keys in its state machine' : undefined;
+}

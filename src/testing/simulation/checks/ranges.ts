@@ -1,0 +1,164 @@
+// The safety rules of partitions that change: one map per version, one owner per key, and a state that follows its keys
+// through every split and merge.
+
+import { isDeepStrictEqual } from 'node:util';
+import { brokenRuleOf, partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import { changeAt, isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
+import { storedVersion } from '../../../node/replica/ranges/fence.ts';
+import type { Partition } from '../../../node/replica/state/partition.ts';
+import { descriptorOf, isBorrowed } from '../../../node/shared/formats/snapshot-descriptor.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { ViolationError } from '../records/violation.ts';
+import { type Life, rangesOf, tellMoment, type World } from '../world.ts';
+import type { Count } from './tally.ts';
+
+/** Maps are immutable, so each is compared once. */
+const checkedMaps = new WeakSet<PartitionMap>();
+
+/** Checks the map that a node works with, and that of its replica of partition 0. */
+export function checkMaps(world: World, life: Life): void {
+  const { host, seat } = life;
+  if (host === undefined) return;
+  const ranges = rangesOf(world);
+  for (const map of [host.system.map, host.map]) {
+    if (checkedMaps.has(map)) continue;
+    checkedMaps.add(map);
+    const known = ranges.maps.get(map.version) ?? map;
+    ranges.maps.set(map.version, known);
+    const broken = isDeepStrictEqual(known, map) ? brokenRuleOf(map.ranges) : 'all nodes agree';
+    if (broken !== undefined)
+      world.violation ??= new ViolationError(
+        'Every key has exactly one owner at every version of the map, the same on all nodes',
+        `version ${map.version} on ${seat.nodeId} breaks this: ${broken}`,
+        0,
+      );
+    if (map.version > ranges.map.version) followMap(world, life, map);
+  }
+}
+
+function followMap(world: World, life: Life, map: PartitionMap): void {
+  const { coverage } = world;
+  const ranges = rangesOf(world);
+  const former = ranges.map;
+  ranges.map = map;
+  const owners = map.ranges.map(({ partitionId }) => partitionId);
+  const changes = map.changes.map(
+    ({ kind, sourceId, targetId, phase }) => `${kind} ${sourceId} to ${targetId} ${phase}`,
+  );
+  world.log.note('map', { nodeId: life.seat.nodeId }, { version: map.version, owners, changes });
+  for (const { partitionId, origin } of map.entries.values()) {
+    if (origin.kind !== 'created' || former.entries.has(partitionId)) continue;
+    ranges.keylessCounts.set(partitionId, new Map());
+    coverage.partitionCreated += 1;
+  }
+  for (const partitionId of ranges.keylessCounts.keys()) {
+    if (former.entries.has(partitionId) && isRetired(map, partitionId))
+      coverage.partitionRemoved += 1;
+  }
+  for (const { kind, version, sourceId } of former.changes) {
+    if (changeAt(map, version) !== undefined) continue;
+    if (kind === 'split') coverage.splitDone += 1;
+    else coverage[isRetired(map, sourceId) ? 'mergeDone' : 'mergeCancelled'] += 1;
+  }
+  if (map.entries.size > 256) coverage.manyPartitions = 1;
+  if (map.changes.length > 1) coverage.changesOverlapped += 1;
+  for (const change of map.changes) {
+    if (ranges.changes.get(change.version)?.phase === change.phase) continue;
+    ranges.changes.set(change.version, change);
+    tellMoment(world, 'phaseBegun', change.targetId, life);
+  }
+}
+
+/** A replica applies an entry, which by its own state is write number `count` of that hash. */
+export function checkCounted(
+  world: World,
+  life: Life,
+  entry: CommittedEntry,
+  { hash, count }: Count,
+): void {
+  const { partitionId, index } = entry;
+  const ranges = rangesOf(world);
+  let ordinal = ranges.ordinals.get(`${partitionId} ${index}`);
+  if (ordinal === undefined) {
+    const counts = ranges.keylessCounts.get(partitionId) ?? ranges.counts;
+    if (counts === ranges.counts) checkOwner(world, life, entry, hash);
+    ordinal = (counts.get(hash) ?? 0) + 1;
+    counts.set(hash, ordinal);
+    ranges.ordinals.set(`${partitionId} ${index}`, ordinal);
+  }
+  if (count === ordinal) return;
+  world.violation ??= new ViolationError(
+    'A write is applied to a state that has every earlier write of its key, once',
+    `entry ${index} is write ${ordinal} of hash ${hash}, and ${life.seat.nodeId} had ${count - 1}`,
+    partitionId,
+  );
+}
+
+/** No replica has applied anything after this entry yet, so the newest map is the one of its place. */
+function checkOwner(
+  world: World,
+  { host }: Life,
+  { partitionId, index }: CommittedEntry,
+  hash: number,
+): void {
+  const { map } = rangesOf(world);
+  const ownerId = partitionOfHash(map.ranges, hash);
+  const version = map.entries.get(partitionId)?.rangeVersion;
+  const applied = host?.partitions.get(partitionId)?.ranging.applied.version ?? version;
+  if (ownerId === partitionId && applied === version) return;
+  world.violation ??= new ViolationError(
+    'An entry is applied only by the partition that owns its key at that place',
+    `entry ${index} follows version ${applied} of the range; the map has version ${version} of it, and gives hash ${hash} to partition ${ownerId}`,
+    partitionId,
+  );
+}
+
+/** The source of a split deletes the range that it has given. */
+export function checkForgetting(world: World, { host, seat }: Life, sourceId: PartitionId): void {
+  const { map, changes } = rangesOf(world);
+  world.coverage[host === undefined ? 'splitAtRestart' : 'splitSeeded'] += 1;
+  const applied = host?.partitions.get(sourceId)?.ranging.applied.version ?? Infinity;
+  const split = [...changes.values()].find(
+    (each) => each.kind === 'split' && each.sourceId === sourceId && each.version > applied,
+  );
+  if (split === undefined || isRetired(map, split.targetId)) return;
+  if ((seat.durable.partitions.get(split.targetId)?.base.index ?? 0) > 0) return;
+  world.violation ??= new ViolationError(
+    'The target of a split is on disk before its source forgets the range',
+    `${seat.nodeId} has stored no state of partition ${split.targetId}`,
+    sourceId,
+  );
+}
+
+/** A restart would apply a merge again until the state after it is stored. @throws ViolationError */
+export function checkSourceKept(world: World, { seat }: Life, target: Partition): void {
+  const { version } = target.ranging.applied;
+  if (storedVersion(target) >= version) return;
+  const change = rangesOf(world).changes.get(version);
+  if (change?.kind !== 'merge' || change.targetId !== target.id) return;
+  // What remains of a deleted partition is a base without members.
+  if (seat.durable.partitions.get(change.sourceId)?.base.confState.voters.length !== 0) return;
+  throw new ViolationError(
+    'The source of a merge is kept until the target beside it has stored the merged state',
+    `${seat.nodeId} has deleted partition ${change.sourceId}`,
+    target.id,
+  );
+}
+
+/** A restart would have to apply the split again. @throws ViolationError */
+export function checkSplitKept(world: World, { seat }: Life, target: Partition): void {
+  if (!isBorrowed(target.storage.durableBase)) return;
+  const { partitions } = seat.durable;
+  const base = partitions.get(target.id)?.base;
+  const descriptor = descriptorOf(base?.data);
+  const split = rangesOf(world).changes.get(descriptor?.range?.version ?? 0);
+  const source = split && partitions.get(split.sourceId);
+  if (base === undefined || source === undefined || !isBorrowed(descriptor)) return;
+  if (source.base.index < base.index && base.index <= source.hardState.commitIndex) return;
+  throw new ViolationError(
+    'A borrowed base has its split on the same disk, committed and above the base of the source',
+    `the split is entry ${base.index}; ${seat.nodeId} would apply ${source.base.index + 1} to ${source.hardState.commitIndex}`,
+    target.id,
+  );
+}

@@ -1,0 +1,29 @@
+// What must hold of partitions that sleep (docs/internals/quiet.md). A replica that sleeps wrongly breaks no rule of
+// safety, and the next write or restart hides it, so it is looked for directly.
+
+import type { Partition } from '../../../node/replica/state/partition.ts';
+import { ViolationError } from '../records/violation.ts';
+import type { Life, World } from '../world.ts';
+
+/** Called after every step. @throws ViolationError */
+export function checkSleep({ coverage }: World, life: Life, { id, quiet }: Partition): void {
+  const { sleep } = quiet;
+  if (sleep === undefined) {
+    if (life.sleepers.delete(id)) coverage.replicaWoken += 1;
+    return;
+  }
+  life.sleepers.add(id);
+  const lost = sleep.partners.find(({ state }) => state !== 'up');
+  if (lost === undefined) return;
+  throw new ViolationError(
+    'A replica sleeps only while its node hears those that it relies on',
+    `${life.seat.nodeId} sleeps without ${lost.peer}`,
+    id,
+  );
+}
+
+/** Whether a member of a healed partition has yet to fall asleep. Only runs with lulls wait for that. */
+export function isSleepless({ settings }: World, { host }: Life, partitionId: number): boolean {
+  if (partitionId === 0 || (settings.profile.weights.lull ?? 0) === 0) return false;
+  return host?.partitions.get(partitionId)?.quiet.sleep === undefined;
+}

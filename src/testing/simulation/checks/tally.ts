@@ -1,0 +1,121 @@
+// Wraps a user's state machine and counts the writes of each hash. The counts are part of the state: they travel in
+// snapshots, splits and merges. So a state that is lost, old or in the wrong partition shows, whatever the machine is.
+
+import { must } from '../../../base/assert.ts';
+import { block, decode, encode, list, record, whole } from '../../../base/codec.ts';
+import { type Hashes, hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
+import type {
+  CommittedEntry,
+  SnapshotBytes,
+  SnapshotData,
+  StateMachine,
+} from '../../../ports/state-machine.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
+import { contentOf } from '../records/applied-order.ts';
+import type { Counts, Tally } from '../records/ranges.ts';
+import { rangesOf, type World } from '../world.ts';
+
+export interface Count {
+  readonly hash: number;
+  readonly count: number;
+}
+
+export interface TallyListeners {
+  readonly counted: (entry: CommittedEntry, count: Count) => void;
+  /** The machine deletes the range that it has just given for a split. */
+  readonly forgets: () => void;
+}
+
+const allHashes: Hashes = { fromHash: 0, endHash: hashEnd };
+
+const stateCodec = record<{ readonly rows: readonly Count[]; readonly state: Uint8Array }>({
+  rows: list(record<Count>({ hash: whole, count: whole }), hashEnd),
+  state: block,
+});
+
+export function newTally(world: World, inner: StateMachine, listeners: TallyListeners): Tally {
+  const ranges = rangesOf(world);
+  const play = world.play?.hasMachine ? world.play : undefined;
+  const counts: Counts = new Map();
+  let hasGivenRange = false;
+
+  async function give(range: Hashes, source: Given): Promise<Uint8Array> {
+    const rows = countsIn(counts, range);
+    const state = await bytesOf(source);
+    return encode(stateCodec, { rows, state });
+  }
+
+  /** @returns the machine's own part */
+  async function take(data: SnapshotData): Promise<SnapshotData> {
+    const { rows, state } = decode(stateCodec, await data.bytes());
+    for (const { hash, count } of rows) counts.set(hash, count);
+    return snapshotDataOf(state);
+  }
+
+  return {
+    counts,
+    inner,
+    apply(entries) {
+      for (const entry of entries) {
+        const hash = play
+          ? hashOfKey(play.keyOf(entry), ranges.map.keyRouting)
+          : must(ranges.hashes.get(contentOf(entry.type, entry.data)), 'a client wrote it');
+        const count = (counts.get(hash) ?? 0) + 1;
+        counts.set(hash, count);
+        listeners.counted(entry, { hash, count });
+      }
+      return inner.apply(entries);
+    },
+    snapshot: () => give(allHashes, inner.snapshot?.()),
+    ...(inner.stateDigest && {
+      async stateDigest() {
+        const digest = await inner.stateDigest?.();
+        return digest && give(allHashes, digest);
+      },
+    }),
+    snapshotRange(range) {
+      hasGivenRange = true;
+      return give(range, inner.snapshotRange?.(range));
+    },
+    async restore(data) {
+      counts.clear();
+      await inner.restore?.(await take(data));
+    },
+    async restoreRange(range, data, sourceIndex) {
+      if (hasGivenRange) listeners.forgets();
+      hasGivenRange = false;
+      for (const { hash } of countsIn(counts, range)) counts.delete(hash);
+      await inner.restoreRange?.(range, data && (await take(data)), sourceIndex);
+    },
+    async copyRange(range, source, sourceIndex) {
+      world.coverage[sourceIndex === undefined ? 'splitInMemory' : 'mergeInMemory'] += 1;
+      for (const { hash } of countsIn(counts, range)) counts.delete(hash);
+      for (const { hash, count } of countsIn(source.counts, range)) counts.set(hash, count);
+      if (inner.copyRange !== undefined) return inner.copyRange(range, source.inner, sourceIndex);
+      // The node's part is tried with every machine.
+      if (sourceIndex === undefined)
+        return inner.restore?.(snapshotDataOf(await bytesOf(source.inner.snapshotRange?.(range))));
+      const state = snapshotDataOf(await bytesOf(source.inner.snapshot?.()));
+      return inner.restoreRange?.(range, state, sourceIndex);
+    },
+    query(request) {
+      if (play) return must(inner.query?.(request), 'the machine of the model answers queries');
+      const query = must(ranges.queries[decode(whole, request)], 'a client asked it');
+      return encode(whole, ranges.answers.push(query(inner)) - 1);
+    },
+  };
+}
+
+type Given = SnapshotBytes | Promise<SnapshotBytes> | undefined;
+
+async function bytesOf(source: Given): Promise<Uint8Array> {
+  return bytesOfSnapshot(must(await source, 'the machine gives its state'));
+}
+
+/** Ascending by hash. */
+export function countsIn(counts: Counts, { fromHash, endHash }: Hashes = allHashes): Count[] {
+  return [...counts]
+    .filter(([hash]) => fromHash <= hash && hash < endHash)
+    .map(([hash, count]) => ({ hash, count }))
+    .sort((a, b) => a.hash - b.hash);
+}

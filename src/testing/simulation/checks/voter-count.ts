@@ -1,0 +1,72 @@
+// The rule that a partition loses a voter only on request. A split, merge, move or readmission that takes a vote away breaks
+// no rule of Raft, but the next lost disk may then cost the quorum for good.
+
+import { isFormerOf } from '../../../cluster/roster.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ConfState } from '../../../raft/types.ts';
+import { ViolationError } from '../records/violation.ts';
+import { fleetOf, type World } from '../world.ts';
+
+/** Election timeouts for which a call that has ended may still have an effect. */
+const aftermathElections = 20;
+
+/** Remembers what may justify the loss of a vote. Called regularly, and before every change of members. */
+export function noteWishes(world: World): void {
+  const { wishes, unwantedAtMs, targetCounts, configurations } = fleetOf(world);
+  for (const [nodeId, { role, order, isContested, mayBeRemoved }] of wishes) {
+    if (role !== 'voter' || order !== undefined || isContested || mayBeRemoved)
+      unwantedAtMs.set(nodeId, world.time.monotonicMs());
+  }
+  for (const { kind, version, targetId } of world.ranges?.map.changes ?? []) {
+    const target = configurations.get(targetId)?.plain;
+    if (kind !== 'merge' || target === undefined) continue;
+    const count = votingNodes(world, target).size;
+    targetCounts.set(version, Math.min(count, targetCounts.get(version) ?? count));
+  }
+}
+
+/** Compares two configurations that are not joint. @throws ViolationError */
+export function checkVoterCount(
+  world: World,
+  partitionId: PartitionId,
+  change: Readonly<Record<'before' | 'after', ConfState>>,
+): void {
+  const [before, after] = [votingNodes(world, change.before), votingNodes(world, change.after)];
+  if (after.size >= before.size) return;
+  const sinceMs = world.time.monotonicMs() - aftermathElections * world.settings.electionMs;
+  const { unwantedAtMs, wishes } = fleetOf(world);
+  const wanted = [...before].filter(
+    (nodeId) => wishes.has(nodeId) && (unwantedAtMs.get(nodeId) ?? -Infinity) < sinceMs,
+  );
+  if (after.size >= Math.min(wanted.length, fewestAskedFor(world, partitionId))) {
+    world.coverage.votersLowered += 1;
+    return;
+  }
+  throw new ViolationError(
+    'A partition gets fewer voters only on request',
+    `it went from ${[...before].join(' ')} to ${[...after].join(' ')}`,
+    partitionId,
+  );
+}
+
+/** The voters, and the nodes that get their vote back by a readmission, which their former replica shows as a learner. */
+function votingNodes(world: World, { voters, learners }: ConfState): Set<NodeId> {
+  const readmitted = learners.filter((id) => learners.some((other) => isFormerOf(id, other)));
+  return new Set([...voters, ...readmitted].map((id) => world.safety.nodeIdOf(id) ?? `${id}`));
+}
+
+/** The lowest replication factor that the partition has had, or the voters of a partition that it was to be merged into. */
+function fewestAskedFor(world: World, partitionId: PartitionId): number {
+  if (world.ranges === undefined || partitionId === 0) return Infinity;
+  const { maps, changes } = world.ranges;
+  const factors = [...maps.values()].map(
+    ({ entries, policy }) =>
+      (entries.get(partitionId)?.placement.replicationFactor ?? policy.replicationFactor) ||
+      Infinity,
+  );
+  const targets = [...changes.values()]
+    .filter(({ sourceId }) => sourceId === partitionId)
+    .map(({ version }) => fleetOf(world).targetCounts.get(version) ?? Infinity);
+  return Math.min(...factors, ...targets);
+}

@@ -1,0 +1,136 @@
+// How a client's operation reaches its partition: by the partition's id, by `partitionOf` of its key, or by `route`.
+
+import { must } from '../../../base/assert.ts';
+import { decode, encode, whole } from '../../../base/codec.ts';
+import type { Random } from '../../../base/random.ts';
+import { hashOfKey, partitionOfKey } from '../../../cluster/hash-ranges.ts';
+import { hasReplica } from '../../../node/replica/state/partition.ts';
+import type {
+  KommanderNode,
+  ProposalInput,
+  ReadOptions,
+  WaitOptions,
+} from '../../../node/shared/api/node.ts';
+import type { RoutedCommit } from '../../../node/shared/api/routing.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { oneOf, type SimulatedAddress } from '../plan/options.ts';
+import { contentOf } from '../records/applied-order.ts';
+import { keylessIds } from '../records/ranges.ts';
+import { type Life, rangesOf, type World } from '../world.ts';
+
+export interface Way {
+  /** `guess`: the owner at the first attempt, with the option `key`. `query` writes as `route` does. */
+  readonly kind: 'id' | 'partitionOf' | 'guess' | 'route' | 'query';
+  /** For a key: its owner when the way was drawn. */
+  readonly partitionId: PartitionId;
+  readonly key: string;
+  /** Operations on one object are one history: a partition, or a hash wherever it goes. */
+  readonly object: string;
+  /** How long the reader of a route takes. The range may change meanwhile. */
+  readonly readerMs?: number;
+}
+
+interface Visit<Options> {
+  readonly way: Way;
+  readonly node: KommanderNode;
+  readonly life: Life;
+  readonly options: Options;
+}
+
+/** Of so many operations, one goes to each partition without keys. */
+const keylessOneIn = 12;
+
+/** The partition that an operation is meant for now. */
+export function ownerOf(
+  { ranges }: World,
+  { partitionId, key = '' }: SimulatedAddress,
+): PartitionId {
+  return ranges ? partitionOfKey(ranges.map.ranges, key, ranges.map.keyRouting) : partitionId;
+}
+
+export function drawWay(world: World, random: Random, address: SimulatedAddress): Way {
+  const { ranges } = world;
+  const { key = '' } = address;
+  const keylessId = ranges && keylessIds(ranges)[random.below(keylessOneIn)];
+  const partitionId = keylessId ?? ownerOf(world, address);
+  if (ranges === undefined || keylessId !== undefined)
+    return { kind: 'id', partitionId, key, object: `partition ${partitionId}` };
+  const kind = oneOf(random, ['partitionOf', 'guess', 'route', 'query', 'query'] as const);
+  const readerMs = oneOf(random, [0, 1, 8]) * (world.settings.nodeSettings.tickMs ?? 0);
+  return {
+    kind,
+    partitionId,
+    key,
+    readerMs,
+    object: `hash ${hashOfKey(key, ranges.map.keyRouting)}`,
+  };
+}
+
+export async function writeBy(
+  world: World,
+  { way, node, life, options }: Visit<WaitOptions>,
+  given: ProposalInput | readonly ProposalInput[],
+): Promise<RoutedCommit> {
+  const { ranges, coverage } = world;
+  for (const { type, data } of [given].flat())
+    ranges?.hashes.set(contentOf(type, data), hashOfKey(way.key, ranges.map.keyRouting));
+  if (way.kind === 'route' || way.kind === 'query') {
+    const route = node.route(way.key);
+    const firstId = route.partitionId;
+    const commit = await ('type' in given
+      ? route.replicate(given.type, given.data, options)
+      : route.replicate(given, options));
+    if (commit.partitionId !== firstId) coverage.writeRerouted += 1;
+    if (lacksReplica(life, commit.partitionId)) coverage.writeWithoutReplica += 1;
+    return commit;
+  }
+  const { partitionId, ...named } = addressOf(way, node);
+  const commit = await ('type' in given
+    ? node.replicate(partitionId, given.type, given.data, { ...options, ...named })
+    : node.replicate(partitionId, given, { ...options, ...named }));
+  return { ...commit, partitionId };
+}
+
+export interface Reading {
+  readonly partitionId: PartitionId;
+  /** Undefined without a state machine. */
+  readonly output: unknown;
+}
+
+export async function readBy(
+  world: World,
+  { way, node, life, options }: Visit<ReadOptions>,
+  look: (machine: StateMachine) => unknown,
+): Promise<Reading> {
+  const readHere = (partitionId: PartitionId): Reading => {
+    const watched = life.machines.get(partitionId);
+    return { partitionId, output: watched && look(watched.inner) };
+  };
+  if (way.kind === 'query') {
+    const { queries, answers } = rangesOf(world);
+    const request = encode(whole, queries.push(look) - 1);
+    const { partitionId, answer } = await node.route(way.key).query(request, options);
+    if (lacksReplica(life, partitionId)) world.coverage.queryWithoutReplica += 1;
+    return { partitionId, output: answers[decode(whole, answer)] };
+  }
+  if (way.kind === 'route') {
+    return node.route(way.key).read(async (partitionId) => {
+      await new Promise<void>((resolve) => life.clock.setTimer(way.readerMs ?? 0, resolve));
+      return readHere(partitionId);
+    }, options);
+  }
+  const { partitionId, ...named } = addressOf(way, node);
+  await node.read(partitionId, { ...options, ...named });
+  return readHere(partitionId);
+}
+
+function addressOf({ kind, partitionId, key }: Way, node: KommanderNode): SimulatedAddress {
+  if (kind === 'guess') return { partitionId, key };
+  return { partitionId: kind === 'id' ? partitionId : node.partitionOf(key) };
+}
+
+function lacksReplica({ host }: Life, partitionId: PartitionId): boolean {
+  const partition = must(host, 'the node is open').partitions.get(partitionId);
+  return partition !== undefined && !hasReplica(partition);
+}

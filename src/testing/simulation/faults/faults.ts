@@ -1,0 +1,458 @@
+// What each kind of fault does. Those that last end by themselves; the end of a run ends them all. A fault that cannot
+// happen now (no node runs, no node leads) does nothing.
+
+import type { Random } from '../../../base/random.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
+import type { FaultKind } from '../plan/fault-kinds.ts';
+import { oneOf } from '../plan/options.ts';
+import type { PlannedFault } from '../plan/schedule.ts';
+import { syncMsHealthy } from '../platform/disk.ts';
+import { healthyLink, type LinkQuality } from '../platform/network.ts';
+import { beginLater, emptySeat, endLife } from '../processes/lives.ts';
+import {
+  checkTyped,
+  isSpared,
+  type Life,
+  leaderOf,
+  partitionIds,
+  type Seat,
+  seatOf,
+  type World,
+} from '../world.ts';
+import { desert } from './desertion.ts';
+import { fleetChanges } from './fleet-changes.ts';
+import { restoreWhenKnown, takeImage } from './images.ts';
+import {
+  askForCheckpoint,
+  disturbLinks,
+  fillDisk,
+  linkFault,
+  separate,
+  setAllLinks,
+  someMs,
+  somePartition,
+  stall,
+  transfer,
+} from './interventions.ts';
+import { changeMembers } from './membership.ts';
+import {
+  alternate,
+  comeback,
+  divide,
+  duel,
+  looksMax,
+  lostWord,
+  transferToCatchingUp,
+} from './moments.ts';
+import { ambush } from './range-ambush.ts';
+import { createOrRemove, mergeRanges, moveReplicas, place, splitRange } from './range-changes.ts';
+import { isExpendable, rotInTransfer, tryRot } from './rot.ts';
+import { trials } from './trials/trials.ts';
+
+/** Nodes lose power and restart while separated from the others, without the data that they lost. */
+export function powerLossBehindSplit(
+  world: World,
+  random: Random,
+  nodeIds: readonly NodeId[],
+): void {
+  separate(world, random, nodeIds);
+  for (const nodeId of nodeIds) {
+    const { life } = seatOf(world, nodeId);
+    if (life === undefined) continue;
+    endLife(world, life, 'power');
+    beginLater(world, life.seat, random.below(50));
+  }
+}
+
+/** Brings a fault about, now. */
+export function happen(world: World, fault: PlannedFault): void {
+  if (world.trial !== undefined && !world.trial.companions.includes(fault.kind)) return;
+  world.log.note('fault', {}, { number: fault.number, kind: fault.kind });
+  actions[fault.kind](world, fault.random);
+}
+
+const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void>> = {
+  ...fleetChanges,
+  ...trials,
+  splitRange,
+  mergeRanges,
+  createOrRemove,
+  moveReplicas: (world, random) => moveReplicas(world, random, somePartition(world, random)),
+  place: (world, random) => place(world, random, somePartition(world, random)),
+  ambush,
+  desert,
+  stall: (world, random) =>
+    stall(world, random, someSeat(world, random), somePartition(world, random)),
+
+  lull(world, random) {
+    const nowMs = world.time.monotonicMs();
+    if (nowMs > world.lullUntilMs) world.lullUntilMs = nowMs + 3 * someMs(world, random);
+  },
+
+  crash(world, random) {
+    const life = someLife(world, random);
+    if (life === undefined) return;
+    endLife(world, life, random.below(2) === 0 ? 'kill' : 'power');
+    beginLater(world, life.seat, downMs(world, random));
+  },
+
+  crashInWrite(world, random) {
+    const life = someLife(world, random);
+    if (life === undefined) return;
+    const phase = oneOf(random, ['beforeWrite', 'beforeSync', 'beforeAnswer'] as const);
+    const kind = random.below(3) === 0 ? 'kill' : 'power';
+    const pauseMs = downMs(world, random);
+    life.seat.disk.crashInWrite(phase, () => {
+      // Not within a call of the process that dies.
+      world.time.defer(() => {
+        if (life.seat.life !== life) return;
+        world.log.note('dies-in-write', { nodeId: life.seat.nodeId }, { phase });
+        if (phase === 'beforeWrite') world.coverage.crashBeforeWrite += 1;
+        if (phase === 'beforeSync') world.coverage.crashBeforeSync += 1;
+        if (phase === 'beforeAnswer') world.coverage.crashBeforeAnswer += 1;
+        endLife(world, life, kind);
+        beginLater(world, life.seat, world.isOver ? 0 : pauseMs);
+      });
+    });
+  },
+
+  restart(world, random) {
+    const life = someLife(world, random);
+    if (life?.node === undefined) return;
+    const { node, seat } = life;
+    const pauseMs = downMs(world, random);
+    life.clock.input(() => {
+      node.close().then(
+        () => {
+          if (seat.life !== life) return;
+          endLife(world, life, 'kill');
+          beginLater(world, seat, pauseMs);
+        },
+        (error: unknown) => {
+          // The store did not close in time: its operator ends the process.
+          world.log.note('close-failed', { nodeId: seat.nodeId }, { error: String(error) });
+          if (seat.life !== life) return;
+          endLife(world, life, 'kill');
+          beginLater(world, seat, pauseMs);
+        },
+      );
+    });
+  },
+
+  isolate(world, random) {
+    const nodeId = oneOf(random, world.settings.nodeIds);
+    const others = world.settings.nodeIds.filter((other) => other !== nodeId);
+    const state = linkFault(random);
+    const direction = oneOf(random, ['both', 'both', 'in', 'out'] as const);
+    const reached = random.below(3) === 0 ? [oneOf(random, others)] : others;
+    const pairs = reached.flatMap((other): [NodeId, NodeId][] => [
+      ...(direction === 'in' ? [] : ([[nodeId, other]] as [NodeId, NodeId][])),
+      ...(direction === 'out' ? [] : ([[other, nodeId]] as [NodeId, NodeId][])),
+    ]);
+    disturbLinks(world, pairs, state, someMs(world, random));
+  },
+
+  split(world, random) {
+    separate(
+      world,
+      random,
+      world.settings.nodeIds.filter(() => random.below(2) === 0),
+    );
+  },
+
+  alternate(world, random) {
+    const partitionId = somePartition(world, random);
+    const rounds = 2 + random.below(4);
+    const state = linkFault(random);
+    alternate(world, { random, partitionId, rounds, state, cutOff: undefined });
+  },
+
+  slowLink(world, random) {
+    const quality: LinkQuality = {
+      ...healthyLink,
+      delayMs: random.below(world.settings.electionMs),
+      jitterMs: random.below(100),
+      bytesPerMs: oneOf(random, [10, 100, 1_000]),
+    };
+    disturbQuality(world, random, quality);
+  },
+
+  noise(world, random) {
+    const quality: LinkQuality = {
+      ...healthyLink,
+      loss: random.below(2_000),
+      copies: random.below(2_000),
+      overtaking: random.below(2_000),
+      spikes: random.below(500),
+      spikeMs: 3 * world.settings.electionMs,
+      jitterMs: random.below(20),
+    };
+    disturbQuality(world, random, quality);
+  },
+
+  pause(world, random) {
+    const life = someLife(world, random);
+    if (life === undefined) return;
+    life.clock.pause();
+    world.time.setTimer(someMs(world, random), () => {
+      world.touched.add(life);
+      life.clock.resume();
+    });
+  },
+
+  wallJump(world, random) {
+    const life = someLife(world, random);
+    if (life === undefined) return;
+    const byMs =
+      (random.below(2) === 0 ? -1 : 1) * random.below(oneOf(random, [1_000, 40_000, 100_000]));
+    life.clock.jumpWall(byMs);
+    world.coverage.clockJumped += 1;
+  },
+
+  slowDisk(world, random) {
+    const { disk } = someSeat(world, random);
+    disk.syncMsMax = 1 + random.below(4 * world.settings.electionMs);
+    world.time.setTimer(someMs(world, random), () => {
+      disk.syncMsMax = syncMsHealthy;
+    });
+  },
+
+  fullDisk: (world, random) => fillDisk(world, random, someSeat(world, random)),
+
+  failedSync(world, random) {
+    someSeat(world, random).disk.state = 'failing';
+  },
+
+  damage(world, random) {
+    const seat = seatToLose(world, random);
+    if (seat === undefined) return;
+    if (seat.life !== undefined) endLife(world, seat.life, 'kill');
+    if (seat.disk.tryDamage()) seat.expected = 'damaged';
+    beginLater(world, seat, downMs(world, random));
+  },
+
+  wipe(world, random) {
+    const seat = seatToLose(world, random);
+    if (seat === undefined) return;
+    if (seat.life !== undefined) endLife(world, seat.life, 'power');
+    emptySeat(world, seat, random);
+    beginLater(world, seat, downMs(world, random));
+  },
+
+  rollBack(world, random) {
+    const seat = seatToLose(world, random);
+    if (seat?.life === undefined) return;
+    endLife(world, seat.life, random.below(2) === 0 ? 'kill' : 'power');
+    const image = takeImage(seat);
+    beginLater(world, seat, downMs(world, random));
+    const pauseMs = downMs(world, random);
+    world.time.setTimer(someMs(world, random), () => restoreWhenKnown(world, image, pauseMs));
+  },
+
+  transfer(world, random) {
+    const partitionId = somePartition(world, random);
+    if (random.below(3) === 0) {
+      transferToCatchingUp(world, partitionId, looksMax);
+      return;
+    }
+    const life = leaderOrAny(world, random, partitionId);
+    if (life === undefined) return;
+    const behind = random.below(2) === 0 ? furthestBehind(world, life, partitionId) : undefined;
+    transfer(world, life, { partitionId, to: behind ?? oneOf(random, world.settings.nodeIds) });
+  },
+
+  forgetLeader(world, random) {
+    const life = someLife(world, random);
+    if (life === undefined) return;
+    const partitionId = somePartition(world, random);
+    life.clock.input(() => {
+      if (life.host?.state !== 'running' || !life.host.partitions.has(partitionId)) return;
+      if (life.node?.leaderOf(partitionId) === undefined) return;
+      life.node.forgetLeader(partitionId);
+      world.coverage.leaderForgotten += 1;
+    });
+  },
+
+  membership(world, random) {
+    const partitionId = somePartition(world, random);
+    const leader = leaderOf(world, partitionId);
+    if (leader !== undefined) changeMembers(world, random, partitionId, leader);
+  },
+
+  checkpoint(world, random) {
+    const partitionId = somePartition(world, random);
+    const life = leaderOrAny(world, random, partitionId);
+    const holder = random.below(2) === 0 ? someLife(world, random) : undefined;
+    if (holder !== undefined) holdForAWhile(world, random, holder, partitionId);
+    if (life !== undefined) askForCheckpoint(world, life, partitionId);
+  },
+
+  crashInMachine(world, random) {
+    const work = oneOf(random, ['apply', 'restore', 'restore', 'snapshot'] as const);
+    const stepsBefore = work === 'apply' ? random.below(20) : random.below(3);
+    const kind = random.below(3) === 0 ? 'kill' : 'power';
+    const pauseMs = downMs(world, random);
+    const die = (life: Life): void => {
+      // Not within a call of the process that dies.
+      world.time.defer(() => {
+        if (life.seat.life !== life) return;
+        if (work === 'apply') world.coverage.crashInApply += 1;
+        if (work === 'restore') world.coverage.crashInRestore += 1;
+        if (work === 'snapshot') world.coverage.crashInSnapshot += 1;
+        endLife(world, life, kind);
+        beginLater(world, life.seat, world.isOver ? 0 : pauseMs);
+      });
+    };
+    world.machineTroubles.push({ work, fate: 'dies', stepsBefore, die });
+  },
+
+  machineFault(world, random) {
+    const work = oneOf(random, ['apply', 'restore', 'snapshot', 'appliedIndex'] as const);
+    const stepsBefore = random.below(work === 'apply' ? 20 : 3);
+    world.machineTroubles.push({ work, fate: 'fails', stepsBefore, die: () => {} });
+  },
+
+  blackout(world, random) {
+    const { nodeIds } = world.settings;
+    const away = oneOf(random, nodeIds);
+    const others = nodeIds.filter((nodeId) => nodeId !== away);
+    // Those that come back at once are a quorum only with the one that was away.
+    const lateCount = Math.floor((nodeIds.length - 1) / 2);
+    const first = random.below(others.length);
+    const late = Array.from({ length: lateCount }, (_, i) => others[(first + i) % others.length]);
+    const awayMs = someMs(world, random);
+    const lateMs = someMs(world, random);
+    const partitionId = somePartition(world, random);
+    setAllLinks(world, away, 'cut');
+    world.time.setTimer(awayMs / 2, () => {
+      const leader = leaderOf(world, partitionId);
+      if (!world.isOver && leader !== undefined) askForCheckpoint(world, leader, partitionId);
+    });
+    world.time.setTimer(awayMs, () => {
+      setAllLinks(world, away, 'up');
+      if (isSpared(world)) return;
+      for (const seat of world.seats.values()) {
+        if (seat.life === undefined) continue;
+        endLife(world, seat.life, 'power');
+        beginLater(world, seat, late.includes(seat.nodeId) ? lateMs : random.below(50));
+      }
+    });
+  },
+
+  rot(world, random) {
+    const when = oneOf(random, ['sent', 'sent', 'down', 'any'] as const);
+    if (when === 'sent') {
+      rotInTransfer(world, looksMax);
+      return;
+    }
+    const seat = seatToLose(world, random);
+    if (seat === undefined) return;
+    if (when === 'down' && seat.life !== undefined) {
+      endLife(world, seat.life, 'kill');
+      beginLater(world, seat, downMs(world, random));
+    }
+    tryRot(world, seat);
+  },
+
+  duel(world, random) {
+    duel(world, random, oneOf(random, partitionIds(world)));
+  },
+
+  comeback(world, random) {
+    comeback(world, random, oneOf(random, partitionIds(world)));
+  },
+
+  divide(world, random) {
+    divide(world, random, oneOf(random, partitionIds(world)));
+  },
+
+  lostWord(world, random) {
+    lostWord(world, random, oneOf(random, partitionIds(world)));
+  },
+};
+
+/** Somebody reads a log: a part of it is held, later a smaller one, and then nothing. */
+function holdForAWhile(world: World, random: Random, life: Life, partitionId: PartitionId): void {
+  const forMs = someMs(world, random);
+  const fraction = random.unit();
+  const readCount = random.below(50);
+  const attempt = (call: () => void): void => {
+    if (life.clock.isDead) return;
+    life.clock.input(() => {
+      try {
+        call();
+      } catch (error) {
+        checkTyped(world, error);
+      }
+    });
+  };
+  attempt(() => {
+    const log = life.host?.partitions.get(partitionId)?.raft.log;
+    if (life.node === undefined || log === undefined) return;
+    const length = log.lastIndex - log.compactedIndex;
+    const fromIndex = log.compactedIndex + 1 + Math.floor(fraction * length);
+    const hold = life.node.retain(partitionId, fromIndex, 'a simulated reader');
+    // Somebody else has read more of it.
+    const other = life.node.retain(partitionId, fromIndex + readCount, 'another simulated reader');
+    world.time.setTimer(forMs / 2, () => attempt(() => hold.moveTo(fromIndex + readCount)));
+    world.time.setTimer(forMs, () => {
+      attempt(() => other.release());
+      attempt(() => hold.release());
+    });
+  });
+}
+
+/** A process, also one that is opening. */
+function someLife(world: World, random: Random): Life | undefined {
+  const lives = [...world.seats.values()].flatMap(({ life }) => life ?? []);
+  if (lives.length === 0) return undefined;
+  // Leaders are hit more often than others: most rules are about them.
+  if (random.below(2) === 0) return oneOf(random, lives);
+  return leaderOf(world, somePartition(world, random)) ?? oneOf(random, lives);
+}
+
+function someSeat(world: World, random: Random): Seat {
+  return seatOf(world, oneOf(random, world.settings.nodeIds));
+}
+
+/** The voter that has least of the leader's log: it must be brought up to date before it can take over. */
+function furthestBehind(world: World, leader: Life, partitionId: PartitionId): NodeId | undefined {
+  const raft = leader.host?.partitions.get(partitionId)?.raft;
+  if (raft === undefined) return undefined;
+  const matchOf = (id: ReplicaId): number => raft.progress.get(id)?.matchIndex ?? 0;
+  const others = raft.confState.voters.filter((id) => id !== raft.id);
+  const [first] = others.sort((a, b) => matchOf(a) - matchOf(b));
+  return first === undefined ? undefined : world.safety.nodeIdOf(first);
+}
+
+function leaderOrAny(world: World, random: Random, partitionId: PartitionId): Life | undefined {
+  const leader = random.below(3) > 0 ? leaderOf(world, partitionId) : undefined;
+  return leader ?? someLife(world, random);
+}
+
+function downMs(world: World, random: Random): number {
+  return random.below(oneOf(random, [20, 500, 4 * world.settings.electionMs]));
+}
+
+/** A node whose data may be lost, because every partition keeps a quorum without it. */
+function seatToLose(world: World, random: Random): Seat | undefined {
+  const seat = someSeat(world, random);
+  return isExpendable(world, seat) ? seat : undefined;
+}
+
+function disturbQuality(world: World, random: Random, quality: LinkQuality): void {
+  const { nodeIds } = world.settings;
+  const one = oneOf(random, nodeIds);
+  const isOneOnly = random.below(2) === 0;
+  const pairs = nodeIds.flatMap((from) =>
+    nodeIds
+      .filter((to) => from !== to && (!isOneOnly || from === one || to === one))
+      .map((to) => [from, to] as const),
+  );
+  for (const [from, to] of pairs) world.network.setQuality(from, to, quality);
+  world.time.setTimer(someMs(world, random), () => {
+    for (const [from, to] of pairs) world.network.setQuality(from, to, world.baseQuality);
+  });
+}

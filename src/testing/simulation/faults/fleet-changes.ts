@@ -1,0 +1,206 @@
+// The planned changes of a fleet: machines start, move and lose their disks, and the operator gets orders. A change is
+// left out if too few voters would be wanted, or if a partition could lose its quorum with a disk.
+
+import type { Random } from '../../../base/random.ts';
+import type { MemberRole } from '../../../cluster/member-plan.ts';
+import type { WantedRole } from '../../../cluster/wanted-members.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { FleetFaultKind } from '../plan/fault-kinds.ts';
+import { oneOf, streamOf } from '../plan/options.ts';
+import { beginLater, beginLife, emptySeat, endLife, loseSeat } from '../processes/lives.ts';
+import { storedCommitIndex } from '../records/durable-view.ts';
+import { isAnchor, type Order, setWish } from '../records/fleet.ts';
+import { endpointAt, fleetOf, type Seat, seatOf, type World } from '../world.ts';
+import { disturbLinks, pairsBetween, someMs } from './interventions.ts';
+
+const roles: readonly MemberRole[] = ['voter', 'voter', 'voter', 'learner', 'none'];
+/** Few addresses, so that a node often gets one that another had before. */
+const endpointCount = 12;
+
+export const fleetChanges: Readonly<
+  Record<FleetFaultKind, (world: World, random: Random) => void>
+> = {
+  join(world, random) {
+    const seat = anyOf(random, spareSeats(world));
+    if (seat === undefined) return;
+    emptySeat(world, seat, random);
+    seat.expected = undefined;
+    seat.isLost = false;
+    if (random.below(2) === 0) moveSeat(world, random, seat);
+    fleetOf(world).entrances.set(seat.nodeId, oneOf(random, roles));
+    beginLife(world, seat);
+  },
+
+  remove(world, random) {
+    const nodeId = anyOf(random, candidates(world, random));
+    if (nodeId === undefined) return;
+    const seat = seatOf(world, nodeId);
+    const isGone = random.below(2) === 0 && mayLoseDisk(world, seat);
+    const kind = isGone ? 'remove' : oneOf(random, ['remove', 'leave'] as const);
+    if (tryOrder(world, kind, { [nodeId]: 'removed' }) && isGone) loseSeat(world, seat);
+  },
+
+  replace(world, random) {
+    const isVoter = (nodeId: NodeId): boolean =>
+      fleetOf(world).wishes.get(nodeId)?.role === 'voter';
+    const nodeIds = candidates(world, random);
+    const former = anyOf(random, nodeIds.filter(isVoter));
+    const next = anyOf(
+      random,
+      nodeIds.filter((nodeId) => !isVoter(nodeId)),
+    );
+    if (former !== undefined && next !== undefined)
+      tryOrder(world, 'replace', { [former]: 'removed', [next]: 'voter' });
+  },
+
+  setRole(world, random) {
+    const nodeId = anyOf(random, candidates(world, random));
+    if (nodeId !== undefined) tryOrder(world, 'setRole', { [nodeId]: oneOf(random, roles) });
+  },
+
+  setList(world, random) {
+    const wanted = Object.fromEntries(
+      [...fleetOf(world).wishes].map(([nodeId, { role }]) => [nodeId, role]),
+    );
+    for (const nodeId of candidates(world, random))
+      wanted[nodeId] = oneOf(random, [...roles, 'removed'] as const);
+    tryOrder(world, 'setList', wanted);
+  },
+
+  startRemoved(world, random) {
+    const { disks } = fleetOf(world);
+    const removed = spareSeats(world).filter((each) => disks.get(each.replicaId) === each.durable);
+    const seat = anyOf(random, removed);
+    if (seat === undefined) return;
+    seat.isLost = false;
+    beginLife(world, seat);
+  },
+
+  loseDisk(world, random) {
+    const { wishes, entrances, firstNodes } = fleetOf(world);
+    const seats = [...wishes.keys()].map((nodeId) => seatOf(world, nodeId));
+    const seat = anyOf(
+      random,
+      seats.filter((each) => mayLoseDisk(world, each)),
+    );
+    if (seat === undefined) return;
+    if (seat.life !== undefined) endLife(world, seat.life, 'power');
+    emptySeat(world, seat, random);
+    seat.expected = 'readmission';
+    // With its first options, a lone first member or a founder could form another cluster.
+    const mayStayListed = entrances.get(seat.nodeId) === 'listed' && firstNodes.length > 1;
+    if (!mayStayListed || random.below(3) === 0) entrances.set(seat.nodeId, 'voter');
+    world.log.note('emptied', { nodeId: seat.nodeId }, { entrance: entrances.get(seat.nodeId) });
+    if (random.below(3) === 0) moveSeat(world, random, seat);
+    beginLater(world, seat, someMs(world, random));
+  },
+
+  move(world, random) {
+    const fleet = fleetOf(world);
+    const percent = oneOf(random, [20, 20, 50, 100]);
+    const seats = [...world.seats.values()].filter(({ nodeId, isLost, replicaId }) => {
+      // Listed members meet at their listed addresses.
+      const isAwaited = fleet.entrances.get(nodeId) === 'listed' && !fleet.disks.has(replicaId);
+      return !isLost && !isAwaited && !isAnchor(fleet, nodeId) && random.below(100) < percent;
+    });
+    if (seats.length > 1) world.coverage.movedTogether += 1;
+    for (const seat of seats) {
+      if (seat.life !== undefined)
+        endLife(world, seat.life, oneOf(random, ['kill', 'power'] as const));
+      moveSeat(world, random, seat);
+      beginLater(world, seat, someMs(world, random));
+    }
+  },
+};
+
+/** Founders often begin in two groups. Planned faults would mostly come when the cluster is formed. */
+export function splitFounders(world: World): void {
+  const { seed, electionMs } = world.settings;
+  const { firstNodes, entrances } = fleetOf(world);
+  const random = streamOf(seed, 'founders');
+  const some = firstNodes.filter(
+    (nodeId) => entrances.get(nodeId) === 'founder' && random.below(2) === 0,
+  );
+  disturbLinks(world, pairsBetween(world, some), 'cut', random.below(8 * electionMs));
+}
+
+function anyOf<Value>(random: Random, values: readonly Value[]): Value | undefined {
+  return values.length === 0 ? undefined : oneOf(random, values);
+}
+
+function spareSeats(world: World): Seat[] {
+  const { wishes } = fleetOf(world);
+  return [...world.seats.values()].filter(({ nodeId, isLost }) => isLost && !wishes.has(nodeId));
+}
+
+function moveSeat(world: World, random: Random, seat: Seat): void {
+  const taken = [...world.seats.values()].map(({ endpoint }) => endpoint);
+  const all = Array.from({ length: endpointCount }, (_, place) => endpointAt(place));
+  seat.endpoint = oneOf(
+    random,
+    all.filter((endpoint) => !taken.includes(endpoint)),
+  );
+  world.log.note('moved', { nodeId: seat.nodeId }, { endpoint: seat.endpoint });
+}
+
+/** Members for a new order; sometimes also those whose last one is unfinished. */
+function candidates(world: World, random: Random): NodeId[] {
+  const mayContest = random.below(3) === 0;
+  return [...fleetOf(world).wishes]
+    .filter(
+      ([nodeId, { order }]) => !seatOf(world, nodeId).isLost && (mayContest || order === undefined),
+    )
+    .map(([nodeId]) => nodeId);
+}
+
+function tryOrder(
+  world: World,
+  kind: Order['kind'],
+  wanted: Readonly<Record<NodeId, WantedRole>>,
+): boolean {
+  const fleet = fleetOf(world);
+  const named = Object.entries(wanted);
+  if (named.some(([nodeId, role]) => role === 'removed' && isAnchor(fleet, nodeId))) return false;
+  const voters = [...fleet.wishes].filter(
+    ([nodeId, { role, mayBeRemoved }]) => (wanted[nodeId] ?? role) === 'voter' && !mayBeRemoved,
+  );
+  const hasVoters = voters.length >= (world.settings.hasTrials ? 3 : 1);
+  const demoted = named.flatMap(([nodeId, role]) => (role === 'voter' ? [] : nodeId));
+  const lost = withoutDisk(world);
+  if (!hasVoters || (lost.length > 0 && !hasTwoSureVoters(world, [...lost, ...demoted])))
+    return false;
+  const order: Order = { kind, dueMs: 0, callCount: 0 };
+  for (const [nodeId, role] of named) setWish(fleet, nodeId, { role, order });
+  return true;
+}
+
+/** Members whose data is gone, until they are readmitted or removed. */
+function withoutDisk(world: World): NodeId[] {
+  return [...fleetOf(world).wishes.keys()].filter((nodeId) => {
+    const { isLost, expected } = seatOf(world, nodeId);
+    return isLost || expected !== undefined;
+  });
+}
+
+function mayLoseDisk(world: World, { nodeId }: Seat): boolean {
+  if (isAnchor(fleetOf(world), nodeId) || withoutDisk(world).length > 0) return false;
+  if (world.ranges?.isPlaced && world.ranges.votersMin < 3) return false;
+  return hasTwoSureVoters(world, [nodeId]);
+}
+
+/** Whether two other nodes vote everywhere, know it, and will go on doing so: they outvote one lost disk. */
+function hasTwoSureVoters(world: World, except: readonly NodeId[]): boolean {
+  const { wishes, configurations } = fleetOf(world);
+  const sure = [...wishes].filter(([nodeId, { role, isContested }]) => {
+    if (role !== 'voter' || isContested || except.includes(nodeId)) return false;
+    const { life, replicaId, durable } = seatOf(world, nodeId);
+    return [...configurations].every(([partitionId, { index, confState }]) => {
+      const storedIndex = storedCommitIndex(durable, partitionId);
+      const isKnown = life?.host?.state === 'running' && storedIndex >= index;
+      return (
+        isKnown && confState.votersOutgoing.length === 0 && confState.voters.includes(replicaId)
+      );
+    });
+  });
+  return sure.length >= 2;
+}

@@ -1,0 +1,130 @@
+// The operator of a fleet. It makes the calls of its orders through any node, several at a time, and repeats each until
+// it succeeds. It also readmits members whose disk was emptied.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import { isFormerOf } from '../../../cluster/roster.ts';
+import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { membersOf } from '../../../raft/membership.ts';
+import { noteWishes } from '../checks/voter-count.ts';
+import { oneOf } from '../plan/options.ts';
+import type { OpenCall, Order } from '../records/fleet.ts';
+import {
+  checkTyped,
+  fleetOf,
+  type Life,
+  openLives,
+  type Seat,
+  seatOf,
+  type World,
+} from '../world.ts';
+
+/** Election timeouts without faults and calls after which no proposal of an earlier call is on its way. */
+const quietElections = 5;
+
+const successes = {
+  setRole: 'roleSet',
+  remove: 'nodeRemoved',
+  leave: 'nodeLeft',
+  replace: 'nodeReplaced',
+  setList: 'listSet',
+} as const;
+
+/** Does what is due, from now until the end of the run. */
+export function operate(world: World): void {
+  const { wishes } = fleetOf(world);
+  noteWishes(world);
+  if (world.isOver) repeatContested(world);
+  for (const { order } of wishes.values()) {
+    if (order !== undefined && order.dueMs <= world.time.monotonicMs()) call(world, order);
+  }
+  for (const seat of world.seats.values()) {
+    if (seat.expected === 'readmission') advanceReadmission(world, seat);
+  }
+  world.time.setTimer(world.settings.electionMs / 3, () => operate(world));
+}
+
+function repeatContested(world: World): void {
+  const { wishes, calls, calledAtMs } = fleetOf(world);
+  const { electionMs, durationMs } = world.settings;
+  const quietMs = world.time.monotonicMs() - Math.max(calledAtMs, durationMs);
+  if (calls.size > 0 || quietMs < quietElections * electionMs) return;
+  const order: Order = { kind: 'setRole', dueMs: 0, callCount: 0 };
+  for (const wish of wishes.values()) {
+    if (!wish.isContested) continue;
+    world.coverage.callsContested += 1;
+    wish.isContested = false;
+    wish.order = order;
+  }
+}
+
+function call(world: World, order: Order): void {
+  const fleet = fleetOf(world);
+  const { electionMs } = world.settings;
+  const own = [...fleet.wishes].filter(([, wish]) => wish.order === order);
+  // The voter that this order counts on may have lost a contest.
+  const contested = [...fleet.wishes].filter(([, wish]) => world.isOver && wish.isContested);
+  const roles = new Map([...own, ...contested].map(([nodeId, { role }]) => [nodeId, role]));
+  const [first = ''] = roles.keys();
+  const isLeave =
+    order.kind === 'leave' && roles.size === 1 && seatOf(world, first).life?.node !== undefined;
+  const life = isLeave ? seatOf(world, first).life : someLife(world);
+  const node = life?.node;
+  if (life === undefined || node === undefined) return;
+  // A list would undo what was ordered since.
+  const isList = order.kind === 'setList' && own.length === fleet.wishes.size;
+  const wanted = isList ? listOf(roles) : Object.fromEntries(roles);
+  const open: OpenCall = (nodeId) => roles.get(nodeId) ?? (isList ? 'removed' : undefined);
+  const limits = { timeoutMs: oneOf(fleet.random, [1, 5, 20]) * electionMs };
+  const where = { nodeId: node.nodeId };
+  if (fleet.calls.size > 0) world.coverage.callsOverlapped += 1;
+  if (order.callCount++ > 0) world.coverage.callRepeated += 1;
+  order.dueMs = Infinity;
+  fleet.calls.add(open);
+  world.log.note('call', where, { wanted, isLeave });
+  const end = (problem: string | undefined): void => {
+    if (!fleet.calls.delete(open)) return;
+    world.log.note('call-ended', where, { wanted, problem });
+    fleet.calledAtMs = world.time.monotonicMs();
+    order.dueMs = fleet.calledAtMs + fleet.random.below(2 * electionMs);
+    if (problem !== undefined) return;
+    world.coverage[successes[order.kind]] += 1;
+    for (const [, wish] of own) if (wish.order === order) wish.order = undefined;
+  };
+  void life.end.then(() => end('the process has ended'));
+  life.clock.input(() => {
+    (isLeave ? node.leave(limits) : node.setMembers(wanted, limits)).then(
+      () => end(undefined),
+      (error: unknown) => {
+        checkTyped(world, error);
+        end(isKommanderError(error) ? error.message : String(error));
+      },
+    );
+  });
+}
+
+function listOf(roles: ReadonlyMap<NodeId, WantedRole>): WantedMembers {
+  return [...roles].flatMap(([nodeId, role]) => (role === 'removed' ? [] : { nodeId, role }));
+}
+
+function someLife(world: World): Life | undefined {
+  const lives = openLives(world);
+  return lives.length === 0 ? undefined : oneOf(fleetOf(world).random, lives);
+}
+
+function advanceReadmission(world: World, seat: Seat): void {
+  const { disks, configurations, entrances } = fleetOf(world);
+  if (seat.isLost) return;
+  if (disks.get(seat.replicaId) !== seat.durable) {
+    const asked = someLife(world);
+    asked?.clock.input(() => {
+      asked.node?.readmit(seat.nodeId).catch((error: unknown) => checkTyped(world, error));
+    });
+    return;
+  }
+  const replicas = [...configurations.values()].flatMap(({ confState }) => membersOf(confState));
+  if (replicas.some((id) => isFormerOf(seat.replicaId, id))) return;
+  seat.expected = undefined;
+  world.coverage[entrances.get(seat.nodeId) === 'listed' ? 'readmitted' : 'readmittedByJoin'] += 1;
+  world.log.note('readmitted', { nodeId: seat.nodeId });
+}

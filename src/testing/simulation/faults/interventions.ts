@@ -1,0 +1,95 @@
+// What faults are made of: links that are disturbed for a while, and what is asked of the nodes that lead.
+
+import type { Random } from '../../../base/random.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { oneOf } from '../plan/options.ts';
+import type { LinkState } from '../platform/network.ts';
+import { checkTyped, type Life, partitionIds, type Seat, type World } from '../world.ts';
+
+/** Nothing passes between these nodes and the others for a while. */
+export function separate(world: World, random: Random, left: readonly NodeId[]): void {
+  disturbLinks(world, pairsBetween(world, left), linkFault(random), someMs(world, random));
+}
+
+/** Both directions of all links between these nodes and the others. */
+export function pairsBetween(world: World, left: readonly NodeId[]): [NodeId, NodeId][] {
+  const right = world.settings.nodeIds.filter((nodeId) => !left.includes(nodeId));
+  return left.flatMap((a) =>
+    right.flatMap((b): [NodeId, NodeId][] => [
+      [a, b],
+      [b, a],
+    ]),
+  );
+}
+
+export function askForCheckpoint(world: World, life: Life, partitionId: PartitionId): void {
+  life.clock.input(() => {
+    life.node?.checkpoint(partitionId).catch((error: unknown) => checkTyped(world, error));
+  });
+}
+
+export function somePartition(world: World, random: Random): PartitionId {
+  return oneOf(random, [0, ...partitionIds(world)]);
+}
+
+export function transfer(
+  world: World,
+  life: Life,
+  { partitionId, to }: { readonly partitionId: PartitionId; readonly to: NodeId },
+): void {
+  life.clock.input(() => {
+    life.node?.transferLeadership(partitionId, to).then(
+      () => {
+        world.coverage.transferDone += 1;
+      },
+      (error: unknown) => checkTyped(world, error),
+    );
+  });
+}
+
+export function fillDisk(world: World, random: Random, { disk }: Seat): void {
+  if (disk.state === 'failing') return;
+  disk.state = 'full';
+  world.time.setTimer(someMs(world, random), () => {
+    if (disk.state === 'full') disk.state = 'good';
+  });
+}
+
+/** One replica falls behind the others of its node. */
+export function stall(
+  world: World,
+  random: Random,
+  { life }: Seat,
+  partitionId: PartitionId,
+): void {
+  life?.stalls.set(partitionId, world.time.monotonicMs() + someMs(world, random));
+}
+
+export function someMs(world: World, random: Random): number {
+  return 1 + random.below(oneOf(random, [1, 3, 8]) * world.settings.electionMs);
+}
+
+export function linkFault(random: Random): LinkState {
+  return oneOf(random, ['silent', 'cut'] as const);
+}
+
+export function disturbLinks(
+  world: World,
+  pairs: readonly (readonly [NodeId, NodeId])[],
+  state: LinkState,
+  forMs: number,
+): void {
+  for (const [from, to] of pairs) world.network.setLink(from, to, state);
+  world.time.setTimer(forMs, () => {
+    for (const [from, to] of pairs) world.network.setLink(from, to, 'up');
+  });
+}
+
+export function setAllLinks(world: World, nodeId: NodeId, state: LinkState): void {
+  for (const other of world.settings.nodeIds) {
+    if (other === nodeId) continue;
+    world.network.setLink(nodeId, other, state);
+    world.network.setLink(other, nodeId, state);
+  }
+}

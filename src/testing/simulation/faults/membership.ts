@@ -1,0 +1,250 @@
+// Changes of the members in a simulated run, and how much may be lost for good: every partition always keeps a quorum
+// of disks that are whole, whatever configuration it is in or on its way to.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Random } from '../../../base/random.ts';
+import type { MembershipChange } from '../../../ports/calls.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ConfState, LogIndex } from '../../../raft/types.ts';
+import { oneOf } from '../plan/options.ts';
+import { ViolationError } from '../records/violation.ts';
+import { checkTyped, type Life, leaderOf, openLives, type Seat, type World } from '../world.ts';
+
+/** Fewer voters are not asked for: a partition of one loses its quorum with the first crash. */
+export const votersMin = 2;
+
+/**
+ * Asks for a random change: the leader for what is to be different, or any node for all that is to be. What is passed on
+ * may come late, behind another change, and must lead to the members that were looked at here all the same.
+ */
+export function changeMembers(
+  world: World,
+  random: Random,
+  partitionId: PartitionId,
+  leader: Life,
+): void {
+  const raft = leader.host?.partitions.get(partitionId)?.raft;
+  if (raft === undefined) return;
+  const { nodeIds } = world.settings;
+  const voters = namesOf(world, raft.confState.voters);
+  const learners = namesOf(world, raft.confState.learners);
+  const wanted = drawMembers(random, nodeIds, { voters, learners });
+  const lost = lostSeats(world);
+  const lostCount = wanted.voters.filter((nodeId) => lost.has(nodeId)).length;
+  if (wanted.voters.length < votersMin) return;
+  if (2 * (wanted.voters.length - lostCount) <= wanted.voters.length) return;
+  const different = differences(nodeIds, { voters, learners }, wanted);
+  if (different.length === 0) return;
+  const asked = random.below(2) === 0 ? leader : oneOf(random, openLives(world));
+  const isLeader = asked === leader;
+  const changes = isLeader ? different : placesOf(nodeIds, wanted);
+  world.wantedVoters.push({ partitionId, voters: wanted.voters });
+  const promotes = changes.some(
+    ({ kind, nodeId }) => kind === 'addVoter' && learners.includes(nodeId),
+  );
+  const removesLeader = !wanted.voters.includes(leader.seat.nodeId);
+  world.log.note('change-members', { nodeId: asked.seat.nodeId, partitionId }, { ...wanted });
+  const { confIndex } = raft;
+  asked.clock.input(() => {
+    asked.node?.changeMembership(partitionId, changes, { forward: !isLeader }).then(
+      (result) => {
+        if (promotes) world.coverage.learnerPromoted += 1;
+        if (removesLeader) world.coverage.leaderRemoved += 1;
+        if (!isLeader) world.coverage.changeForwarded += 1;
+        checkChanged(world, partitionId, { wanted, result });
+        if (random.below(2) === 0) world.disturb(formerSide(nodeIds, voters, wanted.voters));
+      },
+      (error: unknown) => checkNotChanged(world, error, { partitionId, wanted, asked, confIndex }),
+    );
+  });
+}
+
+/** Asks the leader for these voters and no learners. */
+export function changeVoters(
+  world: World,
+  partitionId: PartitionId,
+  voters: readonly NodeId[],
+): void {
+  const leader = leaderOf(world, partitionId);
+  if (leader === undefined) return;
+  const changes = placesOf(world.settings.nodeIds, { voters, learners: [] });
+  world.wantedVoters.push({ partitionId, voters });
+  leader.clock.input(() => {
+    leader.node
+      ?.changeMembership(partitionId, changes)
+      .catch((error: unknown) => checkTyped(world, error));
+  });
+}
+
+/** The nodes without a bare majority of the new voters: often a majority of the former ones. */
+function formerSide(
+  nodeIds: readonly NodeId[],
+  former: readonly NodeId[],
+  voters: readonly NodeId[],
+): readonly NodeId[] {
+  const newcomersFirst = [...voters].sort(
+    (a, b) => Number(former.includes(a)) - Number(former.includes(b)),
+  );
+  const majority = newcomersFirst.slice(0, Math.floor(voters.length / 2) + 1);
+  return nodeIds.filter((nodeId) => !majority.includes(nodeId));
+}
+
+/** A change that was answered has made the members that were asked for. */
+function checkChanged(
+  world: World,
+  partitionId: PartitionId,
+  { wanted, result }: { readonly wanted: Members; readonly result: Members },
+): void {
+  const isSame = (a: readonly NodeId[], b: readonly NodeId[]): boolean => a.join() === b.join();
+  if (isSame(wanted.voters, result.voters) && isSame(wanted.learners, result.learners)) return;
+  if (isReadmitting(world)) return;
+  world.violation ??= new ViolationError(
+    'A change of the members that was answered has made the members that were asked for',
+    `asked for ${textOf(wanted)}, got ${textOf(result)}`,
+    partitionId,
+  );
+}
+
+/** A membership change that was reported as not started must have changed nothing. */
+function checkNotChanged(
+  world: World,
+  error: unknown,
+  change: {
+    readonly partitionId: PartitionId;
+    readonly wanted: Members;
+    readonly asked: Life;
+    /** Of the leader's members at that time: a node that is behind may have had the wanted ones before. */
+    readonly confIndex: LogIndex;
+  },
+): void {
+  const { partitionId, wanted, asked, confIndex } = change;
+  if (!isKommanderError(error)) {
+    checkTyped(world, error);
+    return;
+  }
+  const raft = asked.host?.partitions.get(partitionId)?.raft;
+  if (error.mayHaveCommitted || asked.clock.isDead || raft === undefined) return;
+  if (raft.confIndex <= confIndex) return;
+  const { voters, votersOutgoing, learners } = raft.confState;
+  const now = { voters: namesOf(world, voters), learners: namesOf(world, learners) };
+  const isWanted = votersOutgoing.length === 0 && textOf(now) === textOf(wanted);
+  // Somebody else may have asked for the same.
+  const askedCount = world.wantedVoters.filter(
+    (other) => other.partitionId === partitionId && other.voters.join() === wanted.voters.join(),
+  ).length;
+  if (!isWanted || askedCount > 1 || isReadmitting(world)) return;
+  world.violation ??= new ViolationError(
+    'A membership change that was reported as not started has changed nothing',
+    `${error.code}, and the members are ${textOf(now)}`,
+    partitionId,
+  );
+}
+
+/** Leaders change members of their own accord: what an operator finds may not be what another one has just asked for. */
+function isReadmitting(world: World): boolean {
+  return [...world.seats.values()].some(({ expected }) => expected === 'readmission');
+}
+
+function textOf({ voters, learners }: Members): string {
+  return `voters ${voters.join(' ')}, learners ${learners.join(' ') || 'none'}`;
+}
+
+interface Members {
+  readonly voters: readonly NodeId[];
+  readonly learners: readonly NodeId[];
+}
+
+function drawMembers(random: Random, nodeIds: readonly NodeId[], now: Members): Members {
+  const voters = new Set(now.voters);
+  const learners = new Set(now.learners);
+  const isMember = (nodeId: NodeId): boolean => voters.has(nodeId) || learners.has(nodeId);
+  // One change most of the time; several are one joint step.
+  const count = oneOf(random, [1, 1, 2, 3]);
+  for (let i = 0; i < count; i++) {
+    const nodeId = oneOf(random, nodeIds);
+    const wasMember = isMember(nodeId);
+    voters.delete(nodeId);
+    learners.delete(nodeId);
+    switch (
+      oneOf(
+        random,
+        wasMember ? (['voter', 'learner', 'none'] as const) : (['voter', 'learner'] as const),
+      )
+    ) {
+      case 'voter':
+        voters.add(nodeId);
+        break;
+      case 'learner':
+        learners.add(nodeId);
+        break;
+      case 'none':
+        break;
+    }
+  }
+  return { voters: [...voters].sort(), learners: [...learners].sort() };
+}
+
+/** What each node is to be, whatever it is now. */
+function placesOf(nodeIds: readonly NodeId[], members: Members): MembershipChange[] {
+  return nodeIds.map((nodeId) => {
+    if (members.voters.includes(nodeId)) return { kind: 'addVoter', nodeId };
+    return { kind: members.learners.includes(nodeId) ? 'addLearner' : 'remove', nodeId };
+  });
+}
+
+function differences(
+  nodeIds: readonly NodeId[],
+  now: Members,
+  wanted: Members,
+): MembershipChange[] {
+  const present = placesOf(nodeIds, now);
+  return placesOf(nodeIds, wanted).filter(({ kind }, at) => kind !== present[at]?.kind);
+}
+
+/** Whether every partition keeps a quorum, in all its possible configurations, when the seat's data is lost. */
+export function mayLose(world: World, seat: Seat): boolean {
+  const lost = lostSeats(world);
+  lost.add(seat.nodeId);
+  // Any nodes may become the voters of a partition.
+  if (world.ranges !== undefined && 2 * lost.size >= world.ranges.votersMin) return false;
+  return possibleVoters(world).every((voters) => {
+    const left = voters.filter((nodeId) => !lost.has(nodeId)).length;
+    return 2 * left > voters.length;
+  });
+}
+
+export function isAnythingLost(world: World): boolean {
+  return lostSeats(world).size > 0;
+}
+
+/** Nodes that have lost their data. */
+function lostSeats(world: World): Set<NodeId> {
+  const lost = new Set<NodeId>();
+  for (const { nodeId, isLost, expected, disk } of world.seats.values()) {
+    if (isLost || expected !== undefined || disk.rotten().length > 0) lost.add(nodeId);
+  }
+  return lost;
+}
+
+/** Voters of every configuration that a replica is in, or that was asked for in this run. */
+function possibleVoters(world: World): (readonly NodeId[])[] {
+  const found: (readonly NodeId[])[] = [world.settings.nodeIds];
+  for (const { host } of openLives(world)) {
+    for (const { raft } of host?.partitions.values() ?? []) {
+      found.push(...halvesOf(raft.confState).map((half) => namesOf(world, half)));
+    }
+  }
+  for (const { voters } of world.wantedVoters) found.push(voters);
+  return found;
+}
+
+function halvesOf({ voters, votersOutgoing }: ConfState): (readonly number[])[] {
+  return [voters, votersOutgoing].filter((half) => half.length > 0);
+}
+
+function namesOf(world: World, replicas: readonly number[]): NodeId[] {
+  // A former number and its successor are one node.
+  const names = replicas.map((replica) => world.safety.nodeIdOf(replica) ?? String(replica));
+  return [...new Set(names)].sort();
+}

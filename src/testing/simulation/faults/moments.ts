@@ -1,0 +1,296 @@
+// Faults that wait for the moment at which they do most harm: a leader that was just elected, entries that just reached a
+// quorum, an answer on which everything depends. At any other moment most of them would show nothing.
+
+import type { Random } from '../../../base/random.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { quorumSize } from '../../../raft/quorum.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { oneOf } from '../plan/options.ts';
+import type { LinkState } from '../platform/network.ts';
+import { beginLater, endLife } from '../processes/lives.ts';
+import { type Life, leaderOf, type Moment, type MomentListener, type World } from '../world.ts';
+import {
+  askForCheckpoint,
+  disturbLinks,
+  pairsBetween,
+  setAllLinks,
+  transfer,
+} from './interventions.ts';
+import { changeVoters, isAnythingLost, votersMin } from './membership.ts';
+
+/** How often a voter that gets a snapshot is looked for, and in which milliseconds. */
+export const looksMax = 200;
+const lookMs = 10;
+
+/** Hands leadership to the first voter that gets a snapshot, while it does. */
+export function transferToCatchingUp(
+  world: World,
+  partitionId: PartitionId,
+  looksLeft: number,
+): void {
+  if (world.isOver || looksLeft === 0) return;
+  const leader = leaderOf(world, partitionId);
+  const raft = leader?.host?.partitions.get(partitionId)?.raft;
+  const isCatchingUp = (id: ReplicaId): boolean => raft?.progress.get(id)?.state === 'snapshot';
+  const id = raft?.confState.voters.find(isCatchingUp);
+  const to = id === undefined ? undefined : world.safety.nodeIdOf(id);
+  if (leader !== undefined && to !== undefined) {
+    transfer(world, leader, { partitionId, to });
+    return;
+  }
+  world.time.setTimer(lookMs, () => transferToCatchingUp(world, partitionId, looksLeft - 1));
+}
+
+interface Alternation {
+  readonly random: Random;
+  readonly partitionId: PartitionId;
+  readonly rounds: number;
+  readonly state: LinkState;
+  readonly cutOff: NodeId | undefined;
+}
+
+/**
+ * Cuts the leader off until another one is elected, or nobody for too long; then it is the other one's turn, after its
+ * grace, or as soon as it has brought an older term's entries to a quorum and nothing of its own (Figure 8).
+ */
+export function alternate(world: World, alternation: Alternation): void {
+  const { random, partitionId, rounds, cutOff, state } = alternation;
+  const { electionMs } = world.settings;
+  /** How long the next leader may work before it is cut off. */
+  const graceMs = random.below(oneOf(random, [1, 1, 20, electionMs, electionMs]));
+  const leader = leaderOf(world, partitionId)?.seat.nodeId;
+  if (world.isOver || rounds === 0 || leader === undefined) {
+    if (cutOff !== undefined) setAllLinks(world, cutOff, 'up');
+    return;
+  }
+  setAllLinks(world, leader, state);
+  if (cutOff !== undefined && cutOff !== leader) setAllLinks(world, cutOff, 'up');
+  let timer: Timer | undefined;
+  const goOn = (roundsLeft: number): void => {
+    world.momentListeners.delete(listener);
+    timer?.cancel();
+    alternate(world, { ...alternation, rounds: roundsLeft, cutOff: leader });
+  };
+  const wait = (ms: number, roundsLeft: number): void => {
+    timer?.cancel();
+    timer = world.time.setTimer(ms, () => goOn(roundsLeft));
+  };
+  let next: NodeId | undefined;
+  const listener: MomentListener = (moment, ofPartition, nodeId) => {
+    if (ofPartition !== partitionId || nodeId === leader) return;
+    if (moment === 'elected') {
+      next = nodeId;
+      // At once means before what the new leader sends can arrive anywhere.
+      if (graceMs === 0) goOn(rounds - 1);
+      else wait(graceMs, rounds - 1);
+    } else if (moment === 'fragile' && nodeId === next) {
+      goOn(rounds - 1);
+    }
+  };
+  world.momentListeners.add(listener);
+  wait(6 * electionMs, 0);
+}
+
+/** Operations that reach a node at once. */
+const rushMax = 10;
+
+/** Election timeouts in which a moment is waited for. */
+const momentElections = 8;
+
+/** Calls `then` at the next such moment in the partition, with its node; or without one when it does not come soon. */
+function atNext(
+  world: World,
+  awaited: { readonly moment: Moment; readonly partitionId: PartitionId },
+  then: (nodeId: NodeId | undefined) => void,
+): void {
+  const end = (nodeId: NodeId | undefined): void => {
+    world.momentListeners.delete(listener);
+    timer.cancel();
+    if (!world.isOver) then(nodeId);
+  };
+  const listener: MomentListener = (moment, partitionId, nodeId) => {
+    if (moment === awaited.moment && partitionId === awaited.partitionId) end(nodeId);
+  };
+  world.momentListeners.add(listener);
+  const timer = world.time.setTimer(momentElections * world.settings.electionMs, () =>
+    end(undefined),
+  );
+}
+
+/**
+ * Figure 8 of the paper. Two leaders in a row are cut off, each with entries that nobody else has. The first one comes back,
+ * leads again and brings its old entries to a quorum; before it has done so with a new one, the second one takes its place.
+ */
+export function duel(world: World, random: Random, partitionId: PartitionId): void {
+  const first = leaderOf(world, partitionId)?.seat.nodeId;
+  if (first === undefined) return;
+  setAllLinks(world, first, 'cut');
+  world.rush({ random, partitionId, nodeId: first, isReading: false, countMax: rushMax });
+  atNext(world, { moment: 'elected', partitionId }, (second) => {
+    if (second === undefined) {
+      setAllLinks(world, first, 'up');
+      return;
+    }
+    // Before what the second one sends can arrive.
+    makeDecisive(world, first, second);
+    atNext(world, { moment: 'fragile', partitionId }, () => {
+      makeDecisive(world, second, first);
+      atNext(world, { moment: 'elected', partitionId }, () => {
+        for (const nodeId of world.settings.nodeIds) setAllLinks(world, nodeId, 'up');
+      });
+    });
+  });
+}
+
+/** Leaves `nodeId` a bare majority without `rival`: with the latest entries of these, only it can be elected. */
+function makeDecisive(world: World, nodeId: NodeId, rival: NodeId): void {
+  const { nodeIds } = world.settings;
+  const others = nodeIds.filter((other) => other !== nodeId && other !== rival);
+  const majority = [nodeId, ...others].slice(0, quorumSize(nodeIds.length));
+  for (const other of nodeIds) setAllLinks(world, other, 'up');
+  for (const [from, to] of pairsBetween(world, majority)) world.network.setLink(from, to, 'cut');
+}
+
+/**
+ * A leader and too few followers for a quorum are cut off and take writes. The others replace it and compact their logs, so
+ * that it finds a snapshot in the place of its own entries when it is back. Then it is asked to lead again. Meanwhile clients
+ * read what it has.
+ */
+export function comeback(world: World, random: Random, partitionId: PartitionId): void {
+  const { nodeIds, electionMs } = world.settings;
+  const leader = leaderOf(world, partitionId);
+  if (leader === undefined) return;
+  const { nodeId } = leader.seat;
+  const others = nodeIds.filter((other) => other !== nodeId);
+  const start = random.below(others.length);
+  const companionCount = Math.floor((nodeIds.length - 1) / 2) - 1;
+  const companions = [...others.slice(start), ...others].slice(0, companionCount);
+  const pairs = pairsBetween(world, [nodeId, ...companions]);
+  const setLinks = (state: LinkState): void => {
+    for (const [from, to] of pairs) world.network.setLink(from, to, state);
+  };
+  const againMs = random.below(2 * electionMs);
+  const readMs = random.below(electionMs / 2);
+  const knownIndex = leader.host?.partitions.get(partitionId)?.raft.log.commitIndex ?? 0;
+  const rush = { random, partitionId, countMax: rushMax };
+  setLinks('cut');
+  world.rush({ ...rush, nodeId, isReading: false });
+  atNext(world, { moment: 'elected', partitionId }, (successorId) => {
+    const successor = leaderOf(world, partitionId);
+    if (successor !== undefined) askForCheckpoint(world, successor, partitionId);
+    if (successorId !== undefined) world.rush({ ...rush, nodeId: successorId, isReading: false });
+    // It may not know yet that it was replaced, and must not answer with what is old.
+    world.time.setTimer(readMs, () => {
+      if (!world.isOver) world.rush({ ...rush, nodeId, isReading: true });
+    });
+    whenCompacted(world, { partitionId, index: knownIndex + 1, looksLeft: looksMax }, () => {
+      setLinks('up');
+      world.time.setTimer(againMs, () => {
+        const present = leaderOf(world, partitionId);
+        if (world.isOver || present === undefined) return;
+        transfer(world, present, { partitionId, to: nodeId });
+      });
+    });
+  });
+}
+
+/** Calls `then` when the leader has compacted the entry at `index`, or has not for too long. */
+function whenCompacted(
+  world: World,
+  awaited: {
+    readonly partitionId: PartitionId;
+    readonly index: LogIndex;
+    readonly looksLeft: number;
+  },
+  then: () => void,
+): void {
+  const { partitionId, index, looksLeft } = awaited;
+  if (world.isOver) return;
+  const log = leaderOf(world, partitionId)?.host?.partitions.get(partitionId)?.raft.log;
+  if (looksLeft === 0 || (log !== undefined && log.compactedIndex >= index)) {
+    then();
+    return;
+  }
+  world.time.setTimer(lookMs, () =>
+    whenCompacted(world, { ...awaited, looksLeft: looksLeft - 1 }, then),
+  );
+}
+
+/**
+ * The one message that a leader waits for is lost, and the connection stays: the request to take over leadership, or the
+ * answer of a replica that has installed a snapshot.
+ */
+export function lostWord(world: World, random: Random, partitionId: PartitionId): void {
+  const { nodeIds, electionMs } = world.settings;
+  const leader = leaderOf(world, partitionId);
+  const others = nodeIds.filter((nodeId) => nodeId !== leader?.seat.nodeId);
+  if (leader === undefined) return;
+  const other = oneOf(random, others);
+  const moment = oneOf(random, ['handingOver', 'restored'] as const);
+  // Shorter than what the ends of a connection notice.
+  const briefMs = 1 + random.below(Math.min(electionMs, 1_000));
+  // The request to take over is repeated for an election timeout.
+  const forMs = moment === 'handingOver' ? Math.min(2 * briefMs, electionMs) : briefMs;
+  atNext(world, { moment, partitionId }, (nodeId) => {
+    if (nodeId === undefined) return;
+    const links = pairsBetween(world, [nodeId]).filter(([from]) => from === nodeId);
+    disturbLinks(world, links, 'silent', forMs);
+  });
+  if (moment === 'handingOver') transfer(world, leader, { partitionId, to: other });
+  else leaveBehind(world, random, { partitionId, leader, nodeId: other });
+}
+
+/** Cuts a follower off until the leader has compacted what it lacks. */
+function leaveBehind(
+  world: World,
+  random: Random,
+  {
+    partitionId,
+    leader,
+    nodeId,
+  }: { readonly partitionId: PartitionId; readonly leader: Life; readonly nodeId: NodeId },
+): void {
+  const lastIndex = leader.host?.partitions.get(partitionId)?.raft.log.lastIndex ?? 0;
+  const at = { random, partitionId, nodeId: leader.seat.nodeId };
+  setAllLinks(world, nodeId, 'cut');
+  world.rush({ ...at, isReading: false, countMax: rushMax });
+  askForCheckpoint(world, leader, partitionId);
+  whenCompacted(world, { partitionId, index: lastIndex + 1, looksLeft: looksMax }, () =>
+    setAllLinks(world, nodeId, 'up'),
+  );
+}
+
+/**
+ * The voters become so few that the removed ones alone were a majority before. As soon as the leader knows that it is so, both
+ * sides are cut off from each other and the leader dies: the former majority elects one by the old configuration, which the
+ * few that are left must not do by the new one.
+ */
+export function divide(world: World, random: Random, partitionId: PartitionId): void {
+  const { nodeIds, electionMs } = world.settings;
+  const leader = leaderOf(world, partitionId);
+  const confState = leader?.host?.partitions.get(partitionId)?.raft.confState;
+  if (leader === undefined || confState === undefined || isAnythingLost(world)) return;
+  const others = nodeIds.filter((nodeId) => nodeId !== leader.seat.nodeId);
+  const left = [leader.seat.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));
+  if (left.length < votersMin || confState.voters.length < nodeIds.length) return;
+  const pairs = pairsBetween(world, left);
+  const dieMs = random.below(20);
+  const apartMs = (2 + random.below(4)) * electionMs;
+  atNext(world, { moment: 'changeCommitted', partitionId }, (nodeId) => {
+    if (nodeId === undefined) return;
+    disturbLinks(world, pairs, 'cut', apartMs);
+    atNext(world, { moment: 'joint', partitionId }, () => {
+      world.time.setTimer(dieMs, () => {
+        if (world.isOver) return;
+        endLife(world, leader, 'kill');
+        beginLater(world, leader.seat, dieMs);
+      });
+    });
+  });
+  changeVoters(world, partitionId, left);
+  world.time.setTimer(apartMs + momentElections * electionMs, () => {
+    if (!world.isOver) changeVoters(world, partitionId, nodeIds);
+  });
+}

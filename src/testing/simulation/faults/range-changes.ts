@@ -1,0 +1,118 @@
+// The planned changes of the partitions. Each is one call through any node, by the newest map. It is not repeated: what
+// has begun, the cluster must finish by itself.
+
+import type { Random } from '../../../base/random.ts';
+import type { HashRange } from '../../../cluster/hash-ranges.ts';
+import type { MemberRole } from '../../../cluster/member-plan.ts';
+import type { KommanderNode, WaitOptions } from '../../../node/shared/api/node.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { drawFactor, drawPlacement } from '../checks/placement.ts';
+import { oneOf } from '../plan/options.ts';
+import { keylessIds } from '../records/ranges.ts';
+import { checkTyped, isFixed, openLives, rangesOf, type World } from '../world.ts';
+
+/** More partitions would cost steps, and each would see fewer changes. */
+const rangesMax = 6;
+const keylessMax = 2;
+
+export function splitRange(world: World, random: Random): void {
+  const ranges = changingRanges(world);
+  if (ranges.length >= Math.max(rangesMax, world.settings.partitions + 1))
+    return mergeRanges(world, random);
+  const { partitionId, fromHash, endHash } = oneOf(random, ranges);
+  const at = fromHash + Math.floor(random.unit() * (endHash - fromHash));
+  const where = random.below(2) === 0 ? { at } : {};
+  order(world, random, `split ${partitionId}`, (node, limits) =>
+    node.splitPartition(partitionId, { ...limits, ...where }),
+  );
+}
+
+export function mergeRanges(world: World, random: Random): void {
+  const ranges = changingRanges(world);
+  if (ranges.length === 1) return splitRange(world, random);
+  const at = random.below(ranges.length - 1);
+  const pair = ranges.slice(at, at + 2).map(({ partitionId }) => partitionId);
+  const [targetId = 0, sourceId = 0] = random.below(2) === 0 ? pair : pair.reverse();
+  order(world, random, `merge ${sourceId} to ${targetId}`, (node, limits) =>
+    node.mergePartitions(targetId, sourceId, limits),
+  );
+}
+
+/** Fixed partitions have the lowest hashes, so the others are neighbours. */
+function changingRanges(world: World): HashRange[] {
+  return rangesOf(world).map.ranges.filter(({ partitionId }) => !isFixed(world, partitionId));
+}
+
+export function createOrRemove(world: World, random: Random): void {
+  const partitionId = keylessIds(rangesOf(world))[random.below(keylessMax)];
+  if (partitionId === undefined)
+    return order(world, random, 'create', (node, limits) =>
+      node.createPartition({ ...limits, ...drawPlacement(world, random) }),
+    );
+  order(world, random, `remove ${partitionId}`, (node, limits) =>
+    node.removePartition(partitionId, limits),
+  );
+}
+
+/** Changes the placement of a partition, or for partition 0 the settings of the cluster. */
+export function place(world: World, random: Random, partitionId: PartitionId): void {
+  if (!rangesOf(world).isPlaced) return;
+  const wanted =
+    partitionId === 0
+      ? { replicationFactor: drawFactor(world, random), paused: random.below(4) === 0 }
+      : drawPlacement(world, random);
+  order(world, random, `place ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
+    partitionId === 0
+      ? node.setBalance(wanted, limits)
+      : node.setPlacement(partitionId, wanted, limits),
+  );
+}
+
+/** Gives a partition other members, whatever else it takes part in. */
+export function moveReplicas(world: World, random: Random, partitionId: PartitionId): void {
+  // The roles in a fleet are up to its own operator.
+  if (world.fleet !== undefined) return place(world, random, partitionId);
+  const left = [...world.settings.nodeIds];
+  const voterCount = rangesOf(world).votersMin + random.below(2);
+  const wanted: Record<string, MemberRole> = {};
+  for (let count = 0; left.length > 0; count++) {
+    const [nodeId = ''] = left.splice(random.below(left.length), 1);
+    wanted[nodeId] =
+      count < voterCount ? 'voter' : oneOf(random, ['none', 'none', 'none', 'learner'] as const);
+  }
+  order(world, random, `move ${partitionId} ${JSON.stringify(wanted)}`, (node, limits) =>
+    node.setMembers(wanted, { ...limits, partitions: [partitionId] }),
+  );
+}
+
+/** Makes a call of the operator through any node. */
+function order(
+  world: World,
+  random: Random,
+  what: string,
+  call: (node: KommanderNode, limits: WaitOptions) => Promise<unknown>,
+): void {
+  const ranges = rangesOf(world);
+  const lives = openLives(world);
+  const life = lives.length === 0 ? undefined : oneOf(random, lives);
+  const node = life?.node;
+  if (life === undefined || node === undefined) return;
+  const timeoutMs = oneOf(random, [1, 5, 20]) * world.settings.electionMs;
+  const where = { nodeId: node.nodeId };
+  const { promise: answer, resolve } = Promise.withResolvers<string>();
+  world.log.note('call', where, { what });
+  ranges.callCount += 1;
+  life.clock.input(() => {
+    call(node, { timeoutMs }).then(
+      () => resolve('done'),
+      (error: unknown) => {
+        checkTyped(world, error);
+        resolve(String(error));
+      },
+    );
+  });
+  void Promise.race([answer, life.end]).then((outcome) => {
+    ranges.callCount -= 1;
+    world.log.note('call-ended', where, { what, outcome });
+  });
+}

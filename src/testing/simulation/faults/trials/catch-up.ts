@@ -1,0 +1,106 @@
+// A follower is cut off until the leader has compacted what it lacks, and comes back among steady writes. Its disk is half as
+// fast again as the writes, and the state is so large that a checkpoint falls due while it works off the log.
+
+import type { PartitionId, WalBatch } from '../../../../ports/wal.ts';
+import { entryBytesOf } from '../../../../raft/log.ts';
+import { isMember } from '../../../../raft/membership.ts';
+import { Role } from '../../../../raft/types.ts';
+import { oneOf } from '../../plan/options.ts';
+import { ViolationError } from '../../records/violation.ts';
+import { isFixed, type Life, leaderOf, type World } from '../../world.ts';
+import { setAllLinks } from '../interventions.ts';
+import { type Scene, waitUntil } from './health.ts';
+
+const entryBytes = 1_000;
+/** Writes per election timeout. */
+const writeCount = 10;
+const stateBytes = 60_000;
+/** How much faster than the writes the follower is. */
+const speed = 1.5;
+const snapshotsMax = 2;
+
+export async function catchUp(world: World, scene: Scene): Promise<void> {
+  const { trial, random, life } = scene;
+  const { electionMs, applyMsMax, nodeSettings } = world.settings;
+  const { trailingEntries = 0, checkpointEntries = 0 } = nodeSettings;
+  // Otherwise the state machine is too slow, or the log is not compacted within a trial.
+  if (applyMsMax > 5 || Math.max(trailingEntries, checkpointEntries) > 100) return;
+  const followed = followedIds(world, life);
+  if (followed.length === 0 || world.play?.examine === undefined) return;
+  const partitionId = oneOf(random, followed);
+  const leader = leaderOf(world, partitionId);
+  if (leader === undefined) return;
+  trial.paddings.set(partitionId, stateBytes);
+  // Other writes would make the follower slower than the load.
+  world.lullUntilMs = world.time.monotonicMs() + electionMs;
+  void world.play.examine({
+    kind: 'catchUp',
+    partitionId,
+    nodeId: leader.seat.nodeId,
+    entryBytes,
+    gapMs: electionMs / writeCount,
+    get isOn() {
+      return world.trial === trial;
+    },
+  });
+  await fallBehindAndReturn(world, scene, { leader, partitionId });
+}
+
+/** The partitions with keys in which this process follows another. */
+function followedIds(world: World, { host }: Life): PartitionId[] {
+  return (world.ranges?.map.ranges ?? [])
+    .map(({ partitionId }) => partitionId)
+    .filter((partitionId) => {
+      const raft = host?.partitions.get(partitionId)?.raft;
+      if (raft === undefined || isFixed(world, partitionId)) return false;
+      return raft.role === Role.follower && isMember(raft.confState, raft.id);
+    });
+}
+
+async function fallBehindAndReturn(
+  world: World,
+  { trial, life }: Scene,
+  { leader, partitionId }: { readonly leader: Life; readonly partitionId: PartitionId },
+): Promise<void> {
+  const { nodeId } = life.seat;
+  const own = life.host?.partitions.get(partitionId)?.raft;
+  const led = leader.host?.partitions.get(partitionId)?.raft;
+  if (own === undefined || led === undefined) return;
+  const circumstances = (): string =>
+    [led.currentTerm, led.role, led.confIndex, world.ranges?.map.version].join();
+  const first = circumstances();
+  const isDisturbed = (): boolean => {
+    world.lullUntilMs = world.time.monotonicMs() + world.settings.electionMs;
+    const isChanging = (world.ranges?.map.changes.length ?? 0) > 0;
+    return isChanging || leader.clock.isDead || life.clock.isDead || circumstances() !== first;
+  };
+  setAllLinks(world, nodeId, 'cut');
+  const isBehind = () => isDisturbed() || led.log.compactedIndex > own.log.lastIndex;
+  const hasFallenBehind = await waitUntil(world, { trial, elections: 20 }, isBehind);
+  setAllLinks(world, nodeId, 'up');
+  if (!hasFallenBehind) return;
+  world.log.note('catches-up', { nodeId, partitionId });
+  trial.delays.set(nodeId, (batch) => delayOf(world, batch, partitionId));
+  const snapshotIndexes = new Set([life.restoredIndexes.get(partitionId)]);
+  await waitUntil(world, { trial, elections: 60 }, () => {
+    if (isDisturbed()) return true;
+    const count = snapshotIndexes.add(life.restoredIndexes.get(partitionId)).size - 1;
+    if (count > snapshotsMax)
+      throw new ViolationError(
+        'A follower that is faster than the writes catches up with one snapshot, or two',
+        `${nodeId} has needed ${count}`,
+        partitionId,
+      );
+    const storedIndex = led.progress.get(own.id)?.matchIndex ?? 0;
+    if (led.log.lastIndex - storedIndex > 2) return false;
+    world.coverage.caughtUp += 1;
+    return true;
+  });
+}
+
+function delayOf({ settings }: World, { writes }: WalBatch, partitionId: PartitionId): number {
+  const write = writes.find((each) => each.partitionId === partitionId);
+  if (write === undefined) return 0;
+  const bytes = entryBytesOf(write.entries) + (write.resetLog ? stateBytes : 0);
+  return (bytes / (speed * writeCount * entryBytes)) * settings.electionMs;
+}

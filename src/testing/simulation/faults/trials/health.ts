@@ -1,0 +1,62 @@
+// Who counts as healthy in a trial. The definitions are narrow: a rule of progress applies only where nothing but the one
+// sick node can explain a delay.
+
+import type { Random } from '../../../../base/random.ts';
+import type { NodeId } from '../../../../ports/transport.ts';
+import { isMember } from '../../../../raft/membership.ts';
+import { quorumSize } from '../../../../raft/quorum.ts';
+import type { ReplicaId } from '../../../../raft/types.ts';
+import { pause } from '../../clients/clients.ts';
+import type { Trial } from '../../records/trial.ts';
+import { type Life, openLives, partitionIds, type World } from '../../world.ts';
+
+/** What the course of a trial is given. */
+export interface Scene {
+  readonly trial: Trial;
+  readonly random: Random;
+  /** A process without which every partition has a quorum. */
+  readonly life: Life;
+}
+
+/** After a power failure, peers need this long to give up their connections to the former process and make new ones. */
+const reconnectionMs = 3_500;
+
+/** Processes that their peers can reach, and that run as members that nobody has asked to go. */
+export function steadyLives(world: World): Life[] {
+  const nowMs = world.time.monotonicMs();
+  return openLives(world).filter(({ host, seat }) => {
+    const wish = world.fleet?.wishes.get(seat.nodeId);
+    const isStaying = world.fleet === undefined || wish?.mayBeRemoved === false;
+    const isConnected = nowMs - seat.endedAtMs >= reconnectionMs;
+    return host?.state === 'running' && isStaying && isConnected;
+  });
+}
+
+/** Whether every partition has a quorum of steady processes without this node, by the word of each of its members. */
+export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
+  const healthy = steadyLives(world).filter(({ seat }) => seat.nodeId !== nodeId);
+  const ids = new Set(healthy.map(({ seat }) => seat.replicaId));
+  const isQuorum = (voters: readonly ReplicaId[]): boolean =>
+    voters.length === 0 || voters.filter((id) => ids.has(id)).length >= quorumSize(voters.length);
+  const lives = openLives(world);
+  return [0, ...partitionIds(world)].every((partitionId) => {
+    const replicas = lives.flatMap(({ host }) => host?.partitions.get(partitionId)?.raft ?? []);
+    const [newest] = replicas.toSorted((a, b) => b.confIndex - a.confIndex);
+    return replicas
+      .filter(({ id }) => newest !== undefined && isMember(newest.confState, id))
+      .every(({ confState }) => isQuorum(confState.voters) && isQuorum(confState.votersOutgoing));
+  });
+}
+
+/** Looks four times per election timeout. @returns whether it came to hold within that many, and before the trial's end */
+export async function waitUntil(
+  world: World,
+  { trial, elections }: { readonly trial: Trial; readonly elections: number },
+  holds: () => boolean,
+): Promise<boolean> {
+  for (let count = 0; count < 4 * elections && world.trial === trial; count++) {
+    if (holds()) return true;
+    await pause(world, world.settings.electionMs / 4);
+  }
+  return false;
+}

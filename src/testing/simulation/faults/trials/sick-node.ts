@@ -1,0 +1,72 @@
+// A node that hears its leaders, but cannot store or apply. The model judges what callers get meanwhile
+// (`models/progress/sick-node.ts`); here it is told for how long the others have been healthy.
+
+import type { NodeId } from '../../../../ports/transport.ts';
+import { pause } from '../../clients/clients.ts';
+import { oneOf } from '../../plan/options.ts';
+import type { SicknessView } from '../../records/trial.ts';
+import { partitionIds, type World } from '../../world.ts';
+import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.ts';
+
+const sicknesses = ['diskStayedFull', 'diskHung', 'diskStayedSlow', 'machinesStalled'] as const;
+type Sickness = (typeof sicknesses)[number];
+
+/** Election timeouts for which a node is sick in a run without a model, and at most with one. */
+const sickElections = 20;
+const sickElectionsMax = 200;
+
+export async function sickNode(world: World, scene: Scene): Promise<void> {
+  const { trial, random, life } = scene;
+  const { nodeId } = life.seat;
+  const sickness = oneOf(random, sicknesses);
+  const soundSinceMs = new Map<NodeId, number>();
+  let isSick = false;
+  // Earlier faults still end by themselves, and partitions are added, so the sickness is renewed at every look.
+  void waitUntil(world, { trial, elections: sickElectionsMax }, () => {
+    if (isSick) afflict(world, scene, sickness);
+    noteSound(world, nodeId, soundSinceMs);
+    return false;
+  }).then(() => trial.cure());
+  trial.remedies.push(() => {
+    life.seat.disk.heal();
+    life.stalls.clear();
+  });
+  const view: SicknessView = {
+    kind: 'sickNode',
+    nodeId,
+    get isOn() {
+      return world.trial === trial;
+    },
+    strike() {
+      isSick = true;
+      world.log.note('sick', { nodeId }, { sickness });
+      world.coverage[sickness] += 1;
+      afflict(world, scene, sickness);
+    },
+    isSoundSince(other, sinceMs) {
+      noteSound(world, nodeId, soundSinceMs);
+      return view.isOn && (soundSinceMs.get(other) ?? Infinity) <= sinceMs;
+    },
+  };
+  if (world.play?.examine !== undefined) return world.play.examine(view);
+  view.strike();
+  await pause(world, sickElections * world.settings.electionMs);
+}
+
+function afflict(world: World, { trial, life }: Scene, sickness: Sickness): void {
+  const { seat, stalls } = life;
+  const { electionMs } = world.settings;
+  if (sickness === 'diskStayedFull') seat.disk.state = 'full';
+  if (sickness === 'diskHung') trial.delays.set(seat.nodeId, () => Infinity);
+  if (sickness === 'diskStayedSlow') seat.disk.syncMsMax = 6 * electionMs;
+  if (sickness === 'machinesStalled')
+    for (const partitionId of partitionIds(world)) stalls.set(partitionId, Infinity);
+}
+
+function noteSound(world: World, sickId: NodeId, soundSinceMs: Map<NodeId, number>): void {
+  const lives = hasQuorumsWithout(world, sickId) ? steadyLives(world) : [];
+  for (const { nodeId, life } of world.seats.values()) {
+    if (life === undefined || !lives.includes(life)) soundSinceMs.delete(nodeId);
+    else if (!soundSinceMs.has(nodeId)) soundSinceMs.set(nodeId, world.time.monotonicMs());
+  }
+}

@@ -1,0 +1,39 @@
+// A member loses its disk, and the new one is so slow that the member stays a learner for a while. Partitions are merged, split
+// and placed just then. `fleet/voter-count.ts` judges their voters, and the end of the run that all changes finish.
+
+import type { Random } from '../../../../base/random.ts';
+import { isFormerOf } from '../../../../cluster/roster.ts';
+import { pause } from '../../clients/clients.ts';
+import { oneOf } from '../../plan/options.ts';
+import type { World } from '../../world.ts';
+import { fleetChanges } from '../fleet-changes.ts';
+import { somePartition } from '../interventions.ts';
+import { mergeRanges, place, splitRange } from '../range-changes.ts';
+import { type Scene, waitUntil } from './health.ts';
+
+export async function slowReadmission(world: World, { trial, random }: Scene): Promise<void> {
+  const { fleet, ranges, settings } = world;
+  if (fleet === undefined || ranges === undefined) return;
+  fleetChanges.loseDisk(world, random);
+  const seat = [...world.seats.values()].find(({ expected }) => expected === 'readmission');
+  if (seat === undefined) return;
+  // Each partition takes its own time, so some are finished before others.
+  trial.delays.set(seat.nodeId, ({ writes }) =>
+    writes.some(({ partitionId }) => partitionId > 0) ? random.below(3 * settings.electionMs) : 0,
+  );
+  const isLearner = (): boolean =>
+    [...fleet.configurations].some(
+      ([partitionId, { plain }]) =>
+        partitionId > 0 && plain.learners.some((id) => isFormerOf(seat.replicaId, id)),
+    );
+  if (!(await waitUntil(world, { trial, elections: 30 }, isLearner))) return;
+  for (let count = 0; count < 6 && world.trial === trial && isLearner(); count++) {
+    world.coverage.changedInReadmission += 1;
+    oneOf(random, [mergeRanges, mergeRanges, mergeRanges, splitRange, placeSome])(world, random);
+    await pause(world, random.below(2 * settings.electionMs));
+  }
+}
+
+function placeSome(world: World, random: Random): void {
+  place(world, random, somePartition(world, random));
+}

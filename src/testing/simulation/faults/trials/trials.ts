@@ -1,0 +1,83 @@
+// The course of every trial: earlier faults are ended, the cluster settles, one node gets its fault, and is cured. A trial
+// that finds no fitting node is left out.
+
+import type { Random } from '../../../../base/random.ts';
+import type { FaultKind, TrialKind } from '../../plan/fault-kinds.ts';
+import { oneOf } from '../../plan/options.ts';
+import { beginLife } from '../../processes/lives.ts';
+import type { Trial } from '../../records/trial.ts';
+import { asViolation } from '../../records/violation.ts';
+import type { World } from '../../world.ts';
+import { catchUp } from './catch-up.ts';
+import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.ts';
+import { sickNode } from './sick-node.ts';
+import { slowReadmission } from './slow-readmission.ts';
+import { wrongClock } from './wrong-clock.ts';
+
+type Course = (world: World, scene: Scene) => Promise<void>;
+
+const ofRanges = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
+const ofPartitions = [...ofRanges, 'transfer', 'checkpoint'] as const;
+/** These often take the healthy quorum away for a while, and with it the verdict. So half of the trials go without them. */
+const ofNodes = [...ofPartitions, 'join', 'setRole', 'remove', 'replace'] as const;
+
+/** Election timeouts in which the cluster must settle. */
+const settlingElections = 30;
+
+export const trials: Readonly<Record<TrialKind, (world: World, random: Random) => void>> = {
+  sickNode: trialOf(sickNode, [ofPartitions, ofNodes]),
+  catchUp: trialOf(catchUp, [[]]),
+  wrongClock: trialOf(wrongClock, [[...ofPartitions, 'join']]),
+  slowReadmission: trialOf(slowReadmission, [ofPartitions, ofNodes]),
+};
+
+/** @param choices the lists of faults that may go on; each trial draws one */
+function trialOf(course: Course, choices: readonly (readonly FaultKind[])[]) {
+  return (world: World, random: Random): void => {
+    const trial = begin(world, oneOf(random, choices));
+    runCourse(world, { trial, random }, course).then(
+      () => trial.cure(),
+      (error: unknown) => {
+        world.violation ??= asViolation(error);
+      },
+    );
+  };
+}
+
+function begin(world: World, companions: readonly FaultKind[]): Trial {
+  const { promise: cured, resolve } = Promise.withResolvers<void>();
+  const trial: Trial = {
+    companions,
+    paddings: new Map(),
+    delays: new Map(),
+    cured,
+    remedies: [],
+    cure() {
+      if (world.trial !== trial) return;
+      world.trial = undefined;
+      world.log.note('trial-ended');
+      for (const remedy of trial.remedies) remedy();
+      resolve();
+    },
+  };
+  world.trial = trial;
+  world.machineTroubles = [];
+  world.network.heal(world.baseQuality);
+  for (const seat of world.seats.values()) {
+    seat.disk.heal();
+    seat.life?.stalls.clear();
+    seat.life?.clock.resume();
+    beginLife(world, seat);
+  }
+  return trial;
+}
+
+async function runCourse(world: World, scene: Omit<Scene, 'life'>, course: Course): Promise<void> {
+  const { trial, random } = scene;
+  const candidates = () =>
+    steadyLives(world).filter(({ seat }) => hasQuorumsWithout(world, seat.nodeId));
+  const limits = { trial, elections: settlingElections };
+  if (!(await waitUntil(world, limits, () => candidates().length >= 3))) return;
+  const lives = candidates();
+  if (lives.length > 0) await course(world, { ...scene, life: oneOf(random, lives) });
+}

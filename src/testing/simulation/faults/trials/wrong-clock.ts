@@ -1,0 +1,64 @@
+// The wall clock of one node is hours off, for a moment or for long. The node may restart or lead meanwhile, and it leads
+// after the correction. The models judge tickets, sessions, leases and the time of the log.
+
+import { pause } from '../../clients/clients.ts';
+import { oneOf } from '../../plan/options.ts';
+import { beginLife, endLife } from '../../processes/lives.ts';
+import { leaderOf, partitionIds, type Seat, type World } from '../../world.ts';
+import { transfer } from '../interventions.ts';
+import type { Scene } from './health.ts';
+
+const hourMs = 3_600_000;
+
+export async function wrongClock(world: World, { trial, random, life }: Scene): Promise<void> {
+  const { seat } = life;
+  const { electionMs } = world.settings;
+  const byMs = oneOf(random, [-1, 1, 1]) * oneOf(random, [2, 8, 24 * 30]) * hourMs;
+  const restart = (): void => {
+    if (seat.life !== undefined) endLife(world, seat.life, 'kill');
+    beginLife(world, seat);
+  };
+  let isWrong = true;
+  const correct = (): void => {
+    if (!isWrong) return;
+    isWrong = false;
+    shift(world, seat, -byMs);
+    world.clocksRightSinceMs = world.time.monotonicMs();
+  };
+  const goesOnAfter = async (elections: number): Promise<boolean> => {
+    await pause(world, elections * electionMs);
+    return world.trial === trial;
+  };
+  trial.remedies.push(correct);
+  world.clocksRightSinceMs = Infinity;
+  world.coverage[byMs > 0 ? 'clockAhead' : 'clockBehind'] += 1;
+  shift(world, seat, byMs);
+  const wrongElections = oneOf(random, [0.5, 3, 10]);
+  if (random.below(3) === 0) {
+    world.coverage.startedWithWrongClock += 1;
+    restart();
+  }
+  if (!(await goesOnAfter(wrongElections))) return;
+  if (random.below(2) === 0) handOverTo(world, seat);
+  if (!(await goesOnAfter(wrongElections))) return;
+  correct();
+  if (random.below(3) === 0) restart();
+  if (!(await goesOnAfter(2))) return;
+  handOverTo(world, seat);
+  if (!(await goesOnAfter(3))) return;
+  if (partitionIds(world).some((id) => leaderOf(world, id)?.seat === seat))
+    world.coverage.ledAfterWrongClock += 1;
+}
+
+function shift(world: World, seat: Seat, byMs: number): void {
+  world.log.note('clock-set', { nodeId: seat.nodeId }, { byMs });
+  seat.wallOffsetMs += byMs;
+  seat.life?.clock.jumpWall(byMs);
+}
+
+function handOverTo(world: World, { nodeId: to }: Seat): void {
+  for (const partitionId of partitionIds(world).slice(-8)) {
+    const leader = leaderOf(world, partitionId);
+    if (leader !== undefined) transfer(world, leader, { partitionId, to });
+  }
+}

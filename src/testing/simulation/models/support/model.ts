@@ -1,0 +1,125 @@
+// What a model is: one file in `models/` that exports `model`, uses the public API of simulated nodes under faults, and
+// checks the promises of one feature. The simulator's own rules are checked beside it. `model-play.ts` runs it.
+
+import type { KommanderError } from '../../../../base/errors.ts';
+import type { Random } from '../../../../base/random.ts';
+import type { KommanderNode } from '../../../../node/shared/api/node.ts';
+import type { NodeOptions } from '../../../../node/shared/api/options.ts';
+import type { CommittedEntry, StateMachine } from '../../../../ports/state-machine.ts';
+import type { NodeId } from '../../../../ports/transport.ts';
+import type { PartitionId } from '../../../../ports/wal.ts';
+import type { SimulationSettings } from '../../plan/options.ts';
+import type { ProfileName } from '../../plan/profiles.ts';
+import type { ProcessClock } from '../../platform/process-clock.ts';
+import type { TrialView } from '../../records/trial.ts';
+import type { Rush } from '../../world.ts';
+
+export interface Model<
+  Machine extends StateMachine = StateMachine,
+  Counter extends string = string,
+> {
+  /** The profiles that it is made for. The first one is the default. */
+  readonly profiles: readonly [ProfileName, ...ProfileName[]];
+  /** What each counter counts. A few short runs of the first profile must reach the first one. */
+  readonly counters: Readonly<Record<Counter, string>>;
+  /** Some seeds then have no state machines, and `applied` gets what listeners are told. */
+  readonly worksWithoutMachines?: boolean;
+  /** Replaces what the seed has drawn for the cluster. */
+  cluster?(random: Random): ModelCluster;
+  /** Called once per run, before any node starts. What the model remembers lives in this call. */
+  begin(run: ModelRun<Counter>): ModelParts<Machine>;
+}
+
+interface ModelCluster
+  extends Partial<Pick<SimulationSettings, 'partitions' | 'clients' | 'machines'>> {
+  readonly settings?: Partial<NodeOptions>;
+}
+
+/** Whatever one of these throws is a violation, unless its process is dead. */
+export interface ModelParts<Machine extends StateMachine> {
+  /** Without it, the key-value machine and its clients run, and the model must not write. */
+  stateMachine?(partitionId: PartitionId, nodeId: NodeId): Machine;
+  /** Whether the model has changed this state behind the log's back. Then it may differ, and raise an alarm. */
+  isAltered?(machine: Machine): boolean;
+  /** Further options for every process of this node. */
+  nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
+  /** The key by which an entry was routed. Required with `stateMachine` where partitions change. */
+  keyOf?(entry: CommittedEntry): string;
+  /** The first partitions, whose machines stay in memory and are never split or merged. They need no `keyOf`. */
+  readonly fixedIds?: readonly PartitionId[];
+  /** Brings the fault of a trial about, and judges progress meanwhile. It must return soon after the trial has ended. */
+  examine?(trial: TrialView, processes: readonly ModelProcess<Machine>[]): Promise<void>;
+  /** Called once per entry, in log order, when the first state machine has applied it. */
+  applied?(entry: CommittedEntry, result: unknown): void;
+  /** One operation of a client outside the nodes. It is repeated, with pauses, until the faults end. */
+  client?(client: ModelClient<Machine>): Promise<void>;
+  /**
+   * Runs once in every process, when its node is open: a pause holds it, and a crash ends it. It must stop writing when the
+   * faults end, and return at the latest after `finish`.
+   */
+  actor?(process: ModelProcess<Machine>): Promise<void>;
+  /** The last check, when the healed cluster is at rest. Time passes meanwhile, and it may call the nodes. */
+  finish?(processes: readonly ModelProcess<Machine>[]): Promise<void> | void;
+}
+
+export interface ModelRun<Counter extends string = string> {
+  readonly settings: SimulationSettings;
+  readonly random: Random;
+  /** The faults have ended. */
+  readonly isOver: boolean;
+  /** The true time, which no process knows. */
+  nowMs(): number;
+  /** The true time of day. */
+  wallMs(): number;
+  /** Since when no wall clock has been hours off; infinite while one is. */
+  readonly clocksRightSinceMs: number;
+  /** How often nodes have moved their time. */
+  readonly timeCorrectionCount: number;
+  /** The key with this number, for the model's writes. */
+  key(number: number): string;
+  /** Waits in true time. For clients and `finish`; an actor waits by its process. */
+  sleep(ms: number): Promise<void>;
+  count(counter: Counter): void;
+  /** Unless `holds`, the run ends after this step with a violation of `rule`. It does not throw. */
+  check(holds: boolean, rule: string, what: () => string, partitionId?: PartitionId): void;
+  /** Adds an event to reports and traces. */
+  note(name: string, fields: Readonly<Record<string, unknown>>): void;
+}
+
+export interface ModelProcess<Machine extends StateMachine = StateMachine> {
+  readonly node: KommanderNode;
+  /** The clock of its node, up to 2 % fast or slow; 5 % in the profile `leases`. */
+  readonly clock: Omit<ProcessClock, 'pause' | 'resume' | 'kill' | 'jumpWall'>;
+  readonly random: Random;
+  /** Resolves when the process is dead. */
+  readonly end: Promise<void>;
+  /** Resolves when the faults have ended, if the process lives then. */
+  readonly over: Promise<void>;
+  /** Waits by the clock of the process: longer in a pause, for ever after a crash. */
+  sleep(ms: number): Promise<void>;
+  /** The newest state machine that was made for the partition in this process. */
+  machine(partitionId: PartitionId): Machine | undefined;
+}
+
+export interface ModelClient<Machine extends StateMachine = StateMachine> {
+  /** No two operations with one id run at the same time. */
+  readonly id: number;
+  readonly random: Random;
+  /** What a fault wants of this client, if one has sent it. */
+  readonly rush: Pick<Rush, 'partitionId' | 'isReading'> | undefined;
+  /**
+   * Runs `work` in some process, often the same one. INVALID_ARGUMENT and errors without a code are violations.
+   *
+   * @param patienceMs after this time the answer counts as lost, and `work` goes on
+   */
+  call<Value>(
+    work: (process: ModelProcess<Machine>) => Promise<Value>,
+    patienceMs?: number,
+  ): Promise<Answer<Value>>;
+}
+
+/** `lost`: the process has died, or the client's patience has ended. */
+export type Answer<Value> =
+  | { readonly kind: 'done'; readonly value: Value }
+  | { readonly kind: 'failed'; readonly error: KommanderError }
+  | { readonly kind: 'lost' };

@@ -1,0 +1,228 @@
+// Runs a model (`model.ts`) in a simulated cluster: makes its state machines, starts its clients and actors, and turns what
+// they throw into violations.
+
+import { must } from '../../../../base/assert.ts';
+import { isKommanderError } from '../../../../base/errors.ts';
+import type { CommittedEntry, StateMachine } from '../../../../ports/state-machine.ts';
+import type { NodeId } from '../../../../ports/transport.ts';
+import { type Clients, pause, think } from '../../clients/clients.ts';
+import { oneOf, streamOf } from '../../plan/options.ts';
+import type { ProfileName } from '../../plan/profiles.ts';
+import { asViolation, ViolationError } from '../../records/violation.ts';
+import { waitFor } from '../../run/healing.ts';
+import { type KeyValueSimulation, keyValueProof } from '../../run/key-value-proof.ts';
+import type { Played } from '../../run/simulate.ts';
+import { type Life, openLives, type Play, type Rush, type World } from '../../world.ts';
+import type { Answer, Model, ModelClient, ModelParts, ModelProcess, ModelRun } from './model.ts';
+
+/** The options of one run for `simulate`, and the model's counters, which that run fills. */
+export interface ModelSimulation extends KeyValueSimulation, Played {
+  readonly counts: Readonly<Record<string, number>>;
+}
+
+interface Stage {
+  readonly world: World;
+  readonly clients: Clients;
+  readonly parts: ModelParts<StateMachine>;
+  readonly processes: Map<Life, ModelProcess>;
+  /** Partition and index of the entries that the model was told of. */
+  readonly applied: Set<string>;
+  clientCount: number;
+}
+
+const clientsMax = 8;
+
+/** As `keyValueProof`, with a model. */
+export function modelProof(
+  model: Model,
+  seed: number,
+  profile: ProfileName,
+  over: Partial<KeyValueSimulation> = {},
+): ModelSimulation {
+  const drawn = keyValueProof(seed, profile);
+  const cluster = model.cluster?.(streamOf(seed, 'model cluster'));
+  const counts = Object.fromEntries(Object.keys(model.counters).map((name) => [name, 0]));
+  return {
+    ...keyValueProof(seed, profile, {
+      clients: Math.min(drawn.clients ?? clientsMax, clientsMax),
+      ...(drawn.machines === 'none' && !model.worksWithoutMachines ? { machines: 'inMemory' } : {}),
+      ...cluster,
+      ...over,
+      settings: { ...drawn.settings, ...cluster?.settings, ...over.settings },
+    }),
+    counts,
+    play(world, clients) {
+      const parts = model.begin(runOf(world, counts));
+      const seen = { processes: new Map(), applied: new Set<string>(), clientCount: 0 };
+      return playOf({ world, clients, parts, ...seen });
+    },
+  };
+}
+
+function runOf(world: World, counts: Record<string, number>): ModelRun {
+  return {
+    settings: world.settings,
+    random: streamOf(world.settings.seed, 'model'),
+    get isOver() {
+      return world.isOver;
+    },
+    nowMs: () => world.time.monotonicMs(),
+    wallMs: () => world.time.wallMs(),
+    get clocksRightSinceMs() {
+      return world.clocksRightSinceMs;
+    },
+    get timeCorrectionCount() {
+      return world.coverage.timeCorrected;
+    },
+    key: (number) => `key${number}`,
+    sleep: (ms) => pause(world, ms),
+    count(counter) {
+      counts[counter] = (counts[counter] ?? 0) + 1;
+    },
+    check(holds, rule, what, partitionId) {
+      if (!holds) world.violation ??= new ViolationError(rule, what(), partitionId);
+    },
+    note: (name, fields) => world.log.note(name, {}, fields),
+  };
+}
+
+function playOf(stage: Stage): Play {
+  const { world, parts, processes } = stage;
+  const actors = { busyCount: 0 };
+  const open = (): ModelProcess[] => openLives(world).flatMap((life) => processes.get(life) ?? []);
+  return {
+    hasMachine: parts.stateMachine !== undefined,
+    machine: (id, nodeId) =>
+      observed(stage, parts.stateMachine?.(id, nodeId) ?? world.makeMachine(id)),
+    isAltered: (machine) => parts.isAltered?.(machine) === true,
+    nodeOptions: (nodeId) => parts.nodeOptions?.(nodeId) ?? {},
+    keyOf: (entry) => must(parts.keyOf?.(entry), 'a model has keyOf where partitions change'),
+    fixedIds: parts.fixedIds ?? [],
+    examine:
+      parts.examine &&
+      ((trial) => busy(world, stage.clients, () => parts.examine?.(trial, open()))),
+    told: (entry) => tellOnce(stage, entry, undefined),
+    start() {
+      if (parts.client === undefined) return;
+      for (let count = 0; count < world.settings.clients; count++) void keepCalling(stage);
+    },
+    opened(life) {
+      const process = processOf(world, life);
+      processes.set(life, process);
+      void busy(world, actors, () => within(life, async () => parts.actor?.(process)));
+    },
+    rush(rush) {
+      for (let count = 0; count < rush.countMax; count++)
+        void busy(world, stage.clients, () => parts.client?.(newClient(stage, rush)));
+    },
+    async finish() {
+      void busy(world, actors, () => parts.finish?.(open()));
+      await waitFor(world, actors, 'an actor or the last check of the model');
+    },
+  };
+}
+
+/** The machine itself is changed, not wrapped: a model may rely on its identity. */
+function observed(stage: Stage, machine: StateMachine): StateMachine {
+  const apply = machine.apply.bind(machine);
+  function tell(entries: readonly CommittedEntry[], results: readonly unknown[] | void) {
+    for (const [place, entry] of entries.entries()) tellOnce(stage, entry, results?.[place]);
+    return results;
+  }
+  machine.apply = (entries) => {
+    const outcome = apply(entries);
+    if (outcome instanceof Promise) return outcome.then((results) => tell(entries, results));
+    return tell(entries, outcome);
+  };
+  return machine;
+}
+
+function tellOnce({ parts, applied }: Stage, entry: CommittedEntry, result: unknown): void {
+  const name = `${entry.partitionId} ${entry.index}`;
+  if (!applied.has(name)) parts.applied?.(entry, result);
+  applied.add(name);
+}
+
+function processOf(world: World, life: Life): ModelProcess {
+  const { clock, seat, end } = life;
+  const leftMs = Math.max(0, world.settings.durationMs - world.time.monotonicMs());
+  return {
+    node: must(life.node, 'the node is open'),
+    clock,
+    random: streamOf(world.settings.seed, `actor ${seat.nodeId} ${life.number}`),
+    end,
+    over: new Promise((resolve) => world.time.setTimer(leftMs + 1, () => clock.input(resolve))),
+    sleep: (ms) => new Promise((resolve) => clock.setTimer(ms, resolve)),
+    machine: (partitionId) => life.machines.get(partitionId)?.inner,
+  };
+}
+
+async function keepCalling(stage: Stage): Promise<void> {
+  const { world, clients, parts } = stage;
+  const client = newClient(stage, undefined);
+  const thinkMs = oneOf(client.random, [20, 200, 500]);
+  for (let count = 0; count < world.settings.operationsMax; count++) {
+    await think(world, 1 + client.random.below(thinkMs));
+    if (world.isOver) return;
+    await busy(world, clients, () => parts.client?.(client));
+  }
+}
+
+function newClient(stage: Stage, rush: Rush | undefined): ModelClient {
+  const { world, clients, processes } = stage;
+  const id = stage.clientCount++;
+  const random = streamOf(world.settings.seed, `model client ${id}`);
+  const home: NodeId = rush?.nodeId ?? oneOf(random, world.settings.nodeIds);
+  return {
+    id,
+    random,
+    rush,
+    async call(work, patienceMs) {
+      while (openLives(world).length === 0) await pause(world, world.settings.electionMs);
+      const lives = openLives(world);
+      const isAtHome = rush !== undefined || random.below(2) === 0;
+      const life =
+        lives.find(({ seat }) => isAtHome && seat.nodeId === home) ?? oneOf(random, lives);
+      const process = must(processes.get(life), 'the node is open');
+      return new Promise((resolve) => {
+        if (patienceMs !== undefined)
+          world.time.setTimer(patienceMs, () => resolve({ kind: 'lost' }));
+        void busy(world, clients, async () => {
+          resolve((await within(life, () => answerOf(() => work(process)))) ?? { kind: 'lost' });
+        });
+      });
+    },
+  };
+}
+
+async function answerOf<Value>(work: () => Promise<Value>): Promise<Answer<Value>> {
+  try {
+    return { kind: 'done', value: await work() };
+  } catch (error) {
+    if (!isKommanderError(error) || error.code === 'INVALID_ARGUMENT') throw error;
+    return { kind: 'failed', error };
+  }
+}
+
+/** Runs `work` in a process. @returns undefined if that dies first */
+function within<Value>(life: Life, work: () => Promise<Value>): Promise<Value | undefined> {
+  return new Promise((resolve, reject) => {
+    life.end.then(() => resolve(undefined), reject);
+    life.clock.input(() => void work().then(resolve, reject));
+  });
+}
+
+/** Counts `work` while it runs. It never rejects. */
+async function busy(
+  world: World,
+  group: { busyCount: number },
+  work: () => unknown,
+): Promise<void> {
+  group.busyCount += 1;
+  try {
+    await work();
+  } catch (error) {
+    world.violation ??= asViolation(error);
+  }
+  group.busyCount -= 1;
+}

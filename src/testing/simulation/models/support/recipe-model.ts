@@ -1,0 +1,79 @@
+// What the models of the recipes share: every process opens the real recipes with its own clock, and works with them.
+
+import { isKommanderError } from '../../../../base/errors.ts';
+import { openRecipes, type Recipes, recipeMachine } from '../../../../recipes/recipes.ts';
+import type { Model, ModelProcess, ModelRun } from './model.ts';
+
+export interface Worker extends ModelProcess {
+  readonly recipes: Recipes;
+}
+
+interface RecipeParts {
+  /** Each is repeated in every process, with pauses, until the faults end and the recipes are closed. */
+  readonly steps: readonly ((worker: Worker) => Promise<unknown>)[];
+  /** The last check, with recipes that are opened anew. */
+  finish(workers: readonly [Worker, ...Worker[]]): Promise<void>;
+}
+
+/** Short enough to expire in many faults. */
+export const leaseMs = 400;
+/** The wall clock of the recipes jumps forward and back so often. */
+const jumpGapMs = 1_300;
+/** For calls of the last check, which the healed cluster must answer. */
+export const patience = { timeoutMs: 30_000 } as const;
+
+export function recipeModel<Counter extends string>(
+  counters: Readonly<Record<Counter, string>>,
+  begin: (run: ModelRun<Counter>) => RecipeParts,
+): Model {
+  return {
+    profiles: ['pauses', 'swarm', 'snapshots'],
+    counters,
+    cluster: () => ({ partitions: 1, machines: 'inMemory' }),
+    begin(run) {
+      const parts = begin(run);
+      return {
+        stateMachine: recipeMachine,
+        async actor(process) {
+          if (run.isOver) return;
+          const worker = workerOf(process);
+          const working = parts.steps.map(async (step) => {
+            while (!run.isOver) {
+              await step(worker).catch(expectFault);
+              await process.sleep(1 + process.random.below(200));
+            }
+          });
+          await Promise.all([...working, process.over.then(() => worker.recipes.close())]);
+        },
+        async finish(processes) {
+          const workers = processes.map(workerOf) as [Worker, ...Worker[]];
+          await parts.finish(workers);
+          await Promise.all(workers.map(({ recipes }) => recipes.close()));
+        },
+      };
+    },
+  };
+}
+
+function workerOf(process: ModelProcess): Worker {
+  // The jumps of the profiles are too rare to show that no wall clock makes a lease expire. A holder may give its own up.
+  const phaseMs = process.random.below(2 * jumpGapMs);
+  const isAhead = (): boolean =>
+    (process.clock.monotonicMs() + phaseMs) % (2 * jumpGapMs) >= jumpGapMs;
+  const wallMs = (): number => process.clock.wallMs() + (isAhead() ? 3_600_000 : 0);
+  const clock = { ...process.clock, wallMs };
+  return { ...process, recipes: openRecipes(process.node, { clock }) };
+}
+
+const mistakes: ReadonlySet<string> = new Set([
+  'INVALID_ARGUMENT',
+  'COMMAND_FAILED',
+  'REQUEST_REFUSED',
+  'STATE_FULL',
+  'REVISION_GONE',
+]);
+
+/** Throws an error that no fault explains. */
+export function expectFault(error: unknown): void {
+  if (!isKommanderError(error) || mistakes.has(error.code)) throw error;
+}

@@ -1,0 +1,110 @@
+// The clock of one simulated process: the shared virtual time, seen by a process that can stand still (SIGSTOP, a blocked
+// event loop), that can die, whose oscillator is a little off and whose wall clock is wrong. Everything that happens in
+// a process happens through here; what falls due while it stands still happens when it continues, timers first, as in
+// Node.js.
+
+import type { Clock, Timer } from '../../../ports/clock.ts';
+
+export interface ProcessClock extends Clock {
+  /** Delivers input from outside: now, when the process continues, or never. */
+  input(callback: () => void): void;
+  /** From now on nothing happens in this process. On a suspended machine, its monotonic clock stops too. */
+  pause(how?: { readonly isSuspended: boolean }): void;
+  /** What fell due meanwhile happens now: late timers first, then input. */
+  resume(): void;
+  /** Nothing will ever happen in this process again. */
+  kill(): void;
+  /** Moves the wall clock alone by `byMs`, which may be negative. */
+  jumpWall(byMs: number): void;
+  readonly isPaused: boolean;
+  readonly isDead: boolean;
+}
+
+export interface ProcessClockOptions {
+  readonly time: Clock;
+  /** Called before anything happens in the process. */
+  readonly touched: () => void;
+  /** How far the wall clock is from the true one, in milliseconds. */
+  readonly wallOffsetMs: number;
+  /** Seconds that this process counts in a true second. */
+  readonly rate: number;
+}
+
+/** A running process, as its clock sees it. */
+export function processClock(options: ProcessClockOptions): ProcessClock {
+  const { time, touched, rate } = options;
+  const startMs = time.monotonicMs();
+  let wallOffsetMs = options.wallOffsetMs;
+  let state: 'running' | 'paused' | 'dead' = 'running';
+  let suspendedAtMs: number | undefined;
+  let missedMs = 0;
+  let timers: (() => void)[] = [];
+  let input: (() => void)[] = [];
+
+  function callWhenAble(callback: () => void, held: 'timers' | 'input'): void {
+    if (state === 'running') {
+      touched();
+      callback();
+    } else if (state === 'paused') {
+      if (held === 'timers') timers.push(callback);
+      else input.push(callback);
+    }
+  }
+
+  return {
+    monotonicMs: () =>
+      startMs + ((suspendedAtMs ?? time.monotonicMs()) - missedMs - startMs) * rate,
+    wallMs: () => time.wallMs() + wallOffsetMs,
+    setTimer(delayMs, callback) {
+      let isCancelled = false;
+      let knownMissedMs = missedMs;
+      const arm = (trueMs: number): Timer =>
+        time.setTimer(trueMs, () => callWhenAble(fire, 'timers'));
+      const dueMs = time.monotonicMs() - missedMs + delayMs / rate;
+      const fire = (): void => {
+        if (isCancelled) return;
+        if (knownMissedMs === missedMs) return callback();
+        knownMissedMs = missedMs;
+        timer = arm(Math.max(0, dueMs + missedMs - time.monotonicMs()));
+      };
+      let timer = arm(delayMs / rate);
+      return {
+        cancel() {
+          isCancelled = true;
+          timer.cancel();
+        },
+      };
+    },
+    defer: (callback) => time.defer(() => callWhenAble(callback, 'input')),
+    input: (callback) => callWhenAble(callback, 'input'),
+    pause(how) {
+      if (state !== 'running') return;
+      state = 'paused';
+      if (how?.isSuspended) suspendedAtMs = time.monotonicMs();
+    },
+    resume() {
+      if (state !== 'paused') return;
+      state = 'running';
+      if (suspendedAtMs !== undefined) missedMs += time.monotonicMs() - suspendedAtMs;
+      suspendedAtMs = undefined;
+      const due = [...timers, ...input];
+      timers = [];
+      input = [];
+      for (const callback of due) time.defer(() => callWhenAble(callback, 'input'));
+    },
+    kill() {
+      state = 'dead';
+      timers = [];
+      input = [];
+    },
+    jumpWall(byMs) {
+      wallOffsetMs += byMs;
+    },
+    get isPaused() {
+      return state === 'paused';
+    },
+    get isDead() {
+      return state === 'dead';
+    },
+  };
+}

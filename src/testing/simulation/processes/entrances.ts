@@ -1,0 +1,52 @@
+// The options with which a node of a fleet finds its cluster, and a discovery that follows the machines with a delay.
+
+import { must } from '../../../base/assert.ts';
+import type { NodeOptions } from '../../../node/shared/api/options.ts';
+import type { Timer } from '../../../ports/clock.ts';
+import type { Discovery } from '../../../ports/discovery.ts';
+import { isAnchor } from '../records/fleet.ts';
+import { fleetOf, type Life, type World } from '../world.ts';
+
+/** Election timeouts between two reports of discovery. */
+const reportElections = 4;
+/** Election timeouts after which a node gives up joining, and is started again. */
+const joinElections = 30;
+
+export function entranceOptions(world: World, life: Life): Partial<NodeOptions> {
+  const { entrances, firstNodes, expectedCount } = fleetOf(world);
+  const { nodeId, endpoint } = life.seat;
+  const entrance = must(entrances.get(nodeId), 'a node that starts has an entrance');
+  const discovery = discoveryOf(world, life);
+  if (entrance === 'listed') {
+    const listed = Object.entries(world.members).filter(([each]) => firstNodes.includes(each));
+    const moved = endpoint === world.members[nodeId] ? {} : { advertise: endpoint };
+    return { discovery, members: Object.fromEntries(listed), ...moved };
+  }
+  const joinTimeoutMs = joinElections * world.settings.electionMs;
+  if (entrance === 'founder') return { discovery, joinTimeoutMs, bootstrapExpect: expectedCount };
+  return { discovery, joinTimeoutMs, join: true, joinAs: entrance };
+}
+
+function discoveryOf(world: World, { clock }: Life): Discovery {
+  const fleet = fleetOf(world);
+  let timer: Timer | undefined;
+  return {
+    async open(changed) {
+      const report = (): void => {
+        const seats = [...world.seats.values()].filter(({ nodeId, isLost }) =>
+          fleet.discovery === 'anchor' ? isAnchor(fleet, nodeId) : !isLost,
+        );
+        const hasNames = fleet.discovery === 'names';
+        changed(
+          seats.map(({ nodeId, endpoint }) => ({
+            nodeId: hasNames ? nodeId : undefined,
+            endpoint,
+          })),
+        );
+        timer = clock.setTimer(reportElections * world.settings.electionMs, report);
+      };
+      report();
+    },
+    close: async () => timer?.cancel(),
+  };
+}

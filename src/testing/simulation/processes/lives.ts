@@ -1,0 +1,399 @@
+// The processes of a simulated cluster: how they start on a seat's disk, what they report, and how they end. A process
+// that failed is restarted as an operator would.
+
+import { isKommanderError } from '../../../base/errors.ts';
+import type { Random } from '../../../base/random.ts';
+import { staticDiscovery } from '../../../discovery/static.ts';
+import { nodeOf } from '../../../node/node.ts';
+import { openHost } from '../../../node/opening.ts';
+import type { ObservedEvent } from '../../../ports/observer.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { isJoint } from '../../../raft/membership.ts';
+import type { TraceEvent } from '../../../raft/trace.ts';
+import { Role } from '../../../raft/types.ts';
+import { checkComparisonEvent } from '../checks/comparison.ts';
+import { checkRemoved } from '../checks/fleet.ts';
+import { siteOptions } from '../checks/placement.ts';
+import { checkMaps } from '../checks/ranges.ts';
+import { oneOf, streamOf } from '../plan/options.ts';
+import type { CrashKind } from '../platform/disk.ts';
+import { crashStates } from '../platform/machine-store.ts';
+import { processClock } from '../platform/process-clock.ts';
+import { newDurableView, watchedWal } from '../records/durable-view.ts';
+import { checkDurableQuorum } from '../records/safety.ts';
+import { ViolationError } from '../records/violation.ts';
+import { type Life, openLives, type Seat, tellMoment, type World } from '../world.ts';
+import { delayedWal } from './delayed-wal.ts';
+import { entranceOptions } from './entrances.ts';
+import { logListeners, machineOf, noteJump, noteMembers } from './machines.ts';
+
+/** Begins a process on a seat that has none. */
+export function beginLife(world: World, seat: Seat): void {
+  if (seat.life !== undefined || seat.isLost) return;
+  seat.livesCount += 1;
+  const { promise: end, resolve: ended } = Promise.withResolvers<void>();
+  const clock = processClock({
+    time: world.time,
+    touched: () => world.touched.add(life),
+    wallOffsetMs: seat.wallOffsetMs,
+    rate: unevenClock(world, seat)?.rate ?? seat.rate,
+  });
+  const life: Life = {
+    seat,
+    number: seat.livesCount,
+    clock,
+    machines: new Map(),
+    logs: new Map(),
+    failedMachines: new Set(),
+    watches: new Map(),
+    stalls: new Map(),
+    sleepers: new Set(),
+    restoredIndexes: new Map(),
+    end,
+    ended,
+    diskFailuresBefore: seat.disk.failureCount,
+    diskRefusalsBefore: seat.disk.refusedCount,
+    isRemoved: false,
+    host: undefined,
+    node: undefined,
+  };
+  seat.life = life;
+  world.log.note('open', { nodeId: seat.nodeId }, { life: life.number });
+  openLife(world, life).catch((error: unknown) => {
+    if (!clock.isDead) noteOpenFailed(world, life, error);
+  });
+}
+
+/** For the newest process on a seat, if the profile has uneven clocks. */
+function unevenClock({ settings }: World, { nodeId, livesCount }: Seat) {
+  if (settings.profile.hasUnevenClocks !== true) return undefined;
+  const random = streamOf(settings.seed, `clock ${nodeId} ${livesCount}`);
+  const { tickMs = 50 } = settings.nodeSettings;
+  return {
+    rate: oneOf(random, [0.95, 1.05]),
+    settings: { tickMs: Math.max(5, Math.floor(tickMs / oneOf(random, [1, 1, 1, 2, 5]))) },
+  };
+}
+
+async function openLife(world: World, life: Life): Promise<void> {
+  const { seat, clock } = life;
+  const { nodeId, disk } = seat;
+  const host = await openHost(
+    {
+      nodeId,
+      listen: seat.endpoint,
+      ...(world.fleet === undefined
+        ? { members: world.members, discovery: staticDiscovery(world.members) }
+        : entranceOptions(world, life)),
+      partitions: world.settings.partitions,
+      wal: delayedWal(world, life, watchedWal(disk.wal(clock), seat.durable)),
+      transport: world.network.transport(nodeId, clock),
+      ...(world.settings.machines === 'none'
+        ? { listeners: logListeners(world, life) }
+        : { stateMachine: (partitionId) => machineOf(world, life, partitionId) }),
+      clock,
+      seed: streamOf(world.settings.seed, `node ${nodeId} ${life.number}`).below(0x7fff_ffff),
+      logger: (event) => observed(world, life, event),
+      ...siteOptions(world, nodeId),
+      ...world.settings.nodeSettings,
+      ...unevenClock(world, seat)?.settings,
+      ...world.play?.nodeOptions(nodeId),
+    },
+    nodeOf,
+    (partitionId, event) => traced(world, life, partitionId, event),
+  );
+  if (clock.isDead) return;
+  if (disk.takeTornFound()) world.coverage.tornTail += 1;
+  life.host = host;
+  life.node = nodeOf(host);
+  world.play?.opened(life);
+}
+
+function noteOpenFailed(world: World, life: Life, error: unknown): void {
+  const { seat } = life;
+  const { nodeId } = seat;
+  world.log.note('open-failed', { nodeId }, { error: String(error) });
+  endLife(world, life, 'kill');
+  if (isKommanderError(error, 'WAL_CORRUPT') && seat.expected === 'damaged') {
+    world.coverage.damageFound += 1;
+    loseSeat(world, seat);
+    return;
+  }
+  if (isKommanderError(error, 'NODE_REMOVED')) {
+    world.coverage.removedNotOpened += 1;
+    retireSeat(world, seat);
+    return;
+  }
+  const isWaiting = isKommanderError(error, 'NODE_WIPED') && seat.expected === 'readmission';
+  if (isWaiting || isKommanderError(error, 'JOIN_TIMEOUT')) {
+    world.coverage.joinRepeated += 1;
+    beginLater(world, seat, world.random.below(500));
+    return;
+  }
+  if (isRot(seat, error)) {
+    noteRotten(world, seat);
+    return;
+  }
+  if (isKommanderError(error, 'WAL_FAILED') && hasDiskFailed(life)) {
+    afterDiskFailure(world, seat);
+    return;
+  }
+  if (isKommanderError(error, 'DISK_FULL') && seat.disk.refusedCount > life.diskRefusalsBefore) {
+    world.coverage.openRefused += 1;
+    beginLater(world, seat, 100 + world.random.below(2_000));
+    return;
+  }
+  const cause = error instanceof Error ? error.cause : undefined;
+  if (cause instanceof ViolationError) {
+    world.violation ??= cause;
+    return;
+  }
+  if (isKommanderError(error, 'APPLY_FAILED') && life.failedMachines.size > 0) {
+    afterMachineFailure(world, seat);
+    return;
+  }
+  const because = cause instanceof Error ? `\n${cause.stack ?? cause.message}` : '';
+  world.violation ??= new ViolationError(
+    'A node always opens on its own disk',
+    `${nodeId} did not: ${String(error)}${because}`,
+    undefined,
+    error,
+  );
+}
+
+/** Ends a process at once. */
+export function endLife(world: World, life: Life, kind: CrashKind): void {
+  const { seat, clock } = life;
+  if (seat.life !== life) return;
+  const { nodeId } = seat;
+  const partitions = [...(life.host?.partitions.values() ?? [])];
+  if (partitions.some(({ raft }) => isJoint(raft.confState))) world.coverage.jointAtCrash += 1;
+  if (partitions.some(({ ranging }) => ranging.isChanging)) world.coverage.crashInStep += 1;
+  if (life.sleepers.size > 0) world.coverage.crashAsleep += 1;
+  clock.kill();
+  seat.life = undefined;
+  seat.endedAtMs = world.time.monotonicMs();
+  world.network.died(nodeId, kind);
+  const fate = seat.disk.crash(kind);
+  const random = streamOf(world.settings.seed, `stores ${nodeId} ${life.number}`);
+  for (const store of seat.machineStores.values()) crashStates(store, random, kind);
+  // What was not synced may be there at the next start: then it counts.
+  seat.durable.unsynced = [];
+  if (fate === 'lost' || fate === 'torn') world.coverage.unsyncedLost += 1;
+  if (fate === 'kept' && kind === 'power') world.coverage.unsyncedKept += 1;
+  life.ended();
+  world.log.note('end', { nodeId }, { life: life.number, kind, fate });
+}
+
+export function beginLater(world: World, seat: Seat, delayMs: number): void {
+  world.time.setTimer(delayMs, () => beginLife(world, seat));
+}
+
+/** The seat's data is gone for good. */
+export function loseSeat(world: World, seat: Seat): void {
+  if (seat.life !== undefined) endLife(world, seat.life, 'kill');
+  seat.isLost = true;
+  world.log.note('lost', { nodeId: seat.nodeId }, { expected: seat.expected });
+}
+
+/** The process of a removed node is left running for a while, to see that it stays silent. */
+export function noteRemoved(world: World, life: Life): void {
+  if (life.isRemoved) return;
+  life.isRemoved = true;
+  world.coverage.removedStopped += 1;
+  life.clock.setTimer(2 * world.settings.electionMs, () => retireSeat(world, life.seat));
+}
+
+function retireSeat(world: World, seat: Seat): void {
+  checkRemoved(world, seat);
+  seat.expected = undefined;
+  loseSeat(world, seat);
+}
+
+/** Empties the disk of a seat without a process. */
+export function emptySeat(world: World, seat: Seat, random: Random): void {
+  seat.disk.wipe();
+  // Its operator may have kept what machines have there. A node refuses that where the partitions change.
+  if (random.below(2) === 0 || world.ranges !== undefined) seat.machineStores.clear();
+  // An older image has acknowledged nothing. What was there before it has.
+  if (seat.expected !== 'outdated') {
+    seat.durableBefore = { replicaId: seat.replicaId, view: seat.durable };
+  }
+  seat.durable = newDurableView();
+  seat.expected = 'wiped';
+}
+
+/** Whether it says of a snapshot that rotted on this seat that it is damaged. */
+export function isRot({ disk }: Seat, error: unknown): boolean {
+  if (!isKommanderError(error, 'WAL_CORRUPT')) return false;
+  return disk.rotten().some((name) => name === error.details.snapshot);
+}
+
+/** The node cannot continue without that snapshot, so its operator gives it up. */
+export function noteRotten(world: World, seat: Seat): void {
+  world.coverage.rotRestored += 1;
+  loseSeat(world, seat);
+}
+
+/** A machine's store that failed once works again when its process is begun anew. */
+export function afterMachineFailure(world: World, seat: Seat): void {
+  world.coverage.machineFailed += 1;
+  if (seat.life !== undefined) endLife(world, seat.life, 'kill');
+  beginLater(world, seat, 100 + world.random.below(2_000));
+}
+
+/** A node that stopped writing is ended and begun again, as its operator would. */
+export function replaceFailed(world: World, life: Life): void {
+  const { seat, host } = life;
+  const failure = host?.failure;
+  endLife(world, life, 'kill');
+  if (failure?.code === 'WAL_FAILED' && hasDiskFailed(life)) {
+    afterDiskFailure(world, seat);
+    return;
+  }
+  if (failure?.code === 'NODE_OUTDATED' && seat.expected === 'outdated') {
+    world.coverage.outdatedFailed += 1;
+    const random = streamOf(world.settings.seed, `outdated ${seat.nodeId} ${life.number}`);
+    emptySeat(world, seat, random);
+    beginLater(world, seat, random.below(2_000));
+    return;
+  }
+  throw new ViolationError(
+    'A node fails only when its disk does',
+    `${seat.nodeId} failed: ${failure?.message}`,
+    undefined,
+    failure,
+  );
+}
+
+function hasDiskFailed({ seat, diskFailuresBefore }: Life): boolean {
+  return seat.disk.failureCount > diskFailuresBefore;
+}
+
+/** A disk that fails is replaced by a good copy. */
+function afterDiskFailure(world: World, seat: Seat): void {
+  world.coverage.writeFailed += 1;
+  if (seat.disk.state === 'failing') seat.disk.state = 'good';
+  beginLater(world, seat, 100 + world.random.below(2_000));
+}
+
+function observed(world: World, life: Life, event: ObservedEvent): void {
+  if (life.clock.isDead) return;
+  const { name, level, fields } = event;
+  const { nodeId } = life.seat;
+  // The id of a cluster without listed members is truly random.
+  const { partitionId, error, clusterId: _clusterId, ...rest } = fields;
+  const reported = error === undefined ? rest : { ...rest, error: textOf(error) };
+  const where = typeof partitionId === 'number' ? { nodeId, partitionId } : { nodeId };
+  if (level !== 'debug' || world.log.isRecording) world.log.note(name, where, reported);
+  checkComparisonEvent(world, life, event);
+  if (name === 'disk-has-room') {
+    world.coverage.diskFull += 1;
+    world.coverage.storeReopened += life.seat.disk.takeReopenCount();
+  }
+  if (name === 'checkpoint-made') world.coverage.automaticCheckpoint += 1;
+  if (name === 'compaction-held') world.coverage.compactionHeld += 1;
+  if (name === 'snapshot-served') world.coverage.snapshotFromMember += 1;
+  if (name === 'snapshot-not-read') noteNotRead(world, life, fields);
+  if (name === 'snapshot-refused') {
+    world.violation ??= new ViolationError(
+      'A snapshot arrives as it was announced: a node that finds it damaged sends nothing of it',
+      `${nodeId} refused one: ${textOf(reported.error)}`,
+      Number(partitionId),
+    );
+  }
+  if (name === 'replica-not-released' && life.failedMachines.has(Number(partitionId)))
+    life.clock.defer(() => afterMachineFailure(world, life.seat));
+  if (name === 'balance-step' && world.ranges !== undefined) {
+    world.ranges.balancedAtMs = world.time.monotonicMs();
+    world.coverage[fields.kind === 'leader' ? 'leaderBalanced' : 'replicaBalanced'] += 1;
+  }
+  // One step may bring several versions.
+  if (name === 'map-changed' && world.ranges !== undefined) checkMaps(world, life);
+  if (name === 'time-corrected') world.coverage.timeCorrected += 1;
+  if (name === 'timer-late') world.coverage.timerLate += 1;
+  if (name === 'cluster-formed') life.seat.replicaId = Number(fields.replicaId);
+  if (name === 'leadership-given-away' && Number(fields.stalledMs) > 0) {
+    world.coverage.diskStall += 1;
+  }
+}
+
+/** The sender of a snapshot, or a member that was to send it for the leader, finds it damaged. */
+function noteNotRead(world: World, life: Life, fields: ObservedEvent['fields']): void {
+  const { partitionId, snapshot, error } = fields;
+  if (!isKommanderError(error, 'SNAPSHOT_CORRUPT')) return;
+  if (!life.seat.disk.rotten().some((name) => name === snapshot)) {
+    world.violation ??= new ViolationError(
+      'A stored snapshot that did not rot can be read',
+      `${life.seat.nodeId}: ${error.message}`,
+      Number(partitionId),
+    );
+    return;
+  }
+  const raft = life.host?.partitions.get(Number(partitionId))?.raft;
+  if (raft?.role === Role.leader) world.coverage.rotSent += 1;
+  else world.coverage.rotServed += 1;
+}
+
+function textOf(error: unknown): string {
+  return error instanceof Error ? `${error.name}: ${error.message}` : JSON.stringify(error);
+}
+
+function traced(world: World, life: Life, partitionId: PartitionId, event: TraceEvent): void {
+  const { log, coverage } = world;
+  const where = { nodeId: life.seat.nodeId, partitionId };
+  switch (event.type) {
+    case 'sent':
+    case 'received':
+      return;
+    case 'snapshotRestored':
+      coverage.snapshotInstalled += 1;
+      life.restoredIndexes.set(partitionId, event.index);
+      if (isTransferring(world, partitionId)) coverage.snapshotDuringTransfer += 1;
+      noteJump(world, life, partitionId, event.index);
+      tellMoment(world, 'restored', partitionId, life);
+      break;
+    case 'transferStarted':
+      tellMoment(world, 'handingOver', partitionId, life);
+      break;
+    case 'transferAborted': {
+      const raft = life.host?.partitions.get(partitionId)?.raft;
+      // It also ends when it succeeds, or when leadership is lost otherwise.
+      if (raft !== undefined && raft.transferElapsed >= raft.config.electionTicks) {
+        coverage.transferAborted += 1;
+      }
+      break;
+    }
+    case 'committed': {
+      const raft = life.host?.partitions.get(partitionId)?.raft;
+      if (raft === undefined) break;
+      checkDurableQuorum(world.safety, partitionId, where.nodeId, raft);
+      const { pendingConfChangeIndex: changeIndex, log: raftLog } = raft;
+      if (changeIndex > raftLog.appliedIndex && changeIndex <= event.commitIndex) {
+        tellMoment(world, 'changeCommitted', partitionId, life);
+      }
+      break;
+    }
+    case 'confChanged':
+      if (isJoint(event.confState)) {
+        coverage.jointConfiguration += 1;
+        tellMoment(world, 'joint', partitionId, life);
+      }
+      noteMembers(world, partitionId, event.confState);
+      break;
+    case 'ignored':
+      if (!log.isRecording) return;
+      log.note('core-ignored', where, { message: event.message.type, reason: event.reason });
+      return;
+    default:
+      break;
+  }
+  const { type, ...fields } = event;
+  log.note(`core-${type}`, where, fields);
+}
+
+function isTransferring(world: World, partitionId: PartitionId): boolean {
+  return openLives(world).some(
+    ({ host }) => host?.partitions.get(partitionId)?.raft.transferee !== undefined,
+  );
+}

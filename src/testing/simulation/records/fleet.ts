@@ -1,0 +1,128 @@
+// The state of a run in which nodes join, leave and move: how the cluster begins, what its operator wants, and what the
+// cluster has committed, as seen from outside.
+
+import type { Random } from '../../../base/random.ts';
+import type { MemberRole } from '../../../cluster/member-plan.ts';
+import type { Roster } from '../../../cluster/roster.ts';
+import type { WantedRole } from '../../../cluster/wanted-members.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { ConfState, LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { oneOf, type SimulationSettings, streamOf } from '../plan/options.ts';
+import type { DurableView } from './durable-view.ts';
+
+/** How a node is started: with `members`, with `bootstrapExpect`, or with `join` and this role. */
+export type Entrance = 'listed' | 'founder' | MemberRole;
+
+/** A change that the operator repeats until it has succeeded. It concerns the members whose wishes name it. */
+export interface Order {
+  readonly kind: 'setRole' | 'remove' | 'leave' | 'replace' | 'setList';
+  /** When the next call is made; infinite while one is under way. */
+  dueMs: number;
+  callCount: number;
+}
+
+/** What the operator wants of a member. */
+export interface Wish {
+  role: WantedRole;
+  /** Undefined once a call has succeeded. */
+  order: Order | undefined;
+  /** An unfinished call wanted something else, and may come last. The wish is then repeated when all is quiet. */
+  isContested: boolean;
+  /** Some call has asked for its removal. */
+  mayBeRemoved: boolean;
+}
+
+/** A call that is under way: the role that it wants for a node, if any. */
+export type OpenCall = (nodeId: NodeId) => WantedRole | undefined;
+
+/** The newest configuration that any replica of a partition has applied. */
+export interface Configuration {
+  readonly index: LogIndex;
+  readonly confState: ConfState;
+  /** The last one that was not joint. */
+  readonly plain: ConfState;
+  /** The index of the change that made each replica a member. */
+  readonly addedAt: ReadonlyMap<ReplicaId, LogIndex>;
+  /** The index of the change after the last configuration in which each replica voted. */
+  readonly votedUntil: ReadonlyMap<ReplicaId, LogIndex>;
+}
+
+export interface Fleet {
+  readonly random: Random;
+  /** The nodes that run from the beginning. */
+  readonly firstNodes: readonly NodeId[];
+  /** The option `bootstrapExpect` of founders. */
+  readonly expectedCount: number;
+  /** `anchor`: nodes are given only the address of the first node, which therefore stays as it is. */
+  readonly discovery: 'names' | 'addresses' | 'anchor';
+  readonly entrances: Map<NodeId, Entrance>;
+  /** One for each member of `roster`. */
+  readonly wishes: Map<NodeId, Wish>;
+  readonly calls: Set<OpenCall>;
+  /** When the last call ended. */
+  calledAtMs: number;
+  recordHash: string | undefined;
+  /** The newest one that any node has had; undefined until the cluster is formed. */
+  roster: Roster | undefined;
+  /** By version. */
+  readonly rosters: Map<number, Roster>;
+  /** The node that each replica id was given to. */
+  readonly owners: Map<ReplicaId, NodeId>;
+  /** The disk that each replica took part with, also if it was emptied since. */
+  readonly disks: Map<ReplicaId, DurableView>;
+  readonly configurations: Map<PartitionId, Configuration>;
+  /** The last time at which a call could ask that a node have no vote. */
+  readonly unwantedAtMs: Map<NodeId, number>;
+  /** The fewest voters that the target of each merge has had since it began, by the version of the merge. */
+  readonly targetCounts: Map<number, number>;
+}
+
+export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Fleet {
+  const random = streamOf(seed, 'fleet');
+  const entrance = oneOf(random, ['listed', 'founder'] as const);
+  const expectedCount = oneOf(random, hasTrials ? [3] : [1, 2, 3, 3]);
+  // Twice as many founders may form two clusters (`foundingQuorum`).
+  const extraCount = entrance === 'founder' ? random.below(expectedCount) : 0;
+  const firstNodes = nodeIds.slice(0, expectedCount + extraCount);
+  return {
+    random,
+    firstNodes,
+    expectedCount,
+    discovery: oneOf(random, ['names', 'addresses', 'anchor'] as const),
+    entrances: new Map(firstNodes.map((nodeId) => [nodeId, entrance])),
+    wishes: new Map(),
+    calls: new Set(),
+    calledAtMs: 0,
+    recordHash: undefined,
+    roster: undefined,
+    rosters: new Map(),
+    owners: new Map(),
+    disks: new Map(),
+    configurations: new Map(),
+    unwantedAtMs: new Map(),
+    targetCounts: new Map(),
+  };
+}
+
+/** Whether all others depend on this node's address: it is never moved, removed or emptied. */
+export function isAnchor({ discovery, firstNodes }: Fleet, nodeId: NodeId): boolean {
+  return discovery === 'anchor' && nodeId === firstNodes[0];
+}
+
+/** Replaces the wish for a member. Calls that are under way continue with what they wanted. */
+export function setWish(
+  fleet: Fleet,
+  nodeId: NodeId,
+  { role, order }: Pick<Wish, 'role' | 'order'>,
+): void {
+  const former = fleet.wishes.get(nodeId);
+  const rivals = [...fleet.calls].flatMap((roleOf) => roleOf(nodeId) ?? []);
+  if (former?.order !== undefined) rivals.push(former.role);
+  fleet.wishes.set(nodeId, {
+    role,
+    order,
+    isContested: former?.isContested === true || rivals.some((rival) => rival !== role),
+    mayBeRemoved: former?.mayBeRemoved === true || [role, ...rivals].includes('removed'),
+  });
+}

@@ -1,0 +1,75 @@
+// The state of a run in which partitions are created, split, merged and moved: what the cluster has committed and applied,
+// as seen from outside.
+
+import { evenRanges } from '../../../cluster/hash-ranges.ts';
+import { firstMap, type PartitionMap, type RangeChange } from '../../../cluster/partition-map.ts';
+import type { KeyRange, StateMachine } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { oneOf, type SimulationSettings, streamOf } from '../plan/options.ts';
+
+/** How many writes each hash has had. */
+export type Counts = Map<number, number>;
+
+/** A state machine that counts the writes of each hash (`tally.ts`). */
+export interface Tally extends StateMachine {
+  readonly counts: Counts;
+  /** The user's. */
+  readonly inner: StateMachine;
+  copyRange(range: KeyRange, source: Tally, sourceIndex?: number): Promise<void>;
+}
+
+export interface Ranges {
+  /** The newest one that any node has had. */
+  map: PartitionMap;
+  /** By version. */
+  readonly maps: Map<number, PartitionMap>;
+  /** All that have begun, by version, ascending. */
+  readonly changes: Map<number, RangeChange>;
+  /** The fewest voters that are asked for. Disks are emptied only with three. */
+  readonly votersMin: number;
+  /** Whether placements are asked for, so that the balancer works. */
+  readonly isPlaced: boolean;
+  /** When the balancer made its last move. */
+  balancedAtMs: number;
+  /** The hash by which each write was routed, by its content. */
+  readonly hashes: Map<string, number>;
+  /** Of the partitions that own keys, together. */
+  readonly counts: Counts;
+  /** Of each partition that was created without keys. */
+  readonly keylessCounts: Map<PartitionId, Counts>;
+  /** Which write of its hash an entry is, by partition and index. */
+  readonly ordinals: Map<string, number>;
+  /** Only the positions in these two lists travel as queries and answers. */
+  readonly queries: ((machine: StateMachine) => unknown)[];
+  readonly answers: unknown[];
+  /** Calls of the operator that are under way. */
+  callCount: number;
+}
+
+/** The balancer moves one replica at a time, so with more partitions it would not come to rest within a run. */
+const placedPartitionsMax = 64;
+
+export function newRanges(settings: SimulationSettings): Ranges {
+  const { seed, profile, partitions, nodeSettings, hasTrials } = settings;
+  const mayBePlaced = (profile.weights.place ?? 0) > 0 && partitions <= placedPartitionsMax;
+  return {
+    map: firstMap(evenRanges(partitions), nodeSettings.keyRouting),
+    maps: new Map(),
+    changes: new Map(),
+    votersMin: oneOf(streamOf(seed, 'ranges'), hasTrials ? [2, 3, 3, 3, 3, 3] : [1, 2, 3, 3]),
+    isPlaced: mayBePlaced && streamOf(seed, 'placed').below(3) > 0,
+    balancedAtMs: 0,
+    hashes: new Map(),
+    counts: new Map(),
+    keylessCounts: new Map(),
+    ordinals: new Map(),
+    queries: [],
+    answers: [],
+    callCount: 0,
+  };
+}
+
+/** The partitions of the newest map that were created without keys. */
+export function keylessIds({ map, keylessCounts }: Ranges): PartitionId[] {
+  return [...map.entries.keys()].filter((partitionId) => keylessCounts.has(partitionId));
+}

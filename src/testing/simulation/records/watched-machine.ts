@@ -1,0 +1,330 @@
+// A user's state machine inside a simulated replica: every entry that it is given is compared with what other replicas
+// were given, its own invariant is checked after every batch, it may take its time, and its snapshots carry their place
+// and a checksum. It is in memory, or has a disk of its own (`machine-on-disk.ts`).
+
+import { crc32 } from 'node:zlib';
+import { must } from '../../../base/assert.ts';
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import type { Random } from '../../../base/random.ts';
+import type {
+  CommittedEntry,
+  KeyRange,
+  SnapshotBytes,
+  SnapshotData,
+  StateMachine,
+} from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
+import { type MachineWork, machineOnDisk } from '../platform/machine-on-disk.ts';
+import type { MachineStore } from '../platform/machine-store.ts';
+import type { ProcessClock } from '../platform/process-clock.ts';
+import {
+  type AppliedOrder,
+  type AppliedPlace,
+  appliedNothing,
+  lastPlace,
+  noteApplied,
+  noteRestored,
+  noteResults,
+  noteState,
+} from './applied-order.ts';
+import type { Tally } from './ranges.ts';
+import { callUsers, ViolationError } from './violation.ts';
+
+export interface WatchedMachine {
+  /** What the node gets. */
+  readonly machine: StateMachine;
+  /** The user's. */
+  readonly inner: StateMachine;
+  /** Around the user's, in a run whose partitions change. */
+  readonly tally: Tally | undefined;
+  /** How far it was given entries. */
+  readonly place: AppliedPlace;
+}
+
+/** How a machine gives its state: at once, or in pieces, with or without entries in between. */
+export type Giving = 'whole' | 'inPieces' | 'concurrently';
+
+/** The machine continues, its process dies, or its store fails. */
+export type MachineFate = 'goesOn' | 'dies' | 'fails';
+
+export interface WatchOptions {
+  readonly inner: StateMachine;
+  /** Around the user's, in a run whose partitions change. */
+  readonly tally: Tally | undefined;
+  readonly order: AppliedOrder;
+  readonly clock: ProcessClock;
+  /** Milliseconds that `apply` and `snapshot` take; 0: they answer at once; infinite: after `stallEnd`. */
+  readonly delayMs: () => number;
+  readonly stallEnd: () => Promise<void> | undefined;
+  readonly giving: Giving;
+  /** Finds the tally of another machine of this process. Undefined: it copies no ranges. */
+  readonly tallyOf: ((machine: StateMachine) => Tally | undefined) | undefined;
+  /** Where it keeps its state; undefined for a machine in memory. */
+  readonly store: MachineStore | undefined;
+  /** How a machine with a store works is drawn from it. */
+  readonly random: Random;
+  /** What becomes of the machine between two steps of its work. */
+  readonly fate: (work: MachineWork) => MachineFate;
+  /** A machine with a store has said for the first time how far it is. */
+  readonly opened: (index: LogIndex) => void;
+  /** It gives its state behind this entry. */
+  readonly gives: (index: LogIndex) => void;
+  /** A model has changed the state on purpose. */
+  readonly isAltered: () => boolean;
+  /** It gives its digest now. */
+  readonly digests: () => void;
+  /** Bytes that snapshots are larger than they need be, so that they travel in several pieces. */
+  readonly snapshotPadding: () => number;
+  /** What does not hold of the machine, or undefined. */
+  readonly invariant: ((inner: StateMachine) => string | undefined) | undefined;
+  readonly entriesRestored: (count: number) => void;
+  /** The next moment in the order of the clients' calls. */
+  readonly nextMoment: () => number;
+}
+
+/** Bytes of a piece of a snapshot that is given in pieces: a small state has several too. */
+const pieceBytes = 100_000;
+/** Behind a snapshot. */
+const checksumBytes = 4;
+
+export function watchedMachine(options: WatchOptions): WatchedMachine {
+  const { tally, order, clock } = options;
+  const inner = tally ?? options.inner;
+  let place: AppliedPlace = appliedNothing;
+  let isGiving = false;
+  let isOpened = false;
+  const onDisk =
+    options.store === undefined
+      ? undefined
+      : machineOnDisk({
+          inner,
+          store: options.store,
+          random: options.random,
+          isDead: () => clock.isDead,
+          pass,
+          written: ({ index, bytes }) => {
+            if (bytes !== undefined) compareState(index, bytes);
+          },
+        });
+
+  /** Splits and merges change a state without an entry, so there the tally compares. */
+  function compareState(index: LogIndex, state: Uint8Array): void {
+    if (tally === undefined && !options.isAltered()) noteState(order, index, state);
+  }
+
+  async function pass(work: MachineWork): Promise<void> {
+    const fate = options.fate(work);
+    if (fate === 'dies') await new Promise<never>(() => {});
+    if (fate === 'fails') throw new Error('the simulated store of the state machine failed');
+    const delayMs = onDisk === undefined ? 0 : options.delayMs();
+    if (delayMs > 0) await pause(delayMs);
+  }
+
+  async function pause(ms: number): Promise<void> {
+    if (ms === Infinity) await options.stallEnd();
+    await new Promise<void>((resolve) => clock.setTimer(ms === Infinity ? 0 : ms, resolve));
+  }
+
+  function checkInvariant(): void {
+    const broken = callUsers('the invariant', () => options.invariant?.(options.inner));
+    if (broken === undefined) return;
+    throw new ViolationError(
+      "The state machine's own invariant holds after every batch",
+      `${broken} (after entry ${place.index})`,
+      order.partitionId,
+    );
+  }
+
+  function apply(entries: readonly CommittedEntry[]): ReturnType<StateMachine['apply']> {
+    if (isGiving) {
+      throw new ViolationError(
+        'Nothing is applied while a state machine gives its state',
+        `entry ${entries[0]?.index} was, while it gave that of entry ${place.index}`,
+        order.partitionId,
+      );
+    }
+    for (const entry of entries) place = noteApplied(order, place, entry, options.nextMoment());
+    const restoredCount = entries.filter(({ restored }) => restored).length;
+    if (restoredCount > 0) options.entriesRestored(restoredCount);
+    const outcome = (onDisk ?? inner).apply(entries);
+    const delayMs = options.delayMs();
+    if (delayMs === 0 && !(outcome instanceof Promise)) {
+      noteResults(order, entries, outcome);
+      checkInvariant();
+      return outcome;
+    }
+    return (async () => {
+      const results = await outcome;
+      noteResults(order, entries, results);
+      checkInvariant();
+      if (delayMs > 0) await pause(delayMs);
+      return results;
+    })();
+  }
+
+  async function appliedIndex(): Promise<LogIndex> {
+    const index = await must(onDisk, 'a machine in memory is not asked').appliedIndex();
+    // A partition that is added while its node runs is not asked at first.
+    if (!isOpened && place === appliedNothing) {
+      isOpened = true;
+      place = lastPlace(order, index);
+      options.opened(index);
+    }
+    return index;
+  }
+
+  async function snapshot(): Promise<SnapshotBytes> {
+    const { index, chain } = place;
+    options.gives(index);
+    const state = await bytesOfSnapshot((await inner.snapshot?.()) ?? new Uint8Array(0));
+    compareState(index, state);
+    return give({ index, chain }, state);
+  }
+
+  /** It looks at the state only after a while, so entries that are applied meanwhile raise an alarm. */
+  async function stateDigest(): Promise<SnapshotBytes | undefined> {
+    const delayMs = options.delayMs();
+    if (delayMs > 0) await pause(delayMs);
+    options.digests();
+    return inner.stateDigest?.();
+  }
+
+  async function snapshotRange(range: KeyRange): Promise<SnapshotBytes> {
+    const source = must(await inner.snapshotRange?.(range), 'a tally gives ranges');
+    return give(appliedNothing, await bytesOfSnapshot(source));
+  }
+
+  async function give({ index, chain }: AppliedPlace, state: Uint8Array): Promise<SnapshotBytes> {
+    await pass('snapshot');
+    const delayMs = options.delayMs();
+    if (delayMs > 0) await pause(delayMs);
+    const padding = options.snapshotPadding();
+    const writer = new ByteWriter(32 + state.byteLength + padding);
+    writer.uint53(index);
+    writer.uint32(chain);
+    writer.varint(state.byteLength);
+    writer.raw(state);
+    writer.raw(new Uint8Array(padding));
+    const bytes = checksummed(writer.finish());
+    return options.giving === 'whole' ? bytes : pieces(bytes);
+  }
+
+  async function* pieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+    isGiving = options.giving === 'inPieces';
+    try {
+      for (let at = 0; at < bytes.byteLength; at += pieceBytes) {
+        const delayMs = options.delayMs();
+        if (delayMs > 0) await pause(delayMs);
+        await pass('snapshot');
+        yield bytes.subarray(at, at + pieceBytes);
+      }
+    } finally {
+      isGiving = false;
+    }
+  }
+
+  async function restore(data: SnapshotData): Promise<void> {
+    let restored = appliedNothing;
+    const read = async (): Promise<{ readonly index: LogIndex; readonly bytes: Uint8Array }> => {
+      const bytes = await data.bytes();
+      await pass('restore');
+      const state = stateIn(bytes, order.partitionId);
+      restored = state.place;
+      noteRestored(order, restored);
+      return { index: restored.index, bytes: state.bytes };
+    };
+    if (onDisk === undefined) await inner.restore?.(snapshotDataOf((await read()).bytes));
+    else await onDisk.restore(read);
+    place = restored;
+    checkInvariant();
+  }
+
+  /** In two steps, between which the keys are missing. */
+  async function restoreRange(
+    range: KeyRange,
+    data: SnapshotData | undefined,
+    sourceIndex?: LogIndex,
+  ): Promise<void> {
+    await (onDisk ?? inner).restoreRange?.(range, undefined);
+    await pass('restore');
+    if (data !== undefined) {
+      const { bytes } = stateIn(await data.bytes(), order.partitionId);
+      await (onDisk ?? inner).restoreRange?.(range, snapshotDataOf(bytes), sourceIndex);
+    }
+    checkInvariant();
+  }
+
+  async function copyRange(
+    range: KeyRange,
+    source: StateMachine,
+    sourceIndex?: LogIndex,
+  ): Promise<void> {
+    await pass('restore');
+    const delayMs = options.delayMs();
+    if (delayMs > 0) await pause(delayMs);
+    const other = must(options.tallyOf?.(source), 'the source is a machine of this process');
+    await tally?.copyRange(range, other, sourceIndex);
+    checkInvariant();
+  }
+
+  return {
+    // The node must refuse a machine that lacks one of the two.
+    machine: {
+      ...passedOn(options.inner),
+      apply,
+      ...(inner.snapshot === undefined ? {} : { snapshot }),
+      concurrentSnapshots: options.giving === 'concurrently',
+      ...(inner.restore === undefined ? {} : { restore }),
+      ...(onDisk === undefined ? {} : { appliedIndex }),
+      ...(inner.stateDigest === undefined ? {} : { stateDigest }),
+      ...(tally === undefined ? {} : { snapshotRange, restoreRange }),
+      ...(tally && options.tallyOf && { copyRange }),
+      ...(inner.query === undefined ? {} : { query: inner.query.bind(inner) }),
+    },
+    inner: options.inner,
+    tally,
+    get place() {
+      return place;
+    },
+  };
+}
+
+/** What needs no watching: the codec of results, what only describes the state, and the symbols by which the node knows a typed machine. */
+function passedOn(machine: StateMachine): Partial<StateMachine> {
+  const keys = ['resultCodec', ...Object.getOwnPropertySymbols(machine)];
+  return {
+    ...Object.fromEntries(keys.map((key) => [key, Reflect.get(machine, key)])),
+    ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
+    ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
+    ...(machine.freesMemory && { freesMemory: machine.freesMemory.bind(machine) }),
+  };
+}
+
+function checksummed(content: Uint8Array): Uint8Array {
+  const writer = new ByteWriter(content.byteLength + checksumBytes);
+  writer.raw(content);
+  writer.uint32(crc32(content));
+  return writer.finish();
+}
+
+function stateIn(
+  snapshot: Uint8Array,
+  partitionId: PartitionId,
+): { readonly place: AppliedPlace; readonly bytes: Uint8Array } {
+  const end = snapshot.byteLength - checksumBytes;
+  const isWhole =
+    end >= 0 &&
+    new ByteReader(snapshot.subarray(end)).uint32() === crc32(snapshot.subarray(0, end));
+  if (!isWhole) {
+    throw new ViolationError(
+      'A state machine is given the bytes that one gave, whatever became of them on a disk or on the way',
+      `${snapshot.byteLength} bytes are not those of a snapshot`,
+      partitionId,
+    );
+  }
+  const reader = new ByteReader(snapshot);
+  const place = { index: reader.uint53(), chain: reader.uint32() };
+  return { place, bytes: reader.view(reader.varint()) };
+}

@@ -1,0 +1,185 @@
+// The end of a simulated run: all faults end, and the cluster must come to rest and serve again, on every member.
+
+import { inspect } from 'node:util';
+import type { KommanderNode } from '../../../node/shared/api/node.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { expectEqual, isCompared } from '../checks/comparison.ts';
+import {
+  checkEqualStates,
+  checkStoredLog,
+  membersOfPartition,
+  recover,
+} from '../checks/outcome.ts';
+import type { Clients } from '../clients/clients.ts';
+import { oneOf } from '../plan/options.ts';
+import { healthyLink } from '../platform/network.ts';
+import { beginLife } from '../processes/lives.ts';
+import { asViolation, ViolationError } from '../records/violation.ts';
+import { type Life, openLives, partitionIds, type World } from '../world.ts';
+
+/** Timeout of a new write or read at the end, in virtual milliseconds. */
+const serviceMs = 60_000;
+
+/** Ends all faults: stopped nodes restart, and pending operations complete. */
+export async function heal(world: World, clients: Clients): Promise<void> {
+  world.isOver = true;
+  world.log.note('heal');
+  world.trial?.cure();
+  // Faults that end later find links as they should be.
+  world.baseQuality = healthyLink;
+  world.machineTroubles = [];
+  world.network.heal(healthyLink);
+  for (const seat of world.seats.values()) {
+    seat.disk.heal();
+    seat.life?.clock.resume();
+    if (seat.life !== undefined) world.touched.add(seat.life);
+    beginLife(world, seat);
+  }
+  // Clients give up after a while.
+  await waitFor(world, clients, 'a client');
+  await recover(world);
+  if (world.ranges?.isPlaced) await checkBalancer(world);
+  await world.play?.finish();
+  await checkService(world);
+  await recover(world);
+  await checkEqualStates(world);
+  await checkCompared(world);
+  await checkLogs(world);
+}
+
+/** Lets time pass. @throws ViolationError */
+export async function run(world: World, ms: number): Promise<void> {
+  await world.time.run(ms);
+  if (world.violation !== undefined) throw world.violation;
+}
+
+/** Lets up to 100 seconds pass, until nobody of `group` is busy. @throws ViolationError */
+export async function waitFor(
+  world: World,
+  group: { readonly busyCount: number },
+  who: string,
+): Promise<void> {
+  for (let i = 0; group.busyCount > 0; i++) {
+    if (i > 1_000) throw new ViolationError('Every caller gets an answer', `${who} still waits`);
+    await run(world, 100);
+  }
+}
+
+/** The balancer finishes, and says so. Then it is paused: the last checks need members that stay. */
+async function checkBalancer(world: World): Promise<void> {
+  const calls = [
+    (node: KommanderNode) => node.setBalance({ paused: false }),
+    async (node: KommanderNode) => {
+      const report = await node.explainBalance({ timeoutMs: serviceMs });
+      if (report.state !== 'balanced') throw new Error(JSON.stringify(report));
+    },
+    (node: KommanderNode) => node.setBalance({ paused: true }),
+  ];
+  for (const call of calls) {
+    const problem = await tried(world, oneOf(world.random, openLives(world)), call);
+    if (problem !== undefined)
+      throw new ViolationError('Liveness: the balancer of a healed cluster comes to rest', problem);
+    await recover(world);
+  }
+}
+
+/** The partitions that are called at the end: of very many, the first and the last ones. */
+function sampledIds(world: World): PartitionId[] {
+  const ids = partitionIds(world);
+  return ids.length <= 64 ? ids : [...ids.slice(0, 4), ...ids.slice(-8)];
+}
+
+/** Every member of every partition serves: a checkpoint is a write that every state machine understands. */
+async function checkService(world: World): Promise<void> {
+  for (const partitionId of [0, ...sampledIds(world)]) {
+    for (const life of membersOfPartition(world, partitionId)) {
+      const calls = {
+        'takes new writes': (node: KommanderNode) =>
+          node.checkpoint(partitionId, { timeoutMs: serviceMs }),
+        'answers linearizable reads': (node: KommanderNode) =>
+          node.read(partitionId, { timeoutMs: serviceMs }),
+      };
+      for (const [what, call] of Object.entries(calls)) {
+        const problem = await tried(world, life, call);
+        if (problem === undefined) continue;
+        throw new ViolationError(
+          `Liveness: a healed cluster ${what}, on every member`,
+          `${life.seat.nodeId} did not within ${serviceMs} ms: ${problem}`,
+          partitionId,
+        );
+      }
+    }
+  }
+}
+
+async function checkCompared(world: World): Promise<void> {
+  for (const partitionId of sampledIds(world)) {
+    const members = membersOfPartition(world, partitionId);
+    const life = members.find((each) => isCompared(world, each));
+    if (life === undefined) continue;
+    const problem = await tried(world, life, (node) => expectEqual(node, partitionId, members));
+    if (problem !== undefined)
+      throw new ViolationError(
+        'Liveness: a healed cluster compares all its replicas, and finds them equal',
+        problem,
+        partitionId,
+      );
+  }
+}
+
+/** What every member has stored is read, as a restart would. */
+async function checkLogs(world: World): Promise<void> {
+  for (const partitionId of sampledIds(world)) {
+    for (const life of membersOfPartition(world, partitionId)) {
+      let isRead = false;
+      life.clock.input(() => {
+        checkStoredLog(world, life, partitionId).then(
+          () => {
+            isRead = true;
+          },
+          (error: unknown) => {
+            world.violation ??= asViolation(error);
+          },
+        );
+      });
+      const endMs = world.time.monotonicMs() + serviceMs;
+      while (!isRead && world.time.monotonicMs() < endMs) await run(world, 5);
+      if (isRead) continue;
+      throw new ViolationError(
+        'Liveness: a healed node reads its log',
+        `${life.seat.nodeId} did not within ${serviceMs} ms`,
+        partitionId,
+      );
+    }
+  }
+}
+
+/** Calls until it succeeds. @returns why it did not within its time */
+async function tried(
+  world: World,
+  { node, clock }: Life,
+  call: (node: KommanderNode) => Promise<unknown>,
+): Promise<string | undefined> {
+  const endMs = world.time.monotonicMs() + serviceMs;
+  let problem = 'no answer';
+  while (world.time.monotonicMs() < endMs && node !== undefined) {
+    let outcome: { readonly error: unknown } | undefined;
+    clock.input(() => {
+      call(node).then(
+        () => {
+          outcome = { error: undefined };
+        },
+        (error: unknown) => {
+          outcome = { error };
+        },
+      );
+    });
+    while (outcome === undefined && world.time.monotonicMs() < endMs) await run(world, 5);
+    if (outcome === undefined) break;
+    if (outcome.error === undefined) return undefined;
+    // A snapshot may have taken the place of the entry on a replica that was behind: then it is not known.
+    problem = outcome.error instanceof Error ? outcome.error.message : inspect(outcome.error);
+    await run(world, 100);
+  }
+  return problem;
+}

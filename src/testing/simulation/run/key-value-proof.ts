@@ -1,0 +1,127 @@
+// The run that the library proves itself with: the key-value machine under a profile's faults. How many nodes, partitions,
+// keys and clients there are, where the machines have their state, and what the clients like to do, is drawn from the seed as well: the states in which rules
+// break need now few keys and many readers, now long logs, now large entries that travel one by one.
+
+import { keyRoutings } from '../../../cluster/hash-ranges.ts';
+import {
+  type KeyValueInput,
+  type KeyValueOutput,
+  keyValueModel,
+} from '../../linearizability/models.ts';
+import {
+  type KeyValueMachine,
+  keyValueMachine,
+  keyValueWorkload,
+} from '../clients/key-value-workload.ts';
+import { oneOf, type SimulationOptions, streamOf } from '../plan/options.ts';
+import type { ProfileName } from '../plan/profiles.ts';
+
+export type KeyValueSimulation = SimulationOptions<KeyValueInput, KeyValueOutput, KeyValueMachine>;
+
+/** Everything that makes a run of `profile` beside its seed; `over` replaces what it names. */
+export function keyValueProof(
+  seed: number,
+  profile: ProfileName,
+  over: Partial<KeyValueSimulation> = {},
+): KeyValueSimulation {
+  if (profile === 'ranges' || profile === 'elastic')
+    return { ...rangesProof(seed, profile), ...over };
+  if (profile === 'everything') return { ...everythingProof(seed), ...over };
+  const random = streamOf(seed, 'proof');
+  // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
+  const isFleet = profile === 'fleet';
+  const isIdle = profile === 'idle';
+  const nodes = oneOf(random, isFleet ? [4, 5, 7] : [3, 3, 5, 5, 7]);
+  // One partition under many writers of large values: its log is long, and every entry is a message of its own.
+  const isHeavy = random.below(4) === 0 && !isFleet && !isIdle;
+  // Entries that travel one by one reach a quorum one by one.
+  const isApart = profile === 'moments';
+  const partitions = isHeavy ? 1 : oneOf(random, isFleet ? [1, 1, 2] : [1, 2, 4]);
+  const clients = isHeavy ? 32 : oneOf(random, isFleet || isIdle ? [1, 2, 4] : [4, 8, 16]);
+  const workload = keyValueWorkload({
+    partitions,
+    keys: oneOf(random, [1, 3, 8]),
+    readPercent: isHeavy ? 10 : oneOf(random, [10, 35, 60]),
+    largePercent: isHeavy || isApart ? 95 : oneOf(random, [2, 2, 30]),
+  });
+  // From a stream of its own: what else a seed draws stays as it was.
+  const drawn = oneOf(streamOf(seed, 'machines'), [
+    'inMemory',
+    'inMemory',
+    'onDisk',
+    'onDisk',
+    'mixed',
+    'none',
+  ] as const);
+  const { machines = drawn } = over;
+  return {
+    seed,
+    nodes,
+    partitions,
+    clients,
+    faults: profile,
+    durationMs: profile === 'quick' ? 10_000 : 60_000,
+    stateMachine: keyValueMachine,
+    machines,
+    workload,
+    ...(isApart ? { settings: { appendBytesMax: 1_024 } } : {}),
+    ...(isFleet ? { settings: { tickMs: 40, electionTicks: 6, heartbeatTicks: 2 } } : {}),
+    ...(machines === 'none' ? {} : { model: keyValueModel() }),
+    ...over,
+  };
+}
+
+/** One seed in so many has more than 256 partitions. It is short, since each of its steps costs much more. */
+const manyPartitionsOneIn = 16;
+
+function everythingProof(seed: number): KeyValueSimulation {
+  const random = streamOf(seed, 'everything');
+  const proof = rangesProof(seed, 'everything');
+  const hasMany = seed % manyPartitionsOneIn === 0;
+  return {
+    ...proof,
+    nodes: hasMany ? 4 : oneOf(random, [4, 5, 6]),
+    partitions: hasMany ? 260 : oneOf(random, [3, 4, 5]),
+    clients: oneOf(random, [2, 4, 8]),
+    durationMs: hasMany ? 12_000 : 40_000,
+    settings: {
+      ...proof.settings,
+      tickMs: 40,
+      // What a follower lacks must be more than what the leader sends it at once.
+      appendBytesMax: oneOf(random, [1_024, 4_096]),
+      inflightBytesMax: 4_096,
+      // At the end, every node follows the feeds of all partitions at once.
+      ...(hasMany && { queuedEntriesMax: 1_024 }),
+    },
+  };
+}
+
+function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {
+  const random = streamOf(seed, 'proof');
+  const keyRouting = oneOf(random, keyRoutings);
+  return {
+    seed,
+    nodes: oneOf(random, profile === 'elastic' ? [4, 5, 6] : [3, 4, 5]),
+    partitions: oneOf(random, [1, 2, 3]),
+    clients: oneOf(random, [1, 4, 8]),
+    faults: profile,
+    durationMs: 20_000,
+    stateMachine: keyValueMachine,
+    machines: oneOf(random, ['inMemory', 'onDisk', 'mixed'] as const),
+    workload: keyValueWorkload({
+      // Only prefixes here. With few of them, some partitions get no writes.
+      partitions: oneOf(random, [3, 16]),
+      // The keys of a batch must have one hash.
+      keys: keyRouting === 'prefix' ? 3 : 1,
+      readPercent: oneOf(random, [20, 50]),
+      largePercent: oneOf(random, [2, 2, 30]),
+    }),
+    settings: {
+      keyRouting,
+      tickMs: oneOf(random, [20, 40]),
+      electionTicks: oneOf(random, [6, 10]),
+      heartbeatTicks: 2,
+    },
+    model: keyValueModel(),
+  };
+}

@@ -1,0 +1,350 @@
+// One simulated run from its seed to its verdict: real nodes (host, core, state machines, RocksDB engine, wire codec) of
+// one cluster under one virtual clock, with faults planned from the seed and clients that do what the workload draws.
+// After every step the safety rules are checked; at the end everything heals, and liveness and the history are.
+
+import { must } from '../../../base/assert.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../cluster/roster.ts';
+import { staticDiscovery } from '../../../discovery/static.ts';
+import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
+import type { CrashReport } from '../../../node/replica/crash-reports/crash-report-file.ts';
+import { missingMethods } from '../../../node/replica/ranges/range-machine.ts';
+import { checkOptions } from '../../../node/shared/options.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { Endpoint, NodeId } from '../../../ports/transport.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
+import { memoryNetwork } from '../../../transport/memory.ts';
+import { memoryWal } from '../../../wal/memory.ts';
+import { type VirtualClock, virtualClock } from '../../virtual-clock.ts';
+import { keepVerifying } from '../checks/comparison.ts';
+import { withCause } from '../checks/determinism.ts';
+import { checkMaySend } from '../checks/fleet.ts';
+import { checkHistory } from '../checks/history.ts';
+import { checkOutcomes, checkRecording } from '../checks/outcome.ts';
+import { type Clients, newClients, runClient, rush } from '../clients/clients.ts';
+import { keyValueMachine } from '../clients/key-value-workload.ts';
+import { happen, powerLossBehindSplit } from '../faults/faults.ts';
+import { splitFounders } from '../faults/fleet-changes.ts';
+import { operate } from '../faults/fleet-operator.ts';
+import { type Coverage, newCoverage } from '../plan/coverage.ts';
+import {
+  type AnySimulationOptions,
+  oneOf,
+  type SimulatedWorkload,
+  type SimulationOptions,
+  type SimulationSettings,
+  settingsOf,
+  streamOf,
+} from '../plan/options.ts';
+import { type PlannedFault, planFaults } from '../plan/schedule.ts';
+import { type SimulatedDisk, simulatedDisk } from '../platform/disk.ts';
+import { healthyLink, type LinkQuality, simulatedNetwork } from '../platform/network.ts';
+import { segmentDisk } from '../platform/segment-disk.ts';
+import { beginLife } from '../processes/lives.ts';
+import { eventLog } from '../records/event-log.ts';
+import { newFleet } from '../records/fleet.ts';
+import { newRanges } from '../records/ranges.ts';
+import { checkSent, newSafety } from '../records/safety.ts';
+import { asViolation, type ViolationError } from '../records/violation.ts';
+import {
+  endpointAt,
+  newSeat,
+  openLives,
+  type Play,
+  type Seat,
+  seatOf,
+  type World,
+} from '../world.ts';
+import { heal, run } from './healing.ts';
+import { violationReport } from './report.ts';
+import { checkTouched } from './step-checks.ts';
+
+export interface SimulationResult {
+  readonly seed: number;
+  /** Callbacks that were run: timers, deliveries, answers of disks. */
+  readonly stepCount: number;
+  /** Virtual milliseconds from the beginning to the end of the recovery. */
+  readonly virtualMs: number;
+  readonly operationCount: number;
+  /** Faults of the plan, by number. */
+  readonly faultCount: number;
+  /** The rule that was broken, if one was, and a report for people. */
+  readonly violation: ViolationError | undefined;
+  readonly report: string | undefined;
+  /** What the replicas of the partition concerned did last, for `kommander replay`; empty without a violation. */
+  readonly evidence: readonly CrashReport[];
+  readonly coverage: Coverage;
+  /** Whether the comparison with the model came to an end in its time; undefined without a model or after a violation. */
+  readonly isHistoryChecked: boolean | undefined;
+  /** Hash of all events of a recorded run. */
+  readonly digest: string | undefined;
+}
+
+/** What `modelProof` adds to the options. */
+export interface Played {
+  readonly play?: (world: World, clients: Clients) => Play;
+}
+
+/**
+ * Runs one seed. Equal options give equal runs, whatever the machine, the Node.js version or the time of day.
+ *
+ * @throws INVALID_ARGUMENT an option is not valid. A broken rule is not thrown: it is in the result.
+ */
+export async function simulate<Input, Output, Machine extends StateMachine>(
+  options: SimulationOptions<Input, Output, Machine>,
+): Promise<SimulationResult> {
+  // What the workload draws goes to the machines and the model of the same call: no code in between uses it.
+  return simulateAny(options as unknown as AnySimulationOptions);
+}
+
+async function simulateAny(options: AnySimulationOptions & Played): Promise<SimulationResult> {
+  const settings = settingsOf(options);
+  checkNodeSettings(settings);
+  checkMachines(options, settings);
+  const faults = planFaults(settings, options.onlyFaults);
+  const clients = newClients();
+  const world = newWorld(settings, options, clients);
+  world.play = options.play?.(world, clients);
+  const { workload } = options;
+  let isHistoryChecked: boolean | undefined;
+  try {
+    await trouble(world, clients, { faults, workload });
+    await heal(world, clients);
+    checkRecording(world);
+    const { model } = options;
+    const isUnique = workload.isUnique === true && !world.play?.hasMachine;
+    checkOutcomes(world, clients, isUnique);
+    if (model !== undefined) isHistoryChecked = checkHistory(world, clients, { model, isUnique });
+  } catch (error) {
+    world.violation ??= asViolation(error);
+  }
+  const violation = world.isMachineTrusted
+    ? world.violation
+    : await withCause(world, clients.reads);
+  const evidence = violation === undefined ? [] : evidenceFor(world, violation);
+  for (const { life } of world.seats.values()) life?.clock.kill();
+  return {
+    seed: settings.seed,
+    stepCount: world.stepCount,
+    virtualMs: world.time.monotonicMs(),
+    operationCount: clients.acknowledged.length + clients.readCount,
+    faultCount: faults.length,
+    violation,
+    report: violation === undefined ? undefined : violationReport(world, violation),
+    evidence,
+    coverage: world.coverage,
+    isHistoryChecked,
+    digest: options.record === undefined ? undefined : world.log.digest(),
+  };
+}
+
+function evidenceFor(world: World, { partitionId }: ViolationError): CrashReport[] {
+  return openLives(world).flatMap(({ host }) => {
+    const partition = partitionId === undefined ? undefined : host?.partitions.get(partitionId);
+    if (host === undefined || partition === undefined) return [];
+    return [crashReportOf(host, partition)];
+  });
+}
+
+/** Options that no node takes are the caller's mistake, and no fault of the cluster. @throws INVALID_OPTION */
+function checkNodeSettings({ nodeSettings, partitions }: SimulationSettings): void {
+  const transport = memoryNetwork().transport();
+  const discovery = staticDiscovery({ a: '10.0.0.1:8101' });
+  const adapters = { wal: memoryWal(), transport, discovery };
+  checkOptions({ nodeId: 'a', listen: '10.0.0.1:8101', partitions, ...adapters, ...nodeSettings });
+}
+
+/** @throws INVALID_ARGUMENT */
+function checkMachines(
+  options: AnySimulationOptions,
+  { machines, hasRanges }: SimulationSettings,
+): void {
+  const missing = hasRanges
+    ? missingMethods(machines === 'none' ? undefined : options.stateMachine(1))
+    : '';
+  if (missing !== '')
+    throw new KommanderError(
+      `the faults of this simulation change the partitions, which needs state machines with ${missing}`,
+      { code: 'INVALID_ARGUMENT', details: { argument: 'stateMachine' } },
+    );
+  if (machines !== 'onDisk' && machines !== 'mixed') return;
+  const machine = options.stateMachine(1);
+  if (machine.snapshot !== undefined && machine.restore !== undefined) return;
+  throw new KommanderError(
+    `the option machines of a simulation is ${machines}; then stateMachine makes machines with snapshot() and restore()`,
+    { code: 'INVALID_ARGUMENT', details: { argument: 'machines' } },
+  );
+}
+
+/** Clients work and faults happen. */
+async function trouble(
+  world: World,
+  clients: Clients,
+  parts: {
+    readonly faults: readonly PlannedFault[];
+    readonly workload: SimulatedWorkload<unknown, unknown>;
+  },
+): Promise<void> {
+  const { time, settings } = world;
+  for (const seat of world.seats.values()) beginLife(world, seat);
+  if (world.fleet !== undefined) {
+    splitFounders(world);
+    operate(world);
+  }
+  for (const fault of parts.faults) {
+    time.setTimer(fault.atMs, () => {
+      if (!world.isOver) happen(world, fault);
+    });
+  }
+  world.play?.start();
+  keepVerifying(world);
+  const clientCount = world.play?.hasMachine ? 0 : settings.clients;
+  for (let client = 0; client < clientCount; client++) {
+    runClient(world, clients, parts.workload, client).catch((error: unknown) => {
+      world.violation ??= asViolation(error);
+    });
+  }
+  await run(world, settings.durationMs);
+}
+
+/** A cluster may have nodes of several engines. */
+function newDisk(seed: number, nodeId: NodeId, time: VirtualClock): SimulatedDisk {
+  const random = streamOf(seed, `disk ${nodeId}`);
+  const isSegment = streamOf(seed, `engine ${nodeId}`).below(2) === 0;
+  if (isSegment) return segmentDisk({ random, name: nodeId });
+  return simulatedDisk({ random, nowMs: () => time.monotonicMs(), name: nodeId });
+}
+
+function newWorld(
+  settings: SimulationSettings,
+  options: AnySimulationOptions,
+  clients: Clients,
+): World {
+  const { seed, nodeIds, profile } = settings;
+  const coverage = newCoverage();
+  const time = virtualClock({ afterStep: () => checkTouched(world) });
+  const members: Record<NodeId, Endpoint> = {};
+  for (const [place, nodeId] of nodeIds.entries()) members[nodeId] = endpointAt(place);
+  const fleet = settings.isFleet ? newFleet(settings) : undefined;
+  const clockRandom = streamOf(seed, 'clocks');
+  const seats = new Map<NodeId, Seat>(
+    nodeIds.map((nodeId) => [
+      nodeId,
+      newSeat({
+        nodeId,
+        endpoint: endpointAt(nodeIds.indexOf(nodeId)),
+        isLost: fleet?.firstNodes.includes(nodeId) === false,
+        replicaId: nodeIds.indexOf(nodeId) + 1,
+        disk: newDisk(seed, nodeId, time),
+        wallOffsetMs: settings.hasClockFaults ? clockRandom.below(20_000) - 10_000 : 0,
+        rate: settings.hasClockFaults ? 0.98 + clockRandom.unit() * 0.04 : 1,
+      }),
+    ]),
+  );
+  const nodeIdOf = (replicaId: ReplicaId): NodeId | undefined =>
+    fleet === undefined ? nodeIds[(replicaId - 1) % memberCountMax] : fleet.owners.get(replicaId);
+  const safety = newSafety({
+    coverage,
+    durable: (nodeId) => must(seats.get(nodeId), 'every node has a seat').durable,
+    durableOf(replicaId) {
+      if (fleet !== undefined) return [fleet.disks.get(replicaId) ?? []].flat();
+      const seat = seats.get(nodeIdOf(replicaId) ?? '');
+      if (seat === undefined) return [];
+      // An older image in the place of the disk supports no commit.
+      const isPresent = seat.replicaId === replicaId && seat.expected !== 'outdated';
+      const present = isPresent ? [seat.durable] : [];
+      const before = seat.durableBefore?.replicaId === replicaId ? [seat.durableBefore.view] : [];
+      return [...present, ...before];
+    },
+    isOutdated: (nodeId) => seats.get(nodeId)?.expected === 'outdated',
+    nodeIdOf,
+  });
+  const log = eventLog({
+    nowMs: () => time.monotonicMs(),
+    isRecording: options.record !== undefined,
+    write: options.record?.write,
+  });
+  const baseQuality = drawQuality(settings, profile.noiseMax);
+  const network = simulatedNetwork({
+    time,
+    random: streamOf(seed, 'network'),
+    coverage,
+    sending: (from, _to, frame) => {
+      try {
+        checkMaySend(seatOf(world, from));
+        checkSent(safety, from, frame, (partitionId) => {
+          const host = seats.get(from)?.life?.host;
+          return host?.partitions.get(partitionId)?.raft;
+        });
+      } catch (error) {
+        // The node that sends must not take it for its own failure.
+        world.violation ??= asViolation(error);
+      }
+    },
+    arriving: log.isRecording
+      ? (from, to, lane, frame) => {
+          for (const item of frame.items) {
+            const what = item.kind === 'raft' ? item.message.type : item.kind;
+            const partition = 'partitionId' in item ? { partitionId: item.partitionId } : {};
+            log.note('arrive', { nodeId: to, ...partition }, { from, lane, what });
+          }
+        }
+      : undefined,
+  });
+  network.heal(baseQuality);
+  const disturbance = streamOf(seed, 'disturbance');
+  const world: World = {
+    settings,
+    time,
+    log,
+    coverage,
+    network,
+    safety,
+    seats,
+    members,
+    fleet,
+    ranges: settings.hasRanges ? newRanges(settings) : undefined,
+    play: undefined,
+    random: streamOf(seed, 'world'),
+    makeMachine: options.stateMachine,
+    isMachineTrusted: options.stateMachine === keyValueMachine || settings.machines === 'none',
+    invariant: options.invariant,
+    baseQuality,
+    wantedVoters: [],
+    machineTroubles: [],
+    formerMembers: new Set(),
+    alteredDigests: new Set(),
+    disturb: (apart) => {
+      if (!world.isOver) powerLossBehindSplit(world, disturbance, apart);
+    },
+    rush(many) {
+      world.play?.rush(many);
+      if (!world.play?.hasMachine) rush(world, clients, options.workload, many);
+    },
+    momentListeners: new Set(),
+    touched: new Set(),
+    nextMoment: 1,
+    lullUntilMs: 0,
+    trial: undefined,
+    clocksRightSinceMs: Number.NEGATIVE_INFINITY,
+    isOver: false,
+    violation: undefined,
+    stepCount: 0,
+  };
+  return world;
+}
+
+function drawQuality(settings: SimulationSettings, noiseMax: number): LinkQuality {
+  const random = streamOf(settings.seed, 'links');
+  const chance = (): number => (random.below(2) === 0 ? 0 : random.below(noiseMax + 1));
+  return {
+    ...healthyLink,
+    loss: chance(),
+    copies: chance(),
+    overtaking: chance(),
+    spikes: Math.floor(chance() / 4),
+    spikeMs: 2 * settings.electionMs,
+    delayMs: oneOf(random, [0.1, 1, 5]),
+    jitterMs: oneOf(random, [0.1, 1, 10]),
+  };
+}
