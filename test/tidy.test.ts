@@ -59,7 +59,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   discovery: ['base', 'ports'],
   node: ['base', 'raft', 'cluster', 'ports', 'time'],
   worker: ['base', 'raft/types', 'cluster', 'ports', 'time', 'node'],
-  offline: ['base', 'raft', 'cluster', 'ports', 'time', 'wal', 'node'],
+  offline: ['base', 'raft', 'cluster', 'ports', 'time', 'wal', 'transport', 'node'],
   index: ['base', 'node', 'offline', 'ports', 'raft/types', 'time', 'worker/open'],
   recipes: ['index'],
   dashboard: ['index', 'server'],

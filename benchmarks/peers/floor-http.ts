@@ -2,7 +2,7 @@
 // makes up the answer. It has no keys and no sessions, and checks nothing.
 
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import type { OutcomeLine } from '../../src/client/batch-format.ts';
+import type { OutcomeLine } from '../../src/client/protocol/batch.ts';
 import { joinOthers, write } from './floor-replica.ts';
 
 let index = 0;

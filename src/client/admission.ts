@@ -4,8 +4,8 @@
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
-import { aborted, isVerdict } from './answers.ts';
 import type { CallOptions } from './api.ts';
+import { aborted, isVerdict } from './protocol/answers.ts';
 import { alarm, stopwatch } from './runtime.ts';
 
 /** Calls that may be under way. Further ones wait, each for at most its time-out. */

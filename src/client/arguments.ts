@@ -3,12 +3,12 @@
 
 import { invalidOption } from '../base/errors.ts';
 import { badArgument } from '../base/http-errors.ts';
+import { consistencies } from './protocol/batch.ts';
 
 /** Whether a value is valid, and the same in words. */
 type Rule = readonly [(value: unknown) => boolean, string];
 type Rules = Readonly<Record<string, Rule>>;
 
-const consistencies: readonly unknown[] = ['linearizable', 'lease', 'bounded', 'local'];
 const duration = wholeNumber(1, 2_147_483_647);
 const flag: Rule = [(value) => typeof value === 'boolean', 'true or false'];
 const text: Rule = [isText, 'a string without lone surrogates'];
@@ -32,7 +32,10 @@ export const callRules: Rules = {
 
 export const getRules: Rules = {
   ...callRules,
-  consistency: [(value) => consistencies.includes(value), `one of ${consistencies.join(', ')}`],
+  consistency: [
+    (value) => consistencies.some((each) => each === value),
+    `one of ${consistencies.join(', ')}`,
+  ],
   maxStalenessMs: wholeNumber(0, 2_147_483_647),
 };
 

@@ -3,10 +3,10 @@
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import type { Admission } from './admission.ts';
-import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from './answers.ts';
 import type { ClientOptions } from './api.ts';
-import type { Operation } from './batch-format.ts';
 import { type Batcher, joinBatch, takesBatches } from './batching.ts';
+import { errorIn, type Fields, noAnswer, strangeAnswer, timePassed } from './protocol/answers.ts';
+import type { Operation } from './protocol/batch.ts';
 import { alarm } from './runtime.ts';
 import { type Reply, send } from './sending.ts';
 import { noteHeaders, type Server } from './servers.ts';

@@ -14,8 +14,8 @@ import {
 } from '../../test/support/scripted-client.ts';
 import { hashEnd } from '../cluster/hash-ranges.ts';
 import type { Client } from './api.ts';
-import { batchLimits, type Operation } from './batch-format.ts';
 import { gateMs, lineCharsMax, unbatchedMs } from './batching.ts';
+import { batchLimits, type Operation } from './protocol/batch.ts';
 
 const batch = true;
 const operationsOf = ({ init }: Sent): Operation[] =>

@@ -3,6 +3,7 @@
 
 import { utf8Text } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
+import type { ClientOptions } from './api.ts';
 import {
   errorIn,
   errorOf,
@@ -11,9 +12,8 @@ import {
   noAnswer,
   strangeAnswer,
   timePassed,
-} from './answers.ts';
-import type { ClientOptions } from './api.ts';
-import { batchLimits, type Operation, type OutcomeLine } from './batch-format.ts';
+} from './protocol/answers.ts';
+import { batchLimits, type Operation, type OutcomeLine } from './protocol/batch.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import { type Sending, send } from './sending.ts';
 import { noteLeader, type Server, type Servers } from './servers.ts';

@@ -5,10 +5,10 @@
 import { must } from '../base/assert.ts';
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
 import { httpStatusOf } from '../base/http-errors.ts';
-import { aborted, isVerdict } from './answers.ts';
 import type { CallOptions } from './api.ts';
 import { checkedToken } from './arguments.ts';
 import { type Attempt, type Attempts, type Caller, outcomeOf, type Request } from './attempts.ts';
+import { aborted, isVerdict } from './protocol/answers.ts';
 import { alarm, jittered, stopwatch } from './runtime.ts';
 import { noteFailure, ranked, type Server } from './servers.ts';
 

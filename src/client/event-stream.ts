@@ -1,7 +1,7 @@
 // Reads server-sent events in the form that a node sends: lines end with LF, and an event has one line of data.
 
 import { KommanderError } from '../base/errors.ts';
-import { noAnswer } from './answers.ts';
+import { noAnswer } from './protocol/answers.ts';
 import { alarm } from './runtime.ts';
 
 /** Milliseconds without a byte after which a connection counts as lost. A node sends some every ten seconds. */

@@ -2,7 +2,6 @@
 
 import { invalidOption } from '../base/errors.ts';
 import { whenAdmitted } from './admission.ts';
-import { bytesIn, type Fields, fieldsIn, withText } from './answers.ts';
 import type {
   CallOptions,
   Found,
@@ -14,7 +13,8 @@ import type {
 import { callRules, checkKey, checkOptions, getRules, listRules } from './arguments.ts';
 import type { Caller, Request } from './attempts.ts';
 import { callServers } from './calling.ts';
-import { keyPath, pageKeys, type Query, queryOf } from './paths.ts';
+import { bytesIn, type Fields, fieldsIn, withText } from './protocol/answers.ts';
+import { keyPath, pageKeys, type Query, queryOf } from './protocol/paths.ts';
 import type { Reply } from './sending.ts';
 
 /** @throws KEY_NOT_FOUND */

@@ -2,7 +2,7 @@
 // Answers name leaders by node id, so a server cannot send the client, and its token, to another address.
 
 import { hashEnd, hashOfKey, type KeyRouting } from '../cluster/hash-ranges.ts';
-import type { LeaderHint } from './batch-format.ts';
+import type { LeaderHint } from './protocol/batch.ts';
 import { stopwatch } from './runtime.ts';
 
 /** Milliseconds for which a server is avoided: doubled with each failure in a row. */

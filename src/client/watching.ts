@@ -2,13 +2,13 @@
 // includes it, and continues from there on any node: so none is missed or repeated.
 
 import { isKommanderError, KommanderError, withoutEffect } from '../base/errors.ts';
-import { aborted, bytesIn, errorIn, fieldsIn, withText } from './answers.ts';
 import type { WatchEvent, WatchOptions } from './api.ts';
 import { checkOptions, watchRules } from './arguments.ts';
 import type { Caller } from './attempts.ts';
 import { callServers, pauseMsOf } from './calling.ts';
 import { heldCharsMax, malformedWatch, type SentEvent, sentEvents } from './event-stream.ts';
-import { queryOf } from './paths.ts';
+import { aborted, bytesIn, errorIn, fieldsIn, withText } from './protocol/answers.ts';
+import { queryOf } from './protocol/paths.ts';
 import { pause, stopwatch } from './runtime.ts';
 import type { Reply } from './sending.ts';
 import { noteFailure, type Server } from './servers.ts';

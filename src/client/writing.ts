@@ -3,13 +3,13 @@
 
 import { clientKeyPrefix } from '../base/client-keys.ts';
 import { whenAdmitted } from './admission.ts';
-import { type Fields, fieldsIn } from './answers.ts';
 import type { CallOptions, WriteOptions, Written } from './api.ts';
 import { checkKey, checkOptions, writeRules } from './arguments.ts';
 import type { Caller, Request } from './attempts.ts';
-import { batchLimits, type Operation } from './batch-format.ts';
 import { callServers } from './calling.ts';
-import { keyPath } from './paths.ts';
+import { type Fields, fieldsIn } from './protocol/answers.ts';
+import { batchLimits, type Operation } from './protocol/batch.ts';
+import { keyPath } from './protocol/paths.ts';
 import { randomId } from './runtime.ts';
 import type { Reply } from './sending.ts';
 

@@ -100,7 +100,7 @@ test('the start loads neither the node nor a package that only some commands nee
   const loaded = (await startCommand(['--version'], { env })).stderr.split('\n');
   assert.ok(loaded.some((url) => url.endsWith('/cli/program.ts')));
   const heavy =
-    /\/src\/(?:index|node\/|raft\/|wal\/(?!ignored-names))|node_modules\/(?!commander|valibot)/;
+    /\/src\/(?:index|node\/|raft\/|wal\/|offline\/)|node_modules\/(?!commander|valibot)/;
   assert.deepEqual(
     loaded.filter((url) => heavy.test(url)),
     [],

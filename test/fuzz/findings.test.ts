@@ -27,10 +27,10 @@ import {
 import { encodeRuns, layOutRun } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
+import { httpPeers, parsePeerUrls } from '../../src/server/remote/log-peers.ts';
 import { request } from '../../src/server/remote/requests.ts';
 import { targetAt } from '../../src/server/remote/target.ts';
 import { readState } from '../../src/server/store/snapshot.ts';
-import { askPeer, parsePeerUrls } from '../../src/server/wal/peers.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import { decodeBatchMark, encodeBatchMark, encodeMeta } from '../../src/wal/engine/record.ts';
 import { memoryFiles } from '../../src/wal/files/memory-files.ts';
@@ -306,7 +306,7 @@ test('slashes at the end of a URL are left out, and those before them are not', 
 
 test('a peer that answers with something else than the status of a node is said not to be one', async () => {
   await using server = await stranger(200);
-  await assert.rejects(askPeer(server.url, {}), {
+  await assert.rejects(httpPeers([], {}).describe(server.url), {
     code: 'TRANSPORT_FAILED',
     message: /not that of a node/,
   });

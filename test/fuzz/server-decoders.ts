@@ -22,11 +22,11 @@ import {
 } from '../../src/server/http/keys/parameters.ts';
 import { parseTokens } from '../../src/server/input/token-lines.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
+import { parsePeerUrls } from '../../src/server/remote/log-peers.ts';
 import { parseProfiles } from '../../src/server/remote/profiles.ts';
 import { decodeCommand, encodeCommand } from '../../src/server/store/command.ts';
 import { decodeQuery } from '../../src/server/store/query.ts';
 import { readState } from '../../src/server/store/snapshot.ts';
-import { parsePeerUrls } from '../../src/server/wal/peers.ts';
 import { firstRevision, formatRevision, parseRevision } from '../../src/server/watch/revision.ts';
 import { snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import {
@@ -318,7 +318,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'peer-urls',
-    covers: ['server/wal/peers.ts#parsePeerUrls'],
+    covers: ['server/remote/log-peers.ts#parsePeerUrls'],
     form: 'text',
     samples: [textSample('http://127.0.0.1:7101,https://b.example/x/')],
     decode: (bytes) => parsePeerUrls(textOf(bytes)),

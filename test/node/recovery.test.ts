@@ -4,11 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import {
-  type OldStore,
-  prepareRecovery,
-  type Recovery,
-} from '../../src/offline/recovery/recovery.ts';
+import { prepareRecovery, type Recovery } from '../../src/offline/recovery/recovery.ts';
+import type { OldStore } from '../../src/offline/recovery/survivors.ts';
 import type { StoreItem } from '../../src/ports/store-items.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { wholeDamage } from '../../src/wal/closed/store-reader.ts';

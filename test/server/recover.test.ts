@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { Plan } from '../../src/server/recover/plan.ts';
+import type { Plan } from '../../src/offline/recovery/plan.ts';
 import { planText } from '../../src/server/recover/plan-text.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { finishedEnd } from '../../src/wal/snapshots/snapshot-files.ts';

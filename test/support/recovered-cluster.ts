@@ -1,11 +1,8 @@
 // Recovers a cluster in memory from the disks of another one, with the code that `kommander recover` uses.
 
 import assert from 'node:assert/strict';
-import {
-  type OldStore,
-  prepareRecovery,
-  type Recovery,
-} from '../../src/offline/recovery/recovery.ts';
+import { prepareRecovery, type Recovery } from '../../src/offline/recovery/recovery.ts';
+import type { OldStore } from '../../src/offline/recovery/survivors.ts';
 import type { StoreItem } from '../../src/ports/store-items.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { copyStore } from '../../src/wal/closed/store-copy.ts';

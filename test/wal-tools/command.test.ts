@@ -431,7 +431,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     const [path, temporary] = [join(directory, 'store'), join(directory, 'tmp')];
     await mkdir(temporary);
     await nodeStore(path);
-    const engines = new URL('../../src/server/wal/engines.ts', import.meta.url);
+    const engines = new URL('../../src/offline/stores/engines.ts', import.meta.url);
     const program = `
       import { openClosedStore } from ${JSON.stringify(fileURLToPath(engines))};
       await openClosedStore(process.argv[1]);

@@ -9,12 +9,12 @@ import { must } from '../../src/base/assert.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
+import { buildStore, differences, placeStore } from '../../src/offline/stores/build.ts';
+import { convertStore } from '../../src/offline/stores/convert.ts';
+import { engineNamed, openClosedStore } from '../../src/offline/stores/engines.ts';
 import type { SnapshotFacts } from '../../src/ports/snapshot-store.ts';
 import type { Wal } from '../../src/ports/wal.ts';
 import { emptyConfState } from '../../src/raft/types.ts';
-import { buildStore, differences, placeStore } from '../../src/server/wal/build.ts';
-import { convertStore } from '../../src/server/wal/convert.ts';
-import { engineNamed, openClosedStore } from '../../src/server/wal/engines.ts';
 import {
   contentsOf,
   emptyModel,

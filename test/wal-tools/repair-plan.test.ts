@@ -4,13 +4,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import type { LogPeer } from '../../src/server/wal/peers.ts';
+import type { LogPeer } from '../../src/offline/repair/peers.ts';
 import {
   checkUpToDate,
   needsOf,
   type PartitionNeed,
   peerFor,
-} from '../../src/server/wal/repair-plan.ts';
+} from '../../src/offline/repair/plan.ts';
 import { membersOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreDamage } from '../../src/wal/closed/store-reader.ts';
 import type { StoreSurvey, SurveyedPartition } from '../../src/wal/closed/store-survey.ts';
@@ -140,7 +140,13 @@ test('a repaired log must be at least as up to date as the damaged one was (§5.
 
 function peer(nodeId: string, compactedIndex: number, lastApplied: number): LogPeer {
   const partitions = new Map([[1, { compactedIndex, lastApplied }]]);
-  return { url: `http://${nodeId}`, credentials: {}, nodeId, clusterId: 'x', partitions };
+  return {
+    url: `http://${nodeId}`,
+    readLog: () => assert.fail('a plan reads no log'),
+    nodeId,
+    clusterId: 'x',
+    partitions,
+  };
 }
 
 test('the peer that has what is needed and has applied most is asked', () => {

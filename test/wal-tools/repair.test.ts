@@ -11,14 +11,15 @@ import { type TestContext, test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { firstRangeState } from '../../src/node/replica/state/ranges.ts';
 import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
+import { repairedItems } from '../../src/offline/repair/entries.ts';
+import { fetchEntries, type LogPeer } from '../../src/offline/repair/peers.ts';
+import { repairStore } from '../../src/offline/repair/repair.ts';
+import { openClosedStore } from '../../src/offline/stores/engines.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../../src/ports/run.ts';
 import { type Entry, emptyConfState } from '../../src/raft/types.ts';
 import { openHttpApi } from '../../src/server/http/api.ts';
+import { httpPeers, logReader, parsePeerUrls } from '../../src/server/remote/log-peers.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { openClosedStore } from '../../src/server/wal/engines.ts';
-import { fetchEntries, type LogPeer, parsePeerUrls } from '../../src/server/wal/peers.ts';
-import { repairStore } from '../../src/server/wal/repair.ts';
-import { repairedItems } from '../../src/server/wal/repair-entries.ts';
 import { factsOf } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import {
@@ -184,7 +185,7 @@ async function refusal(path: string, urls: readonly string[], code: string): Pro
   const before = await fingerprint(path);
   let message = '';
   await assert.rejects(
-    repairStore(path, { urls, credentials: {} }, () => {}),
+    repairStore(path, httpPeers(urls, {}), () => {}),
     (error) => {
       assert.ok(isKommanderError(error), String(error));
       assert.equal(error.code, code, error.message);
@@ -282,7 +283,7 @@ for (const engine of ['rocksdb', 'segment', 'sqlite'] as const) {
 
     const before = await fingerprint(path);
     const urls = [cluster.url('a'), cluster.url('b')];
-    const { repairs, keptAs } = await repairStore(path, { urls, credentials: {} }, () => {});
+    const { repairs, keptAs } = await repairStore(path, httpPeers(urls, {}), () => {});
     assert.match(
       repairs.join(''),
       new RegExp(`partition 1: entries ${second} … \\d+ replaced \\(from [ab]\\)`),
@@ -332,7 +333,7 @@ test('what was damaged beyond the own commit index waits until the cluster has c
   assert.match(message, new RegExp(`committed up to ${lastIndex + 9} of term ${term}`));
 
   await cluster.write('three', 1);
-  await repairStore(path, { urls, credentials: {} }, () => {});
+  await repairStore(path, httpPeers(urls, {}), () => {});
   const repaired = await partitionAt(path, 1);
   assert.equal(repaired.lastIndex, lastIndex + 10);
   assert.deepEqual(repaired.hardState, { ...hardState, commitIndex: lastIndex + 10 });
@@ -377,7 +378,7 @@ test('a repaired log ends before a merge whose source the store lacks, and the n
 
   await fillStore(path, (wal) => wal.write(batchOf({ entries }, true)));
   await damageRun(path, 1, lastIndex + 1);
-  await repairStore(path, { urls, credentials: {} }, () => {});
+  await repairStore(path, httpPeers(urls, {}), () => {});
   await cluster.open('c');
   const contents = await cluster.contents('c');
   assert.equal(contents.size, 12);
@@ -405,7 +406,7 @@ test('a log whose end is unknown is only replaced with one of a later term, in w
 
   await cluster.makeLeader('b', 1);
   await cluster.write('three', 1);
-  await repairStore(path, { urls, credentials: {} }, () => {});
+  await repairStore(path, httpPeers(urls, {}), () => {});
   const repaired = await partitionAt(path, 1);
   assert.ok((repaired.hardState?.term ?? 0) > term);
   assert.equal(repaired.hardState?.votedFor, undefined);
@@ -426,7 +427,7 @@ test('nodes of other clusters, the node itself and peers without the entries are
   await cluster.close('c');
   const [path, peer] = [cluster.path('c'), cluster.url('a')];
   const untouched = await fingerprint(path);
-  const needless = await repairStore(path, { urls: [peer], credentials: {} }, () => {});
+  const needless = await repairStore(path, httpPeers([peer], {}), () => {});
   assert.equal(needless.outcome, 'intact');
   assert.deepEqual(await fingerprint(path), untouched);
 
@@ -456,10 +457,10 @@ test('nodes of other clusters, the node itself and peers without the entries are
     /a has compacted its log up to 5000.*Readmit the node/,
   );
 
-  await repairStore(path, { urls: [peer], credentials: {} }, () => {});
+  await repairStore(path, httpPeers([peer], {}), () => {});
   // As if the power had gone between the last two steps.
   await rename(path, `${path}.repaired`);
-  const again = await repairStore(path, { urls: [peer], credentials: {} }, () => {});
+  const again = await repairStore(path, httpPeers([peer], {}), () => {});
   assert.equal(again.outcome, 'resumed');
   assert.deepEqual((await survey(path)).damages, []);
   await cluster.open('c');
@@ -512,7 +513,7 @@ async function fetched(t: TestContext, body: Uint8Array, cluster = 'x'): Promise
   const url = await serving(t, async () => ({ body, cluster }));
   const peer: LogPeer = {
     url,
-    credentials: {},
+    readLog: logReader(url, {}),
     nodeId: 'p',
     clusterId: 'x',
     partitions: new Map(),
@@ -546,7 +547,13 @@ test('entries of a peer are believed only when they are whole, in order, and of 
 async function repaired(t: TestContext, given: readonly Entry[]): Promise<string[]> {
   const url = await serving(t, async () => ({ body: runBytes(given) }));
   const partitions = new Map([[1, { compactedIndex: 0, lastApplied: 9 }]]);
-  const peer: LogPeer = { url, credentials: {}, nodeId: 'p', clusterId: 'x', partitions };
+  const peer: LogPeer = {
+    url,
+    readLog: logReader(url, {}),
+    nodeId: 'p',
+    clusterId: 'x',
+    partitions,
+  };
   const hardState = { term: 5, votedFor: undefined, commitIndex: 6 };
   const need = {
     ...{ partitionId: 1, hardState, commitIndex: 6, end: undefined },

@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { differences } from '../../src/server/wal/build.ts';
-import { convertStore } from '../../src/server/wal/convert.ts';
+import { differences } from '../../src/offline/stores/build.ts';
+import { convertStore } from '../../src/offline/stores/convert.ts';
 import {
   contentsOf,
   emptyModel,

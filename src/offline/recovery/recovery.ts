@@ -1,5 +1,5 @@
-// Makes a new cluster of what the survivors of an old one have (docs/internals/recovery.md). The command line imports only
-// this file, and does the work with directories.
+// Makes a new cluster of what the survivors of an old one have (docs/internals/recovery.md). directories.ts does the work
+// with files.
 
 import { must } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
@@ -24,8 +24,6 @@ import { gapTableOf, logItems, writeSnapshots } from './contents.ts';
 import { layOut } from './layout.ts';
 import { type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
 import { type OldStore, type Survivor, survivorsIn } from './survivors.ts';
-
-export type { OldStore };
 
 export interface Recovery {
   readonly oldClusterId: string;

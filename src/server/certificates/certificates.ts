@@ -14,8 +14,8 @@ import path from 'node:path';
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { writtenPem } from '../../base/written-text.ts';
+import type { Clock } from '../../index.ts';
 import { belongsTo } from '../../net/index.ts';
-import type { Clock } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type CertificateContent, signCertificate } from './signing.ts';
 

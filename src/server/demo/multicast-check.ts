@@ -1,11 +1,10 @@
 // Checks that multicast works on the loopback interface, before the demo starts nodes that would wait for each other: two
 // discoveries have to find each other.
 
+import { randomBytes } from 'node:crypto';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
-import type { Discovery, DiscoveryContext } from '../../ports/discovery.ts';
-import { silentObserver } from '../../ports/observer.ts';
-import { drawNonce } from '../../time/seed.ts';
+import type { Discovery, DiscoveryContext } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 
 const interfaceAddress = '127.0.0.1';
@@ -17,7 +16,7 @@ const hearMsMax = 5_000;
  * @throws DISCOVERY_FAILED multicast does not work on this machine
  */
 export async function loopbackMulticast(): Promise<string> {
-  const cluster = `demo-${drawNonce()}`;
+  const cluster = `demo-${randomBytes(16).toString('hex')}`;
   const first = multicastDiscovery({ cluster, interfaces: [interfaceAddress], intervalMs: 100 });
   const second = multicastDiscovery({ cluster, interfaces: [interfaceAddress], intervalMs: 100 });
   try {
@@ -50,7 +49,7 @@ async function findEachOther(first: Discovery, second: Discovery): Promise<boole
 
 function contextOf(name: string): DiscoveryContext {
   const self = { nodeId: name, endpoint: '127.0.0.1:1', startId: name };
-  return { self, clock: systemClock, observer: silentObserver };
+  return { self, clock: systemClock, observer: () => {} };
 }
 
 function noMulticast(reason: string, cause?: unknown): KommanderError {

@@ -1,7 +1,7 @@
 // Judges whether the cluster that peers describe would take a node with these options and this directory.
 
-import type { Heard, MemberAnswer, NewcomerAnswer } from '../../node/control/joining/questions.ts';
 import { listed, twoVotersAdvice, twoVotersText } from '../../node/shared/wording.ts';
+import type { Heard, MemberAnswer, NewcomerAnswer } from '../../offline/index.ts';
 import { clusterOptionsOf } from '../options/cluster.ts';
 import { isIdList } from '../options/discovery.ts';
 import type { ServeOptions } from '../options/serve.ts';

@@ -1,21 +1,13 @@
 // Checks a data directory and its disk. The log store is never opened and no directory is created; the one thing that is
 // written is a small file for timing syncs, and only while no process has the store open.
 
-import { lstatSync } from 'node:fs';
-import { access, constants, open, rm, stat } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { open, rm, stat } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import type { Clock } from '../../ports/clock.ts';
+import type { Clock } from '../../index.ts';
+import { type DirectoryFacts, describeDirectory } from '../../offline/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { dataNamesIn } from '../../wal/directory/ignored-names.ts';
-import { holdsStore } from '../../wal/directory/store-directory.ts';
-import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
-import { chooseEngine, type DurableEngineName, durableEngines } from '../../wal/durable.ts';
-import { diskFiguresAt, diskSpaceAt } from '../../wal/files/free-bytes.ts';
-import { checkRocksDb } from '../../wal/rocksdb/machine.ts';
-import { reserveBytesByDefault } from '../../wal/rocksdb.ts';
-import { freeBytesMin } from '../../wal/segment/room.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';
 import { judgeSpace, judgeSync } from './verdicts.ts';
@@ -33,8 +25,7 @@ const unfitFileSystems: ReadonlyMap<number, string> = new Map([
   [0xfe534d42, 'SMB, where syncs and locks depend on the network'],
 ]);
 
-/** `open`: a process has the log store open. */
-export type DirectoryState = 'new' | 'closed' | 'open' | 'unusable';
+export type DirectoryState = DirectoryFacts['state'] | 'unusable';
 
 interface Directory {
   readonly state: DirectoryState;
@@ -53,11 +44,8 @@ export async function checkDirectory({
   }
   const path = resolve(must(data, 'the options have a directory for a durable engine'));
   try {
-    const engine = wal ?? (await chooseEngine(path)).engine;
-    const present = nearestPresent(path);
-    await access(present, constants.W_OK | constants.X_OK);
-    const state = present === path ? await stateOf(path, engine) : 'new';
-    if (engine === 'rocksdb') checkRocksDb(state === 'new' ? 'beginStore' : 'open');
+    const facts = await describeDirectory(path, wal);
+    const { state, engine, present } = facts;
     const found =
       state === 'new'
         ? `${path} ${present === path ? 'is empty' : 'will be created'}; the engine will be ${engine}`
@@ -65,7 +53,7 @@ export async function checkDirectory({
     const checks = [
       ok('directory', found),
       ...(state === 'open' ? [] : await doubtsAbout(present, state)),
-      ...checkDisk(present, engine),
+      ...checkDisk(facts),
       state === 'open'
         ? unchecked('sync', 'nothing is written beside an open log store')
         : await checkSync(present, tickMs * electionTicks, systemClock),
@@ -84,26 +72,6 @@ function withoutDisk(state: DirectoryState, check: Check): Directory {
   return { state, checks: [check, unchecked('disk', reason), unchecked('sync', reason)] };
 }
 
-/** A link that leads nowhere counts as present: a directory cannot be created in its place. */
-function nearestPresent(path: string): string {
-  let at = path;
-  while (at !== dirname(at) && !lstatSync(at, { throwIfNoEntry: false })) at = dirname(at);
-  return at;
-}
-
-async function stateOf(path: string, engine: DurableEngineName): Promise<DirectoryState> {
-  if (!(await holdsStore(path, durableEngines[engine].format))) return 'new';
-  try {
-    (await lockStoreForReading(path)).release();
-  } catch (error) {
-    if (isKommanderError(error, 'WAL_LOCKED')) return 'open';
-    throw error;
-  }
-  for (const name of await dataNamesIn(path))
-    await access(join(path, name), constants.R_OK | constants.W_OK);
-  return 'closed';
-}
-
 async function doubtsAbout(path: string, state: DirectoryState): Promise<Check[]> {
   const doubts: Check[] = [];
   const { uid } = await stat(path);
@@ -118,14 +86,12 @@ async function doubtsAbout(path: string, state: DirectoryState): Promise<Check[]
   return doubts;
 }
 
-function checkDisk(path: string, engine: DurableEngineName): Check[] {
-  const space = diskSpaceAt(path);
-  const neededBytes = engine === 'rocksdb' ? reserveBytesByDefault : freeBytesMin;
+function checkDisk({ space, reserveBytes, fileSystemType }: DirectoryFacts): Check[] {
   const room =
     space === undefined
       ? unchecked('disk', 'its file system tells no free space')
-      : judgeSpace(space, space.freeBytes <= neededBytes);
-  const unfit = unfitFileSystems.get(diskFiguresAt(path)?.type ?? 0);
+      : judgeSpace(space, space.freeBytes <= reserveBytes);
+  const unfit = unfitFileSystems.get(fileSystemType);
   if (unfit === undefined) return [room];
   return [
     room,

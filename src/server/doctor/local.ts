@@ -4,14 +4,14 @@
 import { formatEndpoint, isWildcardEndpoint, parseEndpoint } from '../../base/endpoint.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { listed } from '../../node/shared/wording.ts';
+import { type Address, lookUpNodes, type Reply } from '../../offline/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { tokenVariable } from '../input/client-variables.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { credentialsOf } from '../remote/http-client.ts';
 import { type Target, targetAt } from '../remote/target.ts';
 import { openFilesMax } from '../serve/open-files.ts';
-import { checkSecurity } from '../serve/security.ts';
-import { askAt, givenPeers, type Reply } from './asking.ts';
+import { checkSecurity, nodeSecurityOf } from '../serve/security.ts';
 import { checkCertificates } from './certificates.ts';
 import {
   type Check,
@@ -25,7 +25,7 @@ import {
 import { judgeCluster, judgeSize } from './cluster.ts';
 import { checkDirectory } from './directory.ts';
 import { checkMemory } from './memory.ts';
-import { judgeReplies, withoutFormer } from './peers.ts';
+import { givenPeers, judgeReplies, withoutFormer } from './peers.ts';
 import { checkLoopback, checkPorts } from './ports.ts';
 import { examineRunning } from './running.ts';
 import { judgeFiles } from './verdicts.ts';
@@ -88,6 +88,10 @@ async function checkSettings(options: ServeOptions): Promise<Check> {
   } catch (error) {
     return failed('settings', problemOf(error));
   }
+}
+
+function askAt(options: ServeOptions, addresses: readonly Address[]): Promise<Reply[]> {
+  return lookUpNodes({ nodeId: options.nodeId, security: nodeSecurityOf(options) }, addresses);
 }
 
 async function answersItself(options: ServeOptions): Promise<boolean> {

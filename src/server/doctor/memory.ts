@@ -5,11 +5,11 @@ import { freemem, totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import type { Finding, NodeReport, StateSize } from '../../index.ts';
 import { listed, sizeText } from '../../node/shared/wording.ts';
+import { storedStates } from '../../offline/index.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { memoryText } from '../terminal/memory-text.ts';
 import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';
 import type { DirectoryState } from './directory.ts';
-import { storedStates } from './stored-states.ts';
 
 /**
  * A node refuses puts at `full` of its memory, warns at `nearly` of that, and gives up its start at `lastSafe`. A test keeps

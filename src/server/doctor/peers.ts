@@ -3,9 +3,10 @@
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
 import { durationText } from '../../node/shared/wording.ts';
+import type { Address, Reply } from '../../offline/index.ts';
 import { portAdvice } from '../../transport/direct/request-client.ts';
+import { isIdList } from '../options/discovery.ts';
 import type { ServeOptions } from '../options/serve.ts';
-import type { Reply } from './asking.ts';
 import { type Check, failed, ok, warning } from './check.ts';
 import { judgeClocks, judgeVersions, type NodeRelease, type PeerClock } from './verdicts.ts';
 
@@ -94,5 +95,15 @@ function judgeError(
     'peers',
     message,
     'Start that node. If it runs, check the address and the firewall.',
+  );
+}
+
+/** The addresses of other nodes in the options. Those that a discovery or a peer would tell are never contacted. */
+export function givenPeers({ nodeId: own, advertise, members, join }: ServeOptions): Address[] {
+  if (typeof join === 'object')
+    return join.flatMap((endpoint) => (endpoint === advertise ? [] : { endpoint }));
+  if (members === undefined || isIdList(members)) return [];
+  return Object.entries(members).flatMap(([nodeId, endpoint]) =>
+    nodeId === own ? [] : { nodeId, endpoint },
   );
 }

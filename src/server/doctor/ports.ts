@@ -3,7 +3,6 @@
 import { createServer } from 'node:net';
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { listenAt } from '../../net/index.ts';
-import { silentObserver } from '../../ports/observer.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, problemOf, warning } from './check.ts';
 
@@ -15,7 +14,7 @@ export async function checkPorts(options: ServeOptions): Promise<Check[]> {
     const server = servers[option].on('connection', (socket) => socket.destroy());
     const endpoint = options[option];
     try {
-      await listenAt(server, { endpoint, option, observer: silentObserver });
+      await listenAt(server, { endpoint, option, observer: () => {} });
       checks.push(ok('ports', `--${option} ${endpoint} is free`));
     } catch (error) {
       checks.push(failed('ports', problemOf(error)));

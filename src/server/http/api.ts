@@ -7,6 +7,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
+import type { Clock, Endpoint, Observer } from '../../index.ts';
 import {
   type Answer,
   bodyTooLarge,
@@ -20,9 +21,6 @@ import {
   statedBytes,
   type TlsMaterial,
 } from '../../net/index.ts';
-import type { Clock } from '../../ports/clock.ts';
-import { type Observer, silentObserver } from '../../ports/observer.ts';
-import type { Endpoint } from '../../ports/transport.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { keyValueLimits } from '../store/command.ts';
 import { HttpConnections } from './connections.ts';
@@ -85,7 +83,7 @@ interface ApiState {
  *                          certificates cannot be read
  */
 export async function openHttpApi(options: HttpApiOptions): Promise<HttpApi> {
-  const { listen, insecure = false, observer = silentObserver, clock = systemClock } = options;
+  const { listen, insecure = false, observer = () => {}, clock = systemClock } = options;
   const isGuarded = options.tokens !== undefined || options.tls?.mode === 'mtls';
   checkHttpListen(listen, { isGuarded, insecure });
   const tls =

@@ -3,9 +3,7 @@
 // judged by the node, which compares itself with its peers (`NodeStatus.lagging`).
 
 import { isKommanderError } from '../../base/errors.ts';
-import type { KommanderNode } from '../../index.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { PartitionId } from '../../ports/wal.ts';
+import type { Clock, KommanderNode, PartitionId } from '../../index.ts';
 
 /** Partitions that are looked at, and read, at a time. */
 export const catchUpReadsMax = 256;

@@ -4,9 +4,7 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type { Endpoint } from '../../ports/transport.ts';
+import type { Clock, Endpoint, Observer } from '../../index.ts';
 import type { Access } from '../input/token-lines.ts';
 import { type PageRules, pageProblem } from './cors.ts';
 import { HttpRefusals } from './refusals.ts';

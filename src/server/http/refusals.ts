@@ -1,8 +1,7 @@
 // Reports refused callers without flooding the log: the first refusal of an address at once, later ones together after a minute.
 // The number of addresses is bounded, so that password guessing from many addresses fills neither memory nor disk.
 
-import type { Clock, Timer } from '../../ports/clock.ts';
-import type { Observer } from '../../ports/observer.ts';
+import type { Clock, Observer, Timer } from '../../index.ts';
 
 /** Milliseconds between two reports of an address. */
 const quietMs = 60_000;

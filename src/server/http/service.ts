@@ -1,8 +1,7 @@
 // What the routes of the HTTP API work with.
 
-import type { KommanderNode } from '../../index.ts';
+import type { KommanderNode, PartitionId, Wal } from '../../index.ts';
 import type { Answer, BoundedRoute, RouteContext } from '../../net/index.ts';
-import type { PartitionId, Wal } from '../../ports/wal.ts';
 import type { KeyValueMachine } from '../store/machine.ts';
 import type { Watches } from '../watch/watches.ts';
 import type { CatchUp } from './catch-up.ts';

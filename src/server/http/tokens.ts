@@ -5,8 +5,7 @@ import { hash, timingSafeEqual } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { assert } from '../../base/assert.ts';
 import { writtenAscii } from '../../base/written-text.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Observer } from '../../ports/observer.ts';
+import type { Clock, Observer } from '../../index.ts';
 import { type Access, badTokens, type Grant, parseTokens } from '../input/token-lines.ts';
 import { readWrittenBytes } from '../input/written-file.ts';
 

@@ -2,7 +2,7 @@
 // encryption, or `:PORT` where other machines need a host.
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
-import type { Endpoint } from '../../ports/transport.ts';
+import type { Endpoint } from '../../index.ts';
 import type { GivenOption, OptionProblem } from './table.ts';
 
 /** The options of `serve` that matter here. */

@@ -2,8 +2,7 @@
 // node checks the same combinations, but its messages do not name flags.
 
 import { isWildcardEndpoint } from '../../base/endpoint.ts';
-import type { MemberRole, NodeOptions } from '../../index.ts';
-import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import type { Endpoint, MemberRole, NodeId, NodeOptions } from '../../index.ts';
 import { discoveryFor, type MemberList } from './discovery.ts';
 import { flagOf, type OptionProblem } from './table.ts';
 import { idsOf } from './values.ts';

@@ -5,8 +5,7 @@ import { writtenAscii } from '../../base/written-text.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
 import { encodingRule } from '../../discovery/registry-options.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
-import type { Discovery } from '../../ports/discovery.ts';
-import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import type { Discovery, Endpoint, NodeId } from '../../index.ts';
 import { readWrittenBytes } from '../input/written-file.ts';
 import { registrySchemes } from './registry.ts';
 

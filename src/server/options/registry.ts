@@ -6,7 +6,7 @@ import { consulDiscovery } from '../../discovery/consul.ts';
 import { dnsDiscovery } from '../../discovery/dns.ts';
 import { etcdDiscovery } from '../../discovery/etcd.ts';
 import { redisDiscovery } from '../../discovery/redis.ts';
-import type { Discovery } from '../../ports/discovery.ts';
+import type { Discovery } from '../../index.ts';
 
 /** @param secretOf reads a file with one secret */
 type MakeRegistry = (url: URL, secretOf: (path: string) => string) => Discovery;

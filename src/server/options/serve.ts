@@ -6,7 +6,7 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import { ownGeneration } from '../../base/release.ts';
-import type { Endpoint } from '../../ports/transport.ts';
+import type { Endpoint } from '../../index.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../transport/protocol/handshake.ts';
 import { sessionMsMin } from '../http/keys/idempotency.ts';
 import { clientVariables } from '../input/client-variables.ts';

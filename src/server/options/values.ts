@@ -3,7 +3,7 @@
 
 import * as v from 'valibot';
 import { endpointProblem, isNodeId, nodeIdRule } from '../../base/endpoint.ts';
-import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import type { Endpoint, NodeId } from '../../index.ts';
 import {
   booleanIn,
   bytesIn,

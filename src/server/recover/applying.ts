@@ -1,20 +1,24 @@
 // `kommander recover apply`. Each directory is built under another name, read again and compared with the plan before it gets
 // its own. A second run keeps the finished ones, so it continues after a crash.
 
-import { rm } from 'node:fs/promises';
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
 import { KommanderError } from '../../base/errors.ts';
-import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
+import {
+  badPlan,
+  buildMember,
+  engineNamed,
+  loadPlan,
+  memberIds,
+  namesIn,
+  type Plan,
+  withSurvivors,
+} from '../../offline/index.ts';
 import { isIdList } from '../options/discovery.ts';
 import { answerTo, canAsk } from '../terminal/confirmation.ts';
 import { show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
-import { buildStore, namesIn, placeStore } from '../wal/build.ts';
-import { engineNamed } from '../wal/engines.ts';
-import { badPlan, hashOf, loadPlan, memberIds, type Plan } from './plan.ts';
 import { planText } from './plan-text.ts';
-import { type Planned, withSurvivors } from './planning.ts';
 import { checkDirectory, storeProblems } from './verifying.ts';
 
 export interface ApplyFlags {
@@ -44,7 +48,8 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
           'is out of date: a survivor has run or was changed since. Nothing was written',
         );
       const engine = flags.wal === undefined ? planned.engine : engineNamed(flags.wal);
-      for (const place of due) await build({ ...planned, engine }, place);
+      for (const place of due)
+        await buildMember({ ...planned, engine }, place, (survey) => storeProblems(plan, survey));
     }),
   );
   const partitions = plan.partitions.length - 1;
@@ -102,19 +107,4 @@ function checkConfirmed({ id }: Plan, answer: string | undefined): void {
     code: 'INVALID_OPTION',
     details: { option: 'confirm' },
   });
-}
-
-async function build({ plan, recovery, engine }: Planned, { nodeId, path }: Place): Promise<void> {
-  // Only a run of this plan makes this name. One that is still writing holds the lock.
-  const draft = `${path}.unfinished-${plan.id}`;
-  (await lockStoreForReading(draft)).release();
-  await rm(draft, { recursive: true, force: true });
-  await buildStore({
-    engine,
-    draft,
-    source: (snapshots) => recovery.writeSnapshots(snapshots),
-    items: recovery.items({ nodeId, contentHash: hashOf(plan.logs) }),
-    check: (survey) => storeProblems(plan, survey),
-  });
-  await placeStore(draft, path);
 }

@@ -1,10 +1,9 @@
 // A plan in words: what is kept, what may be lost, what may appear, and what is gone.
 
-import { formatTimestamp } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
+import { formatTimestamp, type PartitionId } from '../../index.ts';
+import { memberIds, type Plan } from '../../offline/index.ts';
 import { alignedLines } from '../terminal/table.ts';
 import { hashEnd } from '../watch/revision.ts';
-import { memberIds, type Plan } from './plan.ts';
 
 type Prospect = Plan['partitions'][number];
 

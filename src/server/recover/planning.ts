@@ -1,18 +1,14 @@
-// `kommander recover plan`. It produces the new logs once, only to take their digests. `apply` does the same again, and so
-// notices a survivor that has changed.
+// `kommander recover plan`: reads the survivors, and writes the plan to a file and in words.
 
-import { resolve } from 'node:path';
+import { readFile, writeFile } from 'node:fs/promises';
 import type { Command } from 'commander';
-import { assert, must } from '../../base/assert.ts';
-import { type OldStore, prepareRecovery, type Recovery } from '../../offline/recovery/recovery.ts';
-import { closedSnapshots } from '../../wal/closed/snapshot-copy.ts';
-import { surveyStore } from '../../wal/closed/store-survey.ts';
+import { must } from '../../base/assert.ts';
+import { KommanderError } from '../../base/errors.ts';
+import { type Plan, withSurvivors } from '../../offline/index.ts';
 import { serveOptionTable } from '../options/serve.ts';
 import { checkOptions } from '../options/table.ts';
 import { show } from '../terminal/output.ts';
-import { type Progress, withProgress } from '../terminal/progress.ts';
-import { type ClosedStore, openClosedStore, type WalEngine } from '../wal/engines.ts';
-import { logsIn, type Plan, planOf, savePlan } from './plan.ts';
+import { withProgress } from '../terminal/progress.ts';
 import { planText } from './plan-text.ts';
 
 export interface PlanFlags {
@@ -46,63 +42,21 @@ export async function runPlan(
   );
 }
 
-export interface Planned {
-  readonly plan: Plan;
-  readonly recovery: Recovery;
-  /** Of the first survivor. */
-  readonly engine: WalEngine;
-}
-
-/** Plans, and keeps nodes from starting on the directories until `use` has ended. @throws WAL_LOCKED one of them runs */
-export async function withSurvivors<Result>(
-  {
-    paths,
-    members,
-    attempt,
-    progress,
-  }: {
-    readonly paths: readonly string[];
-    readonly members: Plan['members'];
-    readonly attempt: Plan['attempt'];
-    readonly progress: Progress;
-  },
-  use: (planned: Planned) => Promise<Result>,
-): Promise<Result> {
-  const stores: ClosedStore[] = [];
+/** The file may exist if it has this very plan. @throws INVALID_OPTION */
+async function savePlan(plan: Plan, path: string): Promise<void> {
+  const text = `${JSON.stringify(plan, undefined, 2)}\n`;
   try {
-    for (const path of paths) stores.push(await openClosedStore(resolve(path)));
-    const recovery = await prepareRecovery(
-      stores.map((store) => oldStore(store, progress)),
-      members,
-      attempt,
-    );
-    const survey = await surveyStore(recovery.logs(), { digest: true });
-    assert(survey.damageCount === 0, 'the new logs have no gaps');
-    const isWhole = survey.partitions.every(
-      (each) => Math.max(each.lastIndex, each.compactedIndex) === each.hardState?.commitIndex,
-    );
-    assert(isWhole, 'the new logs end where the choice says');
-    const { engine } = must(stores[0], 'there is a survivor');
-    return await use({
-      plan: planOf(recovery, { members, attempt }, logsIn(survey)),
-      recovery,
-      engine,
+    await writeFile(path, text, { flag: 'wx', flush: true });
+  } catch (cause) {
+    const present = await readFile(path, 'utf8').catch(() => undefined);
+    if (present === text) return;
+    const problem = present
+      ? 'exists, and does not have this plan'
+      : `cannot be written (${String(cause)})`;
+    throw new KommanderError(`--out: ${path} ${problem}; choose another file`, {
+      code: 'INVALID_OPTION',
+      details: { option: 'out', value: path },
+      cause,
     });
-  } finally {
-    for (const store of stores) await store.close();
   }
-}
-
-function oldStore(store: ClosedStore, progress: Progress): OldStore {
-  const { path } = store;
-  return {
-    path,
-    snapshots: closedSnapshots(path),
-    async *items(only) {
-      for await (const item of store.items(only)) {
-        if (item.kind === 'run') progress(`partition ${item.partitionId} of ${path}`);
-        yield item;
-      }
-    },
-  };
 }

@@ -3,16 +3,20 @@
 
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { describeFacts } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
-import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
+import { describeFacts, type PartitionId } from '../../index.ts';
+import {
+  loadPlan,
+  logsIn,
+  memberIds,
+  type Plan,
+  reportOf,
+  type StoreSurvey,
+  withClosedStore,
+} from '../../offline/index.ts';
 import { jsonOf } from '../remote/requests.ts';
 import { type Target, targetAt, targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
-import { openClosedStore } from '../wal/engines.ts';
-import { reportOf } from '../wal/inspect.ts';
-import { loadPlan, logsIn, memberIds, type Plan } from './plan.ts';
 import { partitionsText } from './plan-text.ts';
 
 interface Check {
@@ -55,15 +59,12 @@ export async function runVerify(
 }
 
 export function checkDirectory(plan: Plan, path: string): Promise<Check> {
-  return checked(path, async () => {
-    const store = await openClosedStore(path);
-    try {
+  return checked(path, () =>
+    withClosedStore(path, async (store) => {
       const { survey, node } = await reportOf(store, { digest: true });
       return { nodeId: node?.nodeId, problems: storeProblems(plan, survey) };
-    } finally {
-      await store.close();
-    }
-  });
+    }),
+  );
 }
 
 /** How a store differs from the plan. */

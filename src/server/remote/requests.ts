@@ -10,7 +10,7 @@ import {
   withoutEffect,
 } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
-import { errorIn, fieldsIn, strangeAnswer } from '../../client/answers.ts';
+import { errorIn, fieldsIn, strangeAnswer } from '../../client/protocol/answers.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { PartitionsJson } from '../http/json/partitions.ts';
 import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';

@@ -1,7 +1,7 @@
 // Writes the lines of a log to a target that may not accept them: a full disk, or a pipe whose reader is slow or has exited. The
 // node never waits for its log: lines wait in a bounded buffer, failed writes are repeated, and dropped lines are counted.
 
-import type { Clock } from '../../ports/clock.ts';
+import type { Clock } from '../../index.ts';
 
 /** Bytes of waiting lines, at most; further lines are dropped. */
 export const waitingBytesMax = 4_194_304;

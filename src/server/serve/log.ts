@@ -3,8 +3,7 @@
 
 import { write, writeSync } from 'node:fs';
 import { pino, stdSerializers } from 'pino';
-import type { Observer } from '../../ports/observer.ts';
-import { limitRepeats } from '../../time/repeats.ts';
+import { limitRepeats, type Observer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { LogLevel } from '../options/serve.ts';
 import { logWriter } from './log-writer.ts';

@@ -2,8 +2,7 @@
 // of a split has at least a quarter of the limit, and a merged partition less than that. So neither undoes the other, and one hot
 // or huge key is never split in vain.
 
-import type { PartitionInfo } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
+import type { PartitionId, PartitionInfo } from '../../index.ts';
 
 const margin = 4;
 /** Periods in a row in which a partition is too busy before it is split. */

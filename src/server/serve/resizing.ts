@@ -4,14 +4,14 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKommanderError } from '../../base/errors.ts';
 import {
+  type Clock,
   hashOfKey,
   type KommanderNode,
+  type Observer,
+  type PartitionId,
   type PartitionInfo,
   type PartitionMapInfo,
 } from '../../index.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type { PartitionId } from '../../ports/wal.ts';
 import type { KeyValueMachine } from '../store/machine.ts';
 import { surveySizes } from '../store/partition-survey.ts';
 import {

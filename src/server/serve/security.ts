@@ -3,9 +3,8 @@
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
+import type { Observer, Transport } from '../../index.ts';
 import { loadTlsContents, type TlsFiles } from '../../net/index.ts';
-import { type Observer, silentObserver } from '../../ports/observer.ts';
-import type { Transport } from '../../ports/transport.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport } from '../../transport/grpc.ts';
 import { insideOf } from '../../transport/network-transport.ts';
@@ -86,7 +85,7 @@ export function httpSecurityOf(
  */
 export async function checkSecurity(options: ServeOptions): Promise<readonly string[]> {
   const { nodeId, http, insecure } = options;
-  const context = { nodeId, clock: systemClock, observer: silentObserver };
+  const context = { nodeId, clock: systemClock, observer: () => {} };
   (await openSecurity(nodeSecurityOf(options), context)).close();
   const { tokens, tls } = httpSecurityOf(options);
   checkHttpListen(http, { isGuarded: tokens !== undefined || tls?.mode === 'mtls', insecure });

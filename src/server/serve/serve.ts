@@ -5,10 +5,15 @@ import { write } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../base/assert.ts';
 import { ownGeneration } from '../../base/release.ts';
-import { type KommanderNode, type NodeOptions, openNode } from '../../index.ts';
-import type { Observer } from '../../ports/observer.ts';
-import type { Endpoint, Transport } from '../../ports/transport.ts';
-import type { Wal } from '../../ports/wal.ts';
+import {
+  type Endpoint,
+  type KommanderNode,
+  type NodeOptions,
+  type Observer,
+  openNode,
+  type Transport,
+  type Wal,
+} from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { insideOf } from '../../transport/network-transport.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';

@@ -1,7 +1,7 @@
 // Signals of a long-running program. Some ask it to stop, and SIGHUP to reload its settings. Others are meant for other
 // programs, but would end a Node.js program or open its debugger: they are ignored.
 
-import type { Clock } from '../../ports/clock.ts';
+import type { Clock } from '../../index.ts';
 
 const endSignals = ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const;
 const otherSignals = ['SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const;

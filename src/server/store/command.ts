@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteReader, type ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
 import { encodeShared } from '../../base/codec.ts';
 import { KommanderError } from '../../base/errors.ts';
-import type { LogIndex } from '../../raft/types.ts';
+import type { LogIndex } from '../../index.ts';
 
 /** Type of the log entries that carry commands. */
 export const commandEntryType = 'kv';

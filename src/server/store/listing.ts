@@ -4,8 +4,7 @@
 import { setMaxListeners } from 'node:events';
 import { decode, encode } from '../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import type { KommanderNode, ReadOptions } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
+import type { KommanderNode, PartitionId, ReadOptions } from '../../index.ts';
 import { askEach } from './partition-survey.ts';
 import {
   answeredKeysMax,

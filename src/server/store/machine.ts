@@ -8,12 +8,12 @@ import { KommanderError } from '../../base/errors.ts';
 import type {
   CommittedEntry,
   KeyRange,
+  LogIndex,
   MemoryUse,
   SnapshotBytes,
   SnapshotData,
   StateMachine,
-} from '../../ports/state-machine.ts';
-import type { LogIndex } from '../../raft/types.ts';
+} from '../../index.ts';
 import { commandEntryType, decodeCommand, type KeyValueCommand } from './command.ts';
 import { decodeQuery, encodeAnswer } from './query.ts';
 import {

@@ -4,9 +4,14 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { decode, encode } from '../../base/codec.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import type { KommanderNode, NodeStatus, PartitionMembers, WaitOptions } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
-import type { LogIndex } from '../../raft/types.ts';
+import type {
+  KommanderNode,
+  LogIndex,
+  NodeStatus,
+  PartitionId,
+  PartitionMembers,
+  WaitOptions,
+} from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { requestCodec, type StateSize, sizeCodec } from './requests.ts';
 

@@ -6,7 +6,7 @@
 import { crc32 } from 'node:zlib';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
-import type { SnapshotData } from '../../ports/state-machine.ts';
+import type { SnapshotData } from '../../index.ts';
 import { KeyTable } from './table/key-table.ts';
 import type { TableMove } from './table/move.ts';
 import { TableView } from './table/view.ts';

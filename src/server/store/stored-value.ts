@@ -1,6 +1,6 @@
 // What the key-value machine keeps for a key: shared by the machine, its snapshots and its answers to queries.
 
-import type { LogIndex, Term } from '../../raft/types.ts';
+import type { LogIndex, Term } from '../../index.ts';
 
 /** What a key holds. */
 export interface StoredValue {

@@ -2,8 +2,7 @@
 // and a merge deletes it. The history is not replicated state; a restart rebuilds it from the entries that are applied again.
 // Changes stay where they were made, and a split or merge only leaves a link to there.
 
-import type { KeyMove } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
+import type { KeyMove, PartitionId } from '../../index.ts';
 import {
   type Change,
   type ChangesPage,

@@ -2,8 +2,7 @@
 
 import { must } from '../../base/assert.ts';
 import { decode, encode } from '../../base/codec.ts';
-import type { NodeListeners } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
+import type { NodeListeners, PartitionId } from '../../index.ts';
 import { KeyValueMachine } from '../store/machine.ts';
 import {
   changesCodec,

@@ -6,14 +6,14 @@ import { must } from '../../base/assert.ts';
 import { decode, encode } from '../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import {
+  type Clock,
   type Hashes,
   hashOfKey,
   type KeyRouting,
   type KommanderNode,
+  type PartitionId,
   type QueryOptions,
 } from '../../index.ts';
-import type { Clock } from '../../ports/clock.ts';
-import type { PartitionId } from '../../ports/wal.ts';
 import {
   type Change,
   type ChangesPage,

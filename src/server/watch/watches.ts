@@ -1,8 +1,7 @@
 // The open watches of a server: their number, their keep-alives and their end. Without a watch, nothing runs.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import type { KommanderNode } from '../../index.ts';
-import type { Clock, Timer } from '../../ports/clock.ts';
+import type { Clock, KommanderNode, Timer } from '../../index.ts';
 import { failureEvent, markEvent } from './events.ts';
 import { linksMax } from './history.ts';
 import { firstRevision, parseRevision, revisionGone } from './revision.ts';

@@ -6,8 +6,6 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
-import { silentObserver } from '../../../ports/observer.ts';
-import { dataNamesIn } from '../../../wal/directory/ignored-names.ts';
 import { checkDirectory } from '../../input/written-file.ts';
 import { isIdList, withoutPassword } from '../../options/discovery.ts';
 import { readServeOptions, serveOptionTable } from '../../options/serve.ts';
@@ -123,7 +121,7 @@ async function runRestore(
   const members = must(options.members, 'the options were read with needsMembers');
   if (data !== undefined) await checkEmpty(data);
   const { openWal } = await import('../../serve/serve.ts');
-  const { name, wal } = await openWal(options, silentObserver);
+  const { name, wal } = await openWal(options, () => {});
   const { restoreBackup } = await import('../../../index.ts');
   const { clusterId, partitions } = await withProgress(command, 'restoring', (progress) =>
     restoreBackup({
@@ -154,6 +152,7 @@ async function checkEmpty(path: string): Promise<void> {
       code: 'INVALID_OPTION',
       details: { option: 'data', value: path },
     });
+  const { dataNamesIn } = await import('../../../offline/index.ts');
   let names: readonly string[];
   try {
     await mkdir(resolve(path), { recursive: true, mode: 0o700 });

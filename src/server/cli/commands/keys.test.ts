@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { keyPath } from '../../../client/paths.ts';
+import { keyPath } from '../../../client/protocol/paths.ts';
 import { parseTarget } from '../../../net/http/request-target.ts';
 import { parseKeyed } from '../../http/keys/parameters.ts';
 import { keyOf, lineOf } from './keys.ts';

@@ -2,17 +2,21 @@
 
 import type { Command } from 'commander';
 import { KommanderError } from '../../../base/errors.ts';
+import {
+  convertStore,
+  entryCounter,
+  type RepairPeers,
+  repairStore,
+  reportOf,
+  withClosedStore,
+} from '../../../offline/index.ts';
 import { credentialsOf } from '../../remote/http-client.ts';
+import { httpPeers, parsePeerUrls } from '../../remote/log-peers.ts';
 import { probe } from '../../remote/requests.ts';
 import { namedTargetOf } from '../../remote/target.ts';
 import { isJson, jsonLine, note, print } from '../../terminal/output.ts';
 import { withProgress } from '../../terminal/progress.ts';
-import { convertStore } from '../../wal/convert.ts';
-import { type ClosedStore, openClosedStore } from '../../wal/engines.ts';
-import { inspectText, printEntries, reportJson, reportOf, verifyText } from '../../wal/inspect.ts';
-import { parsePeerUrls } from '../../wal/peers.ts';
-import { entryCounter } from '../../wal/progress.ts';
-import { type RepairPeers, repairStore } from '../../wal/repair.ts';
+import { inspectText, printEntries, reportJson, verifyText } from '../text/wal.ts';
 
 export interface EntryRange {
   readonly partitionId: number;
@@ -28,7 +32,7 @@ export async function runInspect(
 ): Promise<void> {
   if (range === undefined) await printReport(command, path, inspectText);
   else
-    await withStore(path, (store) =>
+    await withClosedStore(path, (store) =>
       printEntries(store, range, { isJson: isJson(command), print }),
     );
 }
@@ -73,8 +77,7 @@ export async function runRepair(command: Command, path: string): Promise<void> {
 async function peersOf(command: Command): Promise<RepairPeers> {
   const { from, url, http, profile } =
     command.optsWithGlobals<Record<string, string | undefined>>();
-  if (from !== undefined)
-    return { urls: parsePeerUrls(from), credentials: credentialsOf(command.opts()) };
+  if (from !== undefined) return httpPeers(parsePeerUrls(from), credentialsOf(command.opts()));
   // A default may be another cluster with the same id, such as one for staging.
   const target = (url ?? http ?? profile) === undefined ? undefined : namedTargetOf(command);
   if (target === undefined) {
@@ -91,32 +94,20 @@ async function peersOf(command: Command): Promise<RepairPeers> {
     (_, at) => probes[at]?.status === 'fulfilled' && probes[at].value,
   );
   // If none answers, a repair that needs them says why.
-  if (urls.length === 0) return target;
+  if (urls.length === 0) return httpPeers(target.urls, target.credentials);
   for (const url of target.urls)
     if (!urls.includes(url))
       note(command, `${url} does not answer as a running member, and is left out`);
-  return { ...target, urls };
+  return httpPeers(urls, target.credentials);
 }
 
 /** @returns the number of damaged places */
 function printReport(command: Command, path: string, textOf: typeof inspectText): Promise<number> {
   return withProgress(command, 'checking', (progress) =>
-    withStore(path, async (store) => {
+    withClosedStore(path, async (store) => {
       const report = await reportOf(store, { progress: entryCounter('read', progress) });
       print(isJson(command) ? reportJson(store, report) : textOf(store, report));
       return report.survey.damageCount;
     }),
   );
-}
-
-async function withStore<Result>(
-  path: string,
-  use: (store: ClosedStore) => Promise<Result>,
-): Promise<Result> {
-  const store = await openClosedStore(path);
-  try {
-    return await use(store);
-  } finally {
-    await store.close();
-  }
 }

@@ -3,9 +3,8 @@
 
 import { badArgument } from '../../../base/http-errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
-import { batchLimits, type Operation } from '../../../client/batch-format.ts';
+import { batchLimits, consistencies, type Operation } from '../../../client/protocol/batch.ts';
 import { bodyTooLarge, jsonOf } from '../../../net/index.ts';
-import { consistencies } from '../../../ports/calls.ts';
 import { isValidKey, keyValueLimits } from '../../store/command.ts';
 
 /** Whether a value is valid, and the same in words. */

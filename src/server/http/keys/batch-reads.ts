@@ -3,8 +3,8 @@
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { Operation } from '../../../client/batch-format.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
+import type { Operation } from '../../../client/protocol/batch.ts';
+import type { PartitionId } from '../../../index.ts';
 import type { KeyValueService } from '../service.ts';
 import { type KeyState, queryKey } from './calls.ts';
 import { rangesOf } from './leaders.ts';

@@ -9,10 +9,9 @@ import {
   type Operation,
   type Outcome,
   type OutcomeLine,
-} from '../../../client/batch-format.ts';
-import type { RoutedCommit } from '../../../index.ts';
+} from '../../../client/protocol/batch.ts';
+import type { RoutedCommit, Timer } from '../../../index.ts';
 import { type Answer, parseQuery, type RouteContext } from '../../../net/index.ts';
-import type { Timer } from '../../../ports/clock.ts';
 import { systemClock } from '../../../time/system-clock.ts';
 import type { KeyValueCommand } from '../../store/command.ts';
 import { valueField } from '../../watch/events.ts';

@@ -3,8 +3,13 @@
 import { assert } from '../../../base/assert.ts';
 import { decode, encodeShared } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
-import type { KommanderNode, ReadOptions, RoutedCommit, WriteOptions } from '../../../index.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
+import type {
+  KommanderNode,
+  PartitionId,
+  ReadOptions,
+  RoutedCommit,
+  WriteOptions,
+} from '../../../index.ts';
 import { commandEntryType, encodeCommand, type KeyValueCommand } from '../../store/command.ts';
 import type { KeyValueResult } from '../../store/machine.ts';
 import { requestCodec, valueCodec } from '../../store/requests.ts';

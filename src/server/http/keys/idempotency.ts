@@ -3,7 +3,7 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { badArgument } from '../../../base/http-errors.ts';
-import type { Operation } from '../../../client/batch-format.ts';
+import type { Operation } from '../../../client/protocol/batch.ts';
 import type { WriteOptions } from '../../../index.ts';
 import { parseInteger, type RouteContext } from '../../../net/index.ts';
 

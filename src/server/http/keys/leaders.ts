@@ -1,10 +1,9 @@
 // Headers from which a client learns where to send its next requests: who has answered, who leads the key's partition, and
 // which keys that partition owns. They are hints: a request that follows an old one is forwarded.
 
-import type { LeaderHint } from '../../../client/batch-format.ts';
-import type { KommanderNode } from '../../../index.ts';
+import type { LeaderHint } from '../../../client/protocol/batch.ts';
+import type { KommanderNode, PartitionId } from '../../../index.ts';
 import type { AnswerHeaders } from '../../../net/index.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
 
 /** Values of `kommander-range`, until the map changes: a copy of the map for each request would cost more than the request. */
 const rangesByNode = new WeakMap<KommanderNode, Map<PartitionId, string> | undefined>();

@@ -2,10 +2,9 @@
 // error that names it.
 
 import { badArgument } from '../../../base/http-errors.ts';
-import type { ReadOptions } from '../../../index.ts';
+import { consistencies } from '../../../client/protocol/batch.ts';
+import type { LogIndex, ReadOptions } from '../../../index.ts';
 import { parseChoice, parseInteger, parseQuery, percentDecoded } from '../../../net/index.ts';
-import { consistencies } from '../../../ports/calls.ts';
-import type { LogIndex } from '../../../raft/types.ts';
 import { isValidKey, keyValueLimits } from '../../store/command.ts';
 
 /**

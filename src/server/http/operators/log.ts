@@ -3,8 +3,8 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import { badArgument } from '../../../base/http-errors.ts';
+import { encodeRuns } from '../../../index.ts';
 import { type Answer, parseInteger, parseQuery, type RouteContext } from '../../../net/index.ts';
-import { encodeRuns } from '../../../ports/run.ts';
 import { logBytesMax } from '../limits.ts';
 import type { KeyValueService } from '../service.ts';
 

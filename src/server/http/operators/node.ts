@@ -2,7 +2,13 @@
 
 import * as v from 'valibot';
 import { badArgument } from '../../../base/http-errors.ts';
-import type { MemberStep, SetMembersOptions, WantedMembers } from '../../../index.ts';
+import type {
+  MemberStep,
+  MembershipChange,
+  NodeId,
+  SetMembersOptions,
+  WantedMembers,
+} from '../../../index.ts';
 import {
   type Answer,
   jsonAnswer,
@@ -11,8 +17,6 @@ import {
   percentDecoded,
   type RouteContext,
 } from '../../../net/index.ts';
-import type { MembershipChange } from '../../../ports/calls.ts';
-import type { NodeId } from '../../../ports/transport.ts';
 import { type Members, surveyMembers } from '../../store/partition-survey.ts';
 import type { StepsJson } from '../json/members.ts';
 import { parseForward } from '../keys/parameters.ts';

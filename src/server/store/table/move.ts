@@ -3,7 +3,7 @@
 // The former tables free their pages as it passes them, so the keys are not in memory twice.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { KeyRange } from '../../../ports/state-machine.ts';
+import type { KeyRange } from '../../../index.ts';
 import type { StoredValue } from '../stored-value.ts';
 import { type Cursor, lowestOf } from './cursor.ts';
 import { absent, KeyTable, versionOf } from './key-table.ts';

@@ -2,7 +2,7 @@
 // split, and the highest version in a range, for a merge.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { KeyRange } from '../../../ports/state-machine.ts';
+import type { KeyRange } from '../../../index.ts';
 import { type KeyTable, versionOf } from './key-table.ts';
 import { lengthOf, type Page, startOf } from './page.ts';
 import { keyAt } from './record.ts';

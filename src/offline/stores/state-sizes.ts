@@ -2,7 +2,7 @@
 
 import { readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import type { StateSize } from '../../index.ts';
+import type { StateSize } from '../../node/shared/api/memory.ts';
 import { snapshotFileOf } from '../../wal/closed/snapshot-copy.ts';
 import { isMissing } from '../../wal/files/files.ts';
 import { finishedEnd } from '../../wal/snapshots/snapshot-files.ts';

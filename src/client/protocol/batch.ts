@@ -1,8 +1,8 @@
 // The JSON of `POST /v1/kv`, as the client and the server know it: many operations on keys in one request, each with its own
 // outcome. The contract is docs/reference/http-api.md.
 
-import type { HttpErrorBody } from '../base/http-errors.ts';
-import type { GetOptions, Version, Written } from './api.ts';
+import type { HttpErrorBody } from '../../base/http-errors.ts';
+import type { GetOptions, Version, Written } from '../api.ts';
 
 export const batchLimits = {
   operationsMax: 256,
@@ -47,3 +47,6 @@ export interface OutcomeLine {
   readonly leaders: readonly LeaderHint[];
   readonly outcomes: readonly Outcome[];
 }
+
+/** How recent the state of a read must be, strongest first. */
+export const consistencies = ['linearizable', 'lease', 'bounded', 'local'] as const;

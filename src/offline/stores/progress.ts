@@ -1,7 +1,9 @@
 // Counts the entries that a long command reads and writes, for its progress.
 
 import type { StoreItem } from '../../wal/closed/store-reader.ts';
-import type { Progress } from '../terminal/progress.ts';
+
+/** Is told how far the work is: `3 of 8 partitions`. */
+export type Progress = (state: string) => void;
 
 /** @param what happens to the entries: `read` */
 export function entryCounter(what: string, progress: Progress): (entryCount: number) => void {

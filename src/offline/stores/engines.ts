@@ -80,3 +80,16 @@ export async function openClosedStore(path: string): Promise<ClosedStore> {
     throw error;
   }
 }
+
+/** Runs `use` on the store in `path`, and closes it. @throws as `openClosedStore` */
+export async function withClosedStore<Result>(
+  path: string,
+  use: (store: ClosedStore) => Promise<Result>,
+): Promise<Result> {
+  const store = await openClosedStore(path);
+  try {
+    return await use(store);
+  } finally {
+    await store.close();
+  }
+}

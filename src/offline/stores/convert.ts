@@ -4,11 +4,10 @@
 
 import { resolve, sep } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
-import type { Progress } from '../terminal/progress.ts';
 import { buildStore, differences, namesIn, placeStore } from './build.ts';
 import { engineNamed, openClosedStore } from './engines.ts';
-import { reportOf } from './inspect.ts';
-import { countedItems, entryCounter } from './progress.ts';
+import { countedItems, entryCounter, type Progress } from './progress.ts';
+import { reportOf } from './report.ts';
 
 /**
  * Copies the store in `from` to `to`.

@@ -1,30 +1,28 @@
 // `kommander wal repair`: repairs the store of a stopped node with entries that its peers have committed. The repaired
 // store is created beside the damaged one, checked, and moved to its place at the very end. The damaged one is kept
-// under another name. wal-repair-plan.ts decides what may be repaired.
+// under another name. plan.ts decides what may be repaired.
 
 import { rename } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
-import { describeEntry } from '../../index.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
 import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
 import { syncDirectory } from '../../wal/directory/store-directory.ts';
-import type { Credentials } from '../remote/http-client.ts';
-import type { Progress } from '../terminal/progress.ts';
-import { buildStore, differences, namesIn, notPlaced, partitionText, placeStore } from './build.ts';
-import { openClosedStore } from './engines.ts';
-import { reportOf, type WalReport } from './inspect.ts';
-import { askPeer, fetchEntries, type LogPeer } from './peers.ts';
-import { countedItems, entryCounter } from './progress.ts';
-import { hardStateAfter, type PartitionRepair, repairedItems } from './repair-entries.ts';
-import { appliedBy, checkUpToDate, isUpToDate, needsOf, peerFor, refused } from './repair-plan.ts';
-
-/** Running nodes of the store's cluster. */
-export interface RepairPeers {
-  /** URLs of their HTTP APIs. */
-  readonly urls: readonly string[];
-  readonly credentials: Credentials;
-}
+import { describeEntry } from '../inspection.ts';
+import {
+  buildStore,
+  differences,
+  namesIn,
+  notPlaced,
+  partitionText,
+  placeStore,
+} from '../stores/build.ts';
+import { openClosedStore } from '../stores/engines.ts';
+import { countedItems, entryCounter, type Progress } from '../stores/progress.ts';
+import { reportOf, type WalReport } from '../stores/report.ts';
+import { hardStateAfter, type PartitionRepair, repairedItems } from './entries.ts';
+import { fetchEntries, type LogPeer, type RepairPeers } from './peers.ts';
+import { appliedBy, checkUpToDate, isUpToDate, needsOf, peerFor, refused } from './plan.ts';
 
 export interface RepairResult {
   /** `resumed`: the repaired store of an earlier run was put in its place. */
@@ -87,13 +85,13 @@ async function isFinished(draft: string): Promise<boolean> {
 /** The repair of each damaged partition, and the peer that provides its entries. */
 async function repairsOf(
   { survey, node, states }: WalReport,
-  { urls, credentials }: RepairPeers,
+  given: RepairPeers,
 ): Promise<PartitionRepair[]> {
   const needs = needsOf(survey);
   if (node?.clusterId === undefined) throw refused('the node that it belongs to cannot be read');
   const peers: LogPeer[] = [];
-  for (const url of urls) {
-    const peer = await askPeer(url, credentials);
+  for (const url of given.urls) {
+    const peer = await given.describe(url);
     const isOther = peer.clusterId !== node.clusterId;
     if (isOther || peer.nodeId === node.nodeId) {
       const why = isOther ? `belongs to cluster ${peer.clusterId}` : 'is the damaged node itself';

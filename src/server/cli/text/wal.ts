@@ -1,79 +1,26 @@
 // The output of `kommander wal inspect` and `kommander wal verify` for a closed store. Neither writes to it.
 
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { type BaseFacts, describeEntry, describeFacts, type NodeFacts } from '../../index.ts';
-import type { PartitionId } from '../../ports/wal.ts';
-import type { Entry, LogIndex } from '../../raft/types.ts';
-import { formatTimestamp } from '../../time/timestamp.ts';
-import { type StoreDamage, wholeDamage } from '../../wal/closed/store-reader.ts';
+import { KommanderError } from '../../../base/errors.ts';
 import {
-  type StoreSurvey,
-  type SurveyedPartition,
-  surveyStore,
-} from '../../wal/closed/store-survey.ts';
-import { alignedLines } from '../terminal/table.ts';
-import type { ClosedStore } from './engines.ts';
-import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
+  describeEntry,
+  type Entry,
+  formatTimestamp,
+  type LogIndex,
+  type PartitionId,
+} from '../../../index.ts';
+import type {
+  ClosedStore,
+  StoreDamage,
+  StoreSurvey,
+  SurveyedPartition,
+  WalReport,
+} from '../../../offline/index.ts';
+import { alignedLines } from '../../terminal/table.ts';
 
 /** Maximum size of an entry's data in the output. */
 const shownBytesMax = 64;
 
 export type Print = (text: string) => void;
-
-export interface WalReport {
-  readonly survey: StoreSurvey;
-  /** Undefined: the metadata of the node cannot be read, which `survey` lists as well. */
-  readonly node: NodeFacts | undefined;
-  /** Of the bases that can be read. */
-  readonly states: ReadonlyMap<PartitionId, BaseFacts>;
-}
-
-/** Surveys the store. Invalid metadata, incomplete snapshots and missing votes count as damage, too. */
-export async function reportOf(
-  store: ClosedStore,
-  options: { readonly digest?: boolean; readonly progress?: (entryCount: number) => void } = {},
-): Promise<WalReport> {
-  const bases: StoredBases = new Map();
-  const survey = await surveyStore(withBasesNoted(store.items(), bases), options);
-  const { states, damages } = await checkedBases(store.path, bases);
-  try {
-    const node = describeFacts(survey.metadata);
-    damages.push(...missingVotes(survey, node));
-    return { survey: withDamages(survey, damages), node, states };
-  } catch (error) {
-    if (!isKommanderError(error)) throw error;
-    damages.push(wholeDamage(error.message, undefined));
-    return { survey: withDamages(survey, damages), node: undefined, states };
-  }
-}
-
-/**
- * Partitions of the node whose hard state is missing or older than their log. If a whole file is lost, no checksum is
- * wrong. But a node writes every partition with the map that names it, and never an entry before its term.
- */
-function missingVotes(
-  { partitions, damages }: StoreSurvey,
-  { partitionIds }: NodeFacts,
-): StoreDamage[] {
-  const anything = damages.filter(({ lost }) => lost === 'anything');
-  const found = new Map(partitions.map((each) => [each.partitionId, each]));
-  const missing: StoreDamage[] = [];
-  for (const partitionId of partitionIds) {
-    // Another damaged place may already explain the missing hard state.
-    const isTold = anything.some((each) => (each.partitionId ?? partitionId) === partitionId);
-    const { hardState, base, termRuns } = found.get(partitionId) ?? {};
-    const logTerm = Math.max(base?.term ?? 0, termRuns?.at(-1)?.term ?? 0);
-    if (isTold || (hardState !== undefined && hardState.term >= logTerm)) continue;
-    const what = `there is no hard state of term ${logTerm} or later`;
-    missing.push({ ...wholeDamage(what, undefined), partitionId });
-  }
-  return missing;
-}
-
-function withDamages(survey: StoreSurvey, more: readonly StoreDamage[]): StoreSurvey {
-  const damages = [...survey.damages, ...more];
-  return { ...survey, damages, damageCount: survey.damageCount + more.length };
-}
 
 /** The whole store: its node, a row per partition, and the number of damaged places. */
 export function inspectText(store: ClosedStore, report: WalReport): string {

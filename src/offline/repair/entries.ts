@@ -12,7 +12,7 @@ import {
 } from '../../raft/types.ts';
 import type { StoreItem } from '../../wal/closed/store-reader.ts';
 import { fetchEntries, type LogPeer } from './peers.ts';
-import { type IndexRange, type PartitionNeed, refused } from './repair-plan.ts';
+import { type IndexRange, type PartitionNeed, refused } from './plan.ts';
 
 /** The repair of one partition. */
 export interface PartitionRepair {

@@ -2,10 +2,10 @@
 // tools read all of them completely. Nothing is written.
 
 import { isKommanderError } from '../../base/errors.ts';
-import { type BaseFacts, describeBase } from '../../index.ts';
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
 import { snapshotFileOf, snapshotProblem } from '../../wal/closed/snapshot-copy.ts';
 import type { StoreDamage, StoreItem } from '../../wal/closed/store-reader.ts';
+import { type BaseFacts, describeBase } from '../inspection.ts';
 
 /** The bases of partitions. They describe the state, but do not contain it. */
 export type StoredBases = Map<PartitionId, LogBase>;

@@ -1,9 +1,14 @@
 // What the answer of a server means, and the lack of one. Whatever does not look like a node's answer may come from a proxy,
 // after the node has done what was asked.
 
-import { tryWriteAscii, utf8Bytes } from '../base/bytes.ts';
-import { FreeKommanderError, isErrorCode, isErrorDetails, KommanderError } from '../base/errors.ts';
-import type { Value } from './api.ts';
+import { tryWriteAscii, utf8Bytes } from '../../base/bytes.ts';
+import {
+  FreeKommanderError,
+  isErrorCode,
+  isErrorDetails,
+  KommanderError,
+} from '../../base/errors.ts';
+import type { Value } from '../api.ts';
 
 export type Fields = Readonly<Record<string, unknown>>;
 

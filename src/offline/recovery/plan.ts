@@ -2,14 +2,13 @@
 // machine. Its id is a hash of all the rest: a confirmation cannot fit another plan.
 
 import { createHash } from 'node:crypto';
-import { readFile, writeFile } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { KommanderError } from '../../base/errors.ts';
-import type { RestoreOptions } from '../../index.ts';
-import type { Recovery } from '../../offline/recovery/recovery.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
-import { isIdList } from '../options/discovery.ts';
+import type { RestoreOptions } from '../backup/restore.ts';
+import type { Recovery } from './recovery.ts';
 
 const format = 'kommander recovery plan 1';
 const idLength = 12;
@@ -76,26 +75,7 @@ export function logsIn(survey: StoreSurvey): PlannedLog[] {
 }
 
 export function memberIds({ members }: Plan): readonly string[] {
-  return isIdList(members) ? members : Object.keys(members);
-}
-
-/** The file may exist if it has this very plan. @throws INVALID_OPTION */
-export async function savePlan(plan: Plan, path: string): Promise<void> {
-  const text = `${JSON.stringify(plan, undefined, 2)}\n`;
-  try {
-    await writeFile(path, text, { flag: 'wx', flush: true });
-  } catch (cause) {
-    const present = await readFile(path, 'utf8').catch(() => undefined);
-    if (present === text) return;
-    const problem = present
-      ? 'exists, and does not have this plan'
-      : `cannot be written (${String(cause)})`;
-    throw new KommanderError(`--out: ${path} ${problem}; choose another file`, {
-      code: 'INVALID_OPTION',
-      details: { option: 'out', value: path },
-      cause,
-    });
-  }
+  return Array.isArray(members) ? members : Object.keys(members);
 }
 
 /** @throws INVALID_ARGUMENT */
