@@ -17,6 +17,7 @@ import process from 'node:process';
 import { fail, nodePath, note, root, tool } from './bootstrap.mjs';
 import { errorsReference } from './errors-reference.ts';
 import { metricsPage, metricsReference } from './metrics-reference.ts';
+import { optionTableFiles } from './option-tables.ts';
 import { optionsPage, optionsReference } from './options-reference.ts';
 
 const args = process.argv.slice(2);
@@ -46,6 +47,7 @@ function generatedFiles(): Map<string, string> {
     ['docs/reference/errors.md', errorsReference()],
     [metricsPage, metricsReference()],
     [optionsPage, optionsReference()],
+    ...optionTableFiles(),
   ]);
   if ('src/transport/generated'.startsWith(prefix) || prefix.startsWith('src/')) {
     for (const [file, text] of wireCode()) files.set(file, text);

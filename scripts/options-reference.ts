@@ -34,11 +34,11 @@ export function optionsReference(): string {
 }
 
 /** Replaces the table behind the comment that names its source. */
-function withTable(page: string, source: string, table: string): string {
+export function withTable(page: string, source: string, table: string): string {
   const mark = `<!-- Written by \`npm run docs\` from ${source}. -->\n\n`;
   const [before, after, ...rest] = page.split(mark);
   if (before === undefined || after === undefined || rest.length > 0)
-    fail(`${optionsPage} needs this line once: ${mark}`);
+    fail(`a reference page needs this line once: ${mark}`);
   return `${before}${mark}${table}${after.replace(/^(?:\|.*\n)*/, '')}`;
 }
 
@@ -70,7 +70,7 @@ function demoTable(): string {
   ]);
 }
 
-function tableOf([head = [], ...rows]: readonly (readonly string[])[]): string {
+export function tableOf([head = [], ...rows]: readonly (readonly string[])[]): string {
   const lineOf = (cells: readonly string[]): string =>
     `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |\n`;
   return `${lineOf(head)}|${head.map(() => '---|').join('')}\n${rows.map(lineOf).join('')}`;

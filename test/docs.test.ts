@@ -6,18 +6,11 @@ import { existsSync, globSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { isErrorCode } from '../src/base/errors.ts';
-import { consulDiscovery } from '../src/discovery/consul.ts';
-import { dnsDiscovery } from '../src/discovery/dns.ts';
-import { etcdDiscovery } from '../src/discovery/etcd.ts';
-import { checkedMulticastOptions } from '../src/discovery/multicast.ts';
-import { redisDiscovery } from '../src/discovery/redis.ts';
-import { registrySettings } from '../src/discovery/registry-options.ts';
 import { staticDiscovery } from '../src/discovery/static.ts';
 import { openNode } from '../src/node/node.ts';
 import type { NodeOptions } from '../src/node/shared/api/options.ts';
 import { metaKeys } from '../src/node/shared/formats/meta.ts';
 import { decodePayload } from '../src/node/shared/formats/payload.ts';
-import { checkOptions } from '../src/node/shared/options.ts';
 import { decodeRun, readRunHeader } from '../src/ports/run.ts';
 import { Lane } from '../src/ports/transport.ts';
 import { serveOptionTable } from '../src/server/options/serve.ts';
@@ -25,11 +18,7 @@ import { flagOf, type OptionTable, variableOf } from '../src/server/options/tabl
 import { handshakeHeaders } from '../src/transport/grpc/grpc-framing.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
 import { handshakeWith } from '../src/transport/protocol/handshake.ts';
-import {
-  checkedSecurity,
-  type SecurityOptions,
-} from '../src/transport/security/security-options.ts';
-import { checkedOptions } from '../src/transport/shared/transport-options.ts';
+import { securityOptionTables } from '../src/transport/security/security-options.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { KeyKind } from '../src/wal/rocksdb/keys.ts';
 import { fencesOf, linksOf, read, root } from './support/pages.ts';
@@ -105,94 +94,6 @@ const someOptions: NodeOptions = {
   discovery: staticDiscovery({ a: '127.0.0.1:1' }),
 };
 
-test('the reference has every option of a node, with the bounds and the default of the code', () => {
-  const rows = rowsOf(section(read(reference), '## Options'));
-  const refusal = messageOf(() => checkOptions({ ...someOptions, noOption: 1 } as NodeOptions));
-  const names = /the options are (.*)$/.exec(refusal)?.[1]?.split(', ') ?? [];
-  assert.ok(names.length > 20, 'the code lists its options');
-  assert.deepEqual([...rows.keys()].sort(), names.sort());
-  const settings = checkOptions(someOptions);
-  for (const name of names) {
-    const bad = { ...someOptions, [name]: Number.NaN } as NodeOptions;
-    const bounds = /whole number from (\d+) to (\d+)/.exec(
-      handshakeProblem(() => checkOptions(bad)) ?? '',
-    );
-    if (bounds === null) continue;
-    const [range = '', byDefault = ''] = rows.get(name)?.slice(-2) ?? [];
-    assert.deepEqual(numbersIn(range).slice(0, 2), [Number(bounds[1]), Number(bounds[2])], name);
-    assert.equal(numbersIn(byDefault)[0], settings[name as keyof typeof settings], name);
-  }
-});
-
-test('the reference has every option of the gRPC transport, with the bounds and the default of the code', () => {
-  const rows = rowsOf(section(read(reference), '## grpcTransport'));
-  const defaults = checkedOptions({});
-  assert.deepEqual([...rows.keys()].sort(), Object.keys(defaults).sort());
-  for (const [name, byDefault] of Object.entries(defaults)) {
-    const refusal = messageOf(() => checkedOptions({ [name]: Number.NaN }));
-    const bounds = /between (\d+) and (\d+)/.exec(refusal);
-    if (bounds === null) continue;
-    const [range = '', shown = ''] = rows.get(name)?.slice(-2) ?? [];
-    assert.equal(numbersIn(range).at(-1), Number(bounds[2]), name);
-    if (name === 'seed') continue;
-    // `backoffMsMax` begins at another option.
-    if (name !== 'backoffMsMax') assert.equal(numbersIn(range)[0], Number(bounds[1]), name);
-    assert.equal(numbersIn(shown)[0], byDefault, name);
-  }
-});
-
-test('the reference has every option of multicast, with the bounds and the default of the code', () => {
-  const rows = rowsOf(section(read(reference), '## discovery'));
-  const defaults = checkedMulticastOptions({});
-  const names = Object.keys(defaults).filter((name) => name !== 'family');
-  assert.deepEqual([...rows.keys()].sort(), names.sort());
-  for (const name of ['port', 'intervalMs'] as const) {
-    const refusal = messageOf(() => checkedMulticastOptions({ [name]: Number.NaN }));
-    const [, ...bounds] = /between (\d+) and (\d+)/.exec(refusal) ?? [];
-    const [range = '', shown = ''] = rows.get(name)?.slice(-2) ?? [];
-    assert.deepEqual(numbersIn(range), bounds.map(Number), name);
-    assert.equal(numbersIn(shown)[0], defaults[name], name);
-  }
-  assert.equal(numbersIn(rows.get('expiryMs')?.at(-1) ?? '')[0], defaults.expiryMs);
-  for (const name of ['group', 'cluster'] as const) {
-    assert.equal(rows.get(name)?.at(-1), `\`${defaults[name]}\``);
-  }
-});
-
-test('the reference has every option of the registries, with the bounds and the defaults of the code', () => {
-  const rows = rowsOf(section(read(reference), '## registries'));
-  const registries: Readonly<Record<string, (options: object) => unknown>> = {
-    redis: (options) => redisDiscovery({ url: 'redis://h', ...options }),
-    etcd: (options) => etcdDiscovery({ url: 'http://h', ...options }),
-    consul: (options) => consulDiscovery({ url: 'http://h', ...options }),
-    dns: (options) => dnsDiscovery({ name: 'h', port: 1, ...options }),
-  };
-  const described = new Set<string>();
-  for (const [registry, make] of Object.entries(registries)) {
-    const refusal = messageOf(() => make({ noOption: 1 }));
-    const names = /the options are (.*)$/.exec(refusal)?.[1]?.split(', ') ?? [];
-    assert.ok(names.length > 1, 'the code lists its options');
-    for (const name of names) {
-      const [, of = '', , range = ''] = rows.get(name) ?? [];
-      assert.ok(of === 'all' || of.split(', ').includes(registry), `${name} of ${registry}`);
-      described.add(name);
-      const bounds = /whole number from (\d+) to (\d+)/.exec(
-        handshakeProblem(() => make({ [name]: Number.NaN })) ?? '',
-      );
-      if (bounds === null) continue;
-      for (const bound of bounds.slice(1, 3)) {
-        assert.ok(numbersIn(range).includes(Number(bound)), `${name} of ${registry}: ${bound}`);
-      }
-    }
-  }
-  assert.deepEqual([...rows.keys()].sort(), [...described].sort());
-  const { cluster, ...defaults } = registrySettings({}, []);
-  assert.equal(rows.get('cluster')?.at(-1), `\`${cluster}\``);
-  for (const [name, byDefault] of Object.entries(defaults)) {
-    assert.equal(numbersIn(rows.get(name)?.at(-1) ?? '')[0], byDefault, name);
-  }
-});
-
 test('the reference has a heading for every method of a node, with the errors that the code names', async () => {
   const node = await openNode(someOptions);
   await node.close();
@@ -243,10 +144,7 @@ test('the page about security has every option of every mode, every flag of the 
   const rows = rowsOf(section(page, '## Modes'));
   for (const mode of ['insecure', 'tls', 'mtls', 'shared-secret'] as const) {
     assert.ok(rows.has(mode), mode);
-    const bad = { mode, noOption: 1 } as unknown as SecurityOptions;
-    const refusal = messageOf(() => checkedSecurity(bad));
-    const names = / takes (.*)$/.exec(refusal)?.[1]?.split(', ') ?? [];
-    for (const name of names) {
+    for (const name of Object.keys(securityOptionTables[mode])) {
       const modes = rows.get(name)?.[1] ?? assert.fail(`${mode} takes ${name}`);
       assert.ok(name === 'mode' || modes.includes(`\`${mode}\``), `${name} of ${mode}`);
     }
@@ -327,34 +225,11 @@ function rowsOf(markdown: string): Map<string, string[]> {
   return rows;
 }
 
-/** The numbers of a cell, with `_` or `,` between digits, and KiB, MiB, GiB. */
-function numbersIn(cell: string): number[] {
-  const units: Readonly<Record<string, number>> = { KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30 };
-  return [...cell.matchAll(/(\d[\d,_]*)(?: (KiB|MiB|GiB))?/g)].map(
-    ([, digits = '', unit = '']) => Number(digits.replace(/[,_]/g, '')) * (units[unit] ?? 1),
-  );
-}
-
 /** Names of an interface's members. */
 function membersOf(source: string, name: string): string[] {
   const body = new RegExp(`^export interface ${name} \\{([\\s\\S]*?)^\\}`, 'm').exec(source)?.[1];
   assert.ok(body, `there is an interface ${name}`);
   return [...body.matchAll(/^ {2}(?:readonly )?(\w+)\??:/gm)].map(([, member = '']) => member);
-}
-
-function messageOf(call: () => unknown): string {
-  const message = handshakeProblem(call);
-  assert.ok(message !== undefined, 'a bad value is refused');
-  return message;
-}
-
-function handshakeProblem(call: () => unknown): string | undefined {
-  try {
-    call();
-    return undefined;
-  } catch (error) {
-    return error instanceof Error ? error.message : String(error);
-  }
 }
 
 function isAlive(page: string, link: string): boolean {

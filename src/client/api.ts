@@ -1,17 +1,32 @@
 // The public types of `kommander/client`. Their manual is docs/reference/client.md.
 
 export interface ClientOptions {
-  /** HTTP APIs of one cluster, the nearest first. No request goes anywhere else. */
+  /**
+   * Nodes or load balancers of one cluster, the nearest first. No request goes elsewhere, and no
+   * redirect is followed.
+   */
   readonly urls: readonly string[];
-  /** A function is asked once for each call, so that the token can change. */
+  /**
+   * A [token](docs/reference/http-api.md#who-may-ask), or a function that returns one for each
+   * call.
+   */
   readonly token?: string | (() => string) | undefined;
-  /** Milliseconds for a call with all its attempts, 1 … 2^31 - 1. Default: 30,000. */
+  /** Milliseconds for a call with all its attempts. Range: 1 to 2,147,483,647. Default: 30,000. */
   readonly timeoutMs?: number | undefined;
-  /** Milliseconds after which an attempt is given up. If its server is silent, the next one is asked sooner. Default: 6,000. */
+  /**
+   * Milliseconds for one attempt, including the transfer of the value. If a server is silent, the
+   * next one is asked sooner. Range: 1 to 2,147,483,647. Default: 6,000.
+   */
   readonly attemptMs?: number | undefined;
-  /** Instead of the global `fetch`: for certificates, proxies and tracing. It must obey `init.signal`. */
+  /**
+   * Your own `fetch`, for client certificates, proxies or tracing. It must obey the signal and must
+   * not retry. Default: the global one.
+   */
   readonly fetch?: ((url: string, init: RequestInit) => Promise<Response>) | undefined;
-  /** Whether calls that begin together share a request. Default: true, unless `fetch` is given. */
+  /**
+   * Whether calls that begin together [share a request](docs/reference/client.md#batches). Default:
+   * `true`, unless `fetch` is given.
+   */
   readonly batch?: boolean | undefined;
 }
 

@@ -3,76 +3,84 @@
 
 import { invalidOption } from '../base/errors.ts';
 import { badArgument } from '../base/http-errors.ts';
+import {
+  aFlag,
+  aFunction,
+  checkGiven,
+  type OptionRow,
+  type OptionTable,
+  type TestRule,
+  timerMsMax,
+  type WithDefaults,
+} from '../base/option-table.ts';
+import type {
+  CallOptions,
+  ClientOptions,
+  GetOptions,
+  ListOptions,
+  WatchOptions,
+  WriteOptions,
+} from './api.ts';
 import { consistencies } from './protocol/batch.ts';
 
-/** Whether a value is valid, and the same in words. */
-type Rule = readonly [(value: unknown) => boolean, string];
-type Rules = Readonly<Record<string, Rule>>;
+type ClientSettings = WithDefaults<ClientOptions, 'token' | 'fetch'>;
 
-const duration = wholeNumber(1, 2_147_483_647);
-const flag: Rule = [(value) => typeof value === 'boolean', 'true or false'];
-const text: Rule = [isText, 'a string without lone surrogates'];
+const aDuration = { min: 1, max: timerMsMax };
+const aText: TestRule = { expected: 'a string without lone surrogates', accepts: isText };
 
-export const clientRules: Rules = {
-  urls: [Array.isArray, 'a list of URLs'],
-  token: [
-    (value) => typeof value === 'function' || isToken(value),
-    'printable ASCII without spaces or line ends, or a function',
-  ],
-  timeoutMs: duration,
-  attemptMs: duration,
-  batch: flag,
-  fetch: [(value) => typeof value === 'function', 'a function'],
+export const clientOptionTable: OptionTable<ClientSettings> = {
+  urls: { expected: 'a list of URLs', accepts: Array.isArray, isRequired: true, isSecret: true },
+  token: {
+    expected: 'printable ASCII without spaces or line ends, or a function',
+    accepts: (value) => typeof value === 'function' || isToken(value),
+    isSecret: true,
+  },
+  timeoutMs: { ...aDuration, byDefault: 30_000 },
+  // A server gives up after five seconds, and says why.
+  attemptMs: { ...aDuration, byDefault: 6_000 },
+  fetch: aFunction,
+  batch: { ...aFlag, deriveDefault: ({ fetch }) => fetch === undefined },
 };
 
-export const callRules: Rules = {
-  signal: [(value) => value instanceof AbortSignal, 'an AbortSignal'],
-  timeoutMs: duration,
+export const callRules: OptionTable<CallOptions> = {
+  signal: { expected: 'an AbortSignal', accepts: (value) => value instanceof AbortSignal },
+  timeoutMs: aDuration,
 };
 
-export const getRules: Rules = {
+export const getRules: OptionTable<GetOptions> = {
   ...callRules,
-  consistency: [
-    (value) => consistencies.some((each) => each === value),
-    `one of ${consistencies.join(', ')}`,
-  ],
-  maxStalenessMs: wholeNumber(0, 2_147_483_647),
+  consistency: { choices: consistencies },
+  maxStalenessMs: { min: 0, max: timerMsMax },
 };
 
-export const listRules: Rules = { ...getRules, prefix: text, after: text };
+export const listRules: OptionTable<ListOptions> = { ...getRules, prefix: aText, after: aText };
 
-export const watchRules: Rules = {
+export const watchRules: OptionTable<WatchOptions> = {
   ...callRules,
-  prefix: text,
-  from: text,
-  list: flag,
+  prefix: aText,
+  from: aText,
+  list: aFlag,
 };
 
-export const writeRules: Rules = {
+export const writeRules: OptionTable<WriteOptions> = {
   ...callRules,
-  ifIndex: wholeNumber(0, Number.MAX_SAFE_INTEGER - 1),
-  idempotencyKey: [
-    (value) => typeof value === 'string' && /^[ -~]{1,255}$/.test(value),
-    '1 to 255 characters of printable ASCII',
-  ],
+  ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 },
+  idempotencyKey: {
+    expected: '1 to 255 characters of printable ASCII',
+    accepts: (value) => typeof value === 'string' && /^[ -~]{1,255}$/.test(value),
+    isSecret: true,
+  },
 };
 
-/** Messages leave out the value, which may be a secret. @throws INVALID_OPTION */
-export function checkOptions(options: object, rules: Rules): void {
+/** @throws INVALID_OPTION, INVALID_ARGUMENT */
+export function checkOptions(options: object, table: Readonly<Record<string, OptionRow>>): void {
   if (typeof options !== 'object' || options === null)
     throw badArgument('options', 'the options must be an object');
-  for (const name of Object.keys(options)) {
-    const value: unknown = Reflect.get(options, name);
-    const rule = Object.hasOwn(rules, name) ? rules[name] : undefined;
-    if (rule === undefined)
-      throw invalidOption(name, `is unknown; the options are ${Object.keys(rules).join(', ')}`);
-    const [isValid, expected] = rule;
-    if (value !== undefined && !isValid(value)) throw invalidOption(name, `must be ${expected}`);
-  }
+  checkGiven(table, options);
 }
 
 /** Without a slash at their ends. @throws INVALID_OPTION */
-export function checkedUrls(urls: readonly string[] = []): readonly string[] {
+export function checkedUrls(urls: readonly string[]): readonly string[] {
   if (urls.length === 0) throw invalidOption('urls', 'must name a server');
   return urls.map((given, at) => {
     const url = URL.canParse(given) ? new URL(given) : undefined;
@@ -92,21 +100,15 @@ export function checkedToken(token: string | (() => string)): string {
 
 /** @throws INVALID_ARGUMENT */
 export function checkKey(key: string): void {
-  if (!isText(key) || key === '') throw badArgument('key', `the key must be ${text[1]}, not empty`);
+  if (!isText(key) || key === '')
+    throw badArgument('key', `the key must be ${aText.expected}, not empty`);
 }
 
 /** A copy, so that all attempts send the same. @throws INVALID_ARGUMENT */
 export function checkedValue(value: string | Uint8Array): string | Uint8Array<ArrayBuffer> {
   if (value instanceof Uint8Array) return new Uint8Array(value);
   if (isText(value)) return value;
-  throw badArgument('value', `the value must be a Uint8Array or ${text[1]}`);
-}
-
-function wholeNumber(min: number, max: number): Rule {
-  return [
-    (value) => Number.isInteger(value) && Number(value) >= min && Number(value) <= max,
-    `a whole number from ${min} to ${max}`,
-  ];
+  throw badArgument('value', `the value must be a Uint8Array or ${aText.expected}`);
 }
 
 function isText(value: unknown): boolean {

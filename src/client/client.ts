@@ -1,9 +1,10 @@
 // Puts a client together from its options. Nothing is sent before its first call, and nothing between calls.
 
 import { isKommanderError } from '../base/errors.ts';
+import { settingsOf } from '../base/option-table.ts';
 import { newAdmission } from './admission.ts';
 import type { Client, ClientOptions } from './api.ts';
-import { checkedUrls, checkedValue, checkOptions, clientRules } from './arguments.ts';
+import { checkedUrls, checkedValue, checkOptions, clientOptionTable } from './arguments.ts';
 import { getStatus, getValue, listKeys } from './reading.ts';
 import { serversAt } from './servers.ts';
 import { watchKeys } from './watching.ts';
@@ -11,18 +12,12 @@ import { type Writer, writeOnce } from './writing.ts';
 
 /** A client of the cluster at `urls`. Keep it: it learns where the leaders are. @throws INVALID_OPTION */
 export function createClient(clientOptions: ClientOptions): Client {
-  checkOptions(clientOptions, clientRules);
-  // A server gives up after five seconds, and says why.
-  const { urls, token, fetch, timeoutMs = 30_000, attemptMs = 6_000 } = clientOptions;
-  const servers = serversAt(checkedUrls(urls));
-  const gathering = (clientOptions.batch ?? fetch === undefined) ? new Map() : undefined;
+  checkOptions(clientOptions, clientOptionTable);
+  const { urls, batch, ...settings } = settingsOf(clientOptionTable, clientOptions);
   const state: Writer = {
-    servers,
-    token,
-    fetch,
-    timeoutMs,
-    attemptMs,
-    gathering,
+    ...settings,
+    servers: serversAt(checkedUrls(urls)),
+    gathering: batch ? new Map() : undefined,
     admission: newAdmission(),
     idleSessions: [],
   };

@@ -148,7 +148,7 @@ test('consul: a refusal says what is missing, and no secret', limits, async () =
 test('consul: bad options are refused, and a refused token is not shown', () => {
   const refused: [ConsulDiscoveryOptions, string, RegExp][] = [
     [{ url: 'consul://h' }, 'url', /http:\/\/host:port or https:\/\/host:port/],
-    [{ url: 'http://h', token: 'sec ret' }, 'token', /no text that a header can carry/],
+    [{ url: 'http://h', token: 'sec ret' }, 'token', /expected printable ASCII without spaces/],
     [{ url: 'http://h', wait: 1 } as ConsulDiscoveryOptions, 'wait', /is not known/],
   ];
   for (const [options, option, message] of refused) {

@@ -2,7 +2,7 @@
 // passes periodically. A blocking query waits for changes.
 
 import { parseEndpoint } from '../base/endpoint.ts';
-import { invalidOption } from '../base/errors.ts';
+import { settingsOf } from '../base/option-table.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import {
@@ -17,23 +17,15 @@ import {
 import type { Advice } from './refusals.ts';
 import { type Registry, registryDiscovery } from './registry.ts';
 import {
+  type ConsulDiscoveryOptions,
+  consulOptionTable,
   firstUserOf,
-  type RegistryOptions,
   type RegistrySettings,
   type RegistryUser,
-  registrySettings,
-  registryUrls,
+  urlsOf,
 } from './registry-options.ts';
 
-export interface ConsulDiscoveryOptions extends RegistryOptions {
-  /**
-   * `http://host:port` of the agent of this machine, or `https://`; a list names agents, 16 at most; when one fails
-   * or refuses, the next one is used. `user:password@` is for a proxy in front of it.
-   */
-  readonly url: string | readonly string[];
-  /** ACL token with `service:write` for the service and `node:read` for all nodes (default: none). */
-  readonly token?: string;
-}
+export type { ConsulDiscoveryOptions };
 
 /**
  * Finds nodes through Consul.
@@ -41,12 +33,8 @@ export interface ConsulDiscoveryOptions extends RegistryOptions {
  * @throws INVALID_OPTION
  */
 export function consulDiscovery(options: ConsulDiscoveryOptions): Discovery {
-  const settings = registrySettings(options, ['url', 'token']);
-  const urls = registryUrls(options.url, ['http', 'https']);
-  const { token } = options;
-  if (token !== undefined && (typeof token !== 'string' || !/^[\x21-\x7e]+$/.test(token))) {
-    throw invalidOption('token', 'is no text that a header can carry');
-  }
+  const { url, token, ...settings } = settingsOf(consulOptionTable, options);
+  const urls = urlsOf(url);
   return registryDiscovery({
     ...settings,
     async connect(context) {

@@ -272,11 +272,11 @@ test('dns: what no host can be called is left out', limits, async () => {
 
 test('dns: bad options are refused', () => {
   const refused: [DnsDiscoveryOptions, string, RegExp][] = [
-    [{ name: '' }, 'name', /write a host name/],
-    [{ name: undefined as unknown as string }, 'name', /write a host name/],
-    [{ name: 'a b', port: 1 }, 'name', /write a host name/],
-    [{ name: '_raft._tcp.' }, 'name', /write a host name/],
-    [{ name: '_raft.example' }, 'name', /write a host name/],
+    [{ name: '' }, 'name', /expected a host name/],
+    [{ name: undefined as unknown as string }, 'name', /expected a host name/],
+    [{ name: 'a b', port: 1 }, 'name', /expected a host name/],
+    [{ name: '_raft._tcp.' }, 'name', /expected a host name/],
+    [{ name: '_raft.example' }, 'name', /expected a host name/],
     [{ name: 'raft.example' }, 'port', /is missing/],
     [{ name: 'raft.example', port: 0 }, 'port', /from 1 to 65535/],
     [{ name: service, port: 1 }, 'port', /is not needed/],

@@ -2,11 +2,15 @@
 // with headless services of Kubernetes, whose SRV records name the pods.
 
 import { Resolver } from 'node:dns/promises';
-import { formatEndpoint, parseEndpoint } from '../base/endpoint.ts';
-import { invalidOption } from '../base/errors.ts';
+import { formatEndpoint } from '../base/endpoint.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
+import {
+  checkedDnsOptions,
+  type DnsDiscoveryOptions,
+  type DnsSettings,
+  servicePrefix,
+} from './dns-options.ts';
 import { type Registry, registryDiscovery } from './registry.ts';
-import { checkNames, integerOption, timeoutOption } from './registry-options.ts';
 import {
   machineSearchRules,
   type SearchRules,
@@ -14,23 +18,7 @@ import {
   withoutClosingDot,
 } from './search-names.ts';
 
-export interface DnsDiscoveryOptions {
-  /**
-   * `_port._tcp.service.example` is looked up as SRV; any other name as A and AAAA, together with `port`. With the
-   * machine's own name servers its search domains apply too, unless the name ends with a dot.
-   */
-  readonly name: string;
-  /** The port of the nodes, which A and AAAA records do not contain. */
-  readonly port?: number;
-  /** `address[:port]` of the name servers, 16 at most (default: those of the machine). */
-  readonly servers?: readonly string[];
-  /** Milliseconds between two lookups: 100 … 3_600_000 (default 5_000). */
-  readonly pollMs?: number;
-  /** Milliseconds after which a node that is missing in the answers is given up: 1_000 … 3_600_000 (default 15_000). */
-  readonly holdMs?: number;
-  /** Milliseconds after which a lookup counts as failed: 10 … 60_000 (default 3_000). */
-  readonly timeoutMs?: number;
-}
+export type { DnsDiscoveryOptions };
 
 /**
  * Finds nodes by name. The last answer stays valid when the name servers do not answer or no longer know the name.
@@ -38,42 +26,17 @@ export interface DnsDiscoveryOptions {
  * @throws INVALID_OPTION
  */
 export function dnsDiscovery(options: DnsDiscoveryOptions): Discovery {
-  checkNames(options, ['name', 'port', 'servers', 'pollMs', 'holdMs', 'timeoutMs']);
-  const { name, servers } = options;
-  const isService = servicePrefix.test(name);
-  checkName(name);
-  const port = portOf(options, isService);
-  const timeoutMs = timeoutOption(options.timeoutMs);
-  const pollMs = integerOption('pollMs', options.pollMs, {
-    min: 100,
-    max: 3_600_000,
-    byDefault: 5_000,
-  });
-  const ttlMs = integerOption('holdMs', options.holdMs, {
-    min: 1_000,
-    max: 3_600_000,
-    byDefault: 15_000,
-  });
-  checkServers(servers);
+  const { holdMs, ...settings } = checkedDnsOptions(options);
   return registryDiscovery({
-    ttlMs,
-    timeoutMs,
-    connect: async () => dnsRegistry({ name, port, servers, pollMs, timeoutMs }),
+    ttlMs: holdMs,
+    timeoutMs: settings.timeoutMs,
+    connect: async () => dnsRegistry(settings),
   });
 }
 
-/** The port and the protocol of a service, in front of its domain. */
-const servicePrefix = /^_[^.]+\._[^.]+\./;
-const serversMax = 16;
 const wholeNames: SearchRules = { domains: [], dotsMin: 1 };
 
-function dnsRegistry(parts: {
-  readonly name: string;
-  readonly port: number | undefined;
-  readonly servers: readonly string[] | undefined;
-  readonly pollMs: number;
-  readonly timeoutMs: number;
-}): Registry {
+function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
   const { name, port, servers, pollMs, timeoutMs } = parts;
   /** Reused, because it remembers which name servers do not answer. */
   let resolver = resolverOf(servers, timeoutMs);
@@ -113,28 +76,6 @@ function resolverOf(servers: readonly string[] | undefined, timeoutMs: number): 
   const resolver = new Resolver({ timeout: Math.ceil(timeoutMs / (count + 1)), tries: 2 });
   if (servers !== undefined) resolver.setServers(servers);
   return resolver;
-}
-
-/** @throws INVALID_OPTION */
-function checkServers(servers: readonly string[] | undefined): void {
-  if (servers === undefined) return;
-  const isList: boolean = Array.isArray(servers);
-  if (!isList || servers.length === 0 || servers.length > serversMax) {
-    throw invalidOption('servers', `is not valid: name 1 to ${serversMax} name servers`);
-  }
-  const zoned = servers.find((server) => /^\[?fe[89ab].*%/i.test(server));
-  if (zoned !== undefined) {
-    throw invalidOption(
-      'servers',
-      `names ${zoned.slice(0, 64)}: Node.js asks no name server by an address with a zone`,
-    );
-  }
-  try {
-    new Resolver().setServers(servers);
-  } catch (error) {
-    const why = error instanceof Error ? error.message : String(error);
-    throw invalidOption('servers', `is not valid: ${why}`);
-  }
 }
 
 /** Like the system's resolver: continues with the next name when one does not exist or its domain fails. */
@@ -219,29 +160,4 @@ async function addressesOf(
 
 function hasCode(error: unknown, codes: readonly string[]): boolean {
   return error instanceof Error && 'code' in error && codes.includes(String(error.code));
-}
-
-/** @throws INVALID_OPTION */
-function checkName(name: string): void {
-  const refused = invalidOption(
-    'name',
-    `is "${String(name).slice(0, 128)}": write a host name, or _port._tcp.name for SRV records`,
-  );
-  if (typeof name !== 'string') throw refused;
-  const domain = withoutClosingDot(name.replace(servicePrefix, ''));
-  try {
-    parseEndpoint(`${domain}:1`, { option: 'name' });
-  } catch {
-    throw refused;
-  }
-  if (domain.startsWith('_')) throw refused;
-}
-
-function portOf(options: DnsDiscoveryOptions, isService: boolean): number | undefined {
-  if (isService && options.port === undefined) return undefined;
-  if (isService) throw invalidOption('port', 'is not needed: SRV records say where nodes listen');
-  if (options.port === undefined) {
-    throw invalidOption('port', 'is missing: A and AAAA records do not say where nodes listen');
-  }
-  return integerOption('port', options.port, { min: 1, max: 65_535, byDefault: 0 });
 }

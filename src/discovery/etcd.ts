@@ -1,6 +1,7 @@
 // etcd as a registry, over the JSON gateway of its version 3 API. Every node has one key with its endpoint, bound to a
 // lease that it keeps alive. A watch reports changes.
 
+import { settingsOf } from '../base/option-table.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import {
@@ -16,21 +17,15 @@ import { entriesMax } from './known-nodes.ts';
 import type { Advice } from './refusals.ts';
 import { type Registry, registryDiscovery } from './registry.ts';
 import {
+  type EtcdDiscoveryOptions,
+  etcdOptionTable,
   firstUserOf,
-  type RegistryOptions,
   type RegistrySettings,
   type RegistryUser,
-  registrySettings,
-  registryUrls,
+  urlsOf,
 } from './registry-options.ts';
 
-export interface EtcdDiscoveryOptions extends RegistryOptions {
-  /**
-   * `http://[user:password@]host:port`, or `https://`; a list names members of one etcd cluster, 16 at most; when one
-   * fails or refuses, the next one is used.
-   */
-  readonly url: string | readonly string[];
-}
+export type { EtcdDiscoveryOptions };
 
 /**
  * Finds nodes through etcd (3.4 or newer).
@@ -38,8 +33,8 @@ export interface EtcdDiscoveryOptions extends RegistryOptions {
  * @throws INVALID_OPTION
  */
 export function etcdDiscovery(options: EtcdDiscoveryOptions): Discovery {
-  const settings = registrySettings(options, ['url']);
-  const urls = registryUrls(options.url, ['http', 'https']);
+  const { url, ...settings } = settingsOf(etcdOptionTable, options);
+  const urls = urlsOf(url);
   return registryDiscovery({
     ...settings,
     async connect(context) {

@@ -310,19 +310,22 @@ test('what waits in the socket while the process is held up is heard before anyb
 
 test('bad options are refused with their name and their bounds, and no secret is in a message', () => {
   const refused: readonly (readonly [object, RegExp])[] = [
-    [{ group: '10.0.0.1' }, /option group is 10\.0\.0\.1; .*224\.0\.0\.0\/4/],
+    [{ group: '10.0.0.1' }, /option group is "10\.0\.0\.1"; .*224\.0\.0\.0\/4/],
     [{ group: 'fe80::1' }, /option group/],
     [{ group: 5 }, /option group/],
-    [{ port: 0 }, /option port is 0; it must be between 1 and 65535/],
+    [{ port: 0 }, /option port is 0; expected an integer from 1 to 65535/],
     [{ cluster: 'a b' }, /option cluster is "a b"/],
-    [{ interfaces: [] }, /option interfaces is not valid: a list of 1 to 64 texts/],
+    [{ interfaces: [] }, /option interfaces is not valid; expected a list of 1 to 64 texts/],
     [{ interfaces: [''] }, /option interfaces/],
-    [{ secrets: ['too short'] }, /option secrets is not valid: .* 16 to 1024 characters/],
+    [{ secrets: ['too short'] }, /option secrets is not valid; .* 16 to 1024 characters/],
     [{ secrets: Array.from({ length: 3 }, () => 'sixteen letters!') }, /0 to 2 texts/],
     [{ secrets: 'sixteen letters!' }, /option secrets/],
-    [{ intervalMs: 19 }, /option intervalMs is 19; it must be between 20 and 60000/],
-    [{ intervalMs: 1_000, expiryMs: 2_999 }, /option expiryMs is 2999; it must be between 3000/],
-    [{ ttl: 3 }, /option ttl is not an option; the options are group, port/],
+    [{ intervalMs: 19 }, /option intervalMs is 19; expected an integer from 20 to 60000/],
+    [
+      { intervalMs: 1_000, expiryMs: 2_999 },
+      /option expiryMs is 2999; expected at least 3 × intervalMs, which is 3000/,
+    ],
+    [{ ttl: 3 }, /option ttl is not known; the options are cluster, expiryMs, group/],
   ];
   for (const [options, message] of refused) {
     assert.throws(

@@ -2,9 +2,8 @@
 // multicast group, and listens for the others. `announcement.ts` defines the format, and `announced-nodes.ts` which
 // announcements count. Without secrets, any machine on the network can announce anything.
 
-import { isIP, isIPv4 } from 'node:net';
 import { assert } from '../base/assert.ts';
-import { isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
+import { parseEndpoint } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
 import type { Discovery, DiscoveryContext } from '../ports/discovery.ts';
@@ -21,11 +20,15 @@ import {
 } from './announced-nodes.ts';
 import {
   type Announcement,
-  type AnnouncementGroup,
   decodeAnnouncement,
   encodeAnnouncement,
   type RefusedBytes,
 } from './announcement.ts';
+import {
+  checkedMulticastOptions,
+  type MulticastOptions,
+  type MulticastSettings,
+} from './multicast-options.ts';
 import {
   interfacesFor,
   type MulticastInterface,
@@ -34,29 +37,7 @@ import {
 } from './multicast-sockets.ts';
 import { checkOwnEndpoint } from './own-endpoint.ts';
 
-export interface MulticastOptions {
-  /** An IPv4 or IPv6 multicast address (default `239.0.0.222`). */
-  readonly group?: string;
-  /** UDP port, 1 … 65535 (default 1900). */
-  readonly port?: number;
-  /**
-   * Names the cluster, so that several on one network do not mix: 1 to 64 characters, as a node id (default `kommander`).
-   */
-  readonly cluster?: string;
-  /**
-   * Interfaces to use, by name or by address (default: all suitable ones, at most 64, including those that appear later).
-   */
-  readonly interfaces?: readonly string[];
-  /**
-   * One or two secrets of 16 to 1,024 characters. Announcements are signed with the first, and accepted only if signed
-   * with one of them. The clocks must then agree to 30 s. Default: announcements are not signed.
-   */
-  readonly secrets?: readonly string[];
-  /** Milliseconds between two announcements, 20 … 60_000 (default 1_000). */
-  readonly intervalMs?: number;
-  /** Milliseconds after which a silent node is gone, at least 3 × `intervalMs`, up to 600_000 (default 5_000). */
-  readonly expiryMs?: number;
-}
+export { checkedMulticastOptions, type MulticastOptions };
 
 /** Why a datagram was rejected. */
 export type MulticastRefusal = RefusedBytes | Exclude<Heard['outcome'], 'changed' | 'same'>;
@@ -72,15 +53,6 @@ export interface MulticastStats {
 
 export interface MulticastDiscovery extends Discovery {
   stats(): MulticastStats;
-}
-
-interface Settings extends AnnouncementGroup {
-  readonly group: string;
-  readonly port: number;
-  readonly family: 4 | 6;
-  readonly interfaces: readonly string[] | undefined;
-  readonly intervalMs: number;
-  readonly expiryMs: number;
 }
 
 /** The state of an open discovery. */
@@ -170,7 +142,7 @@ export function multicastDiscovery(options: MulticastOptions = {}): MulticastDis
 }
 
 async function start(
-  settings: Settings,
+  settings: MulticastSettings,
   session: Session,
   counters: Counters,
   interfaces: readonly MulticastInterface[],
@@ -196,7 +168,7 @@ async function start(
   tick(settings, session);
 }
 
-async function end(settings: Settings, session: Session): Promise<void> {
+async function end(settings: MulticastSettings, session: Session): Promise<void> {
   session.isClosed = true;
   session.timer?.cancel();
   if (session.sockets === undefined) return;
@@ -205,7 +177,7 @@ async function end(settings: Settings, session: Session): Promise<void> {
 }
 
 /** Announces this node periodically, and checks which nodes have expired. */
-function tick(settings: Settings, session: Session): void {
+function tick(settings: MulticastSettings, session: Session): void {
   const { clock } = session.context;
   session.timer = clock.setTimer(settings.intervalMs, () => {
     // Interfaces can appear and disappear at any time.
@@ -222,7 +194,7 @@ function tick(settings: Settings, session: Session): void {
 
 /** The interfaces to use now. Reports once when there are more than can be used. */
 function presentInterfaces(
-  { family, interfaces: named }: Settings,
+  { family, interfaces: named }: MulticastSettings,
   session: Session,
   missing: Parameters<typeof interfacesFor>[1],
 ): readonly MulticastInterface[] {
@@ -252,7 +224,7 @@ function refuseMissing(name: string, present: string): never {
   );
 }
 
-function announce(settings: Settings, session: Session, kind: Announcement['kind']): void {
+function announce(settings: MulticastSettings, session: Session, kind: Announcement['kind']): void {
   const { nodeId, startId, endpoint } = session.context.self;
   const at = now(session);
   // Our clock was far ahead and has been corrected. Nodes with correct clocks rejected the later stamps, so start again.
@@ -265,7 +237,7 @@ function announce(settings: Settings, session: Session, kind: Announcement['kind
 }
 
 function receive(
-  settings: Settings,
+  settings: MulticastSettings,
   session: Session,
   counters: Counters,
   datagram: { readonly bytes: Uint8Array; readonly from: string },
@@ -318,78 +290,4 @@ function reportSoon(session: Session): void {
 
 function now({ context }: Session): NowMs {
   return { monotonicMs: context.clock.monotonicMs(), wallMs: context.clock.wallMs() };
-}
-
-/** Options with every default filled in. @throws INVALID_OPTION */
-export function checkedMulticastOptions(options: MulticastOptions): Settings {
-  const known = ['group', 'port', 'cluster', 'interfaces', 'secrets', 'intervalMs', 'expiryMs'];
-  for (const name of Object.keys(options)) {
-    if (!known.includes(name)) {
-      throw invalidOption(name, `is not an option; the options are ${known.join(', ')}`);
-    }
-  }
-  const { group = '239.0.0.222', cluster = 'kommander', interfaces, secrets = [] } = options;
-  if (typeof group !== 'string' || !isMulticastAddress(group)) {
-    throw invalidOption('group', `is ${group}; it is an address of 224.0.0.0/4 or ff00::/8`);
-  }
-  if (typeof cluster !== 'string' || !isNodeId(cluster)) {
-    throw invalidOption('cluster', `is "${cluster}"; it is ${nodeIdRule}`);
-  }
-  checkTexts('interfaces', interfaces, { count: [1, 64], length: [1, 64] });
-  checkTexts('secrets', secrets, { count: [0, 2], length: [16, 1_024] });
-  const intervalMs = checkNumber(options, 'intervalMs', { min: 20, max: 60_000, byDefault: 1_000 });
-  return {
-    group,
-    port: checkNumber(options, 'port', { min: 1, max: 65_535, byDefault: 1_900 }),
-    family: isIPv4(group) ? 4 : 6,
-    cluster,
-    interfaces: interfaces === undefined ? undefined : [...interfaces],
-    secrets: [...secrets],
-    intervalMs,
-    expiryMs: checkNumber(options, 'expiryMs', {
-      min: 3 * intervalMs,
-      max: 600_000,
-      byDefault: Math.max(5_000, 5 * intervalMs),
-    }),
-  };
-}
-
-function isMulticastAddress(group: string): boolean {
-  if (isIP(group) === 0) return false;
-  if (!isIPv4(group)) return group.toLowerCase().startsWith('ff');
-  const first = Number(group.split('.')[0]);
-  return first >= 224 && first <= 239;
-}
-
-/** The message never quotes the texts, which may be secrets. */
-function checkTexts(
-  option: string,
-  texts: readonly string[] | undefined,
-  bounds: { readonly count: readonly [number, number]; readonly length: readonly [number, number] },
-): void {
-  if (texts === undefined) return;
-  const isWithin = (value: number, [least, most]: readonly [number, number]): boolean =>
-    value >= least && value <= most;
-  const isText = (text: unknown): boolean =>
-    typeof text === 'string' && isWithin(text.length, bounds.length);
-  if (Array.isArray(texts) && isWithin(texts.length, bounds.count) && texts.every(isText)) return;
-  const [count, length] = [bounds.count.join(' to '), bounds.length.join(' to ')];
-  throw invalidOption(
-    option,
-    `is not valid: a list of ${count} texts of ${length} characters each`,
-  );
-}
-
-function checkNumber(
-  options: MulticastOptions,
-  name: 'port' | 'intervalMs' | 'expiryMs',
-  {
-    min,
-    max,
-    byDefault,
-  }: { readonly min: number; readonly max: number; readonly byDefault: number },
-): number {
-  const value = options[name] ?? byDefault;
-  if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
-  throw invalidOption(name, `is ${value}; it must be between ${min} and ${max}`);
 }

@@ -2,28 +2,20 @@
 // through all keys. Each step is one script, which Redis runs atomically.
 
 import { invalidOption } from '../base/errors.ts';
+import { settingsOf } from '../base/option-table.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import { entriesMax } from './known-nodes.ts';
 import { importRedis, type RedisBinding } from './redis-client.ts';
 import { redisConnection } from './redis-connection.ts';
 import { type Registry, registryDiscovery } from './registry.ts';
 import {
-  integerOption,
-  type RegistryOptions,
+  type RedisDiscoveryOptions,
   type RegistrySettings,
-  registrySettings,
-  registryUrls,
+  redisOptionTable,
+  urlsOf,
 } from './registry-options.ts';
 
-export interface RedisDiscoveryOptions extends RegistryOptions {
-  /**
-   * `redis://[[user]:password@]host:port[/database]`; `rediss://` for TLS. A list names servers of one Redis, 16 at most,
-   * of which the next is asked when one fails or refuses: those of a Redis cluster, or a master and its replicas.
-   */
-  readonly url: string | readonly string[];
-  /** Milliseconds between two reads: 100 … 600_000 (default 2_000). */
-  readonly pollMs?: number;
-}
+export type { RedisDiscoveryOptions };
 
 /**
  * Finds nodes through Redis (6 or newer) with the package `redis`.
@@ -31,16 +23,11 @@ export interface RedisDiscoveryOptions extends RegistryOptions {
  * @throws INVALID_OPTION at once; MISSING_DEPENDENCY at `open`, when the package is not installed
  */
 export function redisDiscovery(options: RedisDiscoveryOptions): Discovery {
-  const settings = registrySettings(options, ['url', 'pollMs']);
-  const urls = registryUrls(options.url, ['redis', 'rediss']);
+  const { url, pollMs, ...settings } = settingsOf(redisOptionTable, options);
+  const urls = urlsOf(url);
   if (!urls.every(({ pathname }) => /^(?:\/\d*)?$/.test(pathname))) {
     throw invalidOption('url', 'is not valid: the path is the number of a database');
   }
-  const pollMs = integerOption('pollMs', options.pollMs, {
-    min: 100,
-    max: 600_000,
-    byDefault: 2_000,
-  });
   return registryDiscovery({
     ...settings,
     async connect(context) {

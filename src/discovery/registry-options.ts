@@ -1,108 +1,110 @@
-// The options that all registries share, and the URLs of registries.
+// The options of the registries in which nodes announce themselves, and the URLs of their servers.
 
-import { isNodeId, nodeIdRule } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
+import { aName, type OptionTable, type TestRule, type WithDefaults } from '../base/option-table.ts';
 
 /** Options of the registries in which nodes announce themselves. */
 export interface RegistryOptions {
-  /**
-   * Separates several clusters in one registry: 1 to 64 characters of `A-Z a-z 0-9 . _ -` (default `kommander`). The same
-   * on every node of a cluster.
-   */
+  /** Nodes with another cluster name are ignored. Default: `'kommander'`. */
   readonly cluster?: string;
   /**
-   * Milliseconds until an entry expires, and until a missing one is given up: 1_000 … 3_600_000 (default 15_000). Entries
-   * are renewed three times in that time.
+   * Milliseconds that an entry lives without renewal, and that a missing one is still trusted. A
+   * node renews its entry three times in that time; etcd and Consul use whole seconds. Range: 1,000
+   * to 3,600,000. Default: 15,000.
    */
   readonly ttlMs?: number;
-  /** Milliseconds after which a request to the registry counts as failed: 10 … 60_000 (default 3_000). */
+  /** Milliseconds after which a request has failed. Range: 10 to 60,000. Default: 3,000. */
   readonly timeoutMs?: number;
 }
 
-export interface RegistrySettings {
-  readonly cluster: string;
-  readonly ttlMs: number;
-  readonly timeoutMs: number;
+export interface RedisDiscoveryOptions extends RegistryOptions {
+  /**
+   * `redis://[[user]:password@]host:port[/database]`, or a list of the servers of one Redis
+   * cluster, or of a master and its replicas. When one server fails, the next is asked.
+   */
+  readonly url: string | readonly string[];
+  /** Milliseconds between two reads. Range: 100 to 600,000. Default: 2,000. */
+  readonly pollMs?: number;
 }
 
-/** @throws INVALID_OPTION */
-export function registrySettings(
-  options: RegistryOptions,
-  otherOptions: readonly string[],
-): RegistrySettings {
-  checkNames(options, ['cluster', 'ttlMs', 'timeoutMs', ...otherOptions]);
-  const { cluster = 'kommander' } = options;
-  if (typeof cluster !== 'string' || !isNodeId(cluster)) {
-    throw invalidOption('cluster', `is "${String(cluster).slice(0, 128)}"; it is ${nodeIdRule}`);
-  }
-  return {
-    cluster,
-    ttlMs: integerOption('ttlMs', options.ttlMs, { min: 1_000, max: 3_600_000, byDefault: 15_000 }),
-    timeoutMs: timeoutOption(options.timeoutMs),
-  };
+export interface EtcdDiscoveryOptions extends RegistryOptions {
+  /**
+   * `http://[user:password@]host:port`, or a list of members of one etcd cluster. When one member
+   * fails, the next is asked.
+   */
+  readonly url: string | readonly string[];
 }
 
-/** @throws INVALID_OPTION */
-export function timeoutOption(value: number | undefined): number {
-  return integerOption('timeoutMs', value, { min: 10, max: 60_000, byDefault: 3_000 });
+export interface ConsulDiscoveryOptions extends RegistryOptions {
+  /**
+   * The agent of this machine, or a list of agents. When one agent fails, the next is asked.
+   * `user:password@` is for a proxy in front of the agent.
+   */
+  readonly url: string | readonly string[];
+  /** An ACL token with `service:write` for the service and `node:read` for all nodes. */
+  readonly token?: string;
 }
 
-/** @throws INVALID_OPTION an option has a name that is not known */
-export function checkNames(options: object, names: readonly string[]): void {
-  for (const name of Object.keys(options)) {
-    if (!names.includes(name)) {
-      throw invalidOption(name, `is not known; the options are ${[...names].sort().join(', ')}`);
-    }
-  }
-}
+export type RegistrySettings = WithDefaults<RegistryOptions>;
 
-/** @throws INVALID_OPTION */
-export function integerOption(
-  option: string,
-  value: number | undefined,
-  range: { readonly min: number; readonly max: number; readonly byDefault: number },
-): number {
-  const { min, max, byDefault } = range;
-  if (value === undefined) return byDefault;
-  if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
-  throw invalidOption(option, `is ${value}; it is a whole number from ${min} to ${max}`);
-}
+/** The highest number of URLs for one registry. */
+const urlsMax = 16;
+
+const registryOptionTable: OptionTable<RegistrySettings> = {
+  cluster: { ...aName, byDefault: 'kommander' },
+  ttlMs: { min: 1_000, max: 3_600_000, byDefault: 15_000 },
+  timeoutMs: { min: 10, max: 60_000, byDefault: 3_000 },
+};
+
+export const redisOptionTable: OptionTable<WithDefaults<RedisDiscoveryOptions>> = {
+  url: urlRow(['redis', 'rediss']),
+  ...registryOptionTable,
+  pollMs: { min: 100, max: 600_000, byDefault: 2_000 },
+};
+
+export const etcdOptionTable: OptionTable<WithDefaults<EtcdDiscoveryOptions>> = {
+  url: urlRow(['http', 'https']),
+  ...registryOptionTable,
+};
+
+export const consulOptionTable: OptionTable<WithDefaults<ConsulDiscoveryOptions, 'token'>> = {
+  ...etcdOptionTable,
+  token: {
+    expected: 'printable ASCII without spaces',
+    accepts: (token) => typeof token === 'string' && /^[!-~]+$/.test(token),
+    isSecret: true,
+  },
+};
 
 /** For messages about URLs with a user. */
 export const encodingRule =
   'in user and password every special character is percent-encoded, # as %23';
 
-/** The highest number of URLs for one registry. */
-const urlsMax = 16;
-
-/**
- * Parses the URLs of a registry.
- *
- * @param texts one, or a list
- * @param protocols the allowed ones, without the colon
- * @throws INVALID_OPTION the message does not quote the URL, which may contain a password
- */
-export function registryUrls(
-  texts: string | readonly string[],
-  protocols: readonly string[],
-): readonly URL[] {
-  const urls = [texts].flat().map((text) => registryUrl(text, protocols));
-  if (urls.length > 0 && urls.length <= urlsMax) return urls;
-  throw invalidOption(
-    'url',
-    `names ${urls.length} URLs: name at least one, and at most ${urlsMax}`,
-  );
+/** The checked option `url` as a list. */
+export function urlsOf(texts: string | readonly string[]): readonly URL[] {
+  return [texts].flat().map((text) => new URL(text));
 }
 
-function registryUrl(text: string, protocols: readonly string[]): URL {
-  const shown = protocols.map((protocol) => `${protocol}://host:port`).join(' or ');
-  const url = typeof text === 'string' ? URL.parse(text) : null;
-  if (url === null || url.hostname === '' || !protocols.includes(url.protocol.slice(0, -1))) {
-    const hint = String(text).includes('@') ? `; ${encodingRule}` : '';
-    throw invalidOption('url', `is not valid: write it as ${shown}${hint}`);
+/** No message quotes a URL, which may contain a password. */
+function urlRow(protocols: readonly string[]): TestRule & { isRequired: true; isSecret: true } {
+  const form = protocols.map((protocol) => `${protocol}://host:port`).join(' or ');
+  function accepts(given: unknown): boolean {
+    const texts: readonly unknown[] = [given].flat();
+    for (const text of texts) {
+      const url = typeof text === 'string' ? URL.parse(text) : null;
+      if (url === null || url.hostname === '' || !protocols.includes(url.protocol.slice(0, -1))) {
+        const hint = String(text).includes('@') ? `; ${encodingRule}` : '';
+        throw invalidOption('url', `is not valid: write it as ${form}${hint}`);
+      }
+      userOf(url);
+    }
+    if (texts.length > 0 && texts.length <= urlsMax) return true;
+    throw invalidOption(
+      'url',
+      `names ${texts.length} URLs: name at least one, and at most ${urlsMax}`,
+    );
   }
-  userOf(url);
-  return url;
+  return { expected: `1 to ${urlsMax} of ${form}`, accepts, isRequired: true, isSecret: true };
 }
 
 /** The user in a URL. */

@@ -9,6 +9,7 @@
 
 import { assert, must } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { type OptionTable, settingsOf } from '../base/option-table.ts';
 import { portable } from '../ports/portable.ts';
 import { encodeRuns, readRunHeader } from '../ports/run.ts';
 import type {
@@ -95,6 +96,9 @@ export interface RocksDbWalOptions {
 }
 
 export const reserveBytesByDefault = 134_217_728;
+const optionTable: OptionTable<{ reserveBytes: number }> = {
+  reserveBytes: { min: 0, max: Number.MAX_SAFE_INTEGER, byDefault: reserveBytesByDefault },
+};
 
 interface RocksDbPartition {
   stored: StoredPartition;
@@ -147,17 +151,9 @@ interface Interruption {
  */
 export function rocksdbWal(options: RocksDbWalOptions): Wal {
   const path = storePath(options);
-  const {
-    reserveBytes = reserveBytesByDefault,
-    directory = fileDirectory(path),
-    snapshotFiles = directoryFiles(path, 'snapshots'),
-  } = options;
-  if (!Number.isSafeInteger(reserveBytes) || reserveBytes < 0) {
-    throw new KommanderError(`option reserveBytes is ${reserveBytes}; it is a number of bytes`, {
-      code: 'INVALID_OPTION',
-      details: { option: 'reserveBytes' },
-    });
-  }
+  const { directory = fileDirectory(path), snapshotFiles = directoryFiles(path, 'snapshots') } =
+    options;
+  const { reserveBytes } = settingsOf(optionTable, { reserveBytes: options.reserveBytes });
   let lock: WriterLock | undefined;
 
   async function claim(): Promise<RocksDbLibrary> {

@@ -2,7 +2,7 @@
 // and one sync, and an index in memory is built when the store is opened. `segment/record.ts` and `segment/summary.ts`
 // define the format, `segment/write.ts` writes it, `segment/open.ts` reads it.
 
-import { KommanderError } from '../base/errors.ts';
+import { type OptionTable, settingsOf } from '../base/option-table.ts';
 import { portable } from '../ports/portable.ts';
 import type { Wal, WalContents, WalEvents } from '../ports/wal.ts';
 import { directoryFiles, nodeFiles } from './directory/node-files.ts';
@@ -28,9 +28,9 @@ export interface SegmentWalOptions {
   readonly snapshotFiles?: Files;
 }
 
-const segmentBytesDefault = 16_777_216;
-const segmentBytesMin = 65_536;
-const segmentBytesMax = 1_073_741_824;
+const optionTable: OptionTable<{ segmentBytes: number }> = {
+  segmentBytes: { min: 65_536, max: 1_073_741_824, byDefault: 16_777_216 },
+};
 export const segmentFormat: StoreFormat = { engine: 'segment', version: 1 };
 
 /**
@@ -44,8 +44,7 @@ export const segmentFormat: StoreFormat = { engine: 'segment', version: 1 };
  */
 export function segmentWal(options: SegmentWalOptions): Wal {
   const path = storePath(options);
-  const { segmentBytes = segmentBytesDefault } = options;
-  checkSegmentBytes(segmentBytes);
+  const { segmentBytes } = settingsOf(optionTable, { segmentBytes: options.segmentBytes });
   const files = options.files ?? nodeFiles(path, segmentFormat);
   const wal = storeShell<OpenStore>({
     path,
@@ -77,18 +76,6 @@ export function segmentWal(options: SegmentWalOptions): Wal {
     },
   });
   return portable(wal, { module: import.meta.url, factory: 'segmentWal', options });
-}
-
-function checkSegmentBytes(segmentBytes: number): void {
-  const isValid =
-    Number.isSafeInteger(segmentBytes) &&
-    segmentBytes >= segmentBytesMin &&
-    segmentBytes <= segmentBytesMax;
-  if (isValid) return;
-  throw new KommanderError(
-    `option segmentBytes is ${segmentBytes}; it is a whole number from ${segmentBytesMin} to ${segmentBytesMax}`,
-    { code: 'INVALID_OPTION', details: { option: 'segmentBytes' } },
-  );
 }
 
 async function openSegments(

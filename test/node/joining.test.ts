@@ -129,7 +129,7 @@ test('a node that cannot join is told why, and is not admitted', async () => {
     [{ transport: withoutAsk }, 'INVALID_OPTION', /has no ask\(\)/],
     [{ members: ['d'] }, 'INVALID_OPTION', /cannot be combined/],
     [{ join: true }, 'INVALID_OPTION', /discovery is missing/],
-    [{ join: 'a:1' as never }, 'INVALID_OPTION', /neither true nor a list/],
+    [{ join: 'a:1' as never }, 'INVALID_OPTION', /expected true, or a list/],
     [{ join: Array<string>(1_025).fill('a:1') }, 'INVALID_OPTION', /at most 1024/],
     [{ joinAs: 'learner', bootstrapExpect: 3 }, 'INVALID_OPTION', /form a cluster vote/],
   ] as const) {

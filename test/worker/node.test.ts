@@ -71,7 +71,7 @@ test('what cannot reach a thread is refused', async () => {
     [{ wal: memoryWal() }, /use durableWal/],
     [{ wal: { ...segmentWal({ path: directory }) } }, /wrapped/],
     [{ wal: segmentWal({ path: directory, files: { open() {} } as never }) }, /option files/],
-    [{ worker: 1 as never }, /neither true nor false/],
+    [{ worker: 1 as never }, /expected true or false/],
   ];
   for (const [changes, message] of refused) {
     const details = { option: Object.keys(changes)[0] };

@@ -1,276 +1,198 @@
-// Checks the options of a node: ranges, defaults and relations between them. An invalid value causes an error that
-// names the option and the valid values; nothing is corrected silently. `api.ts` documents each option.
+// The table of a node's options, the rules that join several of them, and the settings that result.
+// `api/options.ts` says what each option means.
 
-import { isNodeId, nodeIdRule, parseEndpoint } from '../../base/endpoint.ts';
+import { nodeIdRule, parseEndpoint } from '../../base/endpoint.ts';
 import { invalidOption } from '../../base/errors.ts';
+import {
+  aFlag,
+  aFunction,
+  aName,
+  aPath,
+  isName,
+  type OptionTable,
+  settingsOf,
+  type TestRule,
+  timerMsMax,
+  type WithDefaults,
+} from '../../base/option-table.ts';
 import { ownGeneration } from '../../base/release.ts';
-import { type KeyRouting, keyRoutings } from '../../cluster/hash-ranges.ts';
-import { type MemberRole, memberRoles } from '../../cluster/member-plan.ts';
+import { keyRoutings } from '../../cluster/hash-ranges.ts';
+import { memberRoles } from '../../cluster/member-plan.ts';
 import { mapLimits } from '../../cluster/partition-map.ts';
 import { memberCountMax } from '../../cluster/roster.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type { Discovery } from '../../ports/discovery.ts';
-import type { MemoryGauge } from '../../ports/memory-gauge.ts';
-import { guardedObserver, type Observer, silentObserver } from '../../ports/observer.ts';
-import type { StateMachine } from '../../ports/state-machine.ts';
+import { guardedObserver, silentObserver } from '../../ports/observer.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
-import type { PartitionId } from '../../ports/wal.ts';
 import { priorityMax } from '../../raft/state.ts';
 import { drawSeed } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { guardedClock } from './adapters.ts';
-import type { NodeListeners } from './api/node.ts';
 import type { NodeOptions } from './api/options.ts';
 import { eventNames } from './events.ts';
 import { processGauge } from './memory/process-gauge.ts';
 
-interface Bounds {
-  readonly min: number;
-  readonly max: number;
-  readonly byDefault: number;
+/** All first members, with their endpoints if the list contains them. */
+export type FirstMembers = ReadonlyMap<NodeId, Endpoint | undefined>;
+
+type CheckedOptions = WithDefaults<
+  NodeOptions,
+  | 'advertise'
+  | 'members'
+  | 'join'
+  | 'keyRouting'
+  | 'balance'
+  | 'zone'
+  | 'discovery'
+  | 'stateMachine'
+  | 'evidenceDirectory'
+  | 'memoryGauge'
+>;
+
+/** The checked options with their defaults, and what is derived from them. */
+export interface NodeSettings
+  extends Omit<CheckedOptions, 'members' | 'join' | 'wal' | 'transport' | 'discovery' | 'worker'> {
+  readonly members: FirstMembers | undefined;
+  /** Where to look for a cluster, besides discovery. Undefined without `join` and `bootstrapExpect`. */
+  readonly join: readonly Endpoint[] | undefined;
+  /** Whether an existing cluster must have `partitions` partitions. Otherwise the node takes the cluster's number. */
+  readonly requiresPartitions: boolean;
 }
 
 const kib = 1_024;
 const mib = 1_048_576;
+const tib = mib * mib;
+const oneAppend = { option: 'appendBytesMax' };
 
-type NumericOption =
-  | 'partitions'
-  | 'replicationFactor'
-  | 'bootstrapExpect'
-  | 'joinTimeoutMs'
-  | 'tickMs'
-  | 'heartbeatTicks'
-  | 'electionTicks'
-  | 'electionPriority'
-  | 'entryBytesMax'
-  | 'appendBytesMax'
-  | 'inflightMessagesMax'
-  | 'inflightBytesMax'
-  | 'uncommittedBytesMax'
-  | 'queuedEntriesMax'
-  | 'queuedBytesMax'
-  | 'proposalTimeoutMs'
-  | 'sessionMs'
-  | 'sessionsMax'
-  | 'holdGeneration'
-  | 'trailingEntries'
-  | 'trailingBytes'
-  | 'snapshotSendsMax'
-  | 'snapshotBytesPerSecond'
-  | 'checkpointBytes'
-  | 'checkpointEntries'
-  | 'memoryBytesMax'
-  | 'quotaBytes';
+const anAdapter: TestRule = {
+  expected: 'an adapter with open(), not a promise of one',
+  accepts: (adapter) => isObject(adapter) && hasMethod(adapter, 'open'),
+};
 
-/** Whole numbers with inclusive limits and a default. */
-const numericOptions: Readonly<Record<NumericOption, Bounds>> = {
-  partitions: { min: 1, max: 65_535, byDefault: 1 },
-  replicationFactor: { min: 0, max: memberCountMax, byDefault: 0 },
+export const labelsRule: string = `a list of up to ${mapLimits.labelsMax} different names, each of ${nodeIdRule}`;
+
+export const nodeOptionTable: OptionTable<CheckedOptions> = {
+  nodeId: { ...aName, isRequired: true },
+  listen: { ...anEndpoint(0), isRequired: true },
+  advertise: anEndpoint(1),
+  members: {
+    expected: `1 to ${memberCountMax} nodes, as { id: 'host:port' } or ['id']`,
+    accepts: (members) => checkMembers(members as NodeId[]).size > 0,
+  },
+  join: {
+    expected: `true, or a list of at most ${memberCountMax} endpoints, such as ['a.example:8001']`,
+    accepts: (join) => join === true || areJoinEndpoints(join),
+  },
+  joinAs: { choices: memberRoles, byDefault: 'voter' },
   bootstrapExpect: { min: 0, max: memberCountMax, byDefault: 0 },
-  joinTimeoutMs: { min: 1, max: 2_147_483_647, byDefault: 600_000 },
+  joinTimeoutMs: { min: 1, max: timerMsMax, byDefault: 600_000 },
+  partitions: { min: 1, max: 65_535, byDefault: 1 },
+  keyRouting: { choices: keyRoutings },
+  replicationFactor: { min: 0, max: memberCountMax, byDefault: 0 },
+  balance: aFlag,
+  zone: aName,
+  labels: { expected: labelsRule, accepts: areLabels, byDefault: [] },
+  wal: { ...anAdapter, isRequired: true },
+  transport: { ...anAdapter, isRequired: true },
+  discovery: anAdapter,
+  stateMachine: aFunction,
+  worker: { ...aFlag, byDefault: false },
+  clock: { expected: 'a Clock', accepts: isObject, byDefault: systemClock },
+  seed: {
+    min: Number.MIN_SAFE_INTEGER,
+    max: Number.MAX_SAFE_INTEGER,
+    deriveDefault: drawSeed,
+    allowsNull: true,
+  },
+  logger: { ...aFunction, byDefault: silentObserver },
+  listeners: {
+    expected: 'an object of functions by event name',
+    accepts: areListeners,
+    deriveDefault: () => ({}),
+  },
+  evidenceDirectory: aPath('the path of a directory'),
   tickMs: { min: 5, max: 10_000, byDefault: 50 },
   heartbeatTicks: { min: 1, max: 1_000, byDefault: 1 },
-  electionTicks: { min: 3, max: 10_000, byDefault: 20 },
+  electionTicks: {
+    min: 3,
+    max: 10_000,
+    byDefault: 20,
+    atLeast: { option: 'heartbeatTicks', times: 3 },
+  },
   electionPriority: { min: 0, max: priorityMax, byDefault: priorityMax },
   entryBytesMax: { min: 1, max: 16 * mib, byDefault: mib + 4 * kib },
   appendBytesMax: { min: kib, max: 16 * mib, byDefault: mib },
   inflightMessagesMax: { min: 1, max: 10_000, byDefault: 64 },
-  inflightBytesMax: { min: kib, max: 1_024 * mib, byDefault: 16 * mib },
-  uncommittedBytesMax: { min: kib, max: 4_096 * mib, byDefault: 64 * mib },
+  inflightBytesMax: { min: kib, max: 1_024 * mib, byDefault: 16 * mib, atLeast: oneAppend },
+  uncommittedBytesMax: { min: kib, max: 4_096 * mib, byDefault: 64 * mib, atLeast: oneAppend },
   queuedEntriesMax: { min: 1, max: 10_000_000, byDefault: 65_536 },
-  queuedBytesMax: { min: kib, max: 4_096 * mib, byDefault: 64 * mib },
-  proposalTimeoutMs: { min: 1, max: 2_147_483_647, byDefault: 5_000 },
-  sessionMs: { min: 100, max: 2_147_483_647, byDefault: 300_000 },
+  queuedBytesMax: {
+    min: kib,
+    max: 4_096 * mib,
+    byDefault: 64 * mib,
+    atLeast: { option: 'entryBytesMax' },
+  },
+  proposalTimeoutMs: { min: 1, max: timerMsMax, byDefault: 5_000 },
+  sessionMs: { min: 100, max: timerMsMax, byDefault: 300_000 },
   sessionsMax: { min: 1, max: 1_000_000, byDefault: 100_000 },
   holdGeneration: { min: 1, max: ownGeneration, byDefault: ownGeneration },
-  trailingEntries: { min: 0, max: 1_000_000_000, byDefault: 4_096 },
-  trailingBytes: { min: 0, max: 1_048_576 * mib, byDefault: 64 * mib },
-  snapshotSendsMax: { min: 1, max: 1_000, byDefault: 4 },
-  snapshotBytesPerSecond: { min: 64 * kib, max: 1_048_576 * mib, byDefault: 64 * mib },
-  checkpointBytes: { min: 0, max: 1_048_576 * mib, byDefault: 64 * mib },
+  checkpointBytes: { min: 0, max: tib, byDefault: 64 * mib },
   checkpointEntries: { min: 0, max: 1_000_000_000, byDefault: 250_000 },
-  memoryBytesMax: { min: 0, max: 1_048_576 * mib, byDefault: 0 },
-  quotaBytes: { min: 0, max: 1_048_576 * mib, byDefault: 0 },
+  trailingEntries: { min: 0, max: 1_000_000_000, byDefault: 4_096 },
+  trailingBytes: {
+    min: 0,
+    max: tib,
+    // As much as is kept before a checkpoint. An explicit `trailingEntries` lifts this limit, so that the number is exact.
+    deriveDefault: ({ checkpointBytes }, given) =>
+      given.trailingEntries === undefined ? checkpointBytes || 64 * mib : tib,
+  },
+  snapshotSendsMax: { min: 1, max: 1_000, byDefault: 4 },
+  snapshotBytesPerSecond: { min: 64 * kib, max: tib, byDefault: 64 * mib },
+  snapshotsFrom: { choices: ['leader', 'followers'], byDefault: 'leader' },
+  logOnlyCompaction: { choices: ['slowest', 'checkpoint'], byDefault: 'slowest' },
+  memoryGuard: { ...aFlag, byDefault: true },
+  memoryBytesMax: { min: 0, max: tib, byDefault: 0 },
+  quotaBytes: { min: 0, max: tib, byDefault: 0 },
+  memoryGauge: {
+    expected: 'an object with read()',
+    accepts: (gauge) => hasMethod(gauge, 'read'),
+    // Another clock means a test or simulation, which real measurements would make unrepeatable.
+    deriveDefault: ({ clock }) => (clock === systemClock ? processGauge() : undefined),
+  },
+  compareReplicas: { ...aFlag, byDefault: true },
 };
-
-const knownOptions: ReadonlySet<string> = new Set<keyof NodeOptions>([
-  'nodeId',
-  'listen',
-  'advertise',
-  'members',
-  'join',
-  'joinAs',
-  'keyRouting',
-  'balance',
-  'zone',
-  'labels',
-  'wal',
-  'transport',
-  'discovery',
-  'stateMachine',
-  'worker',
-  'clock',
-  'seed',
-  'logger',
-  'listeners',
-  'evidenceDirectory',
-  'logOnlyCompaction',
-  'snapshotsFrom',
-  'memoryGuard',
-  'memoryGauge',
-  'compareReplicas',
-  ...(Object.keys(numericOptions) as NumericOption[]),
-]);
-
-/** All first members, with their endpoints if the list contains them. */
-export type FirstMembers = ReadonlyMap<NodeId, Endpoint | undefined>;
-
-/** The options with all defaults filled in. */
-export interface NodeSettings extends Readonly<Record<NumericOption, number>> {
-  readonly nodeId: NodeId;
-  readonly listen: Endpoint;
-  readonly advertise: Endpoint | undefined;
-  readonly members: FirstMembers | undefined;
-  /** Where to look for a cluster, besides discovery; undefined on a node that neither joins nor forms one without a list. */
-  readonly join: readonly Endpoint[] | undefined;
-  readonly joinAs: MemberRole;
-  /** Undefined: that of an existing cluster, or the default. */
-  readonly keyRouting: KeyRouting | undefined;
-  /** Undefined: on as soon as the cluster has a replication factor or a placement. */
-  readonly balance: boolean | undefined;
-  readonly zone: string | undefined;
-  /** Ascending, each once. */
-  readonly labels: readonly string[];
-  /** Whether an existing cluster must have this number of partitions. Otherwise its number is taken. */
-  readonly requiresPartitions: boolean;
-  readonly stateMachine: ((partitionId: PartitionId) => StateMachine) | undefined;
-  readonly clock: Clock;
-  readonly seed: number;
-  readonly logger: Observer;
-  readonly listeners: NodeListeners;
-  readonly evidenceDirectory: string | undefined;
-  readonly logOnlyCompaction: 'slowest' | 'checkpoint';
-  readonly snapshotsFrom: 'leader' | 'followers';
-  readonly memoryGuard: boolean;
-  readonly memoryGauge: MemoryGauge | undefined;
-  readonly compareReplicas: boolean;
-}
 
 /** @throws INVALID_OPTION naming the option */
 export function checkOptions(options: NodeOptions): NodeSettings {
   if (!isObject(options)) throw invalidOption('nodeId', 'is missing: pass an object of options');
-  for (const name of Object.keys(options)) {
-    if (!knownOptions.has(name)) {
-      throw invalidOption(
-        name,
-        `is not an option; the options are ${[...knownOptions].sort().join(', ')}`,
-      );
-    }
-  }
-  const numbers = Object.fromEntries(
-    Object.entries(numericOptions).map(([name, bounds]) => [
-      name,
-      checkNumber(name, options[name as NumericOption], bounds),
-    ]),
-  ) as Record<NumericOption, number>;
-  numbers.trailingBytes = options.trailingBytes ?? trailingBytesFor(options, numbers);
-  checkRelations(numbers);
-  checkNodeId('nodeId', options.nodeId);
-  const join = checkJoin(options, numbers.bootstrapExpect);
-  const needsDiscovery = numbers.bootstrapExpect === 0 && (join?.length ?? 0) === 0;
-  for (const name of ['wal', 'transport', 'discovery'] as const) {
-    if (name === 'discovery' && options.discovery === undefined && !needsDiscovery) continue;
-    if (!isObject(options[name])) throw invalidOption(name, 'is missing: pass an adapter');
-    if (typeof options[name]?.open === 'function') continue;
-    throw invalidOption(
-      name,
-      'is not an adapter: it has no open(); pass the adapter itself, not a promise',
-    );
-  }
-  for (const name of ['stateMachine', 'logger'] as const) {
-    checkFunction(name, options[name]);
-  }
-  if (options.clock !== undefined && !isObject(options.clock)) {
-    throw invalidOption('clock', 'is not a clock; omit it to use the system clock');
-  }
-  if (options.worker !== undefined && options.worker !== false)
-    throw invalidOption(
-      'worker',
-      options.worker === true
-        ? 'works only with openNode, not in a simulation'
-        : 'is neither true nor false',
-    );
-  const seed = options.seed ?? drawSeed();
-  if (!Number.isSafeInteger(seed))
-    throw invalidOption('seed', `is ${seed}; expected a safe integer`);
-  const members = options.members === undefined ? undefined : checkMembers(options.members);
-  if (members !== undefined && !members.has(options.nodeId)) {
-    throw invalidOption('members', `does not list this node, "${options.nodeId}"`);
-  }
-  checkEndpoint('listen', options.listen, 0);
-  if (options.advertise !== undefined) checkEndpoint('advertise', options.advertise, 1);
-  const logger = guardedObserver(options.logger ?? silentObserver);
+  const {
+    wal: _,
+    transport: __,
+    discovery,
+    worker,
+    ...checked
+  } = settingsOf(nodeOptionTable, options);
+  const { nodeId, bootstrapExpect } = checked;
+  const join = joinEndpointsOf(options, bootstrapExpect);
+  if (discovery === undefined && bootstrapExpect === 0 && !join?.length)
+    throw invalidOption('discovery', 'is missing: pass an adapter');
+  if (worker) throw invalidOption('worker', 'works only with openNode, not in a simulation');
+  const members = checked.members && checkMembers(checked.members);
+  if (members !== undefined && !members.has(nodeId))
+    throw invalidOption('members', `does not list this node, "${nodeId}"`);
+  const logger = guardedObserver(checked.logger);
   return {
-    ...numbers,
-    nodeId: options.nodeId,
-    listen: options.listen,
-    advertise: options.advertise,
+    ...checked,
     members,
     join,
-    joinAs: checkChoice(options, 'joinAs', memberRoles),
-    keyRouting:
-      options.keyRouting === undefined
-        ? undefined
-        : checkChoice(options, 'keyRouting', keyRoutings),
-    ...checkPlacing(options),
-    requiresPartitions: options.partitions !== undefined && numbers.bootstrapExpect === 0,
-    stateMachine: options.stateMachine,
-    clock: guardedClock(options.clock ?? systemClock, logger),
-    seed,
+    labels: checked.labels.toSorted(),
+    clock: guardedClock(checked.clock, logger),
     logger,
-    listeners: options.listeners === undefined ? {} : checkListeners(options.listeners),
-    evidenceDirectory: checkDirectory('evidenceDirectory', options.evidenceDirectory),
-    logOnlyCompaction: checkChoice(options, 'logOnlyCompaction', ['slowest', 'checkpoint']),
-    snapshotsFrom: checkChoice(options, 'snapshotsFrom', ['leader', 'followers']),
-    memoryGuard: checkFlag(options, 'memoryGuard') ?? true,
-    memoryGauge: checkGauge(options),
-    compareReplicas: checkFlag(options, 'compareReplicas') ?? true,
+    requiresPartitions: options.partitions !== undefined && bootstrapExpect === 0,
   };
 }
 
-/** A clock of its own means a test or simulation, which the real memory would keep from being repeatable. */
-function checkGauge({ memoryGauge, clock = systemClock }: NodeOptions): MemoryGauge | undefined {
-  if (memoryGauge === undefined) return clock === systemClock ? processGauge() : undefined;
-  if (typeof memoryGauge?.read === 'function') return memoryGauge;
-  throw invalidOption(
-    'memoryGauge',
-    'is not an object with read(); omit it to measure the process',
-  );
-}
-
-function checkFlag(
-  options: NodeOptions,
-  name: 'balance' | 'memoryGuard' | 'compareReplicas',
-): boolean | undefined {
-  const given = options[name];
-  if (given === undefined || typeof given === 'boolean') return given;
-  throw invalidOption(name, 'is neither true nor false');
-}
-
-/**
- * The default of `trailingBytes`: as much as is kept before a checkpoint. An explicit `trailingEntries` disables this
- * limit, so that it is exact.
- */
-function trailingBytesFor(
-  { trailingEntries }: NodeOptions,
-  { checkpointBytes }: Readonly<Record<NumericOption, number>>,
-): number {
-  const { max, byDefault } = numericOptions.trailingBytes;
-  if (trailingEntries !== undefined) return max;
-  return checkpointBytes === 0 ? byDefault : checkpointBytes;
-}
-
-function checkJoin(options: NodeOptions, bootstrapExpect: number): readonly Endpoint[] | undefined {
+/** Also refuses the combinations in which a node would find its cluster in two ways. */
+function joinEndpointsOf(options: NodeOptions, bootstrapExpect: number): NodeSettings['join'] {
   const { join, joinAs, members } = options;
   if (join === undefined && bootstrapExpect === 0) {
     if (joinAs === undefined) return undefined;
@@ -286,70 +208,17 @@ function checkJoin(options: NodeOptions, bootstrapExpect: number): readonly Endp
       'joinAs',
       `is '${joinAs}', but nodes that form a cluster vote; use join instead of bootstrapExpect`,
     );
-  if (join === undefined || join === true) return [];
-  if (!Array.isArray(join) || join.length > memberCountMax)
-    throw invalidOption(
-      'join',
-      `is neither true nor a list of at most ${memberCountMax} endpoints, such as ['a.example:8001']`,
-    );
-  const endpoints = [...(join as readonly Endpoint[])];
-  for (const endpoint of endpoints) checkEndpoint('join', endpoint, 1);
-  return endpoints;
+  return join === undefined || join === true ? [] : [...join];
 }
 
-function checkPlacing(options: NodeOptions): Pick<NodeSettings, 'balance' | 'zone' | 'labels'> {
-  const { zone, labels = [] } = options;
-  const balance = checkFlag(options, 'balance');
-  if (zone !== undefined && !isName(zone))
-    throw invalidOption('zone', `is "${String(zone)}"; expected ${nodeIdRule}`);
-  if (!areLabels(labels)) throw invalidOption('labels', `is not ${labelsRule}`);
-  return { balance, zone, labels: labels.toSorted() };
+function areJoinEndpoints(join: unknown): boolean {
+  if (!Array.isArray(join) || join.length > memberCountMax) return false;
+  return [...join].every((endpoint) => isEndpoint(endpoint, 'join', 1));
 }
-
-export const labelsRule: string = `a list of up to ${mapLimits.labelsMax} different names, each of ${nodeIdRule}`;
 
 export function areLabels(labels: unknown): boolean {
   if (!Array.isArray(labels) || labels.length > mapLimits.labelsMax) return false;
   return new Set(labels.filter(isName)).size === labels.length;
-}
-
-function isName(value: unknown): boolean {
-  return typeof value === 'string' && isNodeId(value);
-}
-
-function checkRelations(numbers: Readonly<Record<NumericOption, number>>): void {
-  if (numbers.electionTicks < 3 * numbers.heartbeatTicks) {
-    const least = 3 * numbers.heartbeatTicks;
-    throw invalidOption(
-      'electionTicks',
-      `is ${numbers.electionTicks}; with heartbeatTicks ${numbers.heartbeatTicks}, it must be at least ${least}`,
-    );
-  }
-  for (const name of ['inflightBytesMax', 'uncommittedBytesMax'] as const) {
-    if (numbers[name] < numbers.appendBytesMax) {
-      throw invalidOption(
-        name,
-        `is ${numbers[name]}; expected at least appendBytesMax, which is ${numbers.appendBytesMax}`,
-      );
-    }
-  }
-  if (numbers.queuedBytesMax < numbers.entryBytesMax) {
-    throw invalidOption(
-      'queuedBytesMax',
-      `is ${numbers.queuedBytesMax}; expected at least entryBytesMax, which is ${numbers.entryBytesMax}`,
-    );
-  }
-}
-
-function checkNumber(name: string, value: number | undefined, bounds: Bounds): number {
-  if (value === undefined) return bounds.byDefault;
-  if (!Number.isSafeInteger(value) || value < bounds.min || value > bounds.max) {
-    throw invalidOption(
-      name,
-      `is ${value}; expected an integer from ${bounds.min} to ${bounds.max}`,
-    );
-  }
-  return value;
 }
 
 /** @throws INVALID_OPTION */
@@ -383,7 +252,7 @@ export function checkFixedNodes({ fixedNodes }: Discovery): FirstMembers {
 function checkIds(nodeIds: readonly NodeId[]): FirstMembers {
   const checked = new Map<NodeId, undefined>();
   for (const nodeId of nodeIds) {
-    checkNodeId('members', nodeId);
+    checkMemberId(nodeId);
     if (checked.has(nodeId)) throw invalidOption('members', `lists "${nodeId}" twice`);
     checked.set(nodeId, undefined);
   }
@@ -394,8 +263,12 @@ function checkEndpoints(members: Readonly<Record<NodeId, Endpoint>>): FirstMembe
   const checked = new Map<NodeId, Endpoint>();
   const owners = new Map<Endpoint, NodeId>();
   for (const [nodeId, endpoint] of Object.entries(members)) {
-    checkNodeId('members', nodeId);
-    checkEndpoint('members', endpoint, 1);
+    checkMemberId(nodeId);
+    if (!isEndpoint(endpoint, 'members', 1))
+      throw invalidOption(
+        'members',
+        `gives "${nodeId}" the endpoint ${endpoint}; expected host:port`,
+      );
     const owner = owners.get(endpoint);
     if (owner !== undefined) {
       throw invalidOption(
@@ -409,54 +282,38 @@ function checkEndpoints(members: Readonly<Record<NodeId, Endpoint>>): FirstMembe
   return checked;
 }
 
-function checkListeners(listeners: NodeListeners): NodeListeners {
-  if (!isObject(listeners))
-    throw invalidOption('listeners', 'is not an object of event names and functions');
-  for (const [name, listener] of Object.entries(listeners)) {
-    if (!eventNames.has(name)) {
-      throw invalidOption(
-        'listeners',
-        `has the unknown event "${name}"; the events are ${[...eventNames].join(', ')}`,
-      );
-    }
-    checkFunction('listeners', listener);
-  }
-  return listeners;
+function checkMemberId(nodeId: NodeId): void {
+  if (isName(nodeId)) return;
+  throw invalidOption('members', `has the node id "${nodeId}"; expected ${nodeIdRule}`);
 }
 
-function isObject(value: unknown): boolean {
+function anEndpoint(portMin: 0 | 1): TestRule {
+  return {
+    expected: 'host:port or [IPv6]:port',
+    accepts: (endpoint, option) => isEndpoint(endpoint, option, portMin),
+  };
+}
+
+/** @throws INVALID_OPTION for a text that is no endpoint, with the reason */
+function isEndpoint(endpoint: unknown, option: string, portMin: 0 | 1): boolean {
+  return typeof endpoint === 'string' && parseEndpoint(endpoint, { option, portMin }) !== undefined;
+}
+
+/** @throws INVALID_OPTION for an unknown event */
+function areListeners(listeners: unknown): boolean {
+  if (!isObject(listeners)) return false;
+  const unknown = Object.keys(listeners).find((name) => !eventNames.has(name));
+  if (unknown !== undefined) {
+    const known = [...eventNames].join(', ');
+    throw invalidOption('listeners', `has the unknown event "${unknown}"; the events are ${known}`);
+  }
+  return Object.values(listeners).every((each) => each === undefined || typeof each === 'function');
+}
+
+function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null;
 }
 
-function checkFunction(option: string, value: unknown): void {
-  if (value === undefined || typeof value === 'function') return;
-  throw invalidOption(option, 'is not a function');
-}
-
-/** Checks an option with a few valid strings; the first one is the default. */
-function checkChoice<Name extends 'joinAs' | 'keyRouting' | 'logOnlyCompaction' | 'snapshotsFrom'>(
-  options: NodeOptions,
-  name: Name,
-  choices: readonly [NodeSettings[Name], ...NodeSettings[Name][]],
-): NodeSettings[Name] {
-  const given = options[name] as NodeSettings[Name] | undefined;
-  if (given === undefined) return choices[0];
-  if (choices.includes(given)) return given;
-  throw invalidOption(name, `is ${JSON.stringify(given)}; expected '${choices.join("' or '")}'`);
-}
-
-function checkDirectory(option: string, path: string | undefined): string | undefined {
-  if (path === undefined || (typeof path === 'string' && path !== '')) return path;
-  throw invalidOption(option, `is ${JSON.stringify(path)}; expected the path of a directory`);
-}
-
-function checkEndpoint(option: string, endpoint: Endpoint, portMin: 0 | 1): void {
-  if (typeof endpoint !== 'string')
-    throw invalidOption(option, `is ${endpoint}; expected host:port`);
-  parseEndpoint(endpoint, { option, portMin });
-}
-
-function checkNodeId(option: string, nodeId: NodeId): void {
-  if (isName(nodeId)) return;
-  throw invalidOption(option, `has the node id "${nodeId}"; expected ${nodeIdRule}`);
+function hasMethod(value: unknown, name: string): boolean {
+  return typeof Reflect.get(Object(value), name) === 'function';
 }

@@ -98,7 +98,7 @@ test('a bad address or parameter is refused with what is bad about it', () => {
   for (const [text, problem] of [
     ['static://x', /takes no address/],
     ['static?x=1', /takes no address/],
-    ['multicast://10.0.0.1', /option group is 10\.0\.0\.1/],
+    ['multicast://10.0.0.1', /option group is "10\.0\.0\.1"/],
     ['multicast://group.example', /option group/],
     ['multicast://239.0.0.1:0', /option port is 0/],
     ['multicast://239.0.0.1/path', /no path/],

@@ -2,7 +2,15 @@
 // open them check their content.
 
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { invalidOption } from '../../base/errors.ts';
+import {
+  aFlag,
+  aPath,
+  type OptionRow,
+  type OptionTable,
+  settingsOf,
+} from '../../base/option-table.ts';
+import { shownJson } from '../../base/shown-json.ts';
 import type { TlsFiles } from '../../net/index.ts';
 import { problemOfSecrets } from './secret-ring.ts';
 
@@ -29,14 +37,31 @@ export type SecurityOptions =
       readonly tls?: TlsFiles;
     };
 
-const tlsFileOptions = ['certificateFile', 'keyFile', 'caFile', 'pins'] as const;
+const tlsTable: OptionTable<TlsFiles> = {
+  certificateFile: { ...aPath("the file with this node's certificate"), isRequired: true },
+  keyFile: { ...aPath("the file with the certificate's key"), isRequired: true },
+  caFile: aPath('the file with the authorities of the others'),
+  pins: { expected: 'an object of keys by name', accepts: arePins },
+};
+
+const modeRow: OptionRow = {
+  choices: ['insecure', 'tls', 'mtls', 'shared-secret'],
+  isRequired: true,
+};
 
 /** The options of each mode. */
-const modeOptions: Readonly<Record<SecurityOptions['mode'], readonly string[]>> = {
-  insecure: ['mode'],
-  tls: ['mode', 'insecure', ...tlsFileOptions],
-  mtls: ['mode', ...tlsFileOptions],
-  'shared-secret': ['mode', 'secretFile', 'secrets', 'tls'],
+export const securityOptionTables: Readonly<
+  Record<SecurityOptions['mode'], Readonly<Record<string, OptionRow>>>
+> = {
+  insecure: { mode: modeRow },
+  tls: { mode: modeRow, insecure: aFlag, ...tlsTable },
+  mtls: { mode: modeRow, ...tlsTable },
+  'shared-secret': {
+    mode: modeRow,
+    secretFile: aPath('the file with the secrets'),
+    secrets: { expected: 'a list of texts', accepts: areSecrets, isSecret: true },
+    tls: { expected: 'an object', accepts: isRecord },
+  },
 };
 
 /**
@@ -45,117 +70,74 @@ const modeOptions: Readonly<Record<SecurityOptions['mode'], readonly string[]>> 
  * @throws INVALID_OPTION `details.option` names the option: `security.pins`, `security.tls.caFile`, …
  */
 export function checkedSecurity(options: SecurityOptions): SecurityOptions {
-  const given = checkObject('security', options);
-  const { mode } = given;
-  if (typeof mode !== 'string' || !Object.hasOwn(modeOptions, mode)) {
-    const modes = Object.keys(modeOptions).join(', ');
-    throw invalid('security.mode', `is ${shown(mode)}; it is one of ${modes}`);
-  }
-  const names = modeOptions[mode as SecurityOptions['mode']];
-  checkNames('security', given, { names, of: `mode ${mode}` });
-  if (mode === 'tls' || mode === 'mtls') checkTlsFiles('security', given);
-  if (mode === 'shared-secret') {
-    checkSecrets(given);
-    if (given.tls !== undefined) {
-      const files = checkObject('security.tls', given.tls);
-      checkNames('security.tls', files, { names: tlsFileOptions, of: 'security.tls' });
-      checkTlsFiles('security.tls', files);
+  if (!isRecord(options))
+    throw invalidOption('security', `is ${shown(options)}; expected an object`);
+  const prefix = 'security.';
+  settingsOf<object>({ mode: modeRow }, { mode: options.mode }, { prefix });
+  settingsOf<object>(securityOptionTables[options.mode], options, {
+    prefix,
+    owner: `mode ${options.mode}`,
+  });
+  if (options.mode === 'shared-secret') {
+    checkEither(prefix, options, ['secretFile', 'secrets']);
+    if (options.tls !== undefined) {
+      settingsOf(tlsTable, options.tls, { prefix: 'security.tls.' });
+      checkEither('security.tls.', options.tls, ['caFile', 'pins']);
     }
-  }
-  const { insecure } = given;
-  if (insecure !== undefined && typeof insecure !== 'boolean') {
-    throw invalid('security.insecure', `is ${shown(insecure)}; it is true or false`);
-  }
+  } else if (options.mode !== 'insecure') checkEither(prefix, options, ['caFile', 'pins']);
   return structuredClone(options);
 }
 
-/** Options from callers without type checks. */
-type Given = Readonly<Record<string, unknown>>;
-
-function checkObject(option: string, value: unknown): Given {
-  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value as Given;
-  throw invalid(option, `is ${shown(value)}; it is an object`);
-}
-
-function checkNames(
-  option: string,
-  given: Given,
-  known: { readonly names: readonly string[]; readonly of: string },
+/** Exactly one of two options must be given. */
+function checkEither<Options>(
+  prefix: string,
+  options: Options,
+  [file, other]: readonly [keyof Options & string, keyof Options & string],
 ): void {
-  for (const name of Object.keys(given)) {
-    if (known.names.includes(name)) continue;
-    throw invalid(`${option}.${name}`, `is not known; ${known.of} takes ${known.names.join(', ')}`);
-  }
+  if (options[file] === undefined && options[other] === undefined)
+    throw invalidOption(prefix + file, `is missing: name the file, or give ${other}`);
+  if (options[file] !== undefined && options[other] !== undefined)
+    throw invalidOption(prefix + other, `is given and ${file} too: leave one of them out`);
 }
 
-function checkTlsFiles(option: string, given: Given): void {
-  checkPath(
-    `${option}.certificateFile`,
-    given.certificateFile,
-    "the file with this node's certificate",
-  );
-  checkPath(`${option}.keyFile`, given.keyFile, "the file with the certificate's key");
-  const { caFile, pins } = given;
-  if (caFile !== undefined && pins !== undefined) {
-    throw invalid(`${option}.pins`, 'is given and caFile too: leave one of them out');
-  }
-  if (pins === undefined) {
-    checkPath(
-      `${option}.caFile`,
-      caFile,
-      'the file with the authorities of the others, or give pins',
-    );
-  } else checkPins(`${option}.pins`, pins);
+function isRecord(value: unknown): boolean {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function checkPath(option: string, value: unknown, what: string): void {
-  if (typeof value === 'string' && value !== '') return;
-  throw invalid(option, `is ${value === undefined ? 'missing' : shown(value)}: name ${what}`);
-}
-
-function checkPins(option: string, value: unknown): void {
-  const entries = Object.entries(checkObject(option, value));
-  if (entries.length === 0) throw invalid(option, 'is empty: give the keys of all other nodes');
+/** @throws INVALID_OPTION for an object with a bad name or key */
+function arePins(value: unknown, option: string): boolean {
+  if (!isRecord(value)) return false;
+  const entries = Object.entries(value as object);
+  if (entries.length === 0)
+    throw invalidOption(option, 'is empty: give the keys of all other nodes');
   for (const [name, pinned] of entries) {
-    if (!isNodeId(name)) throw invalid(option, `has the name ${shown(name)}; it is ${nodeIdRule}`);
+    if (!isNodeId(name))
+      throw invalidOption(option, `has the name ${shown(name)}; it is ${nodeIdRule}`);
     const pins: readonly unknown[] = Array.isArray(pinned) ? pinned : [pinned];
     if (pins.length === 0)
-      throw invalid(option, `has no key for ${name}: give one, or leave it out`);
+      throw invalidOption(option, `has no key for ${name}: give one, or leave it out`);
     for (const pin of pins) {
       if (typeof pin === 'string' && pinPattern.test(pin)) continue;
-      throw invalid(
+      throw invalidOption(
         option,
         `has ${shown(pin)} for ${name}; it is sha256/ and 44 characters, the BASE64 of the SHA-256 of the public key (SubjectPublicKeyInfo, DER)`,
       );
     }
   }
+  return true;
 }
 
 /** The last character encodes only four bits, so not every character is possible. */
 const pinPattern = /^sha256\/[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/;
 
-/** Errors never show a secret. */
-function checkSecrets({ secretFile, secrets }: Given): void {
-  if (secretFile !== undefined && secrets !== undefined) {
-    throw invalid('security.secrets', 'is given and secretFile too: leave one of them out');
-  }
-  if (secrets === undefined) {
-    checkPath('security.secretFile', secretFile, 'the file with the secrets, or give secrets');
-    return;
-  }
-  const isList = Array.isArray(secrets) && secrets.every((secret) => typeof secret === 'string');
-  if (!isList) throw invalid('security.secrets', 'is no list of texts');
+/** @throws INVALID_OPTION for a list with a bad secret, which the message does not show */
+function areSecrets(secrets: unknown, option: string): boolean {
+  if (!Array.isArray(secrets) || secrets.some((secret) => typeof secret !== 'string')) return false;
   const problem = problemOfSecrets(secrets);
-  if (problem !== undefined) throw invalid('security.secrets', `is not valid: ${problem}`);
+  if (problem !== undefined) throw invalidOption(option, `is not valid: ${problem}`);
+  return true;
 }
 
 function shown(value: unknown): string {
-  return typeof value === 'string' ? `"${value.slice(0, 128)}"` : String(value).slice(0, 128);
-}
-
-function invalid(option: string, why: string): KommanderError {
-  return new KommanderError(`option ${option} ${why}`, {
-    code: 'INVALID_OPTION',
-    details: { option },
-  });
+  return typeof value === 'string' ? shownJson(value, 128) : String(value).slice(0, 128);
 }

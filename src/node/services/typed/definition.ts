@@ -2,6 +2,7 @@
 
 import { types } from 'node:util';
 import { invalidOption } from '../../../base/errors.ts';
+import { aFlag, type OptionTable, settingsOf, type TestRule } from '../../../base/option-table.ts';
 import type { Codec, CommittedEntry } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 
@@ -49,47 +50,41 @@ export interface MachineDefinition<State, Command, Result, Queries = unknown> {
   readonly resultCodec?: Codec<NoInfer<Result>>;
 }
 
-type Rule = readonly [expected: string, holds: (value: never) => boolean];
-
-const isFunction = (value: unknown): boolean =>
+const isSynchronous = (value: unknown): boolean =>
   typeof value === 'function' && !types.isAsyncFunction(value);
-const aFunction: Rule = ['a synchronous function', isFunction];
-const aCodec: Rule = [
-  'an object with encode() and decode()',
-  (codec: Record<string, unknown>) => isFunction(codec.encode) && isFunction(codec.decode),
-];
-const rules: Readonly<Record<keyof MachineDefinition<never, never, never>, Rule>> = {
-  initial: aFunction,
-  apply: aFunction,
-  queries: [
-    'an object of synchronous functions',
-    (queries: object) => typeof queries === 'object' && Object.values(queries).every(isFunction),
-  ],
+const aFunction: TestRule = { expected: 'a synchronous function', accepts: isSynchronous };
+const aCodec: TestRule = {
+  expected: 'an object with encode() and decode()',
+  accepts: (codec) => isSynchronous(Object(codec).encode) && isSynchronous(Object(codec).decode),
+};
+const definitionTable: OptionTable<MachineDefinition<never, never, never>> = {
+  initial: { ...aFunction, isRequired: true },
+  apply: { ...aFunction, isRequired: true },
+  queries: {
+    expected: 'an object of synchronous functions',
+    accepts: (queries) =>
+      typeof queries === 'object' &&
+      queries !== null &&
+      Object.values(queries).every(isSynchronous),
+  },
   check: aFunction,
   accepts: aFunction,
   frees: aFunction,
-  onError: ['"reject" or "stop"', (value: unknown) => value === 'reject' || value === 'stop'],
+  onError: { choices: ['reject', 'stop'] },
   split: aFunction,
   merge: aFunction,
   codec: aCodec,
   stateCodec: aCodec,
-  compare: ['true or false', (value: unknown) => typeof value === 'boolean'],
+  compare: aFlag,
   resultCodec: aCodec,
 };
 
 /** @throws INVALID_OPTION */
 export function checkDefinition(definition: object): void {
-  const given: Record<string, unknown> = { ...definition };
-  const names = Object.keys(rules);
-  const unknown = Object.keys(given).find((name) => !names.includes(name));
-  if (unknown !== undefined)
-    throw invalidOption(unknown, `of a machine is unknown; the options are ${names.join(', ')}`);
-  const splits = (given.split ?? given.merge) !== undefined;
-  const required = ['initial', 'apply', ...(splits ? ['split', 'merge'] : [])];
-  for (const [name, [expected, holds]] of Object.entries(rules)) {
-    const value = given[name];
-    const isRight =
-      value === undefined ? !required.includes(name) : value !== null && holds(value as never);
-    if (!isRight) throw invalidOption(name, `of a machine must be ${expected}`);
-  }
+  const { split, merge } = settingsOf(definitionTable, { ...definition }, { owner: 'a machine' });
+  if ((split === undefined) !== (merge === undefined))
+    throw invalidOption(
+      split ? 'merge' : 'split',
+      'of a machine is missing: give split and merge together',
+    );
 }

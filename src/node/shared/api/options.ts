@@ -12,177 +12,230 @@ import type { PartitionId, Wal } from '../../../ports/wal.ts';
 
 import type { NodeListeners } from './node.ts';
 
-/** Adapters and settings of a node. `options.ts` checks them and fills in the defaults. */
+/** Adapters and settings of a node. Ranges and defaults are written here by `npm run generate`. */
 export interface NodeOptions {
-  /** 1 to 64 characters of `A-Z a-z 0-9 . _ -`; unique in the cluster and the same after every restart. */
+  /** Identifies the node: unique in the cluster, and the same after every restart. */
   readonly nodeId: NodeId;
-  /** `host:port` to listen on. Port 0 selects a free port. */
+  /** The address to listen on. Port 0 takes a free port. */
   readonly listen: Endpoint;
   /**
-   * The address at which peers reach this node, if it differs from both the member list and `listen`. The node sends
-   * it to its peers with every connection, and discovery announces it.
+   * The address at which peers reach this node, if it differs from both the member list and
+   * `listen`. Peers get it with every connection, and discovery announces it. Default: the address
+   * in the member list, otherwise `listen`.
    */
   readonly advertise?: Endpoint;
   /**
-   * All first members, including this node; the same list on every node. They form the cluster once, as soon as all
-   * of them have connected. Either `{ id: endpoint }`, or a list of ids whose endpoints `discovery` finds.
-   * Default: the nodes of `staticDiscovery({ id: endpoint })`. Other discoveries have no default, so the first start
-   * needs the list. A node that has started before reads its members from the store.
+   * [All first members](docs/guides/discovery.md), including this node; the same on every node.
+   * They form the cluster as soon as all have connected. Ids are enough if `discovery` finds the
+   * endpoints. Default: the stored members, or the nodes of `staticDiscovery({ … })`.
    */
   readonly members?: Readonly<Record<NodeId, Endpoint>> | readonly NodeId[];
   /**
-   * Instead of `members`: a node with an empty store joins the running cluster that it finds at these endpoints or by
-   * `discovery`; one member is enough. `true`: by `discovery` alone. Later starts use them only to find members that have moved.
+   * Instead of `members`: a node with an empty store [joins](docs/guides/change-members.md) the
+   * cluster that it finds at these endpoints or by `discovery`; one member is enough. `true` means
+   * discovery alone. Later starts use the endpoints only to find members that have moved.
    */
   readonly join?: readonly Endpoint[] | true;
-  /** The role that a joining node takes in every partition (default `voter`, once it has caught up). */
+  /** The role that a joining node takes in every partition. Default: `'voter'`. */
   readonly joinAs?: MemberRole;
   /**
-   * Instead of `members`, 0 … 1_024 (default 0: never): if `join` and `discovery` lead to no cluster, this many nodes with empty
-   * stores form one. The same on all of them; further nodes join.
+   * Instead of `members`: if `join` and `discovery` lead to no cluster, this many empty nodes [form
+   * one](docs/internals/roster.md#forming-without-a-list), and further nodes join. The same on all
+   * of them; 0 means never. Range: 0 to 1,024. Default: 0.
    */
   readonly bootstrapExpect?: number;
-  /** Milliseconds that `openNode` waits to join or form a cluster (default 600_000). */
+  /**
+   * Milliseconds that `openNode` waits to join or form a cluster. Range: 1 to 2,147,483,647.
+   * Default: 600,000.
+   */
   readonly joinTimeoutMs?: number;
   /**
-   * Number of application partitions that the cluster begins with, 1 … 65535 (default 1); the same on every first member. Partition 0 always
-   * exists in addition. A node that joins, or has started before, need not be told. With `bootstrapExpect`,
-   * it counts only for a new cluster.
+   * The number of application partitions that the cluster begins with; the same on every node, also
+   * after splits. A node that joins or restarts need not be told. With `bootstrapExpect` it counts
+   * only for a new cluster. Range: 1 to 65,535. Default: 1.
    */
   readonly partitions?: number;
   /**
-   * Which part of a key decides its partition: all of it (`key`, the default), or the text before its last `/` (`prefix`).
-   * The same on every first member; a cluster keeps it for ever.
+   * Which part of a key decides its partition: all of it, or the text before its last `/`. The same
+   * on every first member; a cluster keeps it for ever. Default: that of the cluster, or `'key'`.
    */
   readonly keyRouting?: KeyRouting;
   /**
-   * Voters of each partition, 0 … 1_024 (default 0: all nodes). It counts until the cluster has one; `setBalance` changes
-   * that.
+   * [Voters of each partition](docs/guides/balance.md); 0 means all nodes. The option counts until
+   * the cluster has a factor, which `setBalance` changes. Range: 0 to 1,024. Default: 0.
    */
   readonly replicationFactor?: number;
   /**
-   * Whether the cluster spreads its replicas and leaders by itself (default: only with a `replicationFactor`). It counts until
-   * the cluster has a setting; `setBalance` changes that.
+   * Whether the cluster spreads its replicas and leaders. The option counts until the cluster has a
+   * setting, which `setBalance` changes. Default: only with a `replicationFactor`.
    */
   readonly balance?: boolean;
-  /** The zone of this node, written like a node id. Replicas of a partition are placed in different zones. */
+  /** The zone of this node. The replicas of a partition are placed in different zones. */
   readonly zone?: string;
-  /** Up to 16 labels of this node, written like node ids, which the placement of a partition may ask for. */
+  /** What the placement of a partition may ask of this node. */
   readonly labels?: readonly string[];
+  /** The log store; a new one for each `openNode`. */
   readonly wal: Wal;
+  /** The network; a new one for each `openNode`. */
   readonly transport: Transport;
-  /** May be omitted when `join` lists endpoints, or with `bootstrapExpect`. */
+  /**
+   * Finds the addresses of the nodes; a new one for each `openNode`. Default: required, except with
+   * endpoints in `join` or with `bootstrapExpect`.
+   */
   readonly discovery?: Discovery;
-  /** Creates the state machine of a partition (1 … n). Default: only the log is replicated. */
+  /** Creates the state machine of a partition (1 … n). Without it, only the log is replicated. */
   readonly stateMachine?: (partitionId: PartitionId) => StateMachine;
   /**
-   * Runs log, network and elections in a thread of their own, so that the node keeps its leaderships while the application
-   * computes (default false). State machines and callbacks stay in this thread. See docs/guides/worker-thread.md.
+   * Runs log, network and elections in a [thread of their own](docs/guides/worker-thread.md), so
+   * that the node keeps leading while the application computes. Default: `false`.
    */
   readonly worker?: boolean;
-  /** Default: the system's clock. */
+  /** Time and timers. Default: `systemClock`. */
   readonly clock?: Clock;
-  /** Seed of this node's random numbers (default: drawn from the system). */
+  /**
+   * Seed of this node's random numbers (election timeouts). Range: a safe integer. Default: random.
+   */
   readonly seed?: number;
-  /** Receives structured log events. Default: they are dropped. */
+  /** Receives structured [log events](docs/reference/api.md#logger). */
   readonly logger?: Observer;
-  /** Listeners that are registered before the node opens, so they also get the restored entries. */
+  /**
+   * [Event](docs/reference/api.md#events) listeners that are active before anything is restored.
+   */
   readonly listeners?: NodeListeners;
   /**
-   * Directory for crash reports. A replica that fails an internal check writes its last inputs there, without the
-   * application's data, for a bug report. The directory is created when needed, and the 16 newest files are kept.
-   * Default: no files.
+   * The directory for the [crash reports](docs/reference/api.md#crash-reports) of replicas that
+   * stop on a broken rule. It is created when needed, and keeps the 16 newest reports.
    */
   readonly evidenceDirectory?: string;
 
-  /** Milliseconds between two ticks, 5 … 10_000 (default 50). */
+  /** Milliseconds between two ticks. Range: 5 to 10,000. Default: 50. */
   readonly tickMs?: number;
-  /** Ticks between heartbeats, 1 … 1_000 (default 1). */
+  /** Ticks between heartbeats. Range: 1 to 1,000. Default: 1. */
   readonly heartbeatTicks?: number;
-  /** Ticks without a leader before an election, at least 3 × `heartbeatTicks` (default 20). */
+  /**
+   * Ticks without a leader before an election; a random addition makes the wait up to twice as
+   * long. Range: 3 to 10,000, and at least 3 × `heartbeatTicks`. Default: 20.
+   */
   readonly electionTicks?: number;
   /**
-   * How soon this node campaigns, 0 … 3 (default 3). Each step below 3 adds a delay of one `electionTicks`. With 0,
-   * the node never campaigns by itself and leads only after a transfer.
+   * How soon this node campaigns. Each step below 3 waits one `electionTicks` longer; with 0 the
+   * node leads only after a transfer. Range: 0 to 3. Default: 3.
    */
   readonly electionPriority?: number;
-  /** Bytes of one entry's data, 1 … 16 MiB (default 1 MiB + 4 KiB). */
+  /**
+   * Bytes of one entry's data. The transport must support it: gRPC takes up to its `frameBytesMax`
+   * minus 64 KiB. Range: 1 to 16 MiB. Default: 1,028 KiB.
+   */
   readonly entryBytesMax?: number;
-  /** Entry bytes in one append message, 1 KiB … 16 MiB (default 1 MiB). */
+  /**
+   * Bytes of entries in one append message, and in one `replicate` of several entries. The
+   * transport must support it. Range: 1 KiB to 16 MiB. Default: 1 MiB.
+   */
   readonly appendBytesMax?: number;
-  /** Unacknowledged append messages to one follower, 1 … 10_000 (default 64). */
+  /** Unacknowledged append messages to one follower. Range: 1 to 10,000. Default: 64. */
   readonly inflightMessagesMax?: number;
-  /** Unacknowledged entry bytes to one follower, at least `appendBytesMax` (default 16 MiB). */
+  /**
+   * Unacknowledged bytes of entries to one follower. Range: 1 KiB to 1 GiB, and at least
+   * `appendBytesMax`. Default: 16 MiB.
+   */
   readonly inflightBytesMax?: number;
   /**
-   * Bytes of the current term's entries that the leader has appended but not applied yet (default 64 MiB).
+   * Bytes of entries in the leader's log that are not applied. Range: 1 KiB to 4 GiB, and at least
+   * `appendBytesMax`. Default: 64 MiB.
    */
   readonly uncommittedBytesMax?: number;
   /**
-   * Entries of waiting proposals in one partition (default 65_536). The same limit applies to waiting reads, and to
-   * calls that wait for a leader.
+   * Entries of unfinished writes in one partition. The same number of reads may wait, and of calls
+   * that wait for a leader. Beyond that: `QUEUE_FULL`. Range: 1 to 10,000,000. Default: 65,536.
    */
   readonly queuedEntriesMax?: number;
-  /** Data bytes of waiting proposals in one partition (default 64 MiB). */
+  /**
+   * Bytes of unfinished writes in one partition. Range: 1 KiB to 4 GiB, and at least
+   * `entryBytesMax`. Default: 64 MiB.
+   */
   readonly queuedBytesMax?: number;
-  /** Milliseconds until an uncommitted write fails with PROPOSAL_TIMEOUT (default 5_000). */
+  /**
+   * Milliseconds that a call without `timeoutMs` waits. Range: 1 to 2,147,483,647. Default: 5,000.
+   */
   readonly proposalTimeoutMs?: number;
   /**
-   * Milliseconds for which the partitions that this node leads remember an idempotency key or the decision of a ticket, 100 …
-   * 2^31 - 1 (default 300_000).
+   * Milliseconds for which a leader remembers an [idempotency key](docs/guides/retries.md) or the
+   * decision of a ticket. Range: 100 to 2,147,483,647. Default: 300,000.
    */
   readonly sessionMs?: number;
-  /** Sessions that each of them remembers, 1 … 1_000_000 (default 100_000). Further keys are refused. */
+  /**
+   * Idempotency keys in a partition above which its leader refuses new ones. `retry: true` has
+   * [room of its own](docs/internals/ledger.md#room). Range: 1 to 1,000,000. Default: 100,000.
+   */
   readonly sessionsMax?: number;
-  /** Refuses the features that would end the way back to this generation of releases, 1 … 5 (default 5: none). */
+  /**
+   * Refuses the features that would end the [way back](docs/guides/upgrade.md#keep-the-way-back) to
+   * this generation of releases. Range: 1 to 6. Default: 6.
+   */
   readonly holdGeneration?: number;
-  /** Entries kept below a checkpoint for slow followers (default 4_096). */
+  /**
+   * Entries kept below a checkpoint, for followers that are slightly behind. Range: 0 to
+   * 1,000,000,000. Default: 4,096.
+   */
   readonly trailingEntries?: number;
   /**
-   * Bytes of log kept below a checkpoint for slow followers, 0 … 1 TiB; the stricter of the two limits applies.
-   * Default: the value of `checkpointBytes` (64 MiB if that is 0), or no limit if `trailingEntries` is set.
+   * Bytes of log kept below a checkpoint; the stricter of this and `trailingEntries` counts. Range:
+   * 0 to 1 TiB. Default: `checkpointBytes`, or 64 MiB if that is 0; no limit if `trailingEntries`
+   * is set.
    */
   readonly trailingBytes?: number;
-  /** Snapshots that this node sends at a time, 1 … 1_000 (default 4). Others are queued. */
+  /** Snapshots that this node sends at a time; others wait. Range: 1 to 1,000. Default: 4. */
   readonly snapshotSendsMax?: number;
   /**
-   * Total rate at which this node sends snapshots, in bytes per second, 64 KiB … 1 TiB (default 64 MiB).
+   * Bytes of snapshots that this node sends per second, in total. Range: 64 KiB to 1 TiB. Default:
+   * 64 MiB.
    */
   readonly snapshotBytesPerSecond?: number;
   /**
-   * Which node reads and sends the snapshots for the partitions that this node leads. `leader` (default): this node.
-   * `followers`: another member that has the same snapshot, to relieve the leader; this node if there is none.
+   * Which node sends the snapshots of the partitions that this node leads: this one, or another
+   * member that has the same bytes. Default: `'leader'`.
    */
   readonly snapshotsFrom?: 'leader' | 'followers';
   /**
-   * The leader of a partition makes a checkpoint when this many bytes of log, and at least as many as its last
-   * snapshot has, were applied since the last one: 0 … 1 TiB (default 64 MiB); 0 disables this trigger.
+   * Bytes of log since the last checkpoint after which the leader [creates
+   * one](docs/guides/state-machines.md#how-long-the-log-gets), if its last snapshot is not larger;
+   * 0 means no limit in bytes. Range: 0 to 1 TiB. Default: 64 MiB.
    */
   readonly checkpointBytes?: number;
   /**
-   * The same as a number of entries, 0 … 1_000_000_000 (default 250_000); 0 disables this trigger.
+   * As `checkpointBytes`, in entries; 0 means no limit in entries. Range: 0 to 1,000,000,000.
+   * Default: 250,000.
    */
   readonly checkpointEntries?: number;
   /**
-   * How far a checkpoint compacts a partition without a state machine. `slowest` (default): only entries that every
-   * member has stored. `checkpoint`: as with a state machine; a member that is further behind loses the entries in
-   * between.
+   * How far a checkpoint compacts a partition without a state machine: as far as every member has
+   * stored the log, or like any other partition, so that a member which is further behind loses
+   * entries. Default: `'slowest'`.
    */
   readonly logOnlyCompaction?: 'slowest' | 'checkpoint';
   /**
-   * Whether writes that may add data are refused when this node's heap or memory is nearly full, and a state that does not fit is
-   * not restored (default true). See docs/guides/memory.md.
+   * Whether writes that may add data are refused when this node's [memory](docs/guides/memory.md)
+   * is nearly full, and a state that does not fit is not restored. Default: `true`.
    */
   readonly memoryGuard?: boolean;
-  /** The resident memory that this process may use, if that is less than its container or machine has (default 0: no such limit). */
+  /**
+   * Resident memory that this process may use, if that is less than its container or machine has;
+   * 0: no such limit. Range: 0 to 1 TiB. Default: 0.
+   */
   readonly memoryBytesMax?: number;
-  /** Writes that may add data are refused while the states of this node's replicas have this many bytes (default 0: no quota). */
+  /**
+   * Writes that add data are refused while the states on this node have this many bytes; 0: no
+   * quota. Range: 0 to 1 TiB. Default: 0.
+   */
   readonly quotaBytes?: number;
-  /** For tests: measures the memory. Default: that of the process, or none if the option `clock` is set. */
+  /**
+   * For tests: a `MemoryGauge`, whose `read` gets the `MemoryNeeds` and returns a `MemoryReading`. Default: that of
+   * the process; none with a `clock`.
+   */
   readonly memoryGauge?: MemoryGauge;
   /**
-   * Whether this node compares replicas by itself: at checkpoints, and after writes to a small state (default true). `verify`
-   * works in any case.
+   * Whether this node [compares replicas](docs/guides/compare-replicas.md) without being asked.
+   * Default: `true`.
    */
   readonly compareReplicas?: boolean;
 }
