@@ -127,3 +127,7 @@ const listenAdvice: Readonly<Record<string, string>> = {
 export function listenProblem(error: Error): string {
   return ('code' in error && listenAdvice[String(error.code)]) || error.message;
 }
+
+/** For messages about URLs with a user. */
+export const encodingRule =
+  'in user and password every special character is percent-encoded, # as %23';

@@ -103,6 +103,10 @@ export const nodePortHeader = 'kommander-node-port';
 export const nodePortAdvice =
   'the port at which a node listens for other nodes (--listen); the HTTP API has another address (--http, by default port 7101)';
 
+/** What to check when a port closes the connection of a node without an answer. */
+export const portAdvice =
+  "check that it is a node's own port (listen) and not its HTTP API, that both nodes have the same security, and with mtls that it trusts this node's certificate";
+
 /** The body of every error response. */
 export interface HttpErrorBody {
   readonly code: ErrorCode;

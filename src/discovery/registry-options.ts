@@ -1,5 +1,6 @@
 // The options of the registries in which nodes announce themselves, and the URLs of their servers.
 
+import { encodingRule } from '../base/endpoint.ts';
 import { invalidOption } from '../base/errors.ts';
 import { aName, type OptionTable, type TestRule, type WithDefaults } from '../base/option-table.ts';
 
@@ -75,10 +76,6 @@ export const consulOptionTable: OptionTable<WithDefaults<ConsulDiscoveryOptions,
     isSecret: true,
   },
 };
-
-/** For messages about URLs with a user. */
-export const encodingRule =
-  'in user and password every special character is percent-encoded, # as %23';
 
 /** The checked option `url` as a list. */
 export function urlsOf(texts: string | readonly string[]): readonly URL[] {

@@ -4,6 +4,7 @@
 
 import { assert } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { protocolVersionMax } from '../base/release.ts';
 import {
   type Endpoint,
   type Frame,
@@ -26,7 +27,6 @@ import {
   copiedNode,
   handshakeProblem,
   handshakeWith,
-  protocolVersionMax,
   reportRefusal,
 } from './protocol/handshake.ts';
 

@@ -51,7 +51,7 @@ export function networkTransport(settings: NetworkSettings, openLink: OpenLink):
   return new OpenableTransport(settings, openLink);
 }
 
-/** What `serve` needs of a transport beyond its public interface. */
+/** What network.ts needs of a transport beyond its public interface. */
 export interface TransportInside {
   /** Undefined until it is open. */
   readonly security: Security | undefined;

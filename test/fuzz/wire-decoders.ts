@@ -3,6 +3,7 @@
 import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http2';
 import { MalformedBytesError } from '../../src/base/bytes.ts';
+import { protocolVersionMax } from '../../src/base/release.ts';
 import {
   type Announcement,
   decodeAnnouncement,
@@ -34,7 +35,7 @@ import {
   readProof,
   refusedEvent,
 } from '../../src/transport/grpc/grpc-framing.ts';
-import { handshakeWith, protocolVersionMax } from '../../src/transport/protocol/handshake.ts';
+import { handshakeWith } from '../../src/transport/protocol/handshake.ts';
 import { malformed } from '../../src/transport/protocol/malformed.ts';
 import { decodeItems, encodeItems, routeOf } from '../../src/transport/rest/frame-json.ts';
 import {

@@ -1,10 +1,10 @@
 // Judges what other nodes replied: whether they are reached and accept the credentials, their clocks and their releases.
 
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { portAdvice } from '../../base/http-errors.ts';
 import { ownGeneration, releaseVersion } from '../../base/release.ts';
 import { durationText } from '../../node/shared/wording.ts';
 import type { Address, Reply } from '../../offline/index.ts';
-import { portAdvice } from '../../transport/direct/request-client.ts';
 import { isIdList } from '../options/discovery.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, warning } from './check.ts';

@@ -1,9 +1,9 @@
 // `--discovery`: a scheme, and for most schemes a URL. To add a discovery, add a row to the table of schemes.
 
+import { encodingRule } from '../../base/endpoint.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { writtenAscii } from '../../base/written-text.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
-import { encodingRule } from '../../discovery/registry-options.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
 import type { Discovery, Endpoint, NodeId } from '../../index.ts';
 import { readWrittenBytes } from '../input/written-file.ts';

@@ -5,9 +5,8 @@
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
 import { KommanderError } from '../../base/errors.ts';
-import { ownGeneration } from '../../base/release.ts';
+import { ownGeneration, protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Endpoint } from '../../index.ts';
-import { protocolVersionMax, protocolVersionMin } from '../../transport/protocol/handshake.ts';
 import { sessionMsMin } from '../http/keys/idempotency.ts';
 import { clientVariables } from '../input/client-variables.ts';
 import { nameAmong } from '../input/spellings.ts';

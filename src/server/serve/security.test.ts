@@ -70,7 +70,7 @@ test('keys of others may be pinned in a file in place of their authority', (t) =
   assert.deepEqual(nodeSecurityOf(good), { mode: 'mtls', ...ownFiles, pins: { b: [pin] } });
   for (const text of ['', '[]', '{"b": "sha256/x"}', '{}']) {
     const options = optionsOf({ ...flags, tlsPins: pinFile(t, text) });
-    assert.throws(() => nodeSecurityOf(options), { code: 'INVALID_OPTION', message: /pins/ });
+    assert.throws(() => openTransport(options), { code: 'INVALID_OPTION', message: /pins/ });
   }
 });
 
@@ -94,7 +94,7 @@ test('what does not fit together is refused, with what to do', () => {
     [{ tlsCa: 'ca.pem' }, /--tls-ca has no effect: add --security mtls/],
   ];
   for (const [flags, message] of cases) {
-    assert.throws(() => nodeSecurityOf(optionsOf(flags)), { code: 'INVALID_OPTION', message });
+    assert.throws(() => openTransport(optionsOf(flags)), { code: 'INVALID_OPTION', message });
   }
 });
 

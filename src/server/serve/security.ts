@@ -3,17 +3,17 @@
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
-import type { Observer, Transport } from '../../index.ts';
+import type { Observer } from '../../index.ts';
 import { loadTlsContents, type TlsFiles } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport } from '../../transport/grpc.ts';
-import { insideOf } from '../../transport/network-transport.ts';
-import { restTransport } from '../../transport/rest.ts';
-import { openSecurity, prepareSecurity } from '../../transport/security/security.ts';
 import {
-  checkedSecurity,
+  checkSecurity as checkNodeSecurity,
+  type NetworkTransport,
+  prepareCredentials as prepareNodeCredentials,
   type SecurityOptions,
-} from '../../transport/security/security-options.ts';
+} from '../../transport/network.ts';
+import { restTransport } from '../../transport/rest.ts';
 import type { HttpApi, HttpApiOptions } from '../http/api.ts';
 import { checkHttpListen } from '../http/guard.ts';
 import { openTokens } from '../http/tokens.ts';
@@ -30,7 +30,7 @@ import { flagOf, variableOf } from '../options/table.ts';
 export function openTransport(
   options: ServeOptions,
   limits: { readonly inboundSessionsMax?: number } = {},
-): Transport {
+): NetworkTransport {
   const security = nodeSecurityOf(options);
   const { protocolVersionMax } = options;
   const settings = { protocolVersionMax, ...limits, ...(security && { security }) };
@@ -50,12 +50,12 @@ export function nodeSecurityOf(options: ServeOptions): SecurityOptions | undefin
     case undefined:
       return insecure ? { mode: 'insecure' } : undefined;
     case 'tls':
-      return checkedSecurity({ mode: 'tls', insecure, ...peerFiles(options, 'security') });
+      return { mode: 'tls', insecure, ...peerFiles(options, 'security') };
     case 'mtls':
-      return checkedSecurity({ mode: 'mtls', ...peerFiles(options, 'security') });
+      return { mode: 'mtls', ...peerFiles(options, 'security') };
     case 'shared-secret': {
       const tls = isEncrypted(options) ? { tls: peerFiles(options, 'security') } : {};
-      return checkedSecurity({ mode: 'shared-secret', ...secretOf(options), ...tls });
+      return { mode: 'shared-secret', ...secretOf(options), ...tls };
     }
   }
 }
@@ -85,20 +85,19 @@ export function httpSecurityOf(
  */
 export async function checkSecurity(options: ServeOptions): Promise<readonly string[]> {
   const { nodeId, http, insecure } = options;
-  const context = { nodeId, clock: systemClock, observer: () => {} };
-  (await openSecurity(nodeSecurityOf(options), context)).close();
+  await checkNodeSecurity(nodeSecurityOf(options), { nodeId, clock: systemClock });
   const { tokens, tls } = httpSecurityOf(options);
   checkHttpListen(http, { isGuarded: tokens !== undefined || tls?.mode === 'mtls', insecure });
   const warnings: string[] = [];
   const observer: Observer = ({ fields }) => void warnings.push(String(fields.advice));
-  if (tokens !== undefined) openTokens(tokens, { ...context, observer });
+  if (tokens !== undefined) openTokens(tokens, { clock: systemClock, observer });
   if (tls !== undefined) await loadTlsContents(tls.files, systemClock.wallMs());
   return warnings;
 }
 
 /** Where a server is reached. */
 export interface ServerPorts {
-  readonly transport: Transport;
+  readonly transport: NetworkTransport;
   readonly api: HttpApi;
 }
 
@@ -111,13 +110,13 @@ export async function prepareCredentials(
   ports: ServerPorts | undefined,
   options: ServeOptions,
 ): Promise<() => void> {
-  const security = ports && insideOf(ports.transport).security;
-  if (ports === undefined || security === undefined) {
+  const useForNodes =
+    ports && (await prepareNodeCredentials(ports.transport, nodeSecurityOf(options)));
+  if (ports === undefined || useForNodes === undefined) {
     throw new KommanderError('the node has not opened its ports yet; reload again later', {
       code: 'SERVER_STARTING',
     });
   }
-  const useForNodes = await prepareSecurity(security, nodeSecurityOf(options));
   const useForClients = await ports.api.prepare(httpSecurityOf(options));
   return () => {
     useForNodes();
@@ -202,7 +201,7 @@ function secretOf({
 }
 
 /**
- * Fingerprints by name, from an object in JSON or YAML. `checkedSecurity` checks their form.
+ * Fingerprints by name, from an object in JSON or YAML. The transport checks their form.
  *
  * @throws INVALID_OPTION
  */

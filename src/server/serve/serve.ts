@@ -15,7 +15,7 @@ import {
   type Wal,
 } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { insideOf } from '../../transport/network-transport.ts';
+import { isReachedByPeers } from '../../transport/network.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';
 import { memoryWal } from '../../wal/memory.ts';
 import { type HttpApi, openHttpApi } from '../http/api.ts';
@@ -100,7 +100,8 @@ export async function openServer(
     const { node, machines, log, removed } = await openService(options, transport, logger);
     const watches = new Watches(node, systemClock, options.watchesMax);
     const catchUp = newCatchUp(node);
-    followCatchUp({ node, transport: insideOf(transport), clock: systemClock }, catchUp).catch(
+    const isFound = (): boolean => isReachedByPeers(transport);
+    followCatchUp({ node, transport: { isFound }, clock: systemClock }, catchUp).catch(
       (error: unknown) => observer({ level: 'error', name: 'catch-up-failed', fields: { error } }),
     );
     api.attach({ node, catchUp, machines, watches, log: log.wal, sessionMs: options.sessionMs });

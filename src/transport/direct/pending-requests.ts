@@ -3,6 +3,7 @@
 
 import { endpointProblem } from '../../base/endpoint.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
   type Endpoint,
@@ -12,7 +13,6 @@ import {
   type TransportContext,
 } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
-import { protocolVersionMax, protocolVersionMin } from '../protocol/handshake.ts';
 
 /** Questions of one node that wait for their answers. A node may ask all others at once. */
 export const openQuestionsMax = 1_024;

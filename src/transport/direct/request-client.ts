@@ -3,6 +3,7 @@
 
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
+import { portAdvice } from '../../base/http-errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
   type Endpoint,
@@ -44,9 +45,6 @@ import {
   replyProof,
 } from './request-wire.ts';
 
-/** The other side closes the connection without a word in all these cases. */
-export const portAdvice =
-  "check that it is a node's own port (listen) and not its HTTP API, that both nodes have the same security, and with mtls that it trusts this node's certificate";
 /** Codes with which Node.js says that one side did not accept the other's certificate. */
 const certificateCodes = /CERT|UNABLE_TO_VERIFY|(?:UNKNOWN|INVALID)_CA|INVALID_PURPOSE/;
 /** Codes with which it says that no connection was made. */

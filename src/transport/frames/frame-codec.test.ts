@@ -7,11 +7,11 @@ import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import fc from 'fast-check';
 import { entries, frame, items, messages } from '../../../test/support/arbitrary-frames.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import { protocolVersionMax } from '../../base/release.ts';
 import { layOutRun } from '../../ports/run.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
 import { type Entry, EntryKind, type PeerMessage, payloadOf } from '../../raft/types.ts';
 import { FrameItemSchema, FrameSchema } from '../generated/kommander/v1/raft_pb.ts';
-import { protocolVersionMax } from '../protocol/handshake.ts';
 import { FrameDecoder } from './frame-decoder.ts';
 import { FrameEncoder } from './frame-encoder.ts';
 

@@ -4,10 +4,10 @@ import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { test } from 'node:test';
 import { isKommanderError } from '../../base/errors.ts';
+import { protocolVersionMax } from '../../base/release.ts';
 import { sampleItems } from '../../testing/contracts/transport/sample-frames.ts';
 import { FrameDecoder } from '../frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from '../frames/frame-encoder.ts';
-import { protocolVersionMax } from '../protocol/handshake.ts';
 import { FrameChecker, FrameSigner, signatureFieldBytes } from './frame-signature.ts';
 import { prefixBytes, sealPrefix } from './grpc-framing.ts';
 

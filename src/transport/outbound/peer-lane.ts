@@ -3,13 +3,13 @@
 // frames (grpc/grpc-connection.ts, rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
+import { protocolVersionMin } from '../../base/release.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Endpoint, Frame, Lane, NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import {
   type AcceptedHandshake,
   isPostponed,
-  protocolVersionMin,
   sameClusterAdvice,
   wrongNode,
 } from '../protocol/handshake.ts';

@@ -2,14 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { Lane } from '../../ports/transport.ts';
-import {
-  commonVersion,
-  handshakeProblem,
-  handshakeWith,
-  protocolVersionMax,
-  protocolVersionMin,
-} from './handshake.ts';
+import { commonVersion, handshakeProblem, handshakeWith } from './handshake.ts';
 
 const called = { clusterId: 'one', nodeId: 'a', incarnation: 1, startId: 'x' };
 const caller = { ...called, nodeId: 'b' };

@@ -4,6 +4,7 @@
 import { isNodeId } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { clusterRecovered } from '../../base/recovered.ts';
+import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Observer } from '../../ports/observer.ts';
 import {
   type Endpoint,
@@ -12,10 +13,6 @@ import {
   type NodeIdentity,
   noClusterId,
 } from '../../ports/transport.ts';
-
-/** Protocol versions that this release supports, inclusive. */
-export const protocolVersionMin = 1;
-export const protocolVersionMax = 2;
 
 /** The first version with a snapshot lane. Older peers get pieces of snapshots in the bulk lane. */
 export const snapshotLaneVersion = 2;

@@ -7,6 +7,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { isKommanderError } from '../../base/errors.ts';
+import { protocolVersionMax } from '../../base/release.ts';
 import {
   decodePayload,
   encodePayload,
@@ -22,7 +23,6 @@ import {
 } from '../../testing/contracts/transport/sample-frames.ts';
 import { FrameDecoder } from '../frames/frame-decoder.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
-import { protocolVersionMax } from '../protocol/handshake.ts';
 import { decodeItems, encodeItems, itemRoutes, routeOf } from './frame-json.ts';
 import {
   decodeAnswer,

@@ -2,7 +2,7 @@
 
 import { randomInt } from 'node:crypto';
 import { type OptionTable, settingsOf, type WithDefaults } from '../../base/option-table.ts';
-import { protocolVersionMax, protocolVersionMin } from '../protocol/handshake.ts';
+import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import { checkedSecurity, type SecurityOptions } from '../security/security-options.ts';
 
 /** Options of the gRPC and the REST transport. All have defaults. */

@@ -5,6 +5,7 @@
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
+import { protocolVersionMax } from '../../../base/release.ts';
 import type { Clock } from '../../../ports/clock.ts';
 import {
   type Endpoint,
@@ -21,7 +22,6 @@ import {
   handshakeProblem,
   handshakeWith,
   isPostponed,
-  protocolVersionMax,
   reportRefusal,
 } from '../../../transport/protocol/handshake.ts';
 import type { Coverage } from '../plan/coverage.ts';
