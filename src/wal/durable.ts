@@ -20,7 +20,7 @@ export interface DurableEngine {
   readonly wal: (path: string) => Wal;
 }
 
-/** By the name in the file `KOMMANDER` of a store. */
+/** The engines, by their name in the file `KOMMANDER` of a store. */
 export const durableEngines: Readonly<Record<DurableEngineName, DurableEngine>> = {
   rocksdb: { format: rocksdbFormat, wal: (path) => rocksdbWal({ path }) },
   segment: { format: segmentFormat, wal: (path) => segmentWal({ path }) },
@@ -29,7 +29,7 @@ export const durableEngines: Readonly<Record<DurableEngineName, DurableEngine>> 
 
 export interface EngineChoice {
   readonly engine: DurableEngineName;
-  /** For people to read. */
+  /** Why the engine was chosen, as a text for people. */
   readonly reason: string;
   /** Whether the engine is not safe on this machine. */
   readonly isNotable: boolean;
@@ -71,8 +71,8 @@ export function choiceEvent(path: string, choice: EngineChoice): Parameters<Obse
 /**
  * The engine for the directory `path`. Writes nothing.
  *
- * @throws WAL_VERSION it holds a store of an unknown engine, or an unfinished one
- * @throws WAL_FAILED it cannot be read
+ * @throws WAL_VERSION the directory holds a store of an unknown engine, or an unfinished one
+ * @throws WAL_FAILED the directory cannot be read
  */
 export async function chooseEngine(path: string): Promise<EngineChoice> {
   const format = await findStoreFormat(path);

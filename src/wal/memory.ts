@@ -1,7 +1,7 @@
 // The log store in the memory of the process, for tests, the simulator and caches. Its content survives `close` and is
 // there when the same object is opened again, as if it were on a disk. It does not survive the process.
 
-import { assert, must } from '../base/assert.ts';
+import { assert } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
 import {
   noWalStats,
@@ -13,14 +13,16 @@ import {
   type WalBatch,
   type WalContents,
 } from '../ports/wal.ts';
-import { type Entry, payloadBytes, payloadBytesOf } from '../raft/types.ts';
+import { type Entry, payloadBytes } from '../raft/types.ts';
+import { contentBytes, statsAfter } from './engine/reserve.ts';
 import {
   afterBatch,
   afterWrite,
-  checkReadRange,
   dropsLog,
   emptyPartition,
   isEmptyWrite,
+  partitionIn,
+  partitionToRead,
 } from './engine/stored-partition.ts';
 import { memoryFiles } from './files/memory-files.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
@@ -58,31 +60,17 @@ export function memoryWal(): Wal {
   async function write(batch: WalBatch): Promise<void> {
     checkOpen();
     afterBatch((id) => partitions.get(id)?.stored, batch);
-    let entryCount = 0;
-    let bytesWritten = 0;
-    for (const part of batch.writes) {
-      applyWrite(partitions, part);
-      entryCount += part.entries.length;
-      bytesWritten += payloadBytesOf(part.entries) + (part.base?.data?.byteLength ?? 0);
-    }
+    for (const part of batch.writes) applyWrite(partitions, part);
     for (const [key, value] of batch.meta) {
       if (value === undefined) meta.delete(key);
       else meta.set(key, value.slice());
-      bytesWritten += value?.byteLength ?? 0;
     }
-    stats = {
-      writeCount: stats.writeCount + 1,
-      syncCount: stats.syncCount + (batch.sync ? 1 : 0),
-      entryCount: stats.entryCount + entryCount,
-      bytesWritten: stats.bytesWritten + bytesWritten,
-    };
+    stats = statsAfter(stats, batch, contentBytes(batch));
   }
 
   async function read(range: ReadRange): Promise<readonly Entry[]> {
     checkOpen();
-    const partition = partitions.get(range.partitionId);
-    checkReadRange(partition?.stored, range);
-    const { stored, entries } = must(partition, 'a checked range is of a stored partition');
+    const { stored, entries } = partitionToRead(partitions, range);
     const from = range.fromIndex - stored.compactedIndex - 1;
     const end = range.endIndex - stored.compactedIndex - 1;
     return entries.slice(from, endWithin(entries, { from, end, bytesMax: range.bytesMax }));
@@ -103,12 +91,10 @@ export function memoryWal(): Wal {
 
 function applyWrite(partitions: Map<PartitionId, MemoryPartition>, write: PartitionWrite): void {
   if (isEmptyWrite(write)) return;
-  const { partitionId } = write;
-  const partition = partitions.get(partitionId) ?? {
-    stored: emptyPartition(partitionId),
+  const partition = partitionIn(partitions, write.partitionId, (id) => ({
+    stored: emptyPartition(id),
     entries: [],
-  };
-  partitions.set(partitionId, partition);
+  }));
   const before = partition.stored;
   const after = afterWrite(before, write);
   if (dropsLog(before, write)) partition.entries = [];

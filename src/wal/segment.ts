@@ -1,6 +1,6 @@
 // The log store on our own segment files, in TypeScript. All partitions share one stream, each batch takes one write
 // and one sync, and an index in memory is built when the store is opened. `segment/record.ts` and `segment/summary.ts`
-// define the format, `segment/write.ts` writes it, `segment/open.ts` reads it.
+// define the format, `segment/write.ts` writes the files, and `segment/open.ts` reads them.
 
 import { type OptionTable, settingsOf } from '../base/option-table.ts';
 import { portable } from '../ports/portable.ts';

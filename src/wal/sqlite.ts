@@ -1,13 +1,10 @@
 // The durable log store on SQLite, which is part of Node.js. It has one row per run, one transaction per batch and one
 // sync per synced batch, all in a worker thread (`sqlite/worker.ts`). This file knows which row has which run, and
-// decides which rows a batch changes. The tables are in `sqlite/store.ts`. Truncation inside a run stores the run again
-// without its end. Compaction inside a run only moves the compaction mark; the row is deleted once the mark has passed
-// the run.
+// decides which rows a batch changes (`engine/run-rows.ts`). The tables are in `sqlite/store.ts`.
 
-import { assert, must } from '../base/assert.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { portable } from '../ports/portable.ts';
-import { decodeRun, encodeRuns, readRunHeader } from '../ports/run.ts';
+import { decodeRun } from '../ports/run.ts';
 import { threadProgram } from '../ports/thread-program.ts';
 import type {
   PartitionId,
@@ -18,40 +15,35 @@ import type {
   WalBatch,
   WalContents,
 } from '../ports/wal.ts';
-import { type Entry, type LogIndex, payloadBytes } from '../raft/types.ts';
+import type { Entry, LogIndex } from '../raft/types.ts';
 import { directoryFiles } from './directory/node-files.ts';
 import { importSqlite } from './directory/node-sqlite.ts';
 import { claimStoreDirectory, type StoreFormat, storePath } from './directory/store-directory.ts';
 import { lockStore, type WriterLock } from './directory/store-lock.ts';
+import type { CollectedEntries } from './engine/collected-entries.ts';
+import { collectRun } from './engine/collected-entries.ts';
 import { decoded, missing } from './engine/damage.ts';
+import { encodeBase, encodeBatchMark, encodeHardState, encodeMeta } from './engine/record.ts';
+import type { IndexedPartition } from './engine/run-index.ts';
 import {
-  encodeBase,
-  encodeBatchMark,
-  encodeCompactionMark,
-  encodeHardState,
-  encodeMeta,
-} from './engine/record.ts';
-import {
-  addRun,
   copyRunIndex,
   emptyRunIndex,
-  type IndexedRun,
   positionsOf,
   type RunIndex,
   removeFrom,
-  removeThrough,
-  runOf,
 } from './engine/run-index.ts';
+import { planRuns, straddledRun } from './engine/run-rows.ts';
 import { type StoreEvents, storeShell } from './engine/store-shell.ts';
 import {
-  checkReadRange,
   dropsLog,
   emptyPartition,
   isEmptyWrite,
+  partitionIn,
+  partitionToRead,
 } from './engine/stored-partition.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
 import { openConnection, type SqliteConnection } from './sqlite/connection.ts';
-import { OperationKind, packOperations, type SqliteOperation } from './sqlite/operations.ts';
+import { packOperations, type SqliteOperation } from './sqlite/operations.ts';
 import { databaseName, schemaVersion } from './sqlite/store.ts';
 
 export interface SqliteWalOptions {
@@ -63,16 +55,13 @@ export interface SqliteWalOptions {
 export const sqliteFormat: StoreFormat = { engine: 'sqlite', version: schemaVersion };
 
 /**
- * Maximum number of reads that the worker has at a time. A write may have to wait for them. Further reads wait here.
+ * Maximum number of reads that the worker has at a time. A write may have to wait for these reads. Further reads wait here.
  */
 const readsAtOnceMax = 4;
 /** Maximum number of rows per request. */
 const rowsPerReadMax = 512;
 
-interface SqlitePartition {
-  stored: StoredPartition;
-  /** Runs of `stored.compactedIndex + 1 … stored.lastIndex`. The first one may begin earlier. */
-  runs: RunIndex<'rowId'>;
+interface SqlitePartition extends IndexedPartition<'rowId'> {
   /** Increased whenever runs are removed from the log. */
   removalCount: number;
 }
@@ -112,7 +101,7 @@ export function sqliteWal(options: SqliteWalOptions): Wal {
     checkLock: ({ lock }) => lock.check(),
     write,
     async read(store, range) {
-      checkReadRange(store.partitions.get(range.partitionId)?.stored, range);
+      partitionToRead(store.partitions, range);
       return store.turns.take(() => readUndisturbed(store, range));
     },
     async close({ connection, lock }, isSound) {
@@ -122,7 +111,7 @@ export function sqliteWal(options: SqliteWalOptions): Wal {
         // If the store failed before, the error was already reported.
         if (isSound) throw error;
       } finally {
-        lock.release();
+        lock.unlock();
       }
     },
   });
@@ -134,13 +123,17 @@ async function write(
   batch: WalBatch,
   after: readonly StoredPartition[],
 ): Promise<number | undefined> {
-  const { restore } = savedIndex(store, batch);
+  const restore = savedIndex(store, batch);
   try {
     const operations = planBatch(store, batch, after);
     // A synced batch without content still syncs the batches before it.
     if (operations.length === 0 && !batch.sync) return undefined;
-    operations.push(batchMark(store));
-    const byteLength = await writeTo(store.connection, operations, batch.sync);
+    const { identity, lastBatch, syncedBatch } = store;
+    const mark = encodeBatchMark({ identity, batchNumber: lastBatch + 1, syncedBatch });
+    const packed = packOperations([...operations, ['putMark', mark]]);
+    const { byteLength } = packed.bytes;
+    const transfer = [packed.numbers.buffer, packed.bytes.buffer];
+    await store.connection.ask({ verb: 'write', operations: packed, sync: batch.sync }, transfer);
     store.lastBatch += 1;
     if (batch.sync) store.syncedBatch = store.lastBatch;
     return byteLength;
@@ -173,21 +166,13 @@ async function openStore(
     connection = openConnection(workerProgram, (error) => {
       if (isOpen) events.failed(error);
     });
-    const {
-      partitions: scanned,
-      meta,
-      mark,
-      lastRowId,
-    } = await connection.ask({ verb: 'open', path });
+    const opened = await connection.ask({ verb: 'open', path });
     isOpen = true;
-    const partitions = new Map<PartitionId, SqlitePartition>();
-    for (const { stored, runs } of scanned)
-      partitions.set(stored.partitionId, {
-        stored,
-        runs,
-        removalCount: 0,
-      });
-    const { identity, batchNumber } = mark;
+    const { partitions: scanned, meta, lastRowId } = opened;
+    const partitions = new Map(
+      scanned.map(({ stored, runs }) => [stored.partitionId, { stored, runs, removalCount: 0 }]),
+    );
+    const { identity, batchNumber } = opened.mark;
     // The worker has synced everything that it recovered.
     const batches = { lastBatch: batchNumber, syncedBatch: batchNumber, undoneCount: 0 };
     const turns = newTurns(readsAtOnceMax);
@@ -195,43 +180,22 @@ async function openStore(
     return { store, contents: { partitions: scanned.map(({ stored }) => stored), meta } };
   } catch (error) {
     await Promise.allSettled([connection?.close()]);
-    lock.release();
+    lock.unlock();
     throw error;
   }
 }
 
-/** @returns size of runs, records and names */
-async function writeTo(
-  connection: SqliteConnection,
-  operations: readonly SqliteOperation[],
-  sync: boolean,
-): Promise<number> {
-  const packed = packOperations(operations);
-  const { byteLength } = packed.bytes;
-  const transfer = [packed.numbers.buffer, packed.bytes.buffer];
-  await connection.ask({ verb: 'write', operations: packed, sync }, transfer);
-  return byteLength;
-}
-
-/** Saves the index of the partitions in a batch, so that it can be restored if the batch is refused. */
-function savedIndex(store: OpenStore, batch: WalBatch): { readonly restore: () => void } {
-  const { lastRowId } = store;
-  const saved = new Map<PartitionId, (() => void) | undefined>();
-  for (const part of batch.writes) {
-    const partition = store.partitions.get(part.partitionId);
-    saved.set(
-      part.partitionId,
-      partition === undefined ? undefined : savedPartition(partition, batch),
-    );
-  }
-  return {
-    restore() {
-      store.lastRowId = lastRowId;
-      for (const [partitionId, restore] of saved) {
-        if (restore === undefined) store.partitions.delete(partitionId);
-        else restore();
-      }
-    },
+/** Saves the index of the partitions in a batch. Returns the function that restores the index if the batch is refused. */
+function savedIndex(store: OpenStore, batch: WalBatch): () => void {
+  const { partitions, lastRowId } = store;
+  const ids = new Set(batch.writes.map(({ partitionId }) => partitionId));
+  const restorers = Array.from(ids, (id) => {
+    const partition = partitions.get(id);
+    return partition === undefined ? () => partitions.delete(id) : savedPartition(partition, batch);
+  });
+  return () => {
+    store.lastRowId = lastRowId;
+    for (const restore of restorers) restore();
   };
 }
 
@@ -239,7 +203,7 @@ function savedPartition(partition: SqlitePartition, batch: WalBatch): () => void
   const { stored, runs } = partition;
   const { partitionId } = stored;
   const parts = batch.writes.filter((part) => part.partitionId === partitionId);
-  // Usually runs are only added at the end of the log. They can be removed again without a copy.
+  // Usually runs are only added at the end of the log. Such runs can be removed again without a copy of the index.
   const isRemoving = parts.some((part) => removesRuns(stored, part)) || parts.length > 1;
   const copy = isRemoving ? copyRunIndex(runs) : undefined;
   return () => {
@@ -258,6 +222,12 @@ function removesRuns(stored: StoredPartition, part: PartitionWrite): boolean {
   );
 }
 
+/** The records that a batch changes in the row of a partition. */
+interface PartitionRow {
+  hardState: Uint8Array | null;
+  compaction: Uint8Array | null;
+}
+
 /** Turns a batch into operations, and updates the index in memory. */
 function planBatch(
   store: OpenStore,
@@ -266,128 +236,58 @@ function planBatch(
 ): SqliteOperation[] {
   const operations: SqliteOperation[] = [];
   const rows = new Map<PartitionId, PartitionRow>();
-  for (const [i, part] of batch.writes.entries()) {
-    if (isEmptyWrite(part)) continue;
-    const partition = partitionOf(store, part.partitionId);
-    const row = rows.get(part.partitionId) ?? { hardState: undefined, compaction: undefined };
-    rows.set(part.partitionId, row);
-    planWrite(store, partition, { part, after: after[i] as StoredPartition, operations, row });
+  for (const [i, write] of batch.writes.entries()) {
+    if (isEmptyWrite(write)) continue;
+    const { partitionId, hardState, base } = write;
+    const row = partitionIn(rows, partitionId, () => ({ hardState: null, compaction: null }));
+    if (hardState !== undefined) row.hardState = encodeHardState(hardState);
+    if (base !== undefined) operations.push(['putBase', partitionId, encodeBase(base)]);
+    const part = { write, after: after[i] as StoredPartition };
+    row.compaction = planLog(store, part, operations) ?? row.compaction;
   }
   for (const [partitionId, { hardState, compaction }] of rows) {
-    const { lastIndex } = partitionOf(store, partitionId).stored;
-    const kind = OperationKind.putPartition;
-    operations.push({ kind, partitionId, lastIndex, hardState, compaction });
+    const { lastIndex } = partitionIn(store.partitions, partitionId, newPartition).stored;
+    operations.push(['putPartition', partitionId, lastIndex, hardState, compaction]);
   }
   for (const [name, value] of batch.meta) {
-    const bytes = value === undefined ? undefined : encodeMeta(value);
-    operations.push({ kind: OperationKind.putMetadata, name, value: bytes });
+    if (value === undefined) operations.push(['deleteMetadata', name]);
+    else operations.push(['putMetadata', name, encodeMeta(value)]);
   }
   return operations;
 }
 
-/** What a batch changes in the row of a partition. */
-interface PartitionRow {
-  hardState: Uint8Array | undefined;
-  compaction: Uint8Array | undefined;
-}
-
-function planWrite(
+/** Adds the operations on the runs of a partition. @returns the encoded compaction mark, if the mark has changed */
+function planLog(
   store: OpenStore,
-  partition: SqlitePartition,
-  plan: {
-    readonly part: PartitionWrite;
-    readonly after: StoredPartition;
-    readonly operations: SqliteOperation[];
-    readonly row: PartitionRow;
-  },
-): void {
-  const { part, after, operations, row } = plan;
-  const { stored: before, runs } = partition;
-  const { partitionId, base } = part;
-  const remove = (removed: readonly IndexedRun<'rowId'>[]): void => {
-    if (removed.length > 0) partition.removalCount += 1;
-    for (const { rowId } of removed) operations.push({ kind: OperationKind.deleteRun, rowId });
-  };
-  if (part.hardState !== undefined) row.hardState = encodeHardState(part.hardState);
-  if (base !== undefined) {
-    operations.push({ kind: OperationKind.putBase, partitionId, base: encodeBase(base) });
-    if (dropsLog(before, part)) remove(removeFrom(runs, 0));
+  part: { readonly write: PartitionWrite; readonly after: StoredPartition },
+  operations: SqliteOperation[],
+): Uint8Array | undefined {
+  const { partitionId, entries } = part.write;
+  const partition = partitionIn(store.partitions, partitionId, newPartition);
+  const straddled = straddledRun(partition, part.write);
+  if (straddled !== undefined) {
+    partition.removalCount += 1;
+    operations.push(['cutRun', straddled.rowId, (entries[0] as Entry).index]);
   }
-  const [first] = part.entries;
-  if (first !== undefined) {
-    const straddled = straddledRow(partition, part, first.index);
-    // If the write replaces all entries above the mark, a run that begins below the mark is deleted too.
-    const isWhole = first.index === before.compactedIndex + 1;
-    remove(removeFrom(runs, isWhole ? 0 : first.index));
-    if (straddled !== undefined) {
+  return planRuns(partition, part, {
+    put(firstIndex, run) {
+      store.lastRowId += 1;
+      operations.push(['putRun', store.lastRowId, partitionId, firstIndex, run]);
+      return { firstIndex, rowId: store.lastRowId };
+    },
+    delete({ rowId }) {
       partition.removalCount += 1;
-      const kind = OperationKind.cutRun;
-      operations.push({ kind, rowId: straddled, endIndex: first.index });
-    }
-    const endIndex = addRuns(store, runs, { part, operations });
-    assert(endIndex === after.lastIndex + 1, 'the runs hold all entries');
-  }
-  // A log that is reset to its own beginning may have another term there.
-  if (
-    after.compactedIndex !== before.compactedIndex ||
-    after.compactedTerm !== before.compactedTerm
-  ) {
-    const { compactedIndex: index, compactedTerm: term, lastIndex } = after;
-    remove(removeThrough(runs, { throughIndex: index, lastIndex }));
-    row.compaction = encodeCompactionMark({ index, term });
-  }
-  partition.stored = after;
+      operations.push(['deleteRun', rowId]);
+    },
+  });
 }
 
-/** Row of the run that the write truncates in the middle. */
-function straddledRow(
-  { stored, runs }: SqlitePartition,
-  part: PartitionWrite,
-  firstIndex: LogIndex,
-): number | undefined {
-  if (firstIndex > stored.lastIndex || dropsLog(stored, part)) return undefined;
-  if (firstIndex === stored.compactedIndex + 1) return undefined;
-  const run = runOf(runs, firstIndex);
-  return run?.firstIndex === firstIndex ? undefined : run?.rowId;
-}
-
-/** Adds the entries of a write after the remaining runs. */
-function addRuns(
-  store: OpenStore,
-  runs: RunIndex<'rowId'>,
-  plan: { readonly part: PartitionWrite; readonly operations: SqliteOperation[] },
-): LogIndex {
-  const { partitionId, entries } = plan.part;
-  let firstIndex = (entries[0] as Entry).index;
-  for (const run of encodeRuns(entries)) {
-    store.lastRowId += 1;
-    const rowId = store.lastRowId;
-    plan.operations.push({ kind: OperationKind.putRun, rowId, partitionId, firstIndex, run });
-    addRun(runs, { firstIndex, rowId });
-    firstIndex += readRunHeader(run).entryCount;
-  }
-  return firstIndex;
-}
-
-function partitionOf(store: OpenStore, partitionId: PartitionId): SqlitePartition {
-  const known = store.partitions.get(partitionId);
-  if (known !== undefined) return known;
-  const made = {
-    stored: emptyPartition(partitionId),
-    runs: emptyRunIndex('rowId'),
-    removalCount: 0,
-  };
-  store.partitions.set(partitionId, made);
-  return made;
-}
-
-function batchMark({ identity, lastBatch, syncedBatch }: OpenStore): SqliteOperation {
-  const mark = encodeBatchMark({ identity, batchNumber: lastBatch + 1, syncedBatch });
-  return { kind: OperationKind.putMark, mark };
+function newPartition(partitionId: PartitionId): SqlitePartition {
+  return { stored: emptyPartition(partitionId), runs: emptyRunIndex('rowId'), removalCount: 0 };
 }
 
 /**
- * Reads after all earlier batches. If one of them was refused meanwhile, the index was wrong, and the entries are read
+ * Reads after all earlier batches. If one of these batches was refused meanwhile, the index was wrong, and the entries are read
  * again.
  */
 async function readUndisturbed(store: OpenStore, range: ReadRange): Promise<Entry[]> {
@@ -407,32 +307,24 @@ async function readUndisturbed(store: OpenStore, range: ReadRange): Promise<Entr
  */
 async function readEntries(store: OpenStore, range: ReadRange): Promise<Entry[]> {
   const { partitionId, fromIndex, endIndex, bytesMax } = range;
-  const known = store.partitions.get(partitionId);
-  checkReadRange(known?.stored, range);
-  const partition = must(known, 'a checked range is of a stored partition');
+  const partition = partitionToRead(store.partitions, range);
   const { removalCount } = partition;
-  const entries: Entry[] = [];
-  let bytes = 0;
-  let nextIndex = fromIndex;
-  while (nextIndex < endIndex && bytes <= bytesMax && partition.removalCount === removalCount) {
-    const rowIds = rowsOf(partition.runs, { fromIndex: nextIndex, endIndex });
-    if (rowIds.length === 0) throw missing(partitionId, nextIndex);
-    const request = { verb: 'read', rowIds, bytesMax: bytesMax - bytes } as const;
-    for (const run of await store.connection.ask(request)) {
-      if (run === undefined) throw missing(partitionId, nextIndex);
-      const where = { partitionId, index: nextIndex, record: 'run', file: databaseName };
-      for (const entry of decoded(where, () => decodeRun(run))) {
-        if (entry.index < nextIndex) continue;
-        if (entry.index === endIndex) return entries;
-        if (entry.index > nextIndex) throw missing(partitionId, nextIndex);
-        bytes += payloadBytes(entry);
-        if (bytes > bytesMax && entries.length > 0) return entries;
-        entries.push(entry);
-        nextIndex += 1;
-      }
+  const found: CollectedEntries = { entries: [], bytes: 0 };
+  let index = fromIndex;
+  while (found.bytes <= bytesMax && partition.removalCount === removalCount) {
+    const rowIds = rowsOf(partition.runs, { fromIndex: index, endIndex });
+    if (rowIds.length === 0) throw missing(partitionId, index);
+    const request = { verb: 'read', rowIds, bytesMax: bytesMax - found.bytes } as const;
+    for (const bytes of await store.connection.ask(request)) {
+      if (bytes === undefined) throw missing(partitionId, index);
+      const where = { partitionId, index, record: 'run', file: databaseName };
+      const run = decoded(where, () => decodeRun(bytes));
+      if (collectRun(found, run, range)) return found.entries;
+      if (index === fromIndex + found.entries.length) throw missing(partitionId, index);
+      index = fromIndex + found.entries.length;
     }
   }
-  return entries;
+  return found.entries;
 }
 
 /** Rows of the runs in a range, at most as many as one request may have. */
@@ -459,7 +351,7 @@ function newTurns(countMax: number): Turns {
       try {
         return await task();
       } finally {
-        // Passes the turn on, or gives it back.
+        // The next waiting task takes the place of this one.
         const next = waiting.shift();
         if (next === undefined) count -= 1;
         else next();

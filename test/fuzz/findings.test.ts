@@ -41,7 +41,8 @@ import {
   partitionKey,
   runKey,
 } from '../../src/wal/rocksdb/keys.ts';
-import { findStore, segmentName } from '../../src/wal/segment/open.ts';
+import { segmentName } from '../../src/wal/segment/names.ts';
+import { findStore } from '../../src/wal/segment/open.ts';
 import {
   encodeBatchRecords,
   encodeMetadata,

@@ -42,7 +42,8 @@ import {
 import type { RocksDbHandle, RocksDbRow } from '../../src/wal/rocksdb/library.ts';
 import { marksIn } from '../../src/wal/rocksdb/recovery.ts';
 import { scanStore } from '../../src/wal/rocksdb/scan.ts';
-import { findStore, segmentName } from '../../src/wal/segment/open.ts';
+import { segmentName } from '../../src/wal/segment/names.ts';
+import { findStore } from '../../src/wal/segment/open.ts';
 import { readSegmentStore } from '../../src/wal/segment/reader.ts';
 import {
   decodeMetadata,

@@ -160,7 +160,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'The log store writes without a sync, and counts one.',
     profile: 'disk',
     seed: 2,
-    places: [{ function: 'put', beside: 'rocksdbWal', change: { property: 'sync', is: 'false' } }],
+    places: [{ function: 'putBatch', change: { property: 'sync', is: 'false' } }],
   },
   {
     id: 'replacement-counts-as-durable',
@@ -182,7 +182,7 @@ export const seededBugs: readonly SeededBug[] = [
     profile: 'disk',
     seed: 14,
     places: [
-      { function: 'checkNothingLost', beside: 'rocksdbWal', change: { condition: 'never' } },
+      { function: 'checkNothingLost', beside: 'proveLastBatch', change: { condition: 'never' } },
     ],
   },
   {

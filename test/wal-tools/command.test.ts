@@ -250,8 +250,8 @@ for (const engine of Object.keys(durableEngines)) {
     const refused = await begin();
     await refused.end();
     assert.equal(refused.said, 'WAL_LOCKED');
-    lock.release();
-    other.release();
+    lock.unlock();
+    other.unlock();
     const allowed = await begin();
     await allowed.end();
     assert.equal(allowed.said, 'open');

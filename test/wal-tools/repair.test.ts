@@ -28,7 +28,7 @@ import {
   surveyStore,
 } from '../../src/wal/closed/store-survey.ts';
 import { runKey } from '../../src/wal/rocksdb/keys.ts';
-import { namePattern } from '../../src/wal/segment/open.ts';
+import { segmentNumberOf } from '../../src/wal/segment/names.ts';
 import { StreamKind, tryReadRecord } from '../../src/wal/segment/record.ts';
 import { fakeService } from '../server/fake-node.ts';
 import { eventually, isReady, serveOptions, statusOf } from '../server/support.ts';
@@ -228,7 +228,7 @@ const damagedEngines = {
 
 /** Flips a bit in the last byte of the youngest run of a closed segment store that begins at `index`. */
 async function flipPayload(path: string, partitionId: number, index: number): Promise<void> {
-  const names = (await readdir(path)).filter((name) => namePattern.test(name)).sort();
+  const names = (await readdir(path)).filter((name) => segmentNumberOf(name) !== undefined).sort();
   for (const name of names.reverse()) {
     const file = join(path, name);
     const bytes = await readFile(file);

@@ -23,7 +23,7 @@ import { copyStore } from '../../src/wal/closed/store-copy.ts';
 import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
-import { segmentName } from '../../src/wal/segment/open.ts';
+import { segmentName } from '../../src/wal/segment/names.ts';
 import { readSegmentStore } from '../../src/wal/segment/reader.ts';
 import { readTrailer, trailerBytes } from '../../src/wal/segment/summary.ts';
 import { segmentWal } from '../../src/wal/segment.ts';

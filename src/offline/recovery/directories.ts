@@ -73,7 +73,7 @@ export async function buildMember(
 ): Promise<void> {
   // Only a run of this plan makes this name. A run that is still writing holds the lock.
   const draft = `${path}.unfinished-${plan.id}`;
-  (await lockStoreForReading(draft)).release();
+  (await lockStoreForReading(draft)).unlock();
   await rm(draft, { recursive: true, force: true });
   await buildStore({
     engine,

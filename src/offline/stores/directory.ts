@@ -58,7 +58,7 @@ function nearestPresent(path: string): string {
 async function stateOf(path: string, engine: DurableEngineName): Promise<DirectoryFacts['state']> {
   if (!(await holdsStore(path, durableEngines[engine].format))) return 'new';
   try {
-    (await lockStoreForReading(path)).release();
+    (await lockStoreForReading(path)).unlock();
   } catch (error) {
     if (isKommanderError(error, 'WAL_LOCKED')) return 'open';
     throw error;

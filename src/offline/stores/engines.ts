@@ -72,11 +72,11 @@ export async function openClosedStore(path: string): Promise<ClosedStore> {
       items: (only) => reader.items(only),
       async close() {
         await reader.close();
-        lock.release();
+        lock.unlock();
       },
     };
   } catch (error) {
-    lock.release();
+    lock.unlock();
     throw error;
   }
 }

@@ -7,7 +7,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import { checksumAfter } from '../../ports/checksum.ts';
 import type { SnapshotFacts, SnapshotReader, SnapshotStore } from '../../ports/snapshot-store.ts';
 import { closedDirectoryFiles } from '../directory/node-files.ts';
-import { isMissing } from '../files/files.ts';
+import { unlessMissing } from '../files/files.ts';
 import { fileSnapshots, finishedEnd, finishedFacts } from '../snapshots/snapshot-files.ts';
 
 const directoryName = 'snapshots';
@@ -20,7 +20,8 @@ const pieceBytesMax = 262_144;
  * @throws WAL_FAILED, DISK_FULL
  */
 export async function copySnapshots(sourcePath: string, target: SnapshotStore): Promise<void> {
-  if (!(await isThere(join(sourcePath, directoryName)))) return;
+  const directory = await unlessMissing(stat(join(sourcePath, directoryName)));
+  if (directory?.isDirectory() !== true) return;
   const files = closedDirectoryFiles(sourcePath, directoryName);
   const source = fileSnapshots(files);
   for (const { name, isFinished } of await source.list()) {
@@ -78,13 +79,4 @@ async function* piecesOf(reader: SnapshotReader): AsyncGenerator<Uint8Array> {
 /** The file of a snapshot, relative to the store's directory. */
 export function snapshotFileOf(name: string): string {
   return `${directoryName}/${name}${finishedEnd}`;
-}
-
-async function isThere(path: string): Promise<boolean> {
-  try {
-    return (await stat(path)).isDirectory();
-  } catch (error) {
-    if (isMissing(error)) return false;
-    throw error;
-  }
 }

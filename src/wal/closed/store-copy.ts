@@ -6,6 +6,7 @@ import { KommanderError } from '../../base/errors.ts';
 import type { LogBase, PartitionId, PartitionWrite, Wal } from '../../ports/wal.ts';
 import { type Entry, emptyConfState, type HardState, payloadBytesOf } from '../../raft/types.ts';
 import type { CompactionMark } from '../engine/record.ts';
+import { partitionIn } from '../engine/stored-partition.ts';
 import type { StoreItem } from './store-reader.ts';
 
 /** Maximum size of the payloads in one batch. */
@@ -49,7 +50,7 @@ export async function copyStore(items: AsyncIterable<StoreItem>, wal: Wal): Prom
     if (item.kind === 'metadata') copy.metadata.set(item.name, item.value.slice());
     else if (item.kind === 'run') await takeRun(copy, item.partitionId, item.entries);
     else {
-      const partition = pendingPartition(copy, item.partitionId);
+      const partition = partitionIn(copy.pending, item.partitionId, newPending);
       if (item.kind === 'hardState') partition.hardState = item.hardState;
       else if (item.kind === 'base') partition.base = item.base;
       else partition.mark = item.mark;
@@ -69,18 +70,8 @@ function damaged(what: string): KommanderError {
   });
 }
 
-function pendingPartition(copy: Copy, partitionId: PartitionId): PendingPartition {
-  const known = copy.pending.get(partitionId);
-  if (known !== undefined) return known;
-  const made = {
-    partitionId,
-    hardState: undefined,
-    base: undefined,
-    mark: undefined,
-    isBegun: false,
-  };
-  copy.pending.set(partitionId, made);
-  return made;
+function newPending(partitionId: PartitionId): PendingPartition {
+  return { partitionId, hardState: undefined, base: undefined, mark: undefined, isBegun: false };
 }
 
 async function takeRun(
@@ -90,7 +81,7 @@ async function takeRun(
 ): Promise<void> {
   if (copy.partition?.partitionId !== partitionId) {
     await endPartition(copy);
-    copy.partition = pendingPartition(copy, partitionId);
+    copy.partition = partitionIn(copy.pending, partitionId, newPending);
     await begin(copy, copy.partition);
   }
   const compactedIndex = copy.partition.mark?.index ?? 0;

@@ -1,12 +1,13 @@
 // How the tools (`kommander wal …`) read a closed store: without writing to its directory, and continuing after each
-// damaged place. Every durable engine has a reader beside its `open`, which refuses a damaged store as a whole. With
-// one wrong byte in it, `open` gives a node nothing, and the reader nearly everything.
+// damaged place. Every durable engine has a reader beside its `open`, which refuses a damaged store as a whole. From a store with one wrong byte, `open` returns nothing, while the reader returns nearly everything.
 
-import { ByteReader, MalformedBytesError } from '../../base/bytes.ts';
+import { ByteReader } from '../../base/bytes.ts';
+import { isKommanderError } from '../../base/errors.ts';
 import { readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import type { StoreDamage, StoreItem } from '../../ports/store-items.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import { decoded, unlessMalformed } from '../engine/damage.ts';
 
 export type { StoreDamage, StoreItem };
 
@@ -34,6 +35,28 @@ export function wholeDamage(what: string, file: string | undefined): StoreDamage
   };
 }
 
+/** The item for a damaged place. What `place` does not limit may have been affected. */
+export function damageItem(
+  what: string,
+  place: Partial<StoreDamage> = {},
+): Extract<StoreItem, { readonly kind: 'damage' }> {
+  return { kind: 'damage', damage: { ...wholeDamage(what, undefined), ...place } };
+}
+
+/** The item that `decode` returns, or the damage of the record with the name `record`. */
+export function recordItem<Item>(
+  record: string,
+  place: Partial<StoreDamage>,
+  decode: () => Item,
+): Item | StoreItem {
+  try {
+    return decoded({}, decode);
+  } catch (error) {
+    if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
+    return damageItem(`the ${record} is damaged: ${error.message}`, place);
+  }
+}
+
 /**
  * The damage of a run with a wrong checksum. If its header and the lengths of its records are consistent, the damage is
  * inside a payload, and the number of entries can be trusted.
@@ -44,25 +67,19 @@ export function damagedRun(run: {
   readonly bytes: Uint8Array;
   readonly file: string | undefined;
   readonly what: string;
-}): StoreDamage {
+}): ReturnType<typeof damageItem> {
   const { partitionId, firstIndex, bytes, file, what } = run;
-  const lastIndex = lastIndexOf(bytes, firstIndex);
-  return { partitionId, index: firstIndex, lastIndex, file, what, lost: 'entries' };
+  const lastIndex = unlessMalformed(() => lastIndexOf(bytes, firstIndex));
+  return damageItem(what, { partitionId, index: firstIndex, lastIndex, file, lost: 'entries' });
 }
 
 function lastIndexOf(bytes: Uint8Array, firstIndex: LogIndex): LogIndex | undefined {
-  try {
-    const header = readRunHeader(bytes);
-    if (header.firstIndex !== firstIndex || header.totalBytes !== bytes.byteLength)
-      return undefined;
-    const reader = new ByteReader(bytes, runHeaderBytes);
-    for (let count = 0; count < header.entryCount; count++) {
-      reader.skip(1);
-      reader.skip(reader.varint());
-    }
-    return reader.remaining === 0 ? firstIndex + header.entryCount - 1 : undefined;
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return undefined;
-    throw error;
+  const header = readRunHeader(bytes);
+  if (header.firstIndex !== firstIndex || header.totalBytes !== bytes.byteLength) return undefined;
+  const reader = new ByteReader(bytes, runHeaderBytes);
+  for (let count = 0; count < header.entryCount; count++) {
+    reader.skip(1);
+    reader.skip(reader.varint());
   }
+  return reader.remaining === 0 ? firstIndex + header.entryCount - 1 : undefined;
 }

@@ -5,6 +5,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import type { LogBase, PartitionId } from '../../ports/wal.ts';
 import type { Entry, HardState, LogIndex, Term, TermRun } from '../../raft/types.ts';
+import { partitionIn } from '../engine/stored-partition.ts';
 import type { StoreDamage, StoreItem } from './store-reader.ts';
 
 /** Summary of one partition. */
@@ -12,7 +13,7 @@ export interface SurveyedPartition {
   readonly partitionId: PartitionId;
   /** Undefined: there is none, or it is damaged. */
   readonly hardState: HardState | undefined;
-  /** Without the state itself. Undefined: there is none, or it is damaged. */
+  /** The base without its state. Undefined: there is none, or it is damaged. */
   readonly base: Omit<LogBase, 'data'> | undefined;
   /** Size of the state at the base. Undefined: none is stored. */
   readonly dataBytes: number | undefined;
@@ -21,7 +22,7 @@ export interface SurveyedPartition {
   /** First and last readable entry. Some between them may be damaged. 0 if there is none. */
   readonly firstIndex: LogIndex;
   readonly lastIndex: LogIndex;
-  /** Of the readable entries. */
+  /** The terms of the readable entries. */
   readonly termRuns: readonly TermRun[];
   readonly entryCount: number;
   /** Total size of the runs. */
@@ -34,7 +35,7 @@ export interface StoreSurvey {
   readonly metadata: ReadonlyMap<string, Uint8Array>;
   /** Ascending by id. */
   readonly partitions: readonly SurveyedPartition[];
-  /** Those of the whole store first, then by partition and index. At most `damagesMax`. */
+  /** Damage of the whole store comes first, the rest by partition and index. At most `damagesMax`. */
   readonly damages: readonly StoreDamage[];
   readonly damageCount: number;
 }
@@ -42,20 +43,12 @@ export interface StoreSurvey {
 /** Maximum number of damaged places in the list. */
 export const damagesMax = 10_000;
 
-interface PartitionSurvey {
-  readonly partitionId: PartitionId;
-  hardState: HardState | undefined;
-  base: Omit<LogBase, 'data'> | undefined;
-  dataBytes: number | undefined;
-  compactedIndex: LogIndex;
-  compactedTerm: Term;
-  firstIndex: LogIndex;
-  lastIndex: LogIndex;
+type Mutable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] };
+
+interface PartitionSurvey extends Mutable<Omit<SurveyedPartition, 'digest'>> {
   /** The next expected index. */
   nextIndex: LogIndex;
   readonly termRuns: TermRun[];
-  entryCount: number;
-  byteLength: number;
   readonly hash: Hash | undefined;
   /** Damaged places whose end is only known when the next run is read. */
   pending: StoreDamage[];
@@ -140,9 +133,7 @@ function takeDamage(survey: OngoingSurvey, damage: StoreDamage): void {
 }
 
 function partitionOf(survey: OngoingSurvey, partitionId: PartitionId): PartitionSurvey {
-  const known = survey.partitions.get(partitionId);
-  if (known !== undefined) return known;
-  const made: PartitionSurvey = {
+  return partitionIn(survey.partitions, partitionId, () => ({
     partitionId,
     hardState: undefined,
     base: undefined,
@@ -157,9 +148,7 @@ function partitionOf(survey: OngoingSurvey, partitionId: PartitionId): Partition
     byteLength: 0,
     hash: survey.isDigesting ? createHash('sha256') : undefined,
     pending: [],
-  };
-  survey.partitions.set(partitionId, made);
-  return made;
+  }));
 }
 
 function note(survey: OngoingSurvey, damage: StoreDamage): void {
@@ -197,7 +186,7 @@ function takeRun(
   for (const entry of run.entries) if (entry.index >= firstIndex) hashEntry(partition.hash, entry);
 }
 
-/** The log continues at `firstIndex`. Entries before it that no damage explains are missing. */
+/** The log continues at `firstIndex`. Entries before that index which no damage explains are missing. */
 function settlePending(
   survey: OngoingSurvey,
   partition: PartitionSurvey,
@@ -225,7 +214,7 @@ function missing(
   note(survey, { partitionId, ...range, file: undefined, what, lost: 'entries' });
 }
 
-/** There is no further run. The last damaged places reach as far as they say themselves, or to an unknown end. */
+/** Completes a partition after its last run. The last damaged places reach as far as they say themselves, or to an unknown end. */
 function finish(survey: OngoingSurvey, partition: PartitionSurvey): void {
   const { partitionId, base, compactedIndex, pending } = partition;
   let expected = partition.nextIndex;

@@ -1,5 +1,5 @@
 // Asks Linux whether this process still has its record lock on a file. `fcntl` does not tell a process about its own
-// locks, but `/proc/self/fdinfo` lists them with the descriptor that took them.
+// locks, but `/proc/self/fdinfo` lists each lock with the descriptor that took it.
 
 import { closeSync, fstatSync, openSync, readdirSync, readSync, statSync } from 'node:fs';
 
@@ -8,7 +8,7 @@ export interface LockProbe {
   close(): void;
 }
 
-/** Enough for the lines before the first lock. */
+/** This buffer holds all lines up to the first lock. */
 const text = Buffer.alloc(256);
 
 /** A probe for the lock that this process has on `file` now; undefined if the system does not tell. */
@@ -34,7 +34,7 @@ function isDescriptorOf(fd: number, file: { readonly dev: bigint; readonly ino: 
     const { dev, ino } = fstatSync(fd, { bigint: true });
     return dev === file.dev && ino === file.ino;
   } catch {
-    // It was closed since the listing.
+    // The descriptor was closed since the listing.
     return false;
   }
 }

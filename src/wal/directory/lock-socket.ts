@@ -1,6 +1,5 @@
 // The second lock of a store, on Linux: a socket in the abstract namespace, named after the directory. Unlike the lock
-// on the file `LOCK`, nothing but its holder or the end of the process releases it. It cannot replace that lock: earlier
-// releases do not know it, and processes in another network namespace do not see it.
+// on the file `LOCK`, the socket stays taken until its holder closes it or the process ends. The socket cannot replace the file lock: earlier releases do not know the socket, and processes in another network namespace do not see it.
 
 import { once } from 'node:events';
 import { type BigIntStats, closeSync, fstatSync, openSync, statSync } from 'node:fs';
@@ -13,11 +12,11 @@ const nameLength = 107;
 /**
  * Takes the socket of the directory `path`. Where there are no such sockets, or they are forbidden, it takes nothing.
  *
- * @returns what releases it; undefined if somebody else has it
+ * @returns the function that frees the socket; undefined if somebody else has the socket
  */
 export async function tryTakeSocket(path: string): Promise<(() => void) | undefined> {
   if (process.platform !== 'linux') return () => {};
-  // While the directory is open, no other one gets its number.
+  // While the directory is open, no other directory gets its inode number.
   const directory = openSync(path, 'r');
   const server = createServer((socket) => socket.destroy()).unref();
   try {
@@ -27,7 +26,7 @@ export async function tryTakeSocket(path: string): Promise<(() => void) | undefi
     closeSync(directory);
     return (error as NodeJS.ErrnoException).code === 'EADDRINUSE' ? undefined : () => {};
   }
-  // A connection that cannot be accepted takes nothing from the lock.
+  // A connection that cannot be accepted does not weaken the lock.
   server.on('error', () => {});
   return () => {
     server.close();

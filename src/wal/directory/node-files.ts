@@ -1,4 +1,4 @@
-// The files of a store in a real directory: its lock and its names. `node-file.ts` reads, writes and syncs one of them.
+// The files of a store in a real directory: its lock and its names. `node-file.ts` reads, writes and syncs a single file.
 
 import { randomInt } from 'node:crypto';
 import * as fs from 'node:fs';
@@ -6,7 +6,7 @@ import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { hasDirectWrites } from '../files/direct-writes.ts';
 import { type DiskPace, newPace } from '../files/disk-pace.ts';
-import { type FileEntry, type Files, isMissing } from '../files/files.ts';
+import { type FileEntry, type Files, unlessMissing } from '../files/files.ts';
 import { freeBytesGauge } from '../files/free-bytes.ts';
 import { type Disk, openStoredFile } from '../files/node-file.ts';
 import { importSqlite } from './node-sqlite.ts';
@@ -27,7 +27,7 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
     },
     checkClaim: () => lock?.check(),
     async release() {
-      lock?.release();
+      lock?.unlock();
       lock = undefined;
     },
     secretNumber: () => randomInt(2 ** 47) * 32,
@@ -54,7 +54,7 @@ export function directoryFiles(storePath: string, name: string): Files {
   };
 }
 
-/** The same files of a closed store, for reading only. Creates nothing and works on read-only files. */
+/** The files in directory `name` of a closed store, for reading only. Creates nothing and works on read-only files. */
 export function closedDirectoryFiles(storePath: string, name: string): Files {
   return {
     async claim() {},
@@ -79,8 +79,9 @@ function filesIn(
     async list() {
       const found: FileEntry[] = [];
       for (const name of await names()) {
-        const byteLength = await byteLengthOf(join(path, name));
-        if (byteLength !== undefined) found.push({ name, byteLength });
+        // Some file systems keep a removed file under another name until it is closed, so a name may be gone again.
+        const stats = await unlessMissing(stat(join(path, name)));
+        if (stats !== undefined) found.push({ name, byteLength: stats.size });
       }
       return found;
     },
@@ -99,14 +100,4 @@ function filesIn(
     },
     syncNames: () => syncDirectory(path),
   };
-}
-
-/** Undefined if it is gone: some file systems keep removed files under other names for as long as they are open. */
-async function byteLengthOf(file: string): Promise<number | undefined> {
-  try {
-    return (await stat(file)).size;
-  } catch (error) {
-    if (isMissing(error)) return undefined;
-    throw error;
-  }
 }

@@ -9,7 +9,7 @@ type Sqlite = typeof import('node:sqlite');
 let loading: Promise<Sqlite> | undefined;
 
 /**
- * The module, without its warning.
+ * Loads the module without its warning.
  *
  * @throws MISSING_DEPENDENCY this Node.js does not have it, or only with a flag
  */
@@ -18,7 +18,7 @@ export function importSqlite(): Promise<Sqlite> {
   return loading;
 }
 
-/** Deno's `exec` gives only SQLite's text for a result. These are the ones that the stores tell apart. */
+/** Deno's `exec` gives only SQLite's text for a result. These are the results that the stores tell apart. */
 const codesOfTexts: ReadonlyMap<string, number> = new Map([
   ['database is locked', 5],
   ['database disk image is malformed', 11],

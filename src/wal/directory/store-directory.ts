@@ -1,5 +1,4 @@
-// The directory of a durable log store. Only its owner has access to it. The file `KOMMANDER` names the engine and the
-// version that wrote it, so that no engine mistakes the files of another one for an empty store.
+// The directory of a durable log store. Only its owner has access to it. The file `KOMMANDER` names the engine and the version that wrote the store, so that no engine mistakes the files of another one for an empty store.
 
 import { closeSync, fsync, openSync } from 'node:fs';
 import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
@@ -22,7 +21,7 @@ export interface StoreFormat {
 }
 
 /**
- * The directory in the options of a log store. It is checked because programs in JavaScript may pass anything.
+ * The directory in the options of a log store. The option is checked because programs in JavaScript may pass anything.
  *
  * @throws INVALID_OPTION
  */
@@ -121,7 +120,7 @@ export async function readStoreFormat(path: string): Promise<StoreFormat> {
 }
 
 /**
- * The same, but undefined if there is no log store or no directory.
+ * Like `readStoreFormat`, but the result is undefined if there is no log store or no directory.
  *
  * @throws WAL_VERSION, WAL_FAILED
  */
@@ -160,13 +159,13 @@ function formatIn(text: string): StoreFormat | undefined {
   return engine === undefined ? undefined : { engine, version: Number(version) };
 }
 
-/** Marks a store as unfinished while it is filled. Until `publishMark`, it cannot be opened. */
+/** Marks a store as unfinished while it is filled. Until `publishMark`, the store cannot be opened. */
 export async function withholdMark(path: string): Promise<void> {
   await rename(join(path, markName), join(path, unfinishedName));
   await syncDirectory(path);
 }
 
-/** Marks the store as finished. After this, it survives a power loss as a whole. */
+/** Marks the store as finished. After this, the whole store survives a power loss. */
 export async function publishMark(path: string): Promise<void> {
   await rename(join(path, unfinishedName), join(path, markName));
   await syncDirectory(path);
@@ -248,7 +247,7 @@ export async function syncDirectory(path: string): Promise<void> {
   if (process.platform === 'win32') return;
   // The permission model lets only a handle sync.
   if ('permission' in process) return syncFile(path);
-  // Only the sync waits for the disk.
+  // Only the sync waits for the disk, so only the sync runs in the thread pool.
   const fd = openSync(path, 'r');
   try {
     await promisify(fsync)(fd);

@@ -1,14 +1,13 @@
-// Makes sure that only one process has a store open. Node.js has no file locks, so SQLite takes one. The operating
-// system releases it when the process ends in any way, and it also works between containers that share a directory.
+// Makes sure that only one process has a store open. Node.js has no file locks, so SQLite takes one. The operating system drops that lock when the process ends in any way, and the lock also works between containers that share a directory.
 // But a process also loses such a lock when it closes any descriptor of the file, for example after copying it. So the
 // owner checks its lock and takes it again, and meanwhile a second lock keeps others out (`lock-socket.ts`).
 
-import { statSync, utimesSync } from 'node:fs';
-import { access } from 'node:fs/promises';
+import { existsSync, statSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import process from 'node:process';
 import type { DatabaseSync } from 'node:sqlite';
 import { KommanderError } from '../../base/errors.ts';
+import { storeFailure } from '../files/files.ts';
 import { openLockProbe } from './lock-probe.ts';
 import { isSocketTaken, tryTakeSocket } from './lock-socket.ts';
 import { importSqlite, sqliteCodeOf } from './node-sqlite.ts';
@@ -24,7 +23,7 @@ const takeLock = 'PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE';
 const renewalMs = 1_000;
 
 export interface StoreLock {
-  release(): void;
+  unlock(): void;
 }
 
 export interface WriterLock extends StoreLock {
@@ -35,29 +34,29 @@ export interface WriterLock extends StoreLock {
 /**
  * Takes the lock of the store in directory `path`.
  *
- * @throws WAL_LOCKED another process, or another store of this one, has it
+ * @throws WAL_LOCKED another process, or another store of this process, has the lock
  * @throws DISK_FULL there is no space for the lock file
  * @throws WAL_FAILED it cannot be created or locked
  */
 export async function lockStore(path: string): Promise<WriterLock> {
   const { DatabaseSync } = await importSqlite();
   const file = join(path, lockName);
-  // First, so that a process which is refused does not take a dropped lock from under its owner.
-  const releaseSocket = await tryTakeSocket(path);
-  if (releaseSocket === undefined) throw openElsewhere(path, undefined);
+  // The socket is taken first, so that a process which is refused does not take a dropped lock from under its owner.
+  const freeSocket = await tryTakeSocket(path);
+  if (freeSocket === undefined) throw openElsewhere(path, undefined);
   let database: DatabaseSync | undefined;
   try {
     database = new DatabaseSync(file);
     database.exec(takeLock);
-    return heldLock(database, file, releaseSocket);
+    return heldLock(database, file, freeSocket);
   } catch (cause) {
     database?.close();
-    releaseSocket();
+    freeSocket();
     throw isBusy(cause) ? openElsewhere(path, cause) : notLocked(path, cause);
   }
 }
 
-function heldLock(database: DatabaseSync, file: string, releaseSocket: () => void): WriterLock {
+function heldLock(database: DatabaseSync, file: string, freeSocket: () => void): WriterLock {
   const stampNs = stamp(file);
   const probe = openLockProbe(file);
   let takenMs = performance.now();
@@ -75,22 +74,22 @@ function heldLock(database: DatabaseSync, file: string, releaseSocket: () => voi
       if (modifiedNs(file) !== stampNs) throw lostLock(undefined);
       takenMs = performance.now();
     },
-    release() {
+    unlock() {
       if (!database.isOpen) return;
       probe?.close();
       database.close();
-      releaseSocket();
+      freeSocket();
     },
   };
 }
 
-/** Leaves a trace for an owner that has lost the lock without knowing it. @returns the new time of the file */
+/** Sets the time of the file, so that an owner which has lost the lock unknowingly sees that another process was here. @returns the new time of the file */
 function stamp(file: string): bigint {
   try {
     const seconds = Date.now() / 1_000;
     utimesSync(file, seconds, seconds);
   } catch {
-    // Only the owner of the file may set its time. The lock works without the trace.
+    // Only the owner of the file may set its time. The lock works without the new time.
   }
   return modifiedNs(file);
 }
@@ -115,7 +114,7 @@ function openElsewhere(path: string, cause: unknown): KommanderError {
 }
 
 /**
- * Prevents processes from opening the store in directory `path` until the lock is released. Writes nothing. Readers
+ * Prevents processes from opening the store in directory `path` until `unlock` is called. Writes nothing. Readers
  * share the lock file, and every engine needs it exclusively (RocksDB's own lock covers the same bytes).
  *
  * @throws WAL_LOCKED a process has the store open
@@ -125,7 +124,7 @@ export async function lockStoreForReading(path: string): Promise<StoreLock> {
   if (await isSocketTaken(path)) throw inUse(path, undefined);
   const file = join(path, lockName);
   // Every engine creates the file first. If there is none, the store is not open.
-  if (!(await isThere(file))) return { release: () => {} };
+  if (!existsSync(file)) return { unlock: () => {} };
   const { DatabaseSync } = await importSqlite();
   try {
     const database = new DatabaseSync(file, { readOnly: true });
@@ -136,7 +135,7 @@ export async function lockStoreForReading(path: string): Promise<StoreLock> {
       database.close();
       throw error;
     }
-    return { release: () => database.close() };
+    return { unlock: () => database.close() };
   } catch (cause) {
     throw isBusy(cause) ? inUse(path, cause) : notLocked(path, cause);
   }
@@ -149,23 +148,11 @@ function inUse(path: string, cause: unknown): KommanderError {
   );
 }
 
-async function isThere(file: string): Promise<boolean> {
-  try {
-    await access(file);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
 function isBusy(cause: unknown): boolean {
   return sqliteCodeOf(cause) === busyCode;
 }
 
 function notLocked(path: string, cause: unknown): KommanderError {
-  return new KommanderError(`the log store ${path} cannot be locked: ${String(cause)}`, {
-    code: sqliteCodeOf(cause) === fullCode ? 'DISK_FULL' : 'WAL_FAILED',
-    details: { path },
-    cause,
-  });
+  const code = sqliteCodeOf(cause) === fullCode ? 'DISK_FULL' : 'WAL_FAILED';
+  return storeFailure(path, 'cannot be locked', cause, code);
 }

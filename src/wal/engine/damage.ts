@@ -29,7 +29,17 @@ export function decoded<T>(where: RecordPlace, decode: () => T): T {
   }
 }
 
-/** An entry that should be stored is not. */
+/** The result of `decode`; undefined if the bytes are malformed. */
+export function unlessMalformed<T>(decode: () => T): T | undefined {
+  try {
+    return decode();
+  } catch (error) {
+    if (error instanceof MalformedBytesError) return undefined;
+    throw error;
+  }
+}
+
+/** The error for an entry that should be stored, but is not. */
 export function missing(partitionId: PartitionId, index: LogIndex): KommanderError {
   return corrupt('the entry is missing', { partitionId, index, record: 'run' });
 }

@@ -3,20 +3,17 @@
 // checked here; their checksums are checked when they are read.
 
 import { readRunHeader } from '../../ports/run.ts';
+import type { StoreItem } from '../../ports/store-items.ts';
 import type { PartitionId, StoredPartition } from '../../ports/wal.ts';
 import type { LogIndex, TermRun } from '../../raft/types.ts';
 import { corrupt, decoded, missing } from './damage.ts';
+import type { IndexedPartition } from './run-index.ts';
 import { addRun, type IndexedRun, lastRun, type RunIndex } from './run-index.ts';
 import { emptyPartition } from './stored-partition.ts';
 
-export interface ScannedPartition<Place extends string = never> {
-  readonly stored: StoredPartition;
-  readonly runs: RunIndex<Place>;
-}
-
 /** A partition that is being read. */
 export interface PartitionScan<Place extends string = never> {
-  /** Except `lastIndex` and `termRuns`, which are collected below. */
+  /** The state so far. Its `lastIndex` and `termRuns` are collected in the fields below. */
   stored: StoredPartition;
   lastIndex: LogIndex;
   readonly runs: RunIndex<Place>;
@@ -29,6 +26,21 @@ export function newPartitionScan<Place extends string>(
   runs: RunIndex<Place>,
 ): PartitionScan<Place> {
   return { stored: emptyPartition(partitionId), lastIndex: 0, runs, termRuns: [] };
+}
+
+/** Adds a record of the partition: its hard state, base or compaction mark. */
+export function addScannedRecord<Place extends string>(
+  partition: PartitionScan<Place>,
+  record: Extract<StoreItem, { readonly kind: 'hardState' | 'base' | 'compaction' }>,
+): void {
+  const { stored } = partition;
+  if (record.kind === 'hardState') partition.stored = { ...stored, hardState: record.hardState };
+  else if (record.kind === 'base') partition.stored = { ...stored, base: record.base };
+  else {
+    const { index, term } = record.mark;
+    partition.stored = { ...stored, compactedIndex: index, compactedTerm: term };
+    partition.lastIndex = index;
+  }
 }
 
 /**
@@ -63,13 +75,13 @@ export function addScannedRun<Place extends string>(
 }
 
 /**
- * The partition, after its last run.
+ * Completes a partition whose last run has been added.
  *
  * @throws WAL_CORRUPT its base is outside of its log
  */
 export function finishScan<Place extends string>(
   partition: PartitionScan<Place>,
-): ScannedPartition<Place> {
+): IndexedPartition<Place> {
   const { lastIndex, termRuns, runs } = partition;
   const stored: StoredPartition = { ...partition.stored, lastIndex, termRuns };
   const { partitionId, base, compactedIndex } = stored;

@@ -14,12 +14,12 @@ import {
   type WalBatch,
   type WalContents,
   type WalEvents,
-  type WalStats,
 } from '../../ports/wal.ts';
 import type { Entry } from '../../raft/types.ts';
 import { removalCheck } from '../directory/removed-store.ts';
-import { isOutOfSpace } from '../files/files.ts';
+import { isOutOfSpace, storeFailure } from '../files/files.ts';
 import { diskSpaceAt } from '../files/free-bytes.ts';
+import { statsAfter } from './reserve.ts';
 import { afterBatch } from './stored-partition.ts';
 
 /** Events of a store between two calls. */
@@ -28,13 +28,13 @@ export interface StoreEvents extends WalEvents {
   failed(cause: unknown): void;
 }
 
-/** An engine. `Store` is its open store. Errors of its functions make the store WAL_FAILED, unless stated otherwise. */
+/** An engine. `Store` is its open store. An error of one of the functions makes the store WAL_FAILED, unless stated otherwise. */
 export interface StoreEngine<Store> {
   readonly path: string;
   readonly snapshots: SnapshotStore;
   /** Whether `path` is a directory of a real file system, and not of a simulated disk. */
   readonly isOnDisk: boolean;
-  /** If it fails, nothing stays open, and it can be called again. A KommanderError is passed on unchanged. */
+  /** After a failure nothing stays open, and `open` can be called again. A KommanderError is passed on unchanged. */
   open(events: StoreEvents): Promise<{ readonly store: Store; readonly contents: WalContents }>;
   stored(store: Store, partitionId: PartitionId): StoredPartition | undefined;
   blockedMs?(store: Store): number | undefined;
@@ -68,10 +68,10 @@ export interface StoreEngine<Store> {
 
 /** How long an idle store may be without a lock that its process has dropped (`store-lock.ts`). */
 const lockCheckMs = 100;
-/** No process opens a store in this time. So a write that follows another at once is only checked at its end. */
+/** No process can open a store in this time. So for a write that follows another at once, the lock is checked only at the end. */
 const lockTrustMs = 1;
 
-/** The log store with this engine. */
+/** Makes a log store of an engine. */
 export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   const { path, snapshots } = engine;
   let opening: Promise<{ readonly store: Store; readonly contents: WalContents }> | undefined;
@@ -82,7 +82,7 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   let lockTimer: NodeJS.Timeout | undefined;
   let writtenMs = 0;
   let isWriting = false;
-  /** Only made when `close` has to wait for a write. */
+  /** Created only when `close` has to wait for a write. */
   let writeEnd: PromiseWithResolvers<void> | undefined;
   const reading = new Set<Promise<unknown>>();
   let stats = noWalStats;
@@ -95,11 +95,7 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
 
   function fail(cause: unknown): KommanderError {
     if (failure === undefined) {
-      failure = new KommanderError(`the log store ${path} failed: ${String(cause)}`, {
-        code: 'WAL_FAILED',
-        details: { path },
-        cause,
-      });
+      failure = storeFailure(path, 'failed', cause);
       if (store !== undefined) engine.unblockReads?.(store);
     }
     return failure;
@@ -133,7 +129,9 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
       return opened.contents;
     } catch (error) {
       opening = undefined;
-      throw isKommanderError(error) ? error : failedToOpen(path, error);
+      if (isKommanderError(error)) throw error;
+      const code = isOutOfSpace(error) ? 'DISK_FULL' : 'WAL_FAILED';
+      throw storeFailure(path, 'cannot be opened', error, code);
     }
   }
 
@@ -151,7 +149,7 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
         checkNotRemoved();
         engine.checkLock?.(current);
         writtenMs = performance.now();
-        if (byteLength !== undefined) stats = countedIn(stats, batch, byteLength);
+        if (byteLength !== undefined) stats = statsAfter(stats, batch, byteLength);
       } catch (error) {
         throwWriteError(error);
       }
@@ -182,10 +180,10 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     }
   }
 
-  async function release(): Promise<void> {
+  async function closeStore(): Promise<void> {
     const before = opening;
     await Promise.allSettled([before]);
-    // Nothing was opened. Another `open` may already be running and must not be disturbed.
+    // The earlier `open` has failed. Another `open` may already be running and must not be disturbed.
     if (opening !== before) return;
     const last = must(store, 'what was opened is there');
     store = undefined;
@@ -208,7 +206,7 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   async function close(): Promise<void> {
     // There is nothing to close. An `open` that follows immediately must not be disturbed.
     if (opening === undefined && closing === undefined) return;
-    closing ??= release();
+    closing ??= closeStore();
     try {
       await closing;
     } finally {
@@ -230,23 +228,5 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     space,
     blockedMs,
     close,
-  };
-}
-
-function failedToOpen(path: string, cause: unknown): KommanderError {
-  return new KommanderError(`the log store ${path} cannot be opened: ${String(cause)}`, {
-    code: isOutOfSpace(cause) ? 'DISK_FULL' : 'WAL_FAILED',
-    details: { path },
-    cause,
-  });
-}
-
-function countedIn(stats: WalStats, { writes, sync }: WalBatch, byteLength: number): WalStats {
-  const entryCount = writes.reduce((sum, { entries }) => sum + entries.length, 0);
-  return {
-    writeCount: stats.writeCount + 1,
-    syncCount: stats.syncCount + (sync ? 1 : 0),
-    entryCount: stats.entryCount + entryCount,
-    bytesWritten: stats.bytesWritten + byteLength,
   };
 }

@@ -1,5 +1,4 @@
-// What a batch does to the log of one partition, as a pure function: the rules of the port (`ports/wal.ts`). Every
-// engine calls it before it stores anything. So a batch that breaks a rule changes nothing, and all engines agree on
+// What a batch does to the log of one partition, as a pure function: the rules of the port (`ports/wal.ts`). Every engine applies these rules before it stores anything. So a batch that breaks a rule changes nothing, and all engines agree on
 // the result.
 
 import { assert, must } from '../../base/assert.ts';
@@ -25,7 +24,8 @@ import {
 /** The base of a log that begins at index 1. */
 const emptyBase: LogBase = { index: 0, term: 0, confState: emptyConfState, data: undefined };
 
-const partitionIdEnd = 0x8000_0000;
+/** One more than the largest partition id. */
+export const partitionIdEnd = 0x8000_0000;
 
 /** A partition without any stored data. */
 export function emptyPartition(partitionId: PartitionId): StoredPartition {
@@ -78,15 +78,18 @@ export function afterBatch(
 }
 
 /**
- * Checks that a range can be read.
+ * The partition from which `range` is read.
  *
- * @throws INVALID_ARGUMENT it is empty, or not all of it is stored; `details` says what is stored
+ * @throws INVALID_ARGUMENT the range is empty, or not all of it is stored; `details` says what is stored
  */
-export function checkReadRange(stored: StoredPartition | undefined, range: ReadRange): void {
-  const compactedIndex = stored?.compactedIndex ?? 0;
-  const lastIndex = stored?.lastIndex ?? 0;
-  const { partitionId, fromIndex, endIndex } = range;
-  if (fromIndex > compactedIndex && fromIndex < endIndex && endIndex <= lastIndex + 1) return;
+export function partitionToRead<Partition extends { readonly stored: StoredPartition }>(
+  partitions: ReadonlyMap<PartitionId, Partition>,
+  { partitionId, fromIndex, endIndex }: ReadRange,
+): Partition {
+  const partition = partitions.get(partitionId);
+  const { compactedIndex = 0, lastIndex = 0 } = partition?.stored ?? {};
+  if (fromIndex > compactedIndex && fromIndex < endIndex && endIndex <= lastIndex + 1)
+    return must(partition, 'a range with entries is of a stored partition');
   throw new KommanderError(
     `entries ${fromIndex} … ${endIndex - 1} of partition ${partitionId} are not stored: ` +
       `it has ${compactedIndex + 1} … ${lastIndex}`,
@@ -95,6 +98,20 @@ export function checkReadRange(stored: StoredPartition | undefined, range: ReadR
       details: { argument: 'range', partitionId, fromIndex, endIndex, compactedIndex, lastIndex },
     },
   );
+}
+
+/** The partition with this id. If the table has none yet, `create` makes one, which is added. */
+export function partitionIn<Partition>(
+  partitions: Map<PartitionId, Partition>,
+  partitionId: PartitionId,
+  create: (partitionId: PartitionId) => Partition,
+): Partition {
+  let partition = partitions.get(partitionId);
+  if (partition === undefined) {
+    partition = create(partitionId);
+    partitions.set(partitionId, partition);
+  }
+  return partition;
 }
 
 /**
@@ -151,7 +168,7 @@ function afterAppend(stored: StoredPartition, entries: readonly Entry[]): Stored
   assert(first.index > stored.base.index, 'entries up to the base are settled');
   const termRuns = termRunsAfter(stored, entries);
   const lastIndex = (entries[entries.length - 1] as Entry).index;
-  // Spelled out, because a spread costs several times as much.
+  // The fields are spelled out, because a spread costs several times as much.
   const { partitionId, hardState, base, compactedIndex, compactedTerm } = stored;
   return { partitionId, hardState, base, compactedIndex, compactedTerm, lastIndex, termRuns };
 }
@@ -170,7 +187,7 @@ function termRunsAfter(stored: StoredPartition, entries: readonly Entry[]): read
     // The first stored entry starts a run, even if the removed entry before it had the same term.
     if (runs.at(-1)?.term !== entry.term) runs.push({ firstIndex: entry.index, term: entry.term });
   }
-  // A copy has no spare room, which adds up over thousands of partitions.
+  // A copy has no spare capacity, which would add up over thousands of partitions.
   return runs.slice();
 }
 

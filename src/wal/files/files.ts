@@ -1,18 +1,19 @@
-// What the engines with files of their own need from a file system. `node-files.ts` implements it for a real one. The
+// What the engines with files of their own need from a file system. `directory/node-files.ts` implements the interface for a real disk. The
 // simulator has a disk that loses what was not synced.
 
 import { constants } from 'node:os';
+import { KommanderError } from '../../base/errors.ts';
 
 /** The files of one store, by name. Names contain no directory. */
 export interface Files {
   /** Creates the directory for its owner only, and locks it for this process until `release`. @throws WAL_LOCKED */
   claim(): Promise<void>;
-  /** Throws if the lock of `claim` has not kept another process out. Absent: it always does. */
+  /** Throws if the lock of `claim` has not kept another process out. Absent if the lock is always reliable. */
   checkClaim?(): void;
-  /** Idempotent. */
+  /** Unlocks the directory. Idempotent. */
   release(): Promise<void>;
   list(): Promise<readonly FileEntry[]>;
-  /** The names of `list`, if they are cheaper without the sizes. */
+  /** The names that `list` would return. Present if names are cheaper to get without their sizes. */
   names?(): Promise<readonly string[]>;
   /**
    * Opens a file for reading and writing. With `create` the file must not exist yet, without it the file must exist:
@@ -30,7 +31,7 @@ export interface Files {
   syncNames(): Promise<void>;
   /** A number below 2^52 that nobody can guess. Absent on a simulated disk, whose runs must repeat. */
   secretNumber?(): number;
-  /** What this process may still write. Absent: the disk cannot tell. */
+  /** How many bytes this process may still write. Absent if the disk cannot tell. */
   freeBytes?(): number;
   /** For how long syncs, writes and reads have blocked the event loop since `claim`. */
   blockedMs?(): number;
@@ -41,19 +42,18 @@ export interface FileEntry {
   readonly byteLength: number;
 }
 
-/** If any of these fails, the content of the written range is unknown. */
+/** An open file. If a call fails, the content of the written range is unknown. */
 export interface StoredFile {
   /** Size of the file when it was opened. */
   readonly byteLength: number;
-  /** Whether it was opened for writes that bypass the page cache. */
+  /** Whether the file was opened for writes that bypass the page cache. */
   readonly isDirect?: boolean;
   /** Writes the parts one after another, starting at `position`. The file grows if necessary. */
   write(parts: readonly Uint8Array[], position: number): Promise<void>;
   /** After this, earlier writes survive a power loss (`fdatasync`). */
   sync(): Promise<void>;
   /**
-   * Returns fewer bytes at the end of the file. The result belongs to the caller: it is part of `buffer` if that is
-   * large enough, and otherwise a new array.
+   * Returns fewer bytes at the end of the file. The result belongs to the caller: it is part of `buffer` if the buffer is large enough, and otherwise a new array.
    */
   read(
     range: { readonly position: number; readonly byteLength: number },
@@ -82,8 +82,29 @@ export function isMissing(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'ENOENT';
 }
 
-/** Whether an error says that the disk is full or a quota is used up. Node.js has no name for the second one. */
+/** Whether an error says that the disk is full or a quota is used up. Node.js has no error code for an exceeded quota. */
 export function isOutOfSpace(error: unknown): boolean {
   if (!(error instanceof Error) || !('code' in error)) return false;
   return error.code === 'ENOSPC' || ('errno' in error && error.errno === -constants.errno.EDQUOT);
+}
+
+/** The result of a call on a file; undefined if there is no such file. */
+export async function unlessMissing<Result>(call: Promise<Result>): Promise<Result | undefined> {
+  try {
+    return await call;
+  } catch (error) {
+    if (isMissing(error)) return undefined;
+    throw error;
+  }
+}
+
+/** The error for a store that `what` ("cannot be read") because of an error of the system. */
+export function storeFailure(
+  path: string,
+  what: string,
+  cause: unknown,
+  code: 'WAL_FAILED' | 'DISK_FULL' = 'WAL_FAILED',
+): KommanderError {
+  const message = `the log store ${path} ${what}: ${String(cause)}`;
+  return new KommanderError(message, { code, details: { path }, cause });
 }

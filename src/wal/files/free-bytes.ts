@@ -59,11 +59,11 @@ export function freeBytesAt(path: string): number {
   return diskSpaceAt(path)?.freeBytes ?? Number.POSITIVE_INFINITY;
 }
 
-/** No disk loses this much in `plentySeconds` by being written. */
+/** No disk can be written so fast that it loses this much free space in `plentySeconds`. */
 const plentyBytes = 4_294_967_296;
 const plentySeconds = 0.1;
 
-/** Makes a function that gives the free bytes at `path`. While there are plenty, it asks only now and then. */
+/** Makes a function that gives the free bytes at `path`. While there are plenty, the function asks the system only once in `plentySeconds`. */
 export function freeBytesGauge(path: string): () => number {
   let freeBytes = 0;
   let askedSeconds = 0;

@@ -10,7 +10,7 @@ import type { StoredFile } from './files.ts';
 
 /** Buffers in one system call. */
 const partsMax = 512;
-/** Bytes that are written to a file in a row on the calling thread. The next write runs in the thread pool, so others get a turn. */
+/** Bytes that are written to a file in a row on the calling thread. The next write runs in the thread pool, so that other work gets a turn. */
 const inlineBytesMax = 1_048_576;
 /** A sync of more bytes runs in the thread pool, and says nothing about the time of a short one. */
 const inlineSyncBytesMax = 262_144;
@@ -27,7 +27,7 @@ const openFile = promisify(fs.open);
 export interface Disk {
   /** Undefined: all syncs and reads run in the thread pool. */
   readonly pace: DiskPace | undefined;
-  /** For direct writes, and not in use. There are as many as files were written at the same time. */
+  /** The idle buffers for direct writes. There are as many as files were written at the same time. */
   readonly buffers: Uint8Array[];
 }
 
@@ -36,13 +36,13 @@ interface OpenFile extends Disk {
   readonly fd: number;
   /** The owner of `fd` under Node.js's permission model, which lets only a handle sync, in the thread pool. */
   readonly handle: fs.promises.FileHandle | undefined;
-  /** Its size when it was opened. */
+  /** The size of the file when it was opened. */
   readonly byteLength: number;
-  /** Once it is false, it stays so. */
+  /** Whether writes bypass the page cache. Once false, it stays false. */
   isDirect: boolean;
   /** Opened by the first direct write. */
   directFd: number | undefined;
-  /** Where the last direct append ended, and what its last block holds before that. */
+  /** Where the last direct append ended, and what its last block holds before that position. */
   tail: { readonly end: number; readonly bytes: Uint8Array } | undefined;
   inlineBytes: number;
   unsyncedBytes: number;
@@ -132,7 +132,7 @@ async function writeDirectly(
   }
 }
 
-/** What the block holds before `position`. Beyond the end of the file, that is zeros. */
+/** What the block holds before `position`. Bytes beyond the end of the file are zeros. */
 async function headOf(file: OpenFile, position: number): Promise<Uint8Array> {
   const head = new Uint8Array(position - blockStart(position));
   await read(file, { position: blockStart(position), byteLength: head.length }, head);
@@ -153,7 +153,7 @@ async function writePooled(
     done += (await writev(fd, some, position + done)).bytesWritten;
 }
 
-/** Also after direct writes: they may be in the cache of the disk. */
+/** Direct writes need a sync too, because they may still be in the cache of the disk. */
 async function sync(file: OpenFile): Promise<void> {
   const { fd, handle, pace, directMs, unsyncedBytes } = file;
   file.inlineBytes = 0;

@@ -25,7 +25,7 @@ export interface RocksDbDirectory {
    * Creates the directory, or checks that this engine wrote it. @throws WAL_VERSION, WAL_CORRUPT, DISK_FULL, WAL_FAILED
    */
   claim(): Promise<void>;
-  /** Locks the claimed directory. Absent or undefined: RocksDB's own lock has to do. @throws WAL_LOCKED, DISK_FULL, WAL_FAILED */
+  /** Locks the claimed directory. If the method is absent or gives undefined, only RocksDB's own lock protects the store. @throws WAL_LOCKED, DISK_FULL, WAL_FAILED */
   lock?(): Promise<WriterLock | undefined>;
   /** Where a log of the closed store ends with bytes that RocksDB will drop. */
   unreadableEnd?(): Promise<UnreadableEnd | undefined>;
@@ -46,9 +46,9 @@ export interface RocksDbDirectory {
 }
 
 export interface RocksDbReserve {
-  /** Frees the space if the closed store could not be opened without it. Returns whether it did. */
+  /** Frees the space if the closed store could not be opened without it. Returns whether the space was freed. */
   makeRoomToOpen(freeBytes: number): Promise<boolean>;
-  /** Reserves `wantedBytes`, or less if the disk has less. Returns how many. */
+  /** Reserves `wantedBytes`, or less if the disk has less. Returns the reserved bytes. */
   fill(room: { readonly wantedBytes: number; readonly freeBytes: number }): Promise<number>;
 }
 

@@ -2,7 +2,9 @@
 
 import { decodeRun } from '../../ports/run.ts';
 import type { PartitionId, ReadRange } from '../../ports/wal.ts';
-import { type Entry, type LogIndex, payloadBytes } from '../../raft/types.ts';
+import type { Entry, LogIndex } from '../../raft/types.ts';
+import type { CollectedEntries } from '../engine/collected-entries.ts';
+import { collectRun } from '../engine/collected-entries.ts';
 import { decoded, missing } from '../engine/damage.ts';
 import { type RunIndex, runOf } from '../engine/run-index.ts';
 import { runKey } from './keys.ts';
@@ -26,7 +28,7 @@ export async function readEntries(
     chunkBytes: Math.min(Math.max(bytesMax, readChunkBytesMin), readChunkBytesMax),
   });
   try {
-    const found: Found = { entries: [], bytes: 0 };
+    const found: CollectedEntries = { entries: [], bytes: 0 };
     for (let rows = await scan.next(); rows.length > 0; rows = await scan.next()) {
       if (rows.some(({ value }) => collect(found, value, range))) return found.entries;
     }
@@ -36,33 +38,16 @@ export async function readEntries(
   }
 }
 
-/** The same from runs in memory. */
+/** Like `readEntries`, but from runs in memory. */
 export function entriesIn(runs: readonly Uint8Array[], range: ReadRange): Entry[] {
-  const found: Found = { entries: [], bytes: 0 };
+  const found: CollectedEntries = { entries: [], bytes: 0 };
   if (runs.some((run) => collect(found, run, range))) return found.entries;
   throw missing(range.partitionId, range.fromIndex + found.entries.length);
 }
 
-interface Found {
-  readonly entries: Entry[];
-  bytes: number;
-}
-
-/** Adds the entries of the next run. @returns whether the read is complete */
-function collect(found: Found, run: Uint8Array, range: ReadRange): boolean {
-  const { partitionId, fromIndex, endIndex, bytesMax } = range;
-  const { entries } = found;
-  let nextIndex = fromIndex + entries.length;
-  for (const entry of decodedRun(run, { partitionId, index: nextIndex })) {
-    if (entry.index < nextIndex) continue;
-    if (entry.index > nextIndex) throw missing(partitionId, nextIndex);
-    found.bytes += payloadBytes(entry);
-    if (found.bytes > bytesMax && entries.length > 0) return true;
-    entries.push(entry);
-    nextIndex += 1;
-    if (nextIndex === endIndex) return true;
-  }
-  return false;
+function collect(found: CollectedEntries, run: Uint8Array, range: ReadRange): boolean {
+  const index = range.fromIndex + found.entries.length;
+  return collectRun(found, decodedRun(run, { partitionId: range.partitionId, index }), range);
 }
 
 /** The value under `key`. */

@@ -10,6 +10,7 @@
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import { partitionIdEnd } from '../engine/stored-partition.ts';
 
 export const KeyKind = { batch: 0, meta: 1, hardState: 2, base: 3, compaction: 4, run: 5 } as const;
 export type KeyKind = (typeof KeyKind)[keyof typeof KeyKind];
@@ -28,8 +29,6 @@ export type ParsedKey =
       readonly firstIndex: LogIndex;
     };
 
-/** One more than the largest partition id. */
-const partitionIdEnd = 0x8000_0000;
 const partitionKeyBytes = 5;
 const runKeyBytes = 13;
 
@@ -43,7 +42,7 @@ export const batchMarkKey: Uint8Array = Uint8Array.of(KeyKind.batch, ...utf8Byte
 /** @throws MalformedBytesError this store has no such key */
 export function parseKey(key: Uint8Array): ParsedKey {
   const kind = key[0];
-  if (kind === KeyKind.batch && isBatchMarkKey(key)) return { kind };
+  if (kind === KeyKind.batch && Buffer.compare(key, batchMarkKey) === 0) return { kind };
   if (kind === KeyKind.meta) return { kind, name: utf8Text(key.subarray(1)) };
   if (kind === KeyKind.run && key.byteLength === runKeyBytes) {
     const high = readUint32BigEndian(key, 5);
@@ -57,12 +56,6 @@ export function parseKey(key: Uint8Array): ParsedKey {
   if (isRecord && key.byteLength === partitionKeyBytes)
     return { kind, partitionId: partitionIn(key) };
   throw unknownKey(key);
-}
-
-function isBatchMarkKey(key: Uint8Array): boolean {
-  return (
-    key.byteLength === batchMarkKey.byteLength && key.every((byte, i) => byte === batchMarkKey[i])
-  );
 }
 
 function partitionIn(key: Uint8Array): PartitionId {

@@ -7,7 +7,7 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { RocksBinding, RocksIterator, RocksLevel } from './binding.ts';
 import { checkRocksDb, installCommand, packageName } from './machine.ts';
 
-/** A library that can open RocksDB stores. Tests use one that fails. */
+/** A library that can open RocksDB stores. Tests supply a library that fails. */
 export interface RocksDbLibrary {
   /**
    * Opens the store in the existing directory `path`. An empty directory becomes a new store.
@@ -19,7 +19,7 @@ export interface RocksDbLibrary {
 }
 
 export interface RocksDbHandle {
-  /** For how long writes have blocked the calling thread, in total. Absent: they run on another. */
+  /** For how long writes have blocked the calling thread, in total. Absent if writes run on another thread. */
   blockedMs?(): number;
   /** A unique name that the store got when it was created. */
   readonly identity: string;
@@ -170,7 +170,7 @@ function plain(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** The cause of an error of abstract-level has the code of RocksDB. */
+/** The typed error for an error of abstract-level, whose cause has the code of RocksDB. */
 function storeError(error: unknown): KommanderError {
   const cause = causeOf(error);
   const message = textOf(cause);

@@ -7,7 +7,7 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
 
-/** Not a literal type: the package has no types, and programs that compile against ours must not need them. */
+/** The name has no literal type: the package has no types, and programs that compile against ours must not need them. */
 export const packageName: string = '@nxtedition/rocksdb';
 export const installCommand: string = `npm install ${packageName}`;
 
@@ -34,11 +34,11 @@ export interface RocksDbObstacle {
 const glibcMin = [2, 34] as const;
 /**
  * The binary for Linux was compiled for processors with this feature. It also uses features of the same generation
- * (BMI2, FMA, LZCNT). Those are not checked, because virtual machines often hide them from Linux although they work.
+ * (BMI2, FMA, LZCNT). These other features are not checked, because virtual machines often hide them from Linux although they work.
  */
 const cpuFeatureNeeded = 'avx2';
 
-/** Why RocksDB cannot be used on `machine`. Undefined: it can. */
+/** Why RocksDB cannot be used on `machine`. Undefined if it can be used. */
 export function rocksDbObstacle(machine: Machine): RocksDbObstacle | undefined {
   const { platform, packageBuild } = machine;
   const never =
@@ -74,7 +74,7 @@ function whyNoBinary(machine: Machine): string | undefined {
   return isOld ? `${needed}, and this Linux has ${glibcVersion}` : undefined;
 }
 
-/** Also required when the package is compiled on the machine itself. */
+/** The processor matters even when the package is compiled on the machine itself. */
 function whyNoProcessor(machine: Machine): string | undefined {
   const { cpuFeatures } = machine;
   if (!isPlainLinux(machine) || cpuFeatures === undefined) return undefined;

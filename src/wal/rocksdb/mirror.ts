@@ -6,11 +6,11 @@ import { constants, copyFile, mkdir, readdir, symlink } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { makeMirrorDirectory } from '../closed/mirror-directory.ts';
 import { hasLostLog, lacksCurrentFile } from './directory.ts';
+import { asideName } from './recovery.ts';
 
 const tableEnding = /\.(?:sst|blob)$/;
 /** The files that RocksDB reads besides its tables. */
 const copied = /^(?:CURRENT|IDENTITY|MANIFEST-\d+|OPTIONS-\d+|\d+\.log)$/;
-const asideName = 'recovering';
 
 export interface RocksDbMirror {
   readonly path: string;

@@ -1,21 +1,21 @@
-// Reads a closed RocksDB store and continues after each damaged place (`store-reader.ts`). It exists beside the engine
-// because the engine refuses to open a store with one damaged record. A mirror of the directory is read row by row. If
-// RocksDB refuses a block of a table, the reader searches for the next key that can be read. After damage in the middle
-// of a log, the rest of it is lost.
+// Reads a closed RocksDB store and continues after each damaged place (`store-reader.ts`). This reader exists because the engine refuses to open a store with one damaged record. A mirror of the directory is read row by row. If
+// RocksDB refuses a block of a table, the reader searches for the next key that can be read. After damage in the middle of a log, the rest of that log is lost.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError } from '../../base/errors.ts';
 import { decodeRun } from '../../ports/run.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import {
   damagedRun,
-  type StoreDamage,
+  damageItem,
+  recordItem,
   type StoreItem,
   type StoreReader,
-  wholeDamage,
 } from '../closed/store-reader.ts';
-import { decoded } from '../engine/damage.ts';
+import { unlessMalformed } from '../engine/damage.ts';
+import { partitionIdEnd } from '../engine/stored-partition.ts';
+import { storeFailure } from '../files/files.ts';
 import { lostLogName } from './directory.ts';
 import { KeyKind, keysEnd, keysFrom, type ParsedKey, parseKey, runKey } from './keys.ts';
 import {
@@ -29,8 +29,6 @@ import { decodeRecord, type RocksDbRecord, recordName } from './record.ts';
 import { keepLogsAside, provingLog } from './recovery.ts';
 import { stepsIn } from './steps.ts';
 
-const partitionIdEnd = 0x8000_0000;
-
 /**
  * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
  *
@@ -43,18 +41,16 @@ export async function readRocksDbStore(
 ): Promise<StoreReader> {
   const opener = library ?? (await importRocksDb());
   const mirror = await mirrorStore(path).catch((error: unknown) => {
-    throw unreadable(path, error);
+    throw storeFailure(path, 'cannot be read', error);
   });
   try {
-    if (mirror.lacksCurrentFile) {
-      return readerOfDamage(mirror.remove, wholeDamage('the file is missing', 'CURRENT'));
-    }
+    if (mirror.lacksCurrentFile)
+      return readerOfDamage(mirror.remove, damageItem('the file is missing', { file: 'CURRENT' }));
     await keepLogsAside(mirror.path);
     const handle = await opener.open(mirror.path);
     return {
       async *items(only) {
-        if (mirror.hasLostLog)
-          yield { kind: 'damage', damage: wholeDamage('the file is missing', lostLogName) };
+        if (mirror.hasLostLog) yield damageItem('the file is missing', { file: lostLogName });
         yield* itemsOf(handle, { path: mirror.path, only });
       },
       async close() {
@@ -64,31 +60,25 @@ export async function readRocksDbStore(
     };
   } catch (error) {
     if (isKommanderError(error, 'WAL_CORRUPT'))
-      return readerOfDamage(
-        mirror.remove,
-        wholeDamage(plainly(error.message), fileIn(error.message)),
-      );
+      return readerOfDamage(mirror.remove, damageIn(error.message));
     await mirror.remove();
-    throw isKommanderError(error) ? error : unreadable(path, error);
+    throw isKommanderError(error) ? error : storeFailure(path, 'cannot be read', error);
   }
 }
 
-function unreadable(path: string, cause: unknown): KommanderError {
-  return new KommanderError(`the log store ${path} cannot be read: ${String(cause)}`, {
-    code: 'WAL_FAILED',
-    details: { path },
-    cause,
-  });
-}
-
 /** A reader for a store that RocksDB cannot open at all. */
-function readerOfDamage(close: () => Promise<void>, damage: StoreDamage): StoreReader {
+function readerOfDamage(close: () => Promise<void>, damage: StoreItem): StoreReader {
   return {
     async *items() {
-      yield { kind: 'damage', damage };
+      yield damage;
     },
     close,
   };
+}
+
+/** The damage that a message of RocksDB describes. */
+function damageIn(message: string): StoreItem {
+  return damageItem(plainly(message), { file: fileIn(message) });
 }
 
 /** The message of RocksDB without the path of the mirror, which no longer exists when the message is read. */
@@ -110,12 +100,12 @@ interface Scope {
 
 async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<StoreItem> {
   const { only } = scope;
-  /** In ascending order, like their keys. */
+  /** The partitions that have records, in ascending order like their keys. */
   const known = new Set<PartitionId>();
   let lastBatch = 0;
   for await (const step of stepsIn(handle, { from: keysFrom, end: runKey(0, 0) })) {
     if (step.kind === 'gap') {
-      yield damageItem(wholeDamage(plainly(step.what), fileIn(step.what)));
+      yield damageIn(step.what);
       continue;
     }
     const item = recordAt(step.row);
@@ -130,7 +120,7 @@ async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<Sto
   const proven = await provingLog(scope.path, handle.identity);
   if (proven.batchNumber > lastBatch) {
     const what = `acknowledged batches ${lastBatch + 1} … ${proven.batchNumber} are lost: the log is damaged in the middle`;
-    yield damageItem(wholeDamage(what, proven.file));
+    yield damageItem(what, { file: proven.file });
   }
   const ids = [...known].filter((id) => only === undefined || id === only).sort((a, b) => a - b);
   yield* runsOf(handle, only, ids);
@@ -143,29 +133,13 @@ function partitionOf(item: Exclude<StoreItem, { kind: 'damage' }>): PartitionId 
 /** A row that is not a run. */
 function recordAt(row: RocksDbRow): StoreItem | RocksDbRecord {
   const key = keyOf(row);
-  if (key === undefined || key.kind === KeyKind.run)
-    return damageItem(wholeDamage('a row with an unknown key', undefined));
-  try {
-    return decoded({}, () => decodeRecord(key, row.value));
-  } catch (error) {
-    if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-    const partitionId = 'partitionId' in key ? key.partitionId : undefined;
-    const what = `the ${recordName(key)} is damaged: ${error.message}`;
-    return damageItem({ ...wholeDamage(what, undefined), partitionId });
-  }
+  if (key === undefined || key.kind === KeyKind.run) return damageItem('a row with an unknown key');
+  const partitionId = 'partitionId' in key ? key.partitionId : undefined;
+  return recordItem(recordName(key), { partitionId }, () => decodeRecord(key, row.value));
 }
 
 function keyOf({ key }: RocksDbRow): ParsedKey | undefined {
-  try {
-    return parseKey(key);
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return undefined;
-    throw error;
-  }
-}
-
-function damageItem(damage: StoreDamage): StoreItem {
-  return { kind: 'damage', damage };
+  return unlessMalformed(() => parseKey(key));
 }
 
 /** The current position among the runs. */
@@ -194,7 +168,7 @@ async function* runsOf(
     }
     const key = keyOf(step.row);
     if (key?.kind !== KeyKind.run) {
-      yield damageItem(wholeDamage('a row with an unknown key', undefined));
+      yield damageItem('a row with an unknown key');
       continue;
     }
     if (gap !== undefined) {
@@ -215,10 +189,8 @@ function runAt(
   value: Uint8Array,
 ): Extract<StoreItem, { kind: 'run' | 'damage' }> {
   const { partitionId, firstIndex } = key;
-  const damaged = (what: string): Extract<StoreItem, { kind: 'damage' }> => ({
-    kind: 'damage',
-    damage: damagedRun({ partitionId, firstIndex, bytes: value, file: undefined, what }),
-  });
+  const damaged = (what: string): ReturnType<typeof damagedRun> =>
+    damagedRun({ partitionId, firstIndex, bytes: value, file: undefined, what });
   try {
     const entries = decodeRun(value);
     if (entries[0]?.index !== firstIndex) return damaged(`a run of index ${entries[0]?.index}`);
@@ -230,8 +202,7 @@ function runAt(
 }
 
 /**
- * What may be lost at an unreadable place, which may have held the end of one partition, others as a whole, and the
- * start of one.
+ * The entries that may be lost at an unreadable place. The place may have held the end of one partition, other partitions as a whole, and the start of a last one.
  */
 function* lostBetween(
   what: string,
@@ -239,17 +210,17 @@ function* lostBetween(
   from: Position | undefined,
   to: Position | undefined,
 ): Generator<StoreItem> {
-  const damage = { file: fileIn(what), what, lost: 'entries' } as const;
+  const damage = { file: fileIn(what), lost: 'entries' } as const;
   const fromId = from?.partitionId ?? 0;
   const toId = to?.partitionId ?? partitionIdEnd;
   for (const partitionId of ids) {
     if (partitionId < fromId || partitionId >= toId) continue;
     const index = partitionId === from?.partitionId ? from.nextIndex : undefined;
-    yield damageItem({ ...damage, partitionId, index, lastIndex: undefined });
+    yield damageItem(what, { ...damage, partitionId, index });
   }
   if (to === undefined) return;
   // What was lost before this row may not have mattered, but a node does not read past the place either.
   const index = to.partitionId === from?.partitionId ? from.nextIndex : undefined;
   const lastIndex = Math.max(index ?? 0, to.nextIndex - 1);
-  yield damageItem({ ...damage, partitionId: to.partitionId, index, lastIndex });
+  yield damageItem(what, { ...damage, partitionId: to.partitionId, index, lastIndex });
 }

@@ -1,6 +1,6 @@
 // Checks that RocksDB has recovered every acknowledged batch. RocksDB recovers its log up to the first damaged record
-// and then removes the log. It does not say whether the damage was a torn write at the end, which was never
-// acknowledged, or in the middle. So copies of the logs are kept while it opens. Each batch has a mark with the number
+// and then removes the log. RocksDB does not say whether the damage was a torn write at the end, which was never
+// acknowledged, or in the middle. So copies of the logs are kept while RocksDB opens. Each batch has a mark with the number
 // of the last batch that was synced before it. If a mark in the copies names a later batch than the recovered one,
 // acknowledged batches are lost.
 
@@ -8,12 +8,13 @@ import { createReadStream } from 'node:fs';
 import { copyFile, link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer as readAll } from 'node:stream/consumers';
-import { MalformedBytesError } from '../../base/bytes.ts';
 import type { UnreadableEnd } from '../../ports/wal.ts';
+import { unlessMalformed } from '../engine/damage.ts';
 import { type BatchMark, batchMarkBytesMax, decodeBatchMark } from '../engine/record.ts';
+import { unlessMissing } from '../files/files.ts';
 import { batchMarkKey } from './keys.ts';
 
-const asideName = 'recovering';
+export const asideName = 'recovering';
 /** The logs of RocksDB, and not files such as `._000004.log` that a system writes next to them. */
 export const logPattern: RegExp = /^\d+\.log$/;
 const chunkBytes = 4_194_304;
@@ -82,7 +83,7 @@ export async function provenBatch(path: string, identity: string): Promise<numbe
   return (await provingLog(path, identity)).batchNumber;
 }
 
-/** The same, with the name of the log that proves it. */
+/** Like `provenBatch`, with the name of the log that has the proof. */
 export async function provingLog(
   path: string,
   identity: string,
@@ -92,22 +93,13 @@ export async function provingLog(
     batchNumber: 0,
     file: undefined,
   };
-  for (const name of await namesIn(aside)) {
+  for (const name of (await unlessMissing(readdir(aside))) ?? []) {
     for await (const mark of marksOf(join(aside, name))) {
       if (mark.identity === identity && mark.syncedBatch > proven.batchNumber)
         proven = { batchNumber: mark.syncedBatch, file: name };
     }
   }
   return proven;
-}
-
-async function namesIn(directory: string): Promise<string[]> {
-  try {
-    return await readdir(directory);
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return [];
-    throw error;
-  }
 }
 
 async function linkOrCopy(from: string, to: string): Promise<void> {
@@ -158,10 +150,5 @@ export function* marksIn(bytes: Buffer, searchEnd: number): Generator<BatchMark>
 /** In the log, a value follows its length, which is one byte for a short value. */
 function markAt(bytes: Buffer, offset: number): BatchMark | undefined {
   const length = bytes[offset] ?? 0;
-  try {
-    return decodeBatchMark(bytes.subarray(offset + 1, offset + 1 + length));
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return undefined;
-    throw error;
-  }
+  return unlessMalformed(() => decodeBatchMark(bytes.subarray(offset + 1, offset + 1 + length)));
 }

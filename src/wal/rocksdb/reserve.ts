@@ -1,12 +1,12 @@
 // Reserves disk space for opening a RocksDB store on a full disk, with a file of random bytes. RocksDB writes when it
-// opens, mainly the content of its logs. Without space for that it does not open, and a restarted node could not even
-// serve reads. So the file is removed in that case, and created again when there is space. It grows with the logs, in
+// opens, mainly the content of its logs. Without space for these writes RocksDB does not open, and a restarted node could not even
+// serve reads. So the file is removed in that case, and created again when there is space. The file grows with the logs, in
 // steps, while the store is in use.
 
 import { open, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { seededRandom } from '../../base/random.ts';
-import { isMissing, isOutOfSpace } from '../files/files.ts';
+import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { logBytes } from './recovery.ts';
 
 const reserveName = 'RESERVE';
@@ -14,7 +14,7 @@ const mebibyte = 1_048_576;
 /** What an open writes besides the content of the logs: manifest, options and the next log. */
 const openBytes = 2 * mebibyte;
 const stepBytes = 8 * mebibyte;
-/** Enough for nearly all logs that RocksDB leaves behind. */
+/** This size is enough for nearly all logs that RocksDB leaves behind. */
 const reserveBytesMax = 96 * mebibyte;
 /** What stays free when the file is created again on a full disk, for votes and the metadata of a start. */
 const leftBytes = mebibyte;
@@ -31,7 +31,7 @@ export function reserveBytesFor(loggedBytes: number): number {
   return Math.min(steps * stepBytes, reserveBytesMax);
 }
 
-/** Frees the space if the closed store in `path` could not be opened without it. @returns whether it did */
+/** Frees the space if the closed store in `path` could not be opened without it. @returns whether the space was freed */
 export async function makeRoomToOpen(path: string, freeBytes: number): Promise<boolean> {
   if (freeBytes >= bytesToOpen(await logBytes(path))) return false;
   await rm(join(path, reserveName), { force: true });
@@ -42,14 +42,14 @@ export async function makeRoomToOpen(path: string, freeBytes: number): Promise<b
  * Makes the file as large as `wantedBytes`, or as the disk allows. No sync is needed: after a power loss it is created
  * again.
  *
- * @returns its size
+ * @returns the size of the file
  */
 export async function fillReserve(
   path: string,
   { wantedBytes, freeBytes }: { readonly wantedBytes: number; readonly freeBytes: number },
 ): Promise<number> {
   const file = join(path, reserveName);
-  let byteLength = await byteLengthOf(file);
+  let byteLength = (await unlessMissing(stat(file)))?.size ?? 0;
   const endBytes = Math.min(wantedBytes, byteLength + freeBytes - leftBytes);
   if (byteLength + mebibyte > endBytes) return byteLength;
   const piece = fullPiece();
@@ -71,13 +71,4 @@ function fullPiece(): Uint8Array {
   const words = new Uint32Array(mebibyte / 4);
   for (let i = 0; i < words.length; i++) words[i] = random.below(0x1_0000_0000);
   return new Uint8Array(words.buffer);
-}
-
-async function byteLengthOf(file: string): Promise<number> {
-  try {
-    return (await stat(file)).size;
-  } catch (error) {
-    if (isMissing(error)) return 0;
-    throw error;
-  }
 }

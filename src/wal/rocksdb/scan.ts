@@ -1,27 +1,28 @@
 // Reads a whole RocksDB log store when it is opened, once and in key order. Records are checked in full, runs by their
 // headers (`partition-scan.ts`).
 
-import { unreachable } from '../../base/assert.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { decoded } from '../engine/damage.ts';
 import {
+  addScannedRecord,
   addScannedRun,
   finishScan,
   newPartitionScan,
   type PartitionScan,
-  type ScannedPartition,
 } from '../engine/partition-scan.ts';
+import type { IndexedPartition } from '../engine/run-index.ts';
 import { emptyRunIndex } from '../engine/run-index.ts';
+import { partitionIn } from '../engine/stored-partition.ts';
 import { KeyKind, keysEnd, keysFrom, parseKey } from './keys.ts';
 import type { RocksDbHandle, RocksDbRow } from './library.ts';
-import { decodeRecord, type RocksDbRecord, recordName } from './record.ts';
+import { decodeRecord, recordName } from './record.ts';
 import { keepRun, type Tails, tailLimits } from './tails.ts';
 
 const chunkBytes = 4_194_304;
 
 export interface ScannedStore {
   /** Ascending by id. */
-  readonly partitions: readonly ScannedPartition[];
+  readonly partitions: readonly IndexedPartition[];
   readonly meta: ReadonlyMap<string, Uint8Array>;
   /** Number of the last batch; 0 for a new store. */
   readonly lastBatch: number;
@@ -59,7 +60,7 @@ export async function scanStore(handle: Pick<RocksDbHandle, 'scan'>): Promise<Sc
 function takeRow(store: StoreScan, { key: keyBytes, value }: RocksDbRow): void {
   const key = decoded({ record: 'key' }, () => parseKey(keyBytes));
   if (key.kind === KeyKind.run) {
-    const partition = scanOf(store, key.partitionId);
+    const partition = partitionIn(store.partitions, key.partitionId, newScan);
     addScannedRun(partition, key, value);
     if (store.partitions.size >= tailLimits.partitionsMin)
       keepRun(store.tails, partition, { firstIndex: key.firstIndex, value });
@@ -71,36 +72,9 @@ function takeRow(store: StoreScan, { key: keyBytes, value }: RocksDbRow): void {
   const record = decoded(where, () => decodeRecord(key, value));
   if (record.kind === 'batch') store.lastBatch = record.batchNumber;
   else if (record.kind === 'metadata') store.meta.set(record.name, record.value);
-  else takeRecord(scanOf(store, record.partitionId), record);
+  else addScannedRecord(partitionIn(store.partitions, record.partitionId, newScan), record);
 }
 
-function scanOf(store: StoreScan, partitionId: PartitionId): PartitionScan {
-  const known = store.partitions.get(partitionId);
-  if (known !== undefined) return known;
-  const made = newPartitionScan(partitionId, emptyRunIndex());
-  store.partitions.set(partitionId, made);
-  return made;
-}
-
-function takeRecord(
-  partition: PartitionScan,
-  record: Exclude<RocksDbRecord, { readonly kind: 'batch' | 'metadata' }>,
-): void {
-  const { stored } = partition;
-  switch (record.kind) {
-    case 'hardState':
-      partition.stored = { ...stored, hardState: record.hardState };
-      return;
-    case 'base':
-      partition.stored = { ...stored, base: record.base };
-      return;
-    case 'compaction': {
-      const { index, term } = record.mark;
-      partition.stored = { ...stored, compactedIndex: index, compactedTerm: term };
-      partition.lastIndex = index;
-      return;
-    }
-    default:
-      unreachable(record);
-  }
+function newScan(partitionId: PartitionId): PartitionScan {
+  return newPartitionScan(partitionId, emptyRunIndex());
 }

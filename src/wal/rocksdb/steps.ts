@@ -21,7 +21,7 @@ export async function* stepsIn(
   const { end } = range;
   let from: Uint8Array | undefined = range.from;
   while (from !== undefined) {
-    // In large chunks until a read fails, and then row by row up to the damaged place.
+    // Rows are read in large chunks until a read fails, and then row by row up to the damaged place.
     const walk: { nextKey: Uint8Array; what: string | undefined } = {
       nextKey: from,
       what: undefined,
@@ -74,7 +74,7 @@ async function tryRead<Result>(
 
 /**
  * The first readable key after the unreadable key `from`, or undefined if there is none before `end`. If several
- * unreadable blocks are close to each other, a readable one between them may be skipped. It then counts as lost.
+ * unreadable blocks are close to each other, a readable one between them may be skipped. The skipped block then counts as lost.
  */
 async function nextReadable(
   handle: RocksDbHandle,

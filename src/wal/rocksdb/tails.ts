@@ -23,7 +23,7 @@ interface Tail {
 
 export interface Tails {
   readonly kept: Map<PartitionId, Tail>;
-  /** Of all runs that were ever kept. */
+  /** The size of all runs that were ever kept. */
   bytes: number;
 }
 
@@ -48,7 +48,7 @@ export function keepRun(
   tail.runs.push(run.value);
 }
 
-/** Drops all tails if the batch has entries: only these can replace what was kept, and they show that the start is over. */
+/** Drops all tails if the batch has entries: only entries can replace what was kept, and they show that the start is over. */
 export function dropTails({ kept }: Tails, { writes }: WalBatch): void {
   if (kept.size > 0 && writes.some(({ entries }) => entries.length > 0)) kept.clear();
 }

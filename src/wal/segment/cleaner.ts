@@ -9,17 +9,17 @@ import type { PartitionId, WalEvents } from '../../ports/wal.ts';
 import { decoded } from '../engine/damage.ts';
 import { decodeBase, encodeCompactionMark, encodeHardState } from '../engine/record.ts';
 import { runOf } from '../engine/run-index.ts';
+import type { StoreEvents } from '../engine/store-shell.ts';
 import { readingAhead } from '../files/files.ts';
-import { segmentName } from './open.ts';
+import { segmentName } from './names.ts';
 import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './record.ts';
-import { freeBytesMin, releaseOldest } from './room.ts';
+import { freeBytesMin, retireOldest } from './room.ts';
 import { readFrom, type Segment, type SegmentStore } from './store.ts';
 
 /** Number of segments of dead data that are always allowed. */
 const deadSegmentsMax = 2;
 /**
- * The same, while the oldest segment is wholly dead: it waits to be used again. That is half the traffic of a new file,
- * and a checkpoint of the default size frees this many at once. None waits on a disk that is nearly full.
+ * Number of segments of dead data that are allowed while the oldest segment is wholly dead and waits to be reused. Reuse takes half the disk traffic of a new file, and a checkpoint of the default size frees this many segments at once. On a disk that is nearly full, no segment waits.
  */
 const idleSegmentsMax = 5;
 /** Bytes moved with one batch: as many as the batch has, but within these limits. */
@@ -44,21 +44,20 @@ interface Move {
 export interface Cleaner {
   /** The segment that is being emptied: the oldest one. */
   victim: Segment | undefined;
-  /** What was live in it at the beginning and has not been read yet. In reverse order: the last element is next. */
+  /** What was live in the victim at the beginning and has not been read yet. In reverse order: the last element is next. */
   waiting: Survivor[];
   /**
-   * The next survivor, if it is damaged. Copying it would hide the damage, so the victim stays until it is no longer
-   * needed.
+   * The next survivor, if it is damaged. Copying it would hide the damage, so the victim stays until that survivor is no longer needed.
    */
   damaged: Survivor | undefined;
   /** What was read and can be written with the next batch. */
   moves: Move[];
   /** The read in progress. */
   reading: Promise<void> | undefined;
-  /** The batch with the last copy. Once it is synced, the victim is removed. */
+  /** The batch with the last copy. Once this batch is synced, the victim is removed. */
   emptyAtBatch: number | undefined;
-  /** The file of the last victim is being removed or made the spare one. */
-  isReleasing: boolean;
+  /** The file of the last victim is being removed or turned into the spare file. */
+  isRetiring: boolean;
 }
 
 export function newCleaner(): Cleaner {
@@ -69,23 +68,18 @@ export function newCleaner(): Cleaner {
     moves: [],
     reading: undefined,
     emptyAtBatch: undefined,
-    isReleasing: false,
+    isRetiring: false,
   };
 }
 
-export interface CleanerEvents extends WalEvents {
-  /** A read or a change of the directory failed. */
-  failed(cause: unknown): void;
-}
-
 /** Takes the next step. Called after each batch. */
-export function clean(store: SegmentStore, cleaner: Cleaner, events: CleanerEvents): void {
+export function clean(store: SegmentStore, cleaner: Cleaner, events: StoreEvents): void {
   const { emptyAtBatch } = cleaner;
   if (emptyAtBatch !== undefined && emptyAtBatch <= store.syncedBatch) {
-    cleaner.isReleasing = true;
-    releaseOldest(store).then(
+    cleaner.isRetiring = true;
+    retireOldest(store).then(
       () => {
-        cleaner.isReleasing = false;
+        cleaner.isRetiring = false;
       },
       (cause: unknown) => events.failed(cause),
     );
@@ -116,13 +110,13 @@ function isHeldUp(store: SegmentStore, cleaner: Cleaner): boolean {
   return false;
 }
 
-function isWorthCleaning(store: SegmentStore, { isReleasing }: Cleaner): boolean {
+function isWorthCleaning(store: SegmentStore, { isRetiring }: Cleaner): boolean {
   const { segments, segmentBytes, totalBytes, liveBytes, hasSpare } = store;
   const oldest = segments[0];
   if (oldest === undefined || segments.length < 2) return false;
   const deadBytes = totalBytes - liveBytes;
   if (oldest.liveBytes > 0) return deadBytes > liveBytes + (deadSegmentsMax + 1) * segmentBytes;
-  if (!hasSpare && !isReleasing) return true;
+  if (!hasSpare && !isRetiring) return true;
   const idleBytesMax = (idleSegmentsMax + 1) * segmentBytes;
   const isDiskTight = (store.files.freeBytes?.() ?? Infinity) < freeBytesMin + idleBytesMax;
   return isDiskTight || deadBytes > liveBytes + idleBytesMax;
@@ -160,7 +154,7 @@ async function readPortion(
 ): Promise<void> {
   const { number } = must(cleaner.victim, 'something is being emptied');
   let bytes = 0;
-  // One read for many survivors: on a busy node each takes a turn of the event loop.
+  // Many survivors share one read, because on a busy node each read takes a turn of the event loop.
   const readNext = readingAhead((range) => readFrom(store, number, range), movedBytesMax);
   while (cleaner.waiting.length > 0 && bytes < movedBytesMax) {
     const survivor = must(cleaner.waiting.pop(), 'there is one');
@@ -176,7 +170,7 @@ async function readPortion(
       events.damaged(partitionId, error);
       return;
     }
-    // A copy, because a view would keep the dead bytes around it in memory.
+    // The bytes are copied, because a view would keep the dead bytes around them in memory.
     cleaner.moves.push({ survivor, bytes: read.slice() });
     bytes += byteLength;
   }

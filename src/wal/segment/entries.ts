@@ -4,11 +4,14 @@
 import { must } from '../../base/assert.ts';
 import { decodeRun } from '../../ports/run.ts';
 import type { ReadRange } from '../../ports/wal.ts';
-import { type Entry, type LogIndex, payloadBytes } from '../../raft/types.ts';
+import type { Entry, LogIndex } from '../../raft/types.ts';
+import type { CollectedEntries } from '../engine/collected-entries.ts';
+import { collectRun } from '../engine/collected-entries.ts';
 import { corrupt, decoded, missing } from '../engine/damage.ts';
 import { positionsOf } from '../engine/run-index.ts';
-import { checkReadRange } from '../engine/stored-partition.ts';
-import { type PlacedRun, type PlacedRuns, segmentName } from './open.ts';
+import { partitionToRead } from '../engine/stored-partition.ts';
+import { segmentName } from './names.ts';
+import type { PlacedRun, PlacedRuns } from './places.ts';
 import { readFrom, type SegmentStore } from './store.ts';
 
 /** Runs of a partition with at most so many bytes between them are read together. */
@@ -20,33 +23,22 @@ const runsMax = 64;
 /** Reads from the run that contains `fromIndex` on. */
 export async function readEntries(store: SegmentStore, range: ReadRange): Promise<Entry[]> {
   const { partitionId, endIndex, bytesMax } = range;
-  const partition = store.partitions.get(partitionId);
-  checkReadRange(partition?.stored, range);
-  const { runs } = must(partition, 'a checked range is of a stored partition');
-  const entries: Entry[] = [];
-  let bytes = 0;
-  let nextIndex = range.fromIndex;
-  // The first entry is taken even if it exceeds the limit.
-  while (nextIndex < endIndex && bytes <= bytesMax) {
-    const wanted = runsFrom(runs, { fromIndex: nextIndex, endIndex, bytesMax: bytesMax - bytes });
-    if (wanted.length === 0) throw missing(partitionId, nextIndex);
+  const { runs } = partitionToRead(store.partitions, range);
+  const found: CollectedEntries = { entries: [], bytes: 0 };
+  let fromIndex = range.fromIndex;
+  while (found.bytes <= bytesMax) {
+    const wanted = runsFrom(runs, { fromIndex, endIndex, bytesMax: bytesMax - found.bytes });
+    if (wanted.length === 0) throw missing(partitionId, fromIndex);
     const read = await Promise.all(piecesOf(wanted).map((piece) => readPiece(store, piece)));
-    for (const { run, bytes: runBytes } of read.flat()) {
-      for (const entry of decodedEntries(partitionId, run, runBytes)) {
-        if (entry.index < nextIndex) continue;
-        if (entry.index === endIndex) return entries;
-        // The next run has replaced the entries from its first index on.
-        if (entry.index >= run.endIndex) break;
-        if (entry.index > nextIndex) throw missing(partitionId, nextIndex);
-        bytes += payloadBytes(entry);
-        if (bytes > bytesMax && entries.length > 0) return entries;
-        entries.push(entry);
-        nextIndex += 1;
-      }
-      if (nextIndex < Math.min(run.endIndex, endIndex)) throw missing(partitionId, nextIndex);
+    for (const { run, bytes } of read.flat()) {
+      const runEndIndex = Math.min(run.endIndex, endIndex);
+      const entries = decodedEntries(partitionId, run, bytes);
+      if (collectRun(found, entries, range, runEndIndex)) return found.entries;
+      fromIndex = range.fromIndex + found.entries.length;
+      if (fromIndex < runEndIndex) throw missing(partitionId, fromIndex);
     }
   }
-  return entries;
+  return found.entries;
 }
 
 /** A run, and the index at which the next one begins. */
@@ -54,7 +46,7 @@ interface WantedRun extends PlacedRun {
   readonly endIndex: LogIndex;
 }
 
-/** The next runs to read, about as many as needed. They are copied, because the index may change meanwhile. */
+/** The next runs to read, about as many as needed. Their places are copied, because the index may change meanwhile. */
 function runsFrom(
   runs: PlacedRuns,
   need: { readonly fromIndex: LogIndex; readonly endIndex: LogIndex; readonly bytesMax: number },

@@ -3,7 +3,8 @@
 import assert from 'node:assert/strict';
 import process from 'node:process';
 import { test } from 'node:test';
-import { type MergedPartition, mergeSegment } from './open.ts';
+import type { MergedPartition } from './merge.ts';
+import { mergeSegment } from './merge.ts';
 import { emptySummary, type SegmentSummary, type SummaryRun } from './summary.ts';
 
 function summaryWith(runs: { readonly moved?: SummaryRun[]; readonly runs?: SummaryRun[] }) {

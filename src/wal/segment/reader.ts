@@ -1,5 +1,4 @@
-// Reads a closed segment store and continues after each damaged place (`store-reader.ts`). It exists beside the engine
-// because the engine refuses to open a store with one damaged record. It reads every record and ignores the footers. If
+// Reads a closed segment store and continues after each damaged place (`store-reader.ts`). This reader exists because the engine refuses to open a store with one damaged record. It reads every record and ignores the footers. If
 // only the body of a run is damaged, the record's header still says which entries are lost. After any other damage it
 // continues at the next intact record.
 
@@ -17,21 +16,13 @@ import {
   wholeDamage,
 } from '../closed/store-reader.ts';
 import { decodeBase, decodeMeta } from '../engine/record.ts';
-import {
-  firstNumber,
-  liveEnd,
-  type MergedPartition,
-  type MergedRun,
-  mergeSegment,
-  namePattern,
-  type PlacedMetadata,
-  segmentName,
-} from './open.ts';
-import { tryReadRecord } from './record.ts';
+import type { MergedPartition, MergedRun } from './merge.ts';
+import { liveEnd, mergeSegment } from './merge.ts';
+import { firstNumber, segmentName, segmentNumberOf } from './names.ts';
+import type { PlacedMetadata } from './places.ts';
+import { recordAlignment, tryReadRecord } from './record.ts';
 import { type ChainEnd, leftoversIn, wholeBatches } from './scan.ts';
 import { emptySummary, noteRecord, readTrailer, trailerBytes } from './summary.ts';
-
-const recordAlignment = 8;
 
 /**
  * Opens the closed store in directory `path` for reading. No process may open it for writing meanwhile.
@@ -55,9 +46,8 @@ async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGener
   const { partitions, metadata, damages } = await mergedStore(path);
   for (const damage of damages) yield { kind: 'damage', damage };
   for (const [name, { record, segmentNumber }] of metadata) {
-    yield read(() => ({ kind: 'metadata', name, value: decodeMeta(record) }), {
-      ...wholeDamage(`the metadata "${name}" is damaged`, segmentName(segmentNumber)),
-    });
+    const damage = wholeDamage(`the metadata "${name}" is damaged`, segmentName(segmentNumber));
+    yield read(() => ({ kind: 'metadata', name, value: decodeMeta(record) }), damage);
   }
   const wanted = [...partitions.values()]
     .filter(({ partitionId }) => only === undefined || partitionId === only)
@@ -94,7 +84,7 @@ async function mergedStore(path: string): Promise<MergedStore> {
     if (after === undefined) break;
     join = after;
   }
-  // The same proofs as in `open`: a footer is followed by another file, and if older files are gone, there are records.
+  // These are the rules of `open`: a footer is followed by another file, and if older files are gone, there are records.
   if (isSealed) store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
   const hasNothing = store.partitions.size + store.metadata.size + store.damages.length === 0;
   if (hasNothing && oldest > firstNumber)
@@ -103,12 +93,7 @@ async function mergedStore(path: string): Promise<MergedStore> {
 }
 
 async function segmentNumbers(path: string): Promise<number[]> {
-  return (await readdir(path))
-    .flatMap((name) => {
-      const match = namePattern.exec(name);
-      return match === null ? [] : [Number(match[1])];
-    })
-    .sort((a, b) => a - b);
+  return (await readdir(path)).flatMap((name) => segmentNumberOf(name) ?? []).sort((a, b) => a - b);
 }
 
 async function segmentBytes(path: string, number: number): Promise<Uint8Array> {
@@ -176,7 +161,7 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
   return isEnd ? undefined : join;
 }
 
-/** Where the records end: at the footer, if it is intact. Records may have been written over the rest of an old one. */
+/** Where the records end: at the footer, if it is intact. In a reused file, records may have overwritten an old footer whose trailer is still there. */
 function recordsEnd(bytes: Uint8Array, number: number): number {
   if (bytes.byteLength < trailerBytes) return bytes.byteLength;
   const trailer = readTrailer(bytes.subarray(bytes.byteLength - trailerBytes), number);
@@ -255,11 +240,11 @@ async function* partitionItems(
   if (hardStateAt !== undefined) yield { kind: 'hardState', partitionId, hardState };
   if (base !== undefined) {
     const bytes = await pieces.read(base);
-    const damage = wholeDamage('the base is damaged', segmentName(base.segmentNumber));
-    yield read(() => ({ kind: 'base', partitionId, base: decodeBase(bytes) }), {
-      ...damage,
+    const damage = {
+      ...wholeDamage('the base is damaged', segmentName(base.segmentNumber)),
       partitionId,
-    });
+    };
+    yield read(() => ({ kind: 'base', partitionId, base: decodeBase(bytes) }), damage);
   }
   if (compactionAt !== undefined) yield { kind: 'compaction', partitionId, mark: compaction };
   const { runs } = partition;

@@ -20,12 +20,11 @@ import {
 import { checksum } from '../../ports/checksum.ts';
 import { runHeaderBytes } from '../../ports/run.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { partitionIdEnd } from '../engine/stored-partition.ts';
 
-const recordHeaderBytes = 40;
-const recordAlignment = 8;
+export const recordHeaderBytes = 40;
+export const recordAlignment = 8;
 const formatVersion = 1;
-/** One more than the largest partition id. */
-export const partitionIdEnd = 0x8000_0000;
 
 export const StreamKind = {
   /** Without a body: the store was closed properly. */

@@ -1,4 +1,4 @@
-// Makes room in a segment store: prepares the next file, seals the last one, and releases the oldest. Files are
+// Makes room in a segment store: prepares the next file, seals the last one, and retires the oldest. Files are
 // allocated before records go into them, and some allocated space is kept for what a node needs to start and vote on a
 // full disk (`reserve.ts`).
 
@@ -7,7 +7,7 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { noRoom } from '../engine/reserve.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
 import { isOutOfSpace } from '../files/files.ts';
-import { segmentName, spareName } from './open.ts';
+import { segmentName, spareName } from './names.ts';
 import { recordBytes, StreamKind, type StreamRecord } from './record.ts';
 import {
   closeFile,
@@ -24,7 +24,7 @@ const draftName = 'spare.draft';
 /** Zeros are synced in pieces of this size, because the sync of a batch waits behind them. */
 const zerosBytesMax = 2_097_152;
 /**
- * For short batches through the page cache they are written in pieces of this size. Linux caches a file in the pieces of its
+ * If short batches go through the page cache, the zeros are written in pieces of this size. Linux caches a file in the pieces of its
  * first writes, and every later write and sync walks through a whole piece.
  */
 const zerosBytesMin = 65_536;
@@ -42,7 +42,7 @@ let zeros: Uint8Array | undefined;
 /** The space that a batch needs. */
 export interface Need {
   readonly byteLength: number;
-  /** With its likely share of the footer. */
+  /** The size of the batch plus its likely share of the footer. */
   readonly roomBytes: number;
   readonly mayUseReserve: boolean;
 }
@@ -76,7 +76,7 @@ function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promis
   return done;
 }
 
-/** Whether the last segment can take the batch. Its end is the reserve until the next file is there. */
+/** Whether the last segment can take the batch. Until the next file is prepared, the end of the segment is the reserve. */
 export function hasRoom(store: SegmentStore, { roomBytes, mayUseReserve }: Need): boolean {
   const keptBytes = mayUseReserve || store.prepared !== undefined ? 0 : reserveBytesOf(store);
   return roomBytes + keptBytes <= leftBytesOf(store);
@@ -186,7 +186,7 @@ async function fillDraft(store: SegmentStore, byteLength: number): Promise<void>
       await file.close();
     }
   } catch (cause) {
-    // Gives the space back, because others need it too. The next attempt starts from the beginning.
+    // The space is freed, because other writers need it too. The next attempt starts from the beginning.
     await store.files.remove(draftName).catch(() => {});
     throw cause;
   }
@@ -211,7 +211,7 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
   const { endOffset: offset, lastCrc, lastBatch } = store;
   const place = { segmentNumber: last.number, offset, lastCrc, lastBatch };
   const { body, trailer } = encodeFooter(summary, place);
-  // The footer only makes `open` faster. Without it, the records are read.
+  // The footer only makes `open` faster. Without a footer, `open` reads the records.
   const hasFooter = offset + body.byteLength + trailerBytes <= last.byteLength;
   if (hasFooter) await file.write([body], offset);
   if (store.witness.isWritten)
@@ -222,7 +222,7 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
 }
 
 /** Removes the oldest segment. Nothing in it is needed, and all copies are synced. */
-export function releaseOldest(store: SegmentStore): Promise<void> {
+export function retireOldest(store: SegmentStore): Promise<void> {
   const [oldest] = store.segments;
   assert(oldest !== undefined && oldest !== store.segments.at(-1), 'the last segment is written');
   assert(oldest.liveBytes === 0, 'what is needed was moved');
@@ -239,7 +239,7 @@ export function releaseOldest(store: SegmentStore): Promise<void> {
     if (isKept) await store.files.rename(segmentName(oldest.number), spareName);
     else await store.files.remove(segmentName(oldest.number));
     store.hasSpare ||= isKept;
-    // Must be durable before a newer segment is removed: a gap would look like a lost file, and replaced entries would
+    // The removal must be durable before a newer segment is removed: a gap would look like a lost file, and replaced entries would
     // come back.
     await store.files.syncNames();
   });

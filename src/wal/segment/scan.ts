@@ -1,23 +1,26 @@
 // Reads a segment without a footer, record by record, while the records are intact and follow each other. After the
-// last one there is either nothing, a torn write, or damage. Later records tell which, because every record says which
+// last one there is either nothing, a torn write, or damage. Later records tell which of these it is, because every record says which
 // batch was synced before it.
 
 import { crc32 } from 'node:zlib';
-import { ByteReader, MalformedBytesError } from '../../base/bytes.ts';
+import { ByteReader } from '../../base/bytes.ts';
 import { readRunHeader } from '../../ports/run.ts';
-import type { LogIndex } from '../../raft/types.ts';
-import { corrupt, decoded, type RecordPlace } from '../engine/damage.ts';
-import { type ReadRecord, StreamKind, tryReadRecord } from './record.ts';
+import { corrupt, decoded, type RecordPlace, unlessMalformed } from '../engine/damage.ts';
+import {
+  type ReadRecord,
+  recordAlignment,
+  recordHeaderBytes,
+  StreamKind,
+  tryReadRecord,
+} from './record.ts';
 import { emptySummary, noteRecord, type SegmentEnd, type SegmentSummary } from './summary.ts';
 import { witnessOffset } from './witness.ts';
-
-const alignment = 8;
 
 export interface ScannedSegment extends SegmentEnd {
   readonly summary: SegmentSummary;
   /** After the last record of the last whole batch. */
   readonly endOffset: number;
-  /** Where the batches begin of which no record says that they were synced. */
+  /** The offset of the first batch that no record proves to be synced. */
   readonly unsyncedOffset: number;
 }
 
@@ -111,15 +114,15 @@ function isWholeRun(run: Uint8Array): boolean {
 
 /** Records found after a certain place. */
 export interface Leftovers {
-  /** The highest batch that one of them says was synced, or 0. */
+  /** The highest batch that one of these records says was synced, or 0. */
   readonly syncedBatch: number;
-  /** After the last of them that is not the witness, or the place itself if there are none. */
+  /** The offset after the last record that is not the witness, or the place itself if there are none. */
   readonly endOffset: number;
 }
 
 /**
  * Searches for intact records at every possible offset. The rest of a reused file holds old entries, whose data may look
- * like records. So only those count whose batch can follow the known ones: each store begins at a random number.
+ * like records. So a record counts only if its batch number can follow the known batches: each store begins at a random number.
  */
 export function leftoversIn(
   bytes: Uint8Array,
@@ -128,11 +131,11 @@ export function leftoversIn(
 ): Leftovers {
   // The data of an entry is never at the start of a file.
   const knownBatch = tryReadRecord(bytes, 0, number)?.batchNumber ?? lastBatch;
-  // As many as fit into five files of this size.
-  const batchesMax = bytes.byteLength / alignment;
+  // This many batches fit into five files of this size.
+  const batchesMax = bytes.byteLength / recordAlignment;
   let syncedBatch = 0;
   let endOffset = fromOffset;
-  for (let offset = fromOffset; offset < bytes.byteLength; offset += alignment) {
+  for (let offset = fromOffset; offset < bytes.byteLength; offset += recordAlignment) {
     const record = tryReadRecord(bytes, offset, number);
     if (record === undefined) continue;
     if (knownBatch !== undefined && Math.abs(record.batchNumber - knownBatch) > batchesMax)
@@ -146,7 +149,7 @@ export function leftoversIn(
 
 /** Whether the bytes at `offset`, intact or not, begin like a record that follows the one with checksum `crc`. */
 export function beginsRecord(bytes: Uint8Array, offset: number, crc: number | undefined): boolean {
-  if (offset + headerBytes > bytes.byteLength) return false;
+  if (offset + recordHeaderBytes > bytes.byteLength) return false;
   return new ByteReader(bytes, offset + previousCrcOffset).uint32() === crc;
 }
 
@@ -182,10 +185,9 @@ function firstDamage(
 const previousCrcOffset = 16;
 const partitionOffset = 20;
 const kindOffset = 5;
-const headerBytes = 40;
 
 function headerSays(bytes: Uint8Array, offset: number): RecordPlace {
-  if (offset + headerBytes > bytes.byteLength) return {};
+  if (offset + recordHeaderBytes > bytes.byteLength) return {};
   const kind = bytes[offset + kindOffset] as StreamKind;
   if (kind < StreamKind.hardState || kind > StreamKind.run || kind === StreamKind.metadata)
     return {};
@@ -209,15 +211,6 @@ function placeOf(bytes: Uint8Array, record: ReadRecord, file: string): RecordPla
   const place = { record: kindNames[kind], file, offset };
   if (kind === StreamKind.metadata || kind === StreamKind.closed) return place;
   if (kind !== StreamKind.run) return { partitionId, ...place };
-  return { partitionId, ...indexOf(bodyOf(bytes, record)), ...place };
-}
-
-/** First index of the run, if its header is valid. */
-function indexOf(run: Uint8Array): { readonly index?: LogIndex } {
-  try {
-    return { index: readRunHeader(run).firstIndex };
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return {};
-    throw error;
-  }
+  const header = unlessMalformed(() => readRunHeader(bodyOf(bytes, record)));
+  return { partitionId, ...(header && { index: header.firstIndex }), ...place };
 }

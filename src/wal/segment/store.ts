@@ -1,22 +1,16 @@
 // The state of an open segment store, and access to its files. Segments form a queue: records are added
 // to the last one, and the first one is removed once nothing in it is needed. They are never removed out of order,
 // because what a segment says (entries replaced, a log dropped) applies to all older ones. Only the copy of a run may
-// outlive the run that replaced its end: see `liveEnd` in `segment/open.ts`.
+// outlive the run that replaced its end: see `liveEnd` in `merge.ts`.
 
 import { must } from '../../base/assert.ts';
-import type { PartitionId, StoredPartition } from '../../ports/wal.ts';
-import { emptyRunIndex } from '../engine/run-index.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import { emptyPartition } from '../engine/stored-partition.ts';
 import type { Files, StoredFile } from '../files/files.ts';
-import {
-  type FoundStore,
-  firstNumber,
-  type PlacedBase,
-  type PlacedMetadata,
-  type PlacedRun,
-  type PlacedRuns,
-  segmentName,
-} from './open.ts';
+import { firstNumber, segmentName } from './names.ts';
+import type { FoundStore } from './open.ts';
+import type { PlacedMetadata, PlacedRun, SegmentPartition } from './places.ts';
+import { emptyPlacedRuns } from './places.ts';
 import type { SegmentSummary } from './summary.ts';
 import type { Witness } from './witness.ts';
 
@@ -34,19 +28,8 @@ export interface Segment {
   readerCount: number;
   /** Called when the last read has ended. */
   idle: (() => void) | undefined;
-  /** For the current segment, and for one without a footer. */
+  /** Present for the current segment, and for a segment without a footer. */
   summary: SegmentSummary | undefined;
-}
-
-export interface SegmentPartition {
-  stored: StoredPartition;
-  /** The batch that has set `stored`; 0 if none has since `open`. */
-  storedBatch: number;
-  readonly runs: PlacedRuns;
-  /** Numbers of the segments with the newest records. */
-  hardStateAt: number | undefined;
-  base: PlacedBase | undefined;
-  compactionAt: number | undefined;
 }
 
 export interface SegmentStore {
@@ -55,7 +38,7 @@ export interface SegmentStore {
   readonly segmentBytes: number;
   readonly partitions: Map<PartitionId, SegmentPartition>;
   readonly metadata: Map<string, PlacedMetadata>;
-  /** Oldest first, without gaps in their numbers. Records are added to the last one unless `isSealed` is set. */
+  /** Oldest first, without gaps in their numbers. Records are added to the last segment unless `isSealed` is set. */
   readonly segments: Segment[];
   isSealed: boolean;
   /** The sums of `byteLength` and `liveBytes` over `segments`. */
@@ -67,7 +50,7 @@ export interface SegmentStore {
   endOffset: number;
   /** The average size of recent batches. */
   batchBytes: number;
-  /** Where batches are encoded. A new buffer for each would cost page faults and garbage collections. */
+  /** Where batches are encoded. A new buffer for each batch would cost page faults and garbage collections. */
   readonly staging: Uint8Array;
   lastCrc: number;
   lastBatch: number;
@@ -117,16 +100,9 @@ export function newStore(
   if (found.prepared !== undefined && found.prepared.number === nextNumber(store)) {
     store.prepared = segmentOf(found.prepared.number, found.prepared.byteLength, undefined);
   }
-  for (const { stored, runs, hardStateAt, base, compactionAt } of found.partitions) {
-    store.partitions.set(stored.partitionId, {
-      stored,
-      storedBatch: 0,
-      runs,
-      hardStateAt,
-      base,
-      compactionAt,
-    });
-    const { segmentNumber, byteLength } = runs.columns;
+  for (const partition of found.partitions) {
+    store.partitions.set(partition.stored.partitionId, partition);
+    const { segmentNumber, byteLength } = partition.runs.columns;
     for (let at = 0; at < segmentNumber.length; at++)
       noteLive(store, {
         segmentNumber: segmentNumber[at] as number,
@@ -136,19 +112,15 @@ export function newStore(
   return store;
 }
 
-export function partitionOf(store: SegmentStore, partitionId: PartitionId): SegmentPartition {
-  const known = store.partitions.get(partitionId);
-  if (known !== undefined) return known;
-  const made: SegmentPartition = {
+export function newPartition(partitionId: PartitionId): SegmentPartition {
+  return {
     stored: emptyPartition(partitionId),
     storedBatch: 0,
-    runs: emptyRunIndex('segmentNumber', 'offset', 'byteLength'),
+    runs: emptyPlacedRuns(),
     hardStateAt: undefined,
     base: undefined,
     compactionAt: undefined,
   };
-  store.partitions.set(partitionId, made);
-  return made;
 }
 
 export function segmentOf(
@@ -187,7 +159,7 @@ export function noteDead(store: SegmentStore, runs: readonly PlacedRun[]): void 
 
 /** The segment's file. Opens it if necessary. */
 export function fileOf(store: SegmentStore, segment: Segment): Promise<StoredFile> {
-  // The last one is never closed, so its place in the order does not matter.
+  // The last segment is never closed, so its place in the order does not matter.
   if (segment !== store.segments.at(-1)) store.openFiles.delete(segment);
   store.openFiles.add(segment);
   segment.file ??= store.files.open(segmentName(segment.number), {
@@ -210,12 +182,12 @@ export async function closeFile(store: SegmentStore, segment: Segment): Promise<
   store.openFiles.delete(segment);
   const { file } = segment;
   segment.file = undefined;
-  // If it could not be opened, the caller that needed it has got the error.
+  // If the file could not be opened, the caller that needed the file has got the error.
   const opened = await file?.catch(() => undefined);
   await opened?.close();
 }
 
-/** Reads from a segment. It is not removed meanwhile. */
+/** Reads from a segment. The segment is not removed during the read. */
 export async function readFrom(
   store: SegmentStore,
   segmentNumber: number,
@@ -233,7 +205,7 @@ export async function readFrom(
   }
 }
 
-/** Makes all written batches durable. Those of earlier segments are. */
+/** Makes all written batches durable. The batches in earlier segments are durable already. */
 export async function syncLast(store: SegmentStore): Promise<void> {
   const last = store.segments.at(-1);
   if (last === undefined) return;

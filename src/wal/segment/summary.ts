@@ -26,13 +26,8 @@ import {
   decodeHardState,
   encodeHardState,
 } from '../engine/record.ts';
-import {
-  decodeMetadata,
-  partitionIdEnd,
-  type ReadRecord,
-  StreamKind,
-  type StreamRecord,
-} from './record.ts';
+import { partitionIdEnd, partitionIn } from '../engine/stored-partition.ts';
+import { decodeMetadata, type ReadRecord, StreamKind, type StreamRecord } from './record.ts';
 
 /** A run in the segment. */
 export interface SummaryRun {
@@ -99,7 +94,7 @@ export function noteRecord(
     summary.metadata.set(name, value);
     return;
   }
-  const partition = summaryOf(summary, partitionId);
+  const partition = partitionIn(summary.partitions, partitionId, emptyPartitionSummary);
   switch (kind) {
     case StreamKind.hardState:
       partition.hardState = decodeHardState(body);
@@ -127,10 +122,8 @@ export function noteRecord(
   }
 }
 
-function summaryOf(summary: SegmentSummary, partitionId: PartitionId): PartitionSummary {
-  const known = summary.partitions.get(partitionId);
-  if (known !== undefined) return known;
-  const made: PartitionSummary = {
+function emptyPartitionSummary(): PartitionSummary {
+  return {
     hardState: undefined,
     base: undefined,
     dropped: undefined,
@@ -139,8 +132,6 @@ function summaryOf(summary: SegmentSummary, partitionId: PartitionId): Partition
     moved: [],
     runs: [],
   };
-  summary.partitions.set(partitionId, made);
-  return made;
 }
 
 function noteBase(
@@ -164,7 +155,7 @@ export function noteRun(
   { partitionId, isMoved }: Pick<StreamRecord, 'partitionId' | 'isMoved'>,
   run: SummaryRun,
 ): void {
-  const partition = summaryOf(summary, partitionId);
+  const partition = partitionIn(summary.partitions, partitionId, emptyPartitionSummary);
   const { firstIndex } = run;
   summary.runCount += 1;
   if (isMoved === true) {

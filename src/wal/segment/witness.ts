@@ -1,17 +1,15 @@
 // Makes a spoiled block at the end of a segment provable. Short batches share a block, and each of them writes the whole
-// block again. A disk without powersafe overwrite may spoil it in a power cut, together with every record that says
-// that its batches were synced, and the rest would look like a torn write. So once per shared block, a record far from
-// it says so too: the witness, in the last whole block of the file. It is never part of the chain of records.
+// block again. A disk without powersafe overwrite may spoil the block in a power cut, together with every record that proves the batches in it to be synced. The rest would look like a torn write. So once per shared block, the proof is also written far from the block: the witness is a record in the last whole block of the file. The witness is never part of the chain of records.
 
 import { blockBytes, blockStart } from '../files/direct-writes.ts';
 import type { StoredFile } from '../files/files.ts';
 import { encodeBatchRecords, recordBytes, StreamKind, type StreamPlace } from './record.ts';
 
-/** What the last segment has in the way of a witness. */
+/** The state of the witness of the last segment. */
 export interface Witness {
   /** The first batch in the block that is being filled, until a witness says that it was synced. */
   unprovenBatch: number | undefined;
-  /** Whether the file may have one. */
+  /** Whether the file may contain a witness. */
   isWritten: boolean;
 }
 
@@ -49,8 +47,7 @@ export async function writeWitness(
 }
 
 /**
- * Removes the witness for good, before the next segment gets records. Earlier releases take it for the remains of a torn
- * write, and records after such remains for damage.
+ * Removes the witness for good, before the next segment gets records. Earlier releases take a witness for the remains of a torn write, and take records after such remains for damage.
  *
  * @param endOffset after the last byte that was written, which the witness protects until it is synced
  */

@@ -1,5 +1,5 @@
 // Writes a batch to an open segment store: its records, after the copies that the cleaner has ready, in one write.
-// The index in memory changes only after that write. This runs for every partition of every batch, so it avoids
+// The index in memory changes only after that write. This code runs for every partition of every batch, so it avoids
 // spreads and small buffers.
 
 import { must } from '../../base/assert.ts';
@@ -16,9 +16,9 @@ import {
 import { isEssential } from '../engine/reserve.ts';
 import { removeFrom, removeThrough, replaceRun } from '../engine/run-index.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
-import { dropsLog, emptyPartition } from '../engine/stored-partition.ts';
+import { dropsLog, emptyPartition, partitionIn } from '../engine/stored-partition.ts';
 import { type Cleaner, clean, noteMoved, planMoves } from './cleaner.ts';
-import { addPlacedRun } from './open.ts';
+import { addPlacedRun } from './places.ts';
 import {
   encodeBatchRecords,
   metadataRecord,
@@ -29,9 +29,9 @@ import {
 import { checkFreeSpace, hasRoom, makeRoom, type Need, needOf, prepareAhead } from './room.ts';
 import {
   fileOf,
+  newPartition,
   noteDead,
   noteLive,
-  partitionOf,
   type Segment,
   type SegmentStore,
   syncLast,
@@ -59,7 +59,7 @@ export async function writeBatch(
   }
 }
 
-/** The cleaner advances with batches. Refused ones count too, or the store's own dead files could keep the disk full. */
+/** The cleaner advances with batches. Refused batches count too, or the store's own dead files could keep the disk full. */
 async function cleanAlone({ segments: store, cleaner, events }: OpenStore): Promise<void> {
   const moves = planMoves(store, cleaner, Number.POSITIVE_INFINITY);
   const isMoving = moves.records.length > 0;
@@ -216,7 +216,7 @@ function noteWrittenRun(
   const { firstIndex, term, entryCount, totalBytes: byteLength } = readRunHeader(record.body);
   const summary = must(segment.summary, 'the current segment has a summary');
   noteRun(summary, record, { firstIndex, term, entryCount, offset, byteLength });
-  const { runs } = partitionOf(store, record.partitionId);
+  const { runs } = partitionIn(store.partitions, record.partitionId, newPartition);
   const run = { firstIndex, segmentNumber: segment.number, offset, byteLength };
   noteLive(store, run);
   if (record.isMoved === true) {
@@ -245,7 +245,7 @@ function noteWritten(
     return;
   }
   noteRecord(summary, { kind, partitionId, dropsLog, isMoved: false, bodyOffset: offset }, body);
-  const partition = partitionOf(store, partitionId);
+  const partition = partitionIn(store.partitions, partitionId, newPartition);
   if (kind === StreamKind.hardState) partition.hardStateAt = segmentNumber;
   if (kind === StreamKind.compaction || dropsLog) partition.compactionAt = segmentNumber;
   if (kind !== StreamKind.base) return;
@@ -255,7 +255,7 @@ function noteWritten(
 }
 
 function noteStored(store: SegmentStore, after: readonly StoredPartition[]): void {
-  // Backwards, because the last part of a partition has its final state.
+  // The parts are visited backwards, because the last part of a partition has its final state.
   for (let i = after.length - 1; i >= 0; i--) {
     const stored = after[i] as StoredPartition;
     const { partitionId, compactedIndex: throughIndex, lastIndex } = stored;

@@ -12,7 +12,8 @@ import type {
   SnapshotWriter,
   StoredSnapshot,
 } from '../../ports/snapshot-store.ts';
-import { type Files, isMissing, isOutOfSpace, type StoredFile } from '../files/files.ts';
+import { unlessMalformed } from '../engine/damage.ts';
+import { type Files, isOutOfSpace, type StoredFile, unlessMissing } from '../files/files.ts';
 import {
   blockBytes,
   blockHeadBytes,
@@ -27,14 +28,14 @@ import {
   fileBytes,
   footBytes,
   headBytes,
+  isHead,
 } from './snapshot-format.ts';
 
 /** The ending of files with finished snapshots. */
 export const finishedEnd = '.snapshot';
 const draftEnd = '.draft';
 /**
- * Bytes between two syncs while a snapshot is written. A power loss can take that much of an unfinished snapshot, and a
- * sync of the log may have to wait for that much.
+ * Bytes between two syncs while a snapshot is written. A power loss can take this many bytes of an unfinished snapshot, and a sync of the log may have to wait until they are written.
  */
 const unsyncedBytesMax = 8_388_608;
 /** Files up to this size are read with one call when they are opened. */
@@ -83,7 +84,7 @@ export function fileSnapshots(
       translated(name, async () => {
         checkName(name);
         await claim();
-        const file = await tryOpen(files, name + draftEnd);
+        const file = await unlessMissing(files.open(name + draftEnd, { create: false }));
         if (file === undefined) return undefined;
         let whole: SnapshotFacts | undefined;
         try {
@@ -101,7 +102,7 @@ export function fileSnapshots(
       translated(name, async () => {
         checkName(name);
         await claim();
-        const opened = await tryOpen(files, name + finishedEnd);
+        const opened = await unlessMissing(files.open(name + finishedEnd, { create: false }));
         if (opened === undefined) throw damaged(name, 'it is missing');
         const file = opened.byteLength <= loadedBytesMax ? await loaded(opened) : opened;
         try {
@@ -122,7 +123,7 @@ export function fileSnapshots(
       translated(name, async () => {
         checkName(name);
         await claim();
-        // In this order, because a snapshot of the same name may be started while the old file is removed.
+        // The draft is removed first, because a snapshot of the same name may be started while the old file is removed.
         await files.remove(name + draftEnd);
         await files.remove(name + finishedEnd);
       }),
@@ -136,7 +137,7 @@ export function fileSnapshots(
  */
 export function finishedFacts(files: Files, name: string): Promise<SnapshotFacts> {
   return translated(name, async () => {
-    const file = await tryOpen(files, name + finishedEnd);
+    const file = await unlessMissing(files.open(name + finishedEnd, { create: false }));
     if (file === undefined) throw damaged(name, 'it is missing');
     try {
       const position = Math.max(0, file.byteLength - footBytes);
@@ -146,15 +147,6 @@ export function finishedFacts(files: Files, name: string): Promise<SnapshotFacts
       await file.close();
     }
   });
-}
-
-async function tryOpen(files: Files, fileName: string): Promise<StoredFile | undefined> {
-  try {
-    return await files.open(fileName, { create: false });
-  } catch (error) {
-    if (isMissing(error)) return undefined;
-    throw error;
-  }
 }
 
 /** Reads a file into memory and closes it. */
@@ -276,7 +268,7 @@ async function syncDraft({ files, name, file }: DraftFile): Promise<void> {
   }
 }
 
-/** Stores what the last writer of a draft may not have synced, or has synced in vain. */
+/** Stores what the last writer of a draft may not have synced, or whose sync has failed. */
 async function writeEndAgain(draft: DraftFile, byteLength: number): Promise<void> {
   const { file } = draft;
   const end = blockPosition(byteLength / blockBytes);
@@ -288,25 +280,17 @@ async function writeEndAgain(draft: DraftFile, byteLength: number): Promise<void
 
 /** Size and checksum of the intact part of an unfinished file. Undefined if not even its head is intact. */
 async function wholeBlocks(file: StoredFile): Promise<SnapshotFacts | undefined> {
-  try {
-    checkHead(await file.read({ position: 0, byteLength: headBytes }));
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return undefined;
-    throw error;
-  }
+  const head = await file.read({ position: 0, byteLength: headBytes });
+  if (!isHead(head)) return undefined;
   let checksum = 0;
   for (let number = 0; ; number++) {
     const position = blockPosition(number);
     const isThere = position + blockHeadBytes + blockBytes <= file.byteLength;
     if (!isThere) return { byteLength: number * blockBytes, checksum };
     const bytes = await file.read({ position, byteLength: blockHeadBytes + blockBytes });
-    try {
-      checksum = checksumAfter(checksum, decodeBlock(number, bytes, blockBytes));
-    } catch (error) {
-      if (error instanceof MalformedBytesError)
-        return { byteLength: number * blockBytes, checksum };
-      throw error;
-    }
+    const content = unlessMalformed(() => decodeBlock(number, bytes, blockBytes));
+    if (content === undefined) return { byteLength: number * blockBytes, checksum };
+    checksum = checksumAfter(checksum, content);
   }
 }
 

@@ -39,12 +39,13 @@ export function encodeHead(): Uint8Array {
   return bytes;
 }
 
+export function isHead(bytes: Uint8Array): boolean {
+  return Buffer.compare(bytes, encodeHead()) === 0;
+}
+
 /** @throws MalformedBytesError */
 export function checkHead(bytes: Uint8Array): void {
-  const expected = encodeHead();
-  if (bytes.byteLength !== headBytes || bytes.some((byte, i) => byte !== expected[i])) {
-    throw new MalformedBytesError('the head is damaged or of another version');
-  }
+  if (!isHead(bytes)) throw new MalformedBytesError('the head is damaged or of another version');
 }
 
 /** The checksum includes the number of the block, so that a block in the wrong place is detected. */

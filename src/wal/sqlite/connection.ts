@@ -10,7 +10,7 @@ export interface SqliteConnection {
   /**
    * @param transfer buffers in the request that are transferred to the worker
    * @throws the error of the worker
-   * @throws WAL_FAILED the worker died, and it is unknown what it did with the request
+   * @throws WAL_FAILED the worker died, and it is unknown what the worker did with the request
    */
   ask<Verb extends SqliteRequest['verb']>(
     request: SqliteRequest & { readonly verb: Verb },
@@ -94,7 +94,7 @@ export function openConnection(
     try {
       await ask({ verb: 'close' });
     } finally {
-      // The worker ends by itself now. The process must not end before it.
+      // The worker ends by itself now. The process must not end before the worker.
       worker.ref();
       await exited;
     }

@@ -1,5 +1,5 @@
 // Opens the database of a closed SQLite store without changing its directory. If there is a journal, because the node
-// was killed, SQLite would create a shared-memory file, and move the journal to the tables and remove it on close. So
+// was killed, SQLite would create a shared-memory file, and on close would move the journal to the tables and remove it. So
 // the files are copied to a temporary directory first. A store that was closed properly has no journal: SQLite opens it
 // in place, as an `immutable` database. With a journal that mode must not be used, because it ignores the journal.
 
@@ -8,10 +8,10 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import { makeMirrorDirectory } from '../closed/mirror-directory.ts';
 import { importSqlite } from '../directory/node-sqlite.ts';
-import { isMissing } from '../files/files.ts';
+import { isMissing, storeFailure } from '../files/files.ts';
 import { databaseName, journalName, sqliteCall } from './store.ts';
 
 export interface SqliteMirror {
@@ -41,9 +41,7 @@ export async function openMirror(path: string): Promise<SqliteMirror> {
     return {
       database,
       hasOnlyJournal: false,
-      async close() {
-        database.close();
-      },
+      close: async () => database.close(),
     };
   }
   const { path: copy, remove } = await makeMirrorDirectory();
@@ -83,8 +81,5 @@ async function byteLengthOf(path: string, name: string): Promise<number> {
 }
 
 function unreadable(path: string, cause: unknown): KommanderError {
-  return new KommanderError(
-    `the log store ${path} cannot be read or copied to ${tmpdir()}: ${String(cause)}`,
-    { code: 'WAL_FAILED', details: { path }, cause },
-  );
+  return storeFailure(path, `cannot be read or copied to ${tmpdir()}`, cause);
 }

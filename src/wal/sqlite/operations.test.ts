@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  OperationKind,
+  operationNames,
   packOperations,
   type SqliteOperation,
   unpackOperations,
@@ -13,35 +13,21 @@ test('every kind of operation survives packing, at the limits of its numbers', (
   const bytes = Uint8Array.of(1, 2, 3, 4, 5);
   const max = Number.MAX_SAFE_INTEGER;
   const operations: SqliteOperation[] = [
-    {
-      kind: OperationKind.putRun,
-      rowId: max,
-      partitionId: 0x7fff_ffff,
-      firstIndex: max,
-      run: bytes.subarray(1, 4),
-    },
-    { kind: OperationKind.cutRun, rowId: 7, endIndex: max },
-    { kind: OperationKind.deleteRun, rowId: max },
-    {
-      kind: OperationKind.putPartition,
-      partitionId: 0,
-      lastIndex: max,
-      hardState: undefined,
-      compaction: bytes,
-    },
-    {
-      kind: OperationKind.putPartition,
-      partitionId: 5,
-      lastIndex: 0,
-      hardState: bytes,
-      compaction: undefined,
-    },
-    { kind: OperationKind.putBase, partitionId: 3, base: bytes },
-    { kind: OperationKind.putMetadata, name: '', value: undefined },
-    { kind: OperationKind.putMetadata, name: 'Grüße', value: bytes },
-    { kind: OperationKind.putMark, mark: bytes },
+    ['putRun', max, 0x7fff_ffff, max, bytes.subarray(1, 4)],
+    ['cutRun', 7, max],
+    ['deleteRun', max],
+    ['putPartition', 0, max, null, bytes],
+    ['putPartition', 5, 0, bytes, null],
+    ['putBase', 3, bytes],
+    ['deleteMetadata', ''],
+    ['putMetadata', 'Grüße', bytes],
+    ['putMetadata', '\uFEFFmark', bytes],
+    ['putMark', bytes],
   ];
-  assert.equal(new Set(operations.map(({ kind }) => kind)).size, Object.keys(OperationKind).length);
+  assert.deepEqual(
+    [...new Set(operations.map(([name]) => name))].sort(),
+    operationNames.toSorted(),
+  );
   const packed = packOperations(operations);
   assert.notEqual(packed.bytes.buffer, bytes.buffer);
   assert.deepEqual([...unpackOperations(packed)], operations);

@@ -1,169 +1,90 @@
-// What one batch changes in the tables of the SQLite store, and how it is sent to the worker thread: all bytes in one
+// What one batch changes in the tables of the SQLite store, and how the changes reach the worker thread: all bytes in one
 // buffer and all numbers in another one, both of which are transferred. A structured clone would copy the whole buffers
-// of which entries are a part, and transferring those would take them away from all others that hold the entries.
+// of which entries are a part, and transferring these buffers would take them away from every other holder of the entries.
 
-import { assert, unreachable } from '../../base/assert.ts';
-import { utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { assert, must } from '../../base/assert.ts';
+import { ByteReader, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 
-export const OperationKind = {
-  putRun: 1,
-  cutRun: 2,
-  deleteRun: 3,
-  putPartition: 4,
-  putBase: 5,
-  putMetadata: 6,
-  putMark: 7,
-} as const;
-
-/** Row ids are those of table `runs`. Bytes are encoded runs and records. */
+/** The name of a statement (`store.ts`) and its parameters. Bytes are encoded runs and records. */
 export type SqliteOperation =
-  | {
-      readonly kind: typeof OperationKind.putRun;
-      readonly rowId: number;
-      readonly partitionId: PartitionId;
-      readonly firstIndex: LogIndex;
-      readonly run: Uint8Array;
-    }
-  | {
-      /** Removes the entries from `endIndex` on from a run that begins below it. */
-      readonly kind: typeof OperationKind.cutRun;
-      readonly rowId: number;
-      readonly endIndex: LogIndex;
-    }
-  | { readonly kind: typeof OperationKind.deleteRun; readonly rowId: number }
-  | {
-      readonly kind: typeof OperationKind.putPartition;
-      readonly partitionId: PartitionId;
-      readonly lastIndex: LogIndex;
-      /** `undefined` keeps the old value. */
-      readonly hardState: Uint8Array | undefined;
-      readonly compaction: Uint8Array | undefined;
-    }
-  | {
-      readonly kind: typeof OperationKind.putBase;
-      readonly partitionId: PartitionId;
-      readonly base: Uint8Array;
-    }
-  | {
-      readonly kind: typeof OperationKind.putMetadata;
-      readonly name: string;
-      /** `undefined` removes it. */
-      readonly value: Uint8Array | undefined;
-    }
-  | { readonly kind: typeof OperationKind.putMark; readonly mark: Uint8Array };
+  | readonly ['putRun', rowId: number, PartitionId, firstIndex: LogIndex, run: Uint8Array]
+  /** Removes the entries from `endIndex` on from a run that begins below that index. */
+  | readonly ['cutRun', rowId: number, endIndex: LogIndex]
+  | readonly ['deleteRun', rowId: number]
+  /** SQL's `null` keeps the old record. */
+  | readonly [
+      'putPartition',
+      PartitionId,
+      lastIndex: LogIndex,
+      hardState: Uint8Array | null,
+      compaction: Uint8Array | null,
+    ]
+  | readonly ['putBase', PartitionId, base: Uint8Array]
+  | readonly ['putMetadata', name: string, value: Uint8Array]
+  | readonly ['deleteMetadata', name: string]
+  | readonly ['putMark', mark: Uint8Array];
+
+export const operationNames: readonly SqliteOperation[0][] = [
+  'putRun',
+  'cutRun',
+  'deleteRun',
+  'putPartition',
+  'putBase',
+  'putMetadata',
+  'deleteMetadata',
+  'putMark',
+];
 
 /** Encoded operations. Both arrays have buffers of their own, which can be transferred. */
 export interface PackedOperations {
-  /**
-   * `numbersPerOperation` for each: kind, up to three numbers, and the lengths of up to two parts of `bytes` (0: none).
-   */
+  /** For each operation: its position in `operationNames`, then a type and a number for each parameter, then `end`. */
   readonly numbers: Float64Array<ArrayBuffer>;
   readonly bytes: Uint8Array<ArrayBuffer>;
 }
 
-const numbersPerOperation = 6;
-
-interface Fields {
-  readonly numbers: readonly [number?, number?, number?];
-  readonly pieces: readonly [(Uint8Array | undefined)?, (Uint8Array | undefined)?];
-}
+/** The number after the type of a text or a blob is its length in `bytes`. */
+const Type = { number: 0, null: 1, text: 2, blob: 3, end: 4 } as const;
 
 export function packOperations(operations: readonly SqliteOperation[]): PackedOperations {
-  const fields = operations.map(fieldsOf);
-  const numbers = new Float64Array(operations.length * numbersPerOperation);
-  const bytes = new Uint8Array(piecesBytes(fields));
+  const numbers: number[] = [];
+  const pieces: Uint8Array[] = [];
+  for (const [name, ...parameters] of operations) {
+    numbers.push(operationNames.indexOf(name));
+    for (const value of parameters) {
+      if (value === null) numbers.push(Type.null, 0);
+      else if (typeof value === 'number') numbers.push(Type.number, value);
+      else {
+        const piece = typeof value === 'string' ? utf8Bytes(value) : value;
+        numbers.push(piece === value ? Type.blob : Type.text, piece.byteLength);
+        pieces.push(piece);
+      }
+    }
+    numbers.push(Type.end);
+  }
+  const bytes = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.byteLength, 0));
   let at = 0;
-  for (const [i, { numbers: values, pieces }] of fields.entries()) {
-    const from = i * numbersPerOperation;
-    numbers[from] = (operations[i] as SqliteOperation).kind;
-    numbers.set(values as readonly number[], from + 1);
-    for (const [position, piece] of pieces.entries()) {
-      if (piece === undefined) continue;
-      assert(piece.byteLength > 0, 'every record and run has a header');
-      bytes.set(piece, at);
-      at += piece.byteLength;
-      numbers[from + 4 + position] = piece.byteLength;
-    }
+  for (const piece of pieces) {
+    bytes.set(piece, at);
+    at += piece.byteLength;
   }
-  return { numbers, bytes };
+  return { numbers: Float64Array.from(numbers), bytes };
 }
 
-export function* unpackOperations({
-  numbers,
-  bytes,
-}: PackedOperations): Generator<SqliteOperation> {
+export function* unpackOperations(packed: PackedOperations): Generator<SqliteOperation> {
+  const reader = new ByteReader(packed.bytes);
   let at = 0;
-  for (let from = 0; from < numbers.length; from += numbersPerOperation) {
-    const [kind = 0, a = 0, b = 0, c = 0, ...lengths] = numbers.subarray(
-      from,
-      from + numbersPerOperation,
-    );
-    const [first, second] = lengths.map((length) => {
-      const piece = bytes.subarray(at, at + length);
-      at += length;
-      return length === 0 ? undefined : piece;
-    });
-    yield operationOf(kind, [a, b, c], [first, second]);
-  }
-  assert(at === bytes.byteLength, 'all bytes belong to an operation');
-}
-
-function piecesBytes(fields: readonly Fields[]): number {
-  let byteLength = 0;
-  for (const { pieces } of fields) {
-    for (const piece of pieces) byteLength += piece?.byteLength ?? 0;
-  }
-  return byteLength;
-}
-
-function fieldsOf(operation: SqliteOperation): Fields {
-  switch (operation.kind) {
-    case OperationKind.putRun: {
-      const { rowId, partitionId, firstIndex, run } = operation;
-      return { numbers: [rowId, partitionId, firstIndex], pieces: [run] };
+  const next = (): number => must(packed.numbers[at++], 'every operation has an end');
+  while (at < packed.numbers.length) {
+    const operation: unknown[] = [operationNames[next()]];
+    for (let type = next(); type !== Type.end; type = next()) {
+      const number = next();
+      if (type === Type.blob) operation.push(reader.view(number));
+      else if (type === Type.text) operation.push(utf8Text(reader.view(number)));
+      else operation.push(type === Type.number ? number : null);
     }
-    case OperationKind.cutRun:
-      return { numbers: [operation.rowId, operation.endIndex], pieces: [] };
-    case OperationKind.deleteRun:
-      return { numbers: [operation.rowId], pieces: [] };
-    case OperationKind.putPartition: {
-      const { partitionId, lastIndex, hardState, compaction } = operation;
-      return { numbers: [partitionId, lastIndex], pieces: [hardState, compaction] };
-    }
-    case OperationKind.putBase:
-      return { numbers: [operation.partitionId], pieces: [operation.base] };
-    case OperationKind.putMetadata:
-      // The name may be empty, but an empty part counts as absent. So it gets a prefix.
-      return { numbers: [], pieces: [utf8Bytes(`=${operation.name}`), operation.value] };
-    case OperationKind.putMark:
-      return { numbers: [], pieces: [operation.mark] };
-    default:
-      return unreachable(operation);
+    yield operation as unknown as SqliteOperation;
   }
-}
-
-function operationOf(
-  kind: number,
-  [a, b, c]: readonly [number, number, number],
-  [first, second]: readonly (Uint8Array | undefined)[],
-): SqliteOperation {
-  switch (kind) {
-    case OperationKind.putRun:
-      return { kind, rowId: a, partitionId: b, firstIndex: c, run: first as Uint8Array };
-    case OperationKind.cutRun:
-      return { kind, rowId: a, endIndex: b };
-    case OperationKind.deleteRun:
-      return { kind, rowId: a };
-    case OperationKind.putPartition:
-      return { kind, partitionId: a, lastIndex: b, hardState: first, compaction: second };
-    case OperationKind.putBase:
-      return { kind, partitionId: a, base: first as Uint8Array };
-    case OperationKind.putMetadata:
-      return { kind, name: utf8Text(first as Uint8Array).slice(1), value: second };
-    default:
-      assert(kind === OperationKind.putMark, 'the kinds are those that were packed');
-      return { kind, mark: first as Uint8Array };
-  }
+  assert(reader.remaining === 0, 'all bytes belong to an operation');
 }

@@ -1,7 +1,5 @@
-// Reads a closed SQLite store and continues after each damaged place (`store-reader.ts`). It exists beside the engine
-// because the engine refuses to open a store with one damaged record. The rows of the runs are listed first, because
-// the table has them in the order in which they were written, for all partitions. Pages have no checksums: rows on a
-// damaged page are missed by the last index of their partition, and by SQLite's own check of its pages.
+// Reads a closed SQLite store and continues after each damaged place (`store-reader.ts`). This reader exists because the engine refuses to open a store with one damaged record. The rows of the runs are listed first, because
+// the table has them in the order in which they were written, for all partitions. Pages have no checksums: rows that a damaged page has lost are detected through the last index of their partition, and by SQLite's own check of its pages.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -10,10 +8,10 @@ import type { PartitionId } from '../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../raft/types.ts';
 import {
   damagedRun,
-  type StoreDamage,
+  damageItem,
+  recordItem,
   type StoreItem,
   type StoreReader,
-  wholeDamage,
 } from '../closed/store-reader.ts';
 import { decoded } from '../engine/damage.ts';
 import {
@@ -23,6 +21,7 @@ import {
   decodeHardState,
   decodeMeta,
 } from '../engine/record.ts';
+import { partitionIn } from '../engine/stored-partition.ts';
 import { openMirror } from './mirror.ts';
 import { provenBatch } from './recovery.ts';
 import { partitionIdOf } from './scan.ts';
@@ -77,9 +76,7 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
   const rowIds = new Map<PartitionId, number[]>();
   yield* itemsInRows(runSteps(source), (row) => {
     const partitionId = partitionIdOf(row);
-    const known = rowIds.get(partitionId);
-    if (known === undefined) rowIds.set(partitionId, [Number(row.id)]);
-    else known.push(Number(row.id));
+    partitionIn(rowIds, partitionId, () => []).push(Number(row.id));
     return [];
   });
   const ids = [...new Set([...bounds.keys(), ...rowIds.keys()])].filter(isWanted);
@@ -87,8 +84,7 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
     const place = { partitionId, rowIds: rowIds.get(partitionId) ?? [] };
     yield* logItems(source, place, bounds.get(partitionId));
   }
-  // Unlike `quick_check`, it compares the names of metadata, which have no checksum, with their index. It reads all
-  // pages, so it comes last: a caller that needs only some entries does not have to wait for it.
+  // Unlike `quick_check`, `integrity_check` compares the names of metadata, which have no checksum, with their index. The check reads all pages, so it comes last: a caller that needs only some entries does not have to wait.
   for (const step of stepsOf(source, `PRAGMA integrity_check(${pageFindingsMax})`)) {
     if (step.kind === 'gap') yield lost(step.what);
     else if (step.row.integrity_check !== 'ok') yield lost(String(step.row.integrity_check));
@@ -97,7 +93,7 @@ function* itemsOf(source: SqliteSource, only: PartitionId | undefined): Generato
 
 /** A damaged place that may have affected anything. */
 function lost(what: string, file: string = databaseName): StoreItem {
-  return { kind: 'damage', damage: wholeDamage(what, file) };
+  return damageItem(what, { file });
 }
 
 /** Whether the tables are those of this program. `none`: the node was killed before it had created them. */
@@ -153,15 +149,15 @@ function metadataItems({ name, value }: SqliteRow): StoreItem[] {
     name: String(name),
     value: decodeMeta(blob(value)),
   });
-  return [recordItem(undefined, `metadata "${String(name)}" in table facts`, read)];
+  return [recordItem(`metadata "${String(name)}" in table facts`, { file: databaseName }, read)];
 }
 
 function baseOf(partitionId: PartitionId, row: SqliteRow): StoreItem {
   const read = (): StoreItem => ({ kind: 'base', partitionId, base: decodeBase(blob(row.base)) });
-  return recordItem(partitionId, 'base in table bases', read);
+  return recordItem('base in table bases', { partitionId, file: databaseName }, read);
 }
 
-/** Also stores the limits of the log in `bounds`. */
+/** The records in the row of a partition. Also stores the limits of the log in `bounds`. */
 function* partitionItems(
   partitionId: PartitionId,
   row: SqliteRow,
@@ -169,31 +165,18 @@ function* partitionItems(
 ): Generator<StoreItem> {
   const own: LogBounds = { compactedIndex: 0, lastIndex: Number(row.last_index) };
   bounds.set(partitionId, own);
+  const place = { partitionId, file: databaseName };
   if (row.hard_state !== null)
-    yield recordItem(partitionId, 'hard state in table partitions', () => {
+    yield recordItem('hard state in table partitions', place, (): StoreItem => {
       const hardState = decodeHardState(blob(row.hard_state));
       return { kind: 'hardState', partitionId, hardState };
     });
   if (row.compaction !== null)
-    yield recordItem(partitionId, 'compaction mark in table partitions', () => {
+    yield recordItem('compaction mark in table partitions', place, (): StoreItem => {
       const mark = decodeCompactionMark(blob(row.compaction));
       own.compactedIndex = mark.index;
       return { kind: 'compaction', partitionId, mark };
     });
-}
-
-function recordItem(
-  partitionId: PartitionId | undefined,
-  record: string,
-  read: () => StoreItem,
-): StoreItem {
-  try {
-    return decoded({}, read);
-  } catch (error) {
-    if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-    const damage = wholeDamage(`the ${record} is damaged: ${error.message}`, databaseName);
-    return { kind: 'damage', damage: { ...damage, partitionId } };
-  }
 }
 
 /** The runs of a partition, and whether they end where its row says. */
@@ -204,10 +187,7 @@ function* logItems(
 ): Generator<StoreItem> {
   const { partitionId, rowIds } = log;
   const place = { partitionId, file: databaseName };
-  if (bounds === undefined) {
-    const what = 'its row in table partitions is missing';
-    yield { kind: 'damage', damage: { ...wholeDamage(what, databaseName), partitionId } };
-  }
+  if (bounds === undefined) yield damageItem('its row in table partitions is missing', place);
   let lastIndex = bounds?.compactedIndex ?? 0;
   for (const [position, rowId] of rowIds.entries()) {
     const item = runOf(source, partitionId, rowId);
@@ -216,28 +196,20 @@ function* logItems(
       lastIndex = Math.max(lastIndex, (item.entries.at(-1) as Entry).index);
       continue;
     }
-    // The next run tells how far a damaged one reaches. For the last run, the row of the partition does.
+    // The next run tells how far a damaged one reaches. For the last run, the row of the partition tells.
     const isLast = position === rowIds.length - 1;
     const reach = item.damage.lastIndex ?? (isLast ? bounds?.lastIndex : undefined);
     yield { kind: 'damage', damage: { ...item.damage, lastIndex: reach } };
     lastIndex = Math.max(lastIndex, reach ?? 0);
   }
   if (bounds === undefined || lastIndex === bounds.lastIndex) return;
-  yield lastIndex < bounds.lastIndex
-    ? {
-        kind: 'damage',
-        damage: {
-          ...{ ...place, index: lastIndex + 1, lastIndex: bounds.lastIndex },
-          ...{ what: 'the entries are missing', lost: 'entries' },
-        },
-      }
-    : {
-        kind: 'damage',
-        damage: {
-          ...{ ...place, index: bounds.lastIndex + 1, lastIndex },
-          ...{ what: `the log should end at ${bounds.lastIndex}`, lost: 'anything' },
-        },
-      };
+  if (lastIndex < bounds.lastIndex) {
+    const range = { index: lastIndex + 1, lastIndex: bounds.lastIndex };
+    yield damageItem('the entries are missing', { ...place, ...range, lost: 'entries' });
+  } else {
+    const range = { index: bounds.lastIndex + 1, lastIndex };
+    yield damageItem(`the log should end at ${bounds.lastIndex}`, { ...place, ...range });
+  }
 }
 
 function runOf(
@@ -247,10 +219,8 @@ function runOf(
 ): Extract<StoreItem, { kind: 'run' | 'damage' }> {
   const [step] = stepsOf(source, 'SELECT first_index, run FROM runs WHERE id = ?', rowId);
   const row = `row ${rowId} of table runs`;
-  const unplaced = (what: string): { kind: 'damage'; damage: StoreDamage } => ({
-    kind: 'damage',
-    damage: { ...wholeDamage(`${row}: ${what}`, databaseName), partitionId, lost: 'entries' },
-  });
+  const unplaced = (what: string): ReturnType<typeof damageItem> =>
+    damageItem(`${row}: ${what}`, { partitionId, file: databaseName, lost: 'entries' });
   if (step?.kind !== 'row') return unplaced(step?.what ?? 'it is missing');
   const { first_index: firstIndex, run: bytes } = step.row;
   if (!(bytes instanceof Uint8Array)) return unplaced('the run is not a blob');
@@ -264,6 +234,6 @@ function runOf(
     if (!(error instanceof MalformedBytesError)) throw error;
     const what = `${row}: ${error.message}`;
     const run = { partitionId, firstIndex: Number(firstIndex), bytes, file: databaseName, what };
-    return { kind: 'damage', damage: damagedRun(run) };
+    return damagedRun(run);
   }
 }

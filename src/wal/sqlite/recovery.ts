@@ -2,7 +2,7 @@
 // and does not say whether that was a torn write at the end, which was never acknowledged, or damage in the middle.
 // Every transaction writes the batch mark to the journal. If a mark there names a later synced batch than the recovered
 // one, acknowledged batches are lost. The journal is searched before anything is written and before the store is
-// closed, because that would change it.
+// closed, because both would change the journal.
 
 import {
   closeSync,
@@ -14,9 +14,10 @@ import {
   renameSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import { utf8Bytes } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { syncDirectory, syncFile } from '../directory/store-directory.ts';
+import { unlessMalformed } from '../engine/damage.ts';
 import { type BatchMark, batchMarkBytesMax, decodeBatchMark } from '../engine/record.ts';
 import { journalName } from './store.ts';
 
@@ -65,7 +66,7 @@ async function keepJournal(path: string): Promise<void> {
   try {
     linkSync(journal, kept);
   } catch {
-    // Some file systems have no links. A copy gets its final name when it is complete. If it fails too, its error says
+    // Some file systems have no links. A copy gets its final name when it is complete. If the copy fails too, its error says
     // why.
     copyFileSync(journal, `${kept}.draft`);
     await syncFile(`${kept}.draft`);
@@ -81,7 +82,9 @@ function provenIn(file: string, identity: string): number {
   for (const bytes of chunksOf(file)) {
     for (let at = bytes.indexOf(needle); at >= 0; at = bytes.indexOf(needle, at + 1)) {
       const start = Math.max(0, at - bytesBeforeIdentity);
-      const mark = markAt(bytes.subarray(start, at + needle.byteLength));
+      const mark = unlessMalformed(() =>
+        decodeBatchMark(bytes.subarray(start, at + needle.length)),
+      );
       if (mark !== undefined) proven = Math.max(proven, mark.syncedBatch);
     }
   }
@@ -104,14 +107,5 @@ function* chunksOf(file: string): Generator<Buffer> {
     }
   } finally {
     closeSync(descriptor);
-  }
-}
-
-function markAt(bytes: Uint8Array): BatchMark | undefined {
-  try {
-    return decodeBatchMark(bytes);
-  } catch (error) {
-    if (error instanceof MalformedBytesError) return undefined;
-    throw error;
   }
 }

@@ -6,11 +6,11 @@ import { decodeRun } from '../../ports/run.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { corrupt, decoded, missing } from '../engine/damage.ts';
 import {
+  addScannedRecord,
   addScannedRun,
   finishScan,
   newPartitionScan,
   type PartitionScan,
-  type ScannedPartition,
 } from '../engine/partition-scan.ts';
 import {
   type BatchMark,
@@ -20,12 +20,14 @@ import {
   decodeHardState,
   decodeMeta,
 } from '../engine/record.ts';
+import type { IndexedPartition } from '../engine/run-index.ts';
 import { emptyRunIndex, runOf } from '../engine/run-index.ts';
+import { partitionIdEnd } from '../engine/stored-partition.ts';
 import { blob, databaseName, type SqliteStore, sqliteCall } from './store.ts';
 
 export interface ScannedSqliteStore {
   /** Ascending by id. */
-  readonly partitions: readonly ScannedPartition<'rowId'>[];
+  readonly partitions: readonly IndexedPartition<'rowId'>[];
   readonly meta: ReadonlyMap<string, Uint8Array>;
   /** Row id of the last run; 0 if there is none. */
   readonly lastRowId: number;
@@ -33,7 +35,7 @@ export interface ScannedSqliteStore {
 
 interface SqlitePartitionScan {
   readonly partition: PartitionScan<'rowId'>;
-  /** From the row of the partition. */
+  /** The last index according to the row of the partition. */
   readonly lastIndex: number;
 }
 
@@ -52,9 +54,9 @@ export function scanSqlite(store: SqliteStore): ScannedSqliteStore {
   try {
     return sqliteCall(store.path, () => scan(store));
   } catch (error) {
-    // Such a large number was not written by this program.
-    const isIgnored = error instanceof Error && 'cause' in error && isOutOfRange(error.cause);
-    throw isIgnored ? corrupt(String(error.cause), { file: databaseName }) : error;
+    // This program never writes a number beyond the safe integers, so the row is damaged.
+    const isDamage = error instanceof Error && 'cause' in error && isOutOfRange(error.cause);
+    throw isDamage ? corrupt(String(error.cause), { file: databaseName }) : error;
   }
 }
 
@@ -82,12 +84,11 @@ function scan({ database }: SqliteStore): ScannedSqliteStore {
     gathered.set(partitionId, scanOfRow(partitionId, row));
   }
   for (const row of rows('SELECT partition_id, base FROM bases')) {
-    const { partition } = owner(gathered, partitionIdOf(row));
-    const where = { partitionId: partition.stored.partitionId, record: 'base', file: databaseName };
-    partition.stored = {
-      ...partition.stored,
-      base: decoded(where, () => decodeBase(blob(row.base))),
-    };
+    const partitionId = partitionIdOf(row);
+    const { partition } = owner(gathered, partitionId);
+    const where = { partitionId, record: 'base', file: databaseName };
+    const base = decoded(where, () => decodeBase(blob(row.base)));
+    addScannedRecord(partition, { kind: 'base', partitionId, base });
   }
   const lastRowId = addRuns(gathered, rows(runsInOrder));
   const meta = new Map<string, Uint8Array>();
@@ -112,13 +113,12 @@ function scanOfRow(partitionId: PartitionId, row: Row): SqlitePartitionScan {
   if (row.hard_state !== null) {
     const where = { partitionId, record: 'hard state', file: databaseName };
     const hardState = decoded(where, () => decodeHardState(blob(row.hard_state)));
-    partition.stored = { ...partition.stored, hardState };
+    addScannedRecord(partition, { kind: 'hardState', partitionId, hardState });
   }
   if (row.compaction !== null) {
     const where = { partitionId, record: 'compaction mark', file: databaseName };
-    const { index, term } = decoded(where, () => decodeCompactionMark(blob(row.compaction)));
-    partition.stored = { ...partition.stored, compactedIndex: index, compactedTerm: term };
-    partition.lastIndex = index;
+    const mark = decoded(where, () => decodeCompactionMark(blob(row.compaction)));
+    addScannedRecord(partition, { kind: 'compaction', partitionId, mark });
   }
   return { partition, lastIndex: Number(row.last_index) };
 }
@@ -143,7 +143,7 @@ function addRuns(
 function scannedPartition({
   partition,
   lastIndex,
-}: SqlitePartitionScan): ScannedPartition<'rowId'> {
+}: SqlitePartitionScan): IndexedPartition<'rowId'> {
   const scanned = finishScan(partition);
   const { stored } = scanned;
   const { partitionId } = stored;
@@ -154,11 +154,10 @@ function scannedPartition({
 }
 
 /**
- * Checks the last run in full. Elections compare the terms of last entries. If its header is damaged, only its checksum
- * shows that, because there is no later run to compare with.
+ * Checks the last run in full. Elections compare the terms of last entries. If the header of the last run is damaged, only the checksum reveals the damage, because there is no later run to compare with.
  */
 function checkLastRun(
-  { stored, runs }: ScannedPartition<'rowId'>,
+  { stored, runs }: IndexedPartition<'rowId'>,
   bytesOf: (rowId: number) => unknown,
 ): void {
   const { partitionId, lastIndex } = stored;
@@ -171,7 +170,7 @@ function checkLastRun(
 /** @throws WAL_CORRUPT it is not a valid partition id */
 export function partitionIdOf(row: Row): PartitionId {
   const partitionId = Number(row.partition_id);
-  const isId = Number.isInteger(partitionId) && partitionId >= 0 && partitionId <= 0x7fff_ffff;
+  const isId = Number.isInteger(partitionId) && partitionId >= 0 && partitionId < partitionIdEnd;
   if (!isId) throw corrupt(`partition ${partitionId}`, { file: databaseName });
   return partitionId;
 }
@@ -186,7 +185,7 @@ function owner(
   return found;
 }
 
-/** Also compares the names of metadata and the partition ids, which have no checksum, with their indexes. */
+/** SQLite's check also compares the names of metadata and the partition ids, which have no checksum, with their indexes. */
 function checkPages(rows: Iterable<Row>): void {
   for (const { integrity_check: finding } of rows) {
     if (finding !== 'ok') throw corrupt(String(finding), { file: databaseName });

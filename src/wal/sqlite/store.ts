@@ -5,15 +5,15 @@
 import { closeSync, openSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { assert, must, unreachable } from '../../base/assert.ts';
-import { MalformedBytesError } from '../../base/bytes.ts';
+import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
-import { decodeRun, encodeRuns, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
+import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import { importSqlite, sqliteCodeOf } from '../directory/node-sqlite.ts';
-import { corrupt, decoded } from '../engine/damage.ts';
+import { corrupt, decoded, unlessMalformed } from '../engine/damage.ts';
 import { encodeBatchMark } from '../engine/record.ts';
+import { shortenedRun } from '../engine/run-rows.ts';
 import { isOutOfSpace } from '../files/files.ts';
-import { OperationKind, type SqliteOperation } from './operations.ts';
+import type { SqliteOperation } from './operations.ts';
 
 export const databaseName = 'log.sqlite';
 export const journalName: string = `${databaseName}-wal`;
@@ -21,7 +21,7 @@ export const journalName: string = `${databaseName}-wal`;
 export const schemaVersion = 1;
 
 /**
- * When the journal is longer than this, it is moved to the tables. It can exceed the limit by one batch. It then starts
+ * When the journal is longer than this, it is moved to the tables. The journal can exceed the limit by one batch. After the move it starts
  * again at the beginning of its file, which keeps its size: a disk syncs overwritten blocks faster than a growing file.
  */
 export const journalBytesMax = 16_777_216;
@@ -56,17 +56,7 @@ export interface SqliteStore {
   isSynchronous: boolean;
 }
 
-interface Statements {
-  readonly insertRun: StatementSync;
-  readonly selectRun: StatementSync;
-  readonly updateRun: StatementSync;
-  readonly deleteRun: StatementSync;
-  readonly putPartition: StatementSync;
-  readonly putBase: StatementSync;
-  readonly putMetadata: StatementSync;
-  readonly deleteMetadata: StatementSync;
-  readonly putMark: StatementSync;
-}
+type Statements = Readonly<Record<SqliteOperation[0] | 'selectRun', StatementSync>>;
 
 /**
  * Opens the database in directory `path`, or creates it. Nothing that was recovered is written anywhere yet: the
@@ -80,7 +70,7 @@ export async function openDatabase(path: string): Promise<SqliteStore> {
   const database = sqliteCall(path, () => new DatabaseSync(join(path, databaseName)));
   try {
     return sqliteCall(path, () => {
-      // Must come first: the lock is then kept until the database is closed, and no shared memory is needed.
+      // This statement must come first: the lock is then kept until the database is closed, and no shared memory is needed.
       database.exec('PRAGMA locking_mode = EXCLUSIVE');
       const { journal_mode: mode } = database.prepare('PRAGMA journal_mode = WAL').get() ?? {};
       assert(mode === 'wal', 'SQLite uses a write-ahead log');
@@ -152,8 +142,7 @@ export function checkpoint(store: SqliteStore): void {
     const result = database.prepare('PRAGMA wal_checkpoint(RESTART)').get() ?? {};
     assert(result.busy === 0, 'nobody else has the store open');
     assert(result.log === result.checkpointed, 'the whole journal is moved');
-    // The first transaction of a journal also syncs its header. No batch should have to wait for that, so it is done
-    // now. The transaction has to change something, because SQLite does not write unchanged rows.
+    // The first transaction of a journal also syncs its header. No batch should have to wait for that sync, so a transaction is made now. The transaction has to change something, because SQLite does not write unchanged rows.
     setSynchronous(store, false);
     database.exec(`PRAGMA user_version = ${schemaVersion}`);
   });
@@ -187,7 +176,7 @@ export function readRuns(
   });
 }
 
-/** Moves the journal to the tables first. Idempotent. */
+/** Closes the database, which first moves the journal to the tables. Idempotent. */
 export function closeDatabase(store: SqliteStore): void {
   sqliteCall(store.path, () => {
     if (store.database.isOpen) store.database.close();
@@ -301,7 +290,7 @@ function resultCodeOf(cause: unknown): number | undefined {
   return code === undefined ? undefined : code & 0xff;
 }
 
-/** SQLite takes an empty database for a new one and removes its journal. A really new one has no journal. */
+/** SQLite takes an empty database for a new one and removes its journal. A new database has no journal. */
 function checkFiles(path: string): void {
   const databaseBytes = byteLengthOf(join(path, databaseName));
   if (databaseBytes === 0 && byteLengthOf(join(path, journalName)) > 0)
@@ -330,9 +319,9 @@ function makeTables(path: string, database: DatabaseSync): void {
 
 function prepareStatements(database: DatabaseSync): Statements {
   return {
-    insertRun: database.prepare('INSERT INTO runs VALUES (?, ?, ?, ?)'),
+    putRun: database.prepare('INSERT INTO runs VALUES (?, ?, ?, ?)'),
     selectRun: database.prepare('SELECT run FROM runs WHERE id = ?'),
-    updateRun: database.prepare('UPDATE runs SET run = ? WHERE id = ?'),
+    cutRun: database.prepare('UPDATE runs SET run = ? WHERE id = ?'),
     deleteRun: database.prepare('DELETE FROM runs WHERE id = ?'),
     putPartition: database.prepare(`
       INSERT INTO partitions VALUES (?, ?, ?, ?) ON CONFLICT DO UPDATE SET
@@ -348,65 +337,26 @@ function prepareStatements(database: DatabaseSync): Statements {
 }
 
 function carryOut(statements: Statements, operation: SqliteOperation): void {
-  switch (operation.kind) {
-    case OperationKind.putRun: {
-      const { rowId, partitionId, firstIndex, run } = operation;
-      statements.insertRun.run(rowId, partitionId, firstIndex, run);
-      return;
-    }
-    case OperationKind.cutRun:
-      cutRun(statements, operation);
-      return;
-    case OperationKind.deleteRun:
-      changeOne(statements.deleteRun.run(operation.rowId));
-      return;
-    case OperationKind.putPartition: {
-      const { partitionId, lastIndex, hardState, compaction } = operation;
-      statements.putPartition.run(partitionId, lastIndex, hardState ?? null, compaction ?? null);
-      return;
-    }
-    case OperationKind.putBase:
-      statements.putBase.run(operation.partitionId, operation.base);
-      return;
-    case OperationKind.putMetadata: {
-      const { name, value } = operation;
-      if (value === undefined) statements.deleteMetadata.run(name);
-      else statements.putMetadata.run(name, value);
-      return;
-    }
-    case OperationKind.putMark:
-      changeOne(statements.putMark.run(operation.mark));
-      return;
-    default:
-      unreachable(operation);
-  }
+  const [name, ...parameters] = operation;
+  const { changes } =
+    operation[0] === 'cutRun'
+      ? statements.cutRun.run(storedRunBelow(statements, operation[1], operation[2]), operation[1])
+      : statements[name].run(...parameters);
+  assert(changes === 1 || name === 'deleteMetadata', 'the row is there');
 }
 
-/** Stores a run again without its entries from `endIndex` on. */
-function cutRun(
-  statements: Statements,
-  cut: { readonly rowId: number; readonly endIndex: number },
-): void {
-  const row = must(statements.selectRun.get(cut.rowId), 'a run that is cut is stored');
-  const run = decoded({ record: 'run', index: cut.endIndex }, () => decodeRun(blob(row.run)));
-  const [shorter] = encodeRuns(run.filter((entry) => entry.index < cut.endIndex));
-  const bytes = must(shorter, 'a run that is cut begins below the cut');
-  changeOne(statements.updateRun.run(bytes, cut.rowId));
-}
-
-function changeOne({ changes }: { readonly changes: number | bigint }): void {
-  assert(changes === 1, 'the row is there');
+/** The run of a row without its entries from `endIndex` on. */
+function storedRunBelow(statements: Statements, rowId: number, endIndex: number): Uint8Array {
+  const row = must(statements.selectRun.get(rowId), 'a run that is cut is stored');
+  const run = decoded({ record: 'run', index: endIndex }, () => decodeRun(blob(row.run)));
+  return shortenedRun(run, endIndex);
 }
 
 function payloadBytesAtLeast(run: Uint8Array): number {
-  try {
-    const { entryCount } = readRunHeader(run);
-    return Math.max(0, run.byteLength - runHeaderBytes - entryCount * recordHeadBytesMax);
-  } catch (error) {
-    // The engine decodes the run and reports where it is damaged.
-    if (error instanceof MalformedBytesError) return 0;
-    throw error;
-  }
+  const header = unlessMalformed(() => readRunHeader(run));
+  // The engine decodes the run and reports where it is damaged.
+  if (header === undefined) return 0;
+  return Math.max(0, run.byteLength - runHeaderBytes - header.entryCount * recordHeadBytesMax);
 }
 
 function setSynchronous(store: SqliteStore, isSynchronous: boolean): void {

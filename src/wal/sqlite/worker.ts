@@ -80,10 +80,10 @@ async function open(path: string): Promise<OpenedSqliteStore> {
   const made = await openDatabase(path);
   try {
     const mark = readBatchMark(made);
-    // Must come first: if any other check fails, the store is closed, and SQLite removes the journal.
+    // This check must come first: if any other check fails, the store is closed, and SQLite removes the journal.
     await checkNothingLost(path, mark);
     const scanned = scanSqlite(made);
-    // A killed process may have left unsynced data. From now on it must survive a power loss.
+    // A killed process may have left unsynced data. From now on that data must survive a power loss.
     checkpoint(made);
     store = made;
     return { ...scanned, mark };
@@ -101,7 +101,7 @@ function relieveJournal(): void {
   try {
     if (store !== undefined && isCheckpointDue(store)) checkpoint(store);
   } catch (error) {
-    // If there is no space, it is tried again before the next batch, which is refused if that fails too.
+    // If there is no space, the checkpoint is tried again before the next batch, which is refused if that attempt fails too.
     if (isKommanderError(error, 'DISK_FULL')) return;
     failure = plainError(error);
     send({ notice: failure });

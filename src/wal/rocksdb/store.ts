@@ -1,0 +1,173 @@
+// The state of an open RocksDB store, and how the store is opened and closed. Opening checks that RocksDB has recovered
+// every acknowledged batch (`recovery.ts`). While the logs grow, disk space is reserved for the next open (`reserve.ts`).
+
+import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import type { PartitionId, WalContents } from '../../ports/wal.ts';
+import { encodeBatchMark } from '../engine/record.ts';
+import type { IndexedPartition } from '../engine/run-index.ts';
+import type { RocksDbDirectory } from './directory.ts';
+import { batchMarkKey } from './keys.ts';
+import type { RocksDbHandle, RocksDbLibrary, RocksDbOperation } from './library.ts';
+import { reserveBytesFor } from './reserve.ts';
+import { scanStore } from './scan.ts';
+import type { Tails } from './tails.ts';
+
+/** Where a store is, and how much of its disk must stay free. */
+export interface StorePlace {
+  readonly path: string;
+  readonly directory: RocksDbDirectory;
+  readonly reserveBytes: number;
+}
+
+export interface OpenStore {
+  handle: RocksDbHandle;
+  partitions: Map<PartitionId, IndexedPartition>;
+  readonly tails: Tails;
+  /** Number of the last batch that was written. */
+  lastBatch: number;
+  /** Number of the last batch that is known to be synced. Invariant: syncedBatch <= lastBatch */
+  syncedBatch: number;
+  /** `lastBatch` when RocksDB was opened. All batches up to this one are in tables. */
+  openedBatch: number;
+  interruption: Interruption | undefined;
+  /** The batch that is being written. Until it is done, the index in memory is ahead of the store. */
+  putting: Promise<number | undefined> | undefined;
+  /** Reads that are using the handle. */
+  readonly reading: Set<Promise<unknown>>;
+  /** Bytes written since RocksDB was opened. The logs of RocksDB are no larger than this. */
+  loggedBytes: number;
+  /** Disk space reserved for the next open (`rocksdb/reserve.ts`). */
+  keptBytes: number;
+  keeping: Promise<void> | undefined;
+}
+
+/** RocksDB found the disk full: it can still read, but it refuses writes until it is opened again. */
+export interface Interruption {
+  /** The batch that was refused. */
+  readonly batchNumber: number;
+  /** RocksDB is closed and will be opened again. Reads wait. */
+  isClosed: boolean;
+  readonly ended: Promise<void>;
+  readonly end: () => void;
+}
+
+export async function openStore(
+  library: RocksDbLibrary,
+  place: StorePlace,
+): Promise<{ store: OpenStore; contents: WalContents }> {
+  const { directory } = place;
+  const isTight = (await directory.reserve?.makeRoomToOpen(directory.freeBytes())) === true;
+  const handle = await openHandle(library, place);
+  try {
+    const { partitions: scanned, meta, lastBatch, tails } = await scanStore(handle);
+    await checkNothingLost(place, { identity: handle.identity, lastBatch });
+    const partitions = indexOf(scanned);
+    // RocksDB has written what it recovered to tables, and synced them.
+    const batches = { lastBatch, syncedBatch: lastBatch, openedBatch: lastBatch };
+    const idle = { interruption: undefined, putting: undefined, reading: new Set<never>() };
+    const room = { loggedBytes: 0, keptBytes: 0, keeping: undefined };
+    const store: OpenStore = { handle, partitions, tails, ...batches, ...idle, ...room };
+    // The disk may be full at the next start, too.
+    if (isTight) await fillReserve(store, place);
+    return { store, contents: { partitions: scanned.map(({ stored }) => stored), meta } };
+  } catch (error) {
+    await handle.close();
+    throw error;
+  }
+}
+
+export function indexOf(scanned: readonly IndexedPartition[]): Map<PartitionId, IndexedPartition> {
+  return new Map(scanned.map((partition) => [partition.stored.partitionId, partition]));
+}
+
+async function openHandle(
+  library: RocksDbLibrary,
+  { path, directory }: StorePlace,
+): Promise<RocksDbHandle> {
+  const keptLogs = await directory.keepLogsAside();
+  try {
+    return await library.open(path);
+  } catch (error) {
+    if (isKommanderError(error, 'WAL_LOCKED')) await directory.dropKeptLogs(keptLogs);
+    throw error;
+  }
+}
+
+/** If something is lost, the copies of the logs stay, so that the next `open` finds out too. */
+async function checkNothingLost(
+  { path, directory }: StorePlace,
+  recovered: { readonly identity: string; readonly lastBatch: number },
+): Promise<void> {
+  const proven = await directory.provenBatch(recovered.identity);
+  if (proven > recovered.lastBatch) {
+    throw new KommanderError(
+      `the log store ${path} lost acknowledged batches ${recovered.lastBatch + 1} … ${proven}: ` +
+        'its log is damaged in the middle. Restore the directory or replace the node',
+      { code: 'WAL_CORRUPT', details: { path, recovered: recovered.lastBatch, proven } },
+    );
+  }
+  await directory.forgetKeptLogs();
+}
+
+export async function closeStore(store: OpenStore, isSound: boolean): Promise<void> {
+  const { interruption, syncedBatch, openedBatch, handle } = store;
+  await store.keeping;
+  if (interruption?.isClosed === true) return;
+  try {
+    if (isSound && interruption === undefined && syncedBatch > openedBatch)
+      await proveLastBatch(store);
+  } finally {
+    await handle.close();
+  }
+}
+
+/**
+ * Writes a mark which says that the last batch was synced. Without the mark, damage to that batch would look like a torn
+ * write. The mark itself needs no sync: if the mark is lost, the store looks like one whose process was killed.
+ */
+async function proveLastBatch(store: OpenStore): Promise<void> {
+  const { handle, lastBatch, syncedBatch } = store;
+  if (syncedBatch < lastBatch) return;
+  try {
+    await handle.write([batchMark(store, lastBatch + 1)], { sync: false });
+  } catch (error) {
+    if (!isKommanderError(error, 'DISK_FULL')) throw error;
+  }
+}
+
+export function batchMark(store: OpenStore, batchNumber: number): RocksDbOperation {
+  const { syncedBatch, handle } = store;
+  const value = encodeBatchMark({ identity: handle.identity, batchNumber, syncedBatch });
+  return { key: batchMarkKey, value };
+}
+
+/** Whether the logs have grown beyond the reserved space. */
+export function isShortOfRoom(store: OpenStore, reserveBytes: number): boolean {
+  return store.keptBytes < wantedBytesOf(store, reserveBytes);
+}
+
+function wantedBytesOf({ loggedBytes }: OpenStore, reserveBytes: number): number {
+  return Math.min(reserveBytesFor(loggedBytes), reserveBytes);
+}
+
+/** Starts to reserve more space. Only `closeStore` waits for the result. */
+export function keepRoom(store: OpenStore, place: StorePlace): void {
+  store.keeping ??= fillReserve(store, place).finally(() => {
+    store.keeping = undefined;
+  });
+}
+
+async function fillReserve(
+  store: OpenStore,
+  { directory, reserveBytes }: StorePlace,
+): Promise<void> {
+  const wantedBytes = wantedBytesOf(store, reserveBytes);
+  try {
+    const room = { wantedBytes, freeBytes: directory.freeBytes() };
+    store.keptBytes = (await directory.reserve?.fill(room)) ?? Number.POSITIVE_INFINITY;
+  } catch {
+    // If the disk has failed, writes to the log fail as well and report it. The reserve is only needed for a start on a
+    // full disk.
+    store.keptBytes = Number.POSITIVE_INFINITY;
+  }
+}

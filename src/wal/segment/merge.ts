@@ -1,0 +1,169 @@
+// Merges the summaries of the segments, oldest first, into the state of each partition. Nothing is read or written here.
+// Both `open.ts` and the reader of damaged stores use these rules.
+
+import type { LogBase, PartitionId } from '../../ports/wal.ts';
+import { emptyHardState, type HardState, type LogIndex } from '../../raft/types.ts';
+import { corrupt, missing } from '../engine/damage.ts';
+import type { PartitionScan } from '../engine/partition-scan.ts';
+import { addScannedRecord, finishScan, newPartitionScan } from '../engine/partition-scan.ts';
+import type { CompactionMark } from '../engine/record.ts';
+import { lastRun } from '../engine/run-index.ts';
+import { partitionIn } from '../engine/stored-partition.ts';
+import type { PlacedBase, PlacedMetadata, RunPlace, SegmentPartition } from './places.ts';
+import { addPlacedRun, emptyPlacedRuns } from './places.ts';
+import { type PartitionSummary, placeOf, type SegmentSummary, type SummaryRun } from './summary.ts';
+
+export interface SummedSegment {
+  readonly number: number;
+  readonly summary: SegmentSummary;
+}
+
+export interface MergedRun extends SummaryRun {
+  readonly segmentNumber: number;
+}
+
+/** A partition while the segments are merged. */
+export interface MergedPartition {
+  readonly partitionId: PartitionId;
+  hardState: HardState;
+  hardStateAt: number | undefined;
+  base: PlacedBase | undefined;
+  compaction: CompactionMark;
+  compactionAt: number | undefined;
+  /** Ascending. There may be gaps until the copies of runs from removed segments are merged. */
+  runs: MergedRun[];
+}
+
+/** Adds the changes of the next segment. */
+export function mergeSegment(
+  partitions: Map<PartitionId, MergedPartition>,
+  metadata: Map<string, PlacedMetadata>,
+  { number, summary }: SummedSegment,
+): void {
+  for (const [name, record] of summary.metadata) {
+    if (record === undefined) metadata.delete(name);
+    else metadata.set(name, { record: record.slice(), segmentNumber: number });
+  }
+  for (const [partitionId, changes] of summary.partitions) {
+    mergeChanges(partitionIn(partitions, partitionId, emptyMergedPartition), changes, number);
+  }
+}
+
+function emptyMergedPartition(partitionId: PartitionId): MergedPartition {
+  return {
+    partitionId,
+    hardState: emptyHardState,
+    hardStateAt: undefined,
+    base: undefined,
+    compaction: { index: 0, term: 0 },
+    compactionAt: undefined,
+    runs: [],
+  };
+}
+
+function mergeChanges(
+  partition: MergedPartition,
+  changes: PartitionSummary,
+  segmentNumber: number,
+): void {
+  const { hardState, base, dropped, compaction, cutIndex, moved, runs } = changes;
+  if (hardState !== undefined) {
+    partition.hardState = hardState;
+    partition.hardStateAt = segmentNumber;
+  }
+  if (base !== undefined) partition.base = { ...base, segmentNumber };
+  if (dropped !== undefined) partition.runs = [];
+  const mark = compaction ?? dropped;
+  if (mark !== undefined) {
+    partition.compaction = mark;
+    partition.compactionAt = segmentNumber;
+  }
+  if (cutIndex > 0) partition.runs.length = placeOf(partition.runs, cutIndex);
+  if (moved.length > 0) partition.runs = withMoved(partition.runs, moved, segmentNumber);
+  for (const run of runs) partition.runs.push(mergedRun(run, segmentNumber));
+}
+
+/** The fields are spelled out, because a spread takes several times the time and the memory. */
+function mergedRun(run: SummaryRun, segmentNumber: number): MergedRun {
+  const { firstIndex, term, entryCount, offset, byteLength } = run;
+  return { firstIndex, term, entryCount, offset, byteLength, segmentNumber };
+}
+
+/** Merges two sorted lists. A copy replaces the run with the same first index. Both lists may be long. */
+function withMoved(
+  runs: readonly MergedRun[],
+  moved: readonly SummaryRun[],
+  segmentNumber: number,
+): MergedRun[] {
+  const merged: MergedRun[] = [];
+  let at = 0;
+  for (const run of moved) {
+    for (; at < runs.length; at++) {
+      const kept = runs[at] as MergedRun;
+      if (kept.firstIndex >= run.firstIndex) break;
+      merged.push(kept);
+    }
+    if (runs[at]?.firstIndex === run.firstIndex) at += 1;
+    merged.push(mergedRun(run, segmentNumber));
+  }
+  for (; at < runs.length; at++) merged.push(runs[at] as MergedRun);
+  return merged;
+}
+
+/** The partition after the last segment. @throws WAL_CORRUPT its runs and its base do not fit together */
+export function finishMerge(
+  partition: MergedPartition,
+  base: LogBase | undefined,
+): SegmentPartition {
+  const { partitionId, hardState, hardStateAt, compaction, compactionAt } = partition;
+  const scan = newPartitionScan(partitionId, emptyPlacedRuns());
+  addScannedRecord(scan, { kind: 'hardState', partitionId, hardState });
+  addScannedRecord(scan, { kind: 'compaction', partitionId, mark: compaction });
+  if (base !== undefined) addScannedRecord(scan, { kind: 'base', partitionId, base });
+  joinRuns(partition, scan);
+  const { stored, runs } = finishScan(scan);
+  return { stored, storedBatch: 0, runs, hardStateAt, base: partition.base, compactionAt };
+}
+
+/**
+ * The index after the run's last entry that was not replaced; 0 if no entry above the compaction mark is left.
+ *
+ * Entries are replaced from the next run's first index on. If the next run was compacted, it may be gone while a copy of this run still exists, with its replaced entries. The term of such a copy is below the term of the compaction mark, which is impossible for a run that continues above the mark.
+ */
+export function liveEnd(
+  run: MergedRun,
+  around: { readonly next: MergedRun | undefined; readonly compaction: CompactionMark },
+): LogIndex {
+  const { next, compaction } = around;
+  if (run.firstIndex <= compaction.index && run.term < compaction.term) return 0;
+  const ownEnd = run.firstIndex + run.entryCount;
+  return Math.min(ownEnd, next?.firstIndex ?? ownEnd);
+}
+
+/** Adds the runs above the compaction mark to `scan`. There must be no gap between them. */
+function joinRuns(
+  { partitionId, compaction, runs }: MergedPartition,
+  scan: PartitionScan<RunPlace>,
+): void {
+  const { runs: placed, termRuns } = scan;
+  let lastTerm = compaction.term;
+  for (let i = 0; i < runs.length; i++) {
+    const run = runs[i] as MergedRun;
+    const endIndex = liveEnd(run, { next: runs[i + 1], compaction });
+    if (endIndex <= compaction.index + 1) continue;
+    if (run.firstIndex > scan.lastIndex + 1) throw missing(partitionId, scan.lastIndex + 1);
+    if (run.term < lastTerm) {
+      throw corrupt(`term falls to ${run.term}`, { partitionId, index: run.firstIndex });
+    }
+    if (run.firstIndex <= (lastRun(placed) ?? 0)) {
+      throw corrupt('runs out of order', { partitionId, index: run.firstIndex });
+    }
+    if (run.term !== termRuns.at(-1)?.term) {
+      const firstIndex = Math.max(run.firstIndex, compaction.index + 1);
+      termRuns.push({ firstIndex, term: run.term });
+    }
+    addPlacedRun(placed, run);
+    scan.lastIndex = endIndex - 1;
+    lastTerm = run.term;
+  }
+}

@@ -1,0 +1,58 @@
+// Where the runs and records of a segment store are: the parts of the index in memory.
+
+import { assert } from '../../base/assert.ts';
+import type { IndexedPartition } from '../engine/run-index.ts';
+import {
+  addRun,
+  emptyRunIndex,
+  exactCountMax,
+  type IndexedRun,
+  lastRun,
+  type RunIndex,
+} from '../engine/run-index.ts';
+import type { SummaryBase } from './summary.ts';
+
+/** The segment of a run, the offset of its first byte in the file, and its size. */
+export type RunPlace = 'segmentNumber' | 'offset' | 'byteLength';
+
+export type PlacedRun = IndexedRun<RunPlace>;
+
+export type PlacedRuns = RunIndex<RunPlace>;
+
+/** The newest record of a base. */
+export interface PlacedBase extends SummaryBase {
+  readonly segmentNumber: number;
+}
+
+export interface PlacedMetadata {
+  /** The record of the value. */
+  readonly record: Uint8Array;
+  readonly segmentNumber: number;
+}
+
+export interface SegmentPartition extends IndexedPartition<RunPlace> {
+  /** The batch that has set `stored`; 0 if none has since `open`. */
+  storedBatch: number;
+  /** Numbers of the segments with the newest records. */
+  hardStateAt: number | undefined;
+  base: PlacedBase | undefined;
+  compactionAt: number | undefined;
+}
+
+export function emptyPlacedRuns(): PlacedRuns {
+  return emptyRunIndex('segmentNumber', 'offset', 'byteLength');
+}
+
+/** `addRun` for these columns, several times as fast as its loop over their names. */
+export function addPlacedRun(runs: PlacedRuns, run: PlacedRun): void {
+  assert(run.firstIndex > (lastRun(runs) ?? 0), 'runs ascend');
+  const { columns } = runs;
+  if (columns.firstIndex.length < exactCountMax) {
+    addRun(runs, run);
+    return;
+  }
+  columns.firstIndex.push(run.firstIndex);
+  columns.segmentNumber.push(run.segmentNumber);
+  columns.offset.push(run.offset);
+  columns.byteLength.push(run.byteLength);
+}
