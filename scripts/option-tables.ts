@@ -6,13 +6,13 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { atLeastText, expectedText, type OptionRow } from '../src/base/option-table.ts';
 import { clientOptionTable } from '../src/client/arguments.ts';
-import { dnsOptionTable } from '../src/discovery/dns-options.ts';
-import { multicastOptionTable } from '../src/discovery/multicast-options.ts';
+import { dnsOptionTable } from '../src/discovery/dns/options.ts';
+import { multicastOptionTable } from '../src/discovery/multicast/options.ts';
 import {
   consulOptionTable,
   etcdOptionTable,
   redisOptionTable,
-} from '../src/discovery/registry-options.ts';
+} from '../src/discovery/registry/options.ts';
 import { nodeOptionTable } from '../src/node/shared/options.ts';
 import { transportOptionTable } from '../src/transport/shared/transport-options.ts';
 import { fail, root } from './bootstrap.mjs';
@@ -47,12 +47,12 @@ const referenceTables: readonly ReferenceTable[] = [
   },
   {
     page: api,
-    source: 'src/discovery/multicast-options.ts',
+    source: 'src/discovery/multicast/options.ts',
     sets: [{ table: multicastOptionTable, types: ['MulticastOptions'] }],
   },
   {
     page: api,
-    source: 'src/discovery/registry-options.ts',
+    source: 'src/discovery/registry/options.ts',
     sets: [
       { of: 'redis', table: redisOptionTable, types: ['RedisDiscoveryOptions', 'RegistryOptions'] },
       { of: 'etcd', table: etcdOptionTable, types: ['EtcdDiscoveryOptions', 'RegistryOptions'] },
@@ -65,7 +65,7 @@ const referenceTables: readonly ReferenceTable[] = [
   },
   {
     page: api,
-    source: 'src/discovery/dns-options.ts',
+    source: 'src/discovery/dns/options.ts',
     sets: [{ table: dnsOptionTable, types: ['DnsDiscoveryOptions'] }],
   },
   {

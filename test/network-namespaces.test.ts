@@ -195,7 +195,7 @@ test('a machine with very many interfaces hears 64 of them, and leaves those of 
   });
   assert.equal(made.status, 0, String(made.stderr));
   const multicast = new URL('../src/discovery/multicast.ts', import.meta.url).href;
-  const sockets = new URL('../src/discovery/multicast-sockets.ts', import.meta.url).href;
+  const sockets = new URL('../src/discovery/multicast/sockets.ts', import.meta.url).href;
   const { href: clock } = new URL('../src/time/system-clock.ts', import.meta.url);
   const script = `
     import { interfacesFor, openMulticastSockets } from '${sockets}';

@@ -13,9 +13,7 @@ import {
   jsonOf,
   listOf,
   textOf,
-} from './http-caller.ts';
-import type { Advice } from './refusals.ts';
-import { type Registry, registryDiscovery } from './registry.ts';
+} from './registry/http-caller.ts';
 import {
   type ConsulDiscoveryOptions,
   consulOptionTable,
@@ -23,7 +21,9 @@ import {
   type RegistrySettings,
   type RegistryUser,
   urlsOf,
-} from './registry-options.ts';
+} from './registry/options.ts';
+import type { Advice } from './registry/refusals.ts';
+import { type Registry, registryDiscovery } from './registry/registry.ts';
 
 export type { ConsulDiscoveryOptions };
 

@@ -9,14 +9,14 @@ import {
   type DnsDiscoveryOptions,
   type DnsSettings,
   servicePrefix,
-} from './dns-options.ts';
-import { type Registry, registryDiscovery } from './registry.ts';
+} from './dns/options.ts';
 import {
   machineSearchRules,
   type SearchRules,
   searchedNames,
   withoutClosingDot,
-} from './search-names.ts';
+} from './dns/search-names.ts';
+import { type Registry, registryDiscovery } from './registry/registry.ts';
 
 export type { DnsDiscoveryOptions };
 

@@ -20,8 +20,8 @@ import {
 } from '../../test/support/registry-servers.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { type EtcdDiscoveryOptions, etcdDiscovery } from './etcd.ts';
-import { fieldOf, listOf } from './http-caller.ts';
-import { entriesMax } from './known-nodes.ts';
+import { fieldOf, listOf } from './registry/http-caller.ts';
+import { entriesMax } from './registry/known-nodes.ts';
 
 const skip = skipWithout('etcd');
 const prefix = 'kommander/kommander/';

@@ -11,7 +11,7 @@ import type { ObservedEvent } from '../ports/observer.ts';
 import { discoveryContract } from '../testing/contracts/discovery.ts';
 import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { type Announcement, encodeAnnouncement } from './announcement.ts';
+import { type Announcement, encodeAnnouncement } from './multicast/announcement.ts';
 import { type MulticastDiscovery, type MulticastOptions, multicastDiscovery } from './multicast.ts';
 
 const group = '239.0.0.222';

@@ -17,24 +17,24 @@ import {
   newAnnouncedNodes,
   presentNodes,
   replayWindowMs,
-} from './announced-nodes.ts';
+} from './multicast/announced-nodes.ts';
 import {
   type Announcement,
   decodeAnnouncement,
   encodeAnnouncement,
   type RefusedBytes,
-} from './announcement.ts';
+} from './multicast/announcement.ts';
 import {
   checkedMulticastOptions,
   type MulticastOptions,
   type MulticastSettings,
-} from './multicast-options.ts';
+} from './multicast/options.ts';
 import {
   interfacesFor,
   type MulticastInterface,
   type MulticastSockets,
   openMulticastSockets,
-} from './multicast-sockets.ts';
+} from './multicast/sockets.ts';
 import { checkOwnEndpoint } from './own-endpoint.ts';
 
 export { checkedMulticastOptions, type MulticastOptions };

@@ -23,9 +23,9 @@ import {
 } from '../../test/support/registry-servers.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { entriesMax } from './known-nodes.ts';
+import { importRedis } from './redis/client.ts';
 import { type RedisDiscoveryOptions, redisDiscovery } from './redis.ts';
-import { importRedis } from './redis-client.ts';
+import { entriesMax } from './registry/known-nodes.ts';
 
 const skip = skipWithout('redis-server');
 const nodeKey = (nodeId: string): string => `kommander:{kommander}:node:${nodeId}`;

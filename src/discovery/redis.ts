@@ -4,16 +4,16 @@
 import { invalidOption } from '../base/errors.ts';
 import { settingsOf } from '../base/option-table.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
-import { entriesMax } from './known-nodes.ts';
-import { importRedis, type RedisBinding } from './redis-client.ts';
-import { redisConnection } from './redis-connection.ts';
-import { type Registry, registryDiscovery } from './registry.ts';
+import { importRedis, type RedisBinding } from './redis/client.ts';
+import { redisConnection } from './redis/connection.ts';
+import { entriesMax } from './registry/known-nodes.ts';
 import {
   type RedisDiscoveryOptions,
   type RegistrySettings,
   redisOptionTable,
   urlsOf,
-} from './registry-options.ts';
+} from './registry/options.ts';
+import { type Registry, registryDiscovery } from './registry/registry.ts';
 
 export type { RedisDiscoveryOptions };
 

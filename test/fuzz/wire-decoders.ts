@@ -8,7 +8,7 @@ import {
   type Announcement,
   decodeAnnouncement,
   encodeAnnouncement,
-} from '../../src/discovery/announcement.ts';
+} from '../../src/discovery/multicast/announcement.ts';
 import { encodePayload, OutgoingPayload } from '../../src/node/shared/formats/payload.ts';
 import { type Frame, type FrameItem, Lane } from '../../src/ports/transport.ts';
 import type { PeerMessage } from '../../src/raft/types.ts';
@@ -35,8 +35,8 @@ import {
   readProof,
   refusedEvent,
 } from '../../src/transport/grpc/grpc-framing.ts';
+import { malformed } from '../../src/transport/protocol/errors.ts';
 import { handshakeWith } from '../../src/transport/protocol/handshake.ts';
-import { malformed } from '../../src/transport/protocol/malformed.ts';
 import { decodeItems, encodeItems, routeOf } from '../../src/transport/rest/frame-json.ts';
 import {
   decodeAnswer,
@@ -141,7 +141,7 @@ function announcements(name: string, secrets: readonly string[]): Decoder {
   const group = { cluster: 'shop', secrets };
   return decoderOf({
     name,
-    covers: secrets.length > 0 ? [] : ['discovery/announcement.ts#decodeAnnouncement'],
+    covers: secrets.length > 0 ? [] : ['discovery/multicast/announcement.ts#decodeAnnouncement'],
     form: 'bytes',
     samples: [
       encodeAnnouncement(group, announced),

@@ -1,12 +1,12 @@
 // What every registry that nodes announce themselves in must do, tried with the server itself: one list of rules for
-// Redis, etcd and Consul. What needs no server is in `src/discovery/registry.test.ts`.
+// Redis, etcd and Consul. What needs no server is in `src/discovery/registry/registry.test.ts`.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
-import type { RegistryOptions } from '../../src/discovery/registry-options.ts';
+import type { RegistryOptions } from '../../src/discovery/registry/options.ts';
 import type { Clock } from '../../src/ports/clock.ts';
 import type { DiscoveredNode, Discovery } from '../../src/ports/discovery.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';

@@ -13,7 +13,7 @@ import {
 } from '../../ports/transport.ts';
 import { PeerAddresses } from '../outbound/peer-addresses.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
-import { malformed } from '../protocol/malformed.ts';
+import { malformed } from '../protocol/errors.ts';
 import { readWhole } from '../rest/streams.ts';
 import { drawProofNonce } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';

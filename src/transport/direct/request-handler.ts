@@ -7,7 +7,7 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { questionBytesMax } from '../../ports/transport.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
 import { setDeadline } from '../protocol/deadline.ts';
-import { malformed } from '../protocol/malformed.ts';
+import { malformed } from '../protocol/errors.ts';
 import { readWhole } from '../rest/streams.ts';
 import { drawProofNonce, notProven, withoutNonce } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';

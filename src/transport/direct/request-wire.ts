@@ -7,7 +7,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { isNodeId } from '../../base/endpoint.ts';
 import { FreeKommanderError, isErrorCode, KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { malformed } from '../protocol/malformed.ts';
+import { malformed } from '../protocol/errors.ts';
 import { refusalFields } from '../rest/handshake-json.ts';
 import { flag, readBody, record } from '../rest/json-codec.ts';
 import { isSameProof, proofOf } from '../security/secret-proof.ts';

@@ -10,7 +10,7 @@ import type { Frame, FrameItem } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Entry, LogIndex, PeerMessage } from '../../raft/types.ts';
 import { FrameItemSchema } from '../generated/kommander/v1/raft_pb.ts';
-import { malformed } from '../protocol/malformed.ts';
+import { malformed } from '../protocol/errors.ts';
 import { decodeItem } from './generated-items.ts';
 import { readHeartbeatRun } from './heartbeat-runs.ts';
 import { bytesTag, frameField, itemField, varintTag, wireType } from './wire-fields.ts';

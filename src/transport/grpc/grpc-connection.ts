@@ -13,7 +13,7 @@ import {
   reportOversized,
 } from '../outbound/peer-lane.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
-import { malformed } from '../protocol/malformed.ts';
+import { malformed } from '../protocol/errors.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import { FrameSigner } from './frame-signature.ts';
 import {

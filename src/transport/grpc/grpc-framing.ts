@@ -12,8 +12,8 @@ import {
   type StreamEvent,
   StreamEventSchema,
 } from '../generated/kommander/v1/raft_pb.ts';
+import { malformed } from '../protocol/errors.ts';
 import type { Handshake } from '../protocol/handshake.ts';
-import { malformed } from '../protocol/malformed.ts';
 import { type ProvenHandshake, withoutNonce } from '../security/challenge.ts';
 import { type ServerAnswer, serverProof } from '../security/secret-proof.ts';
 

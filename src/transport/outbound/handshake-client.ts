@@ -4,8 +4,8 @@
 import type { Http2Session } from 'node:http2';
 import { assert } from '../../base/assert.ts';
 import { FreeKommanderError, isErrorCode, KommanderError } from '../../base/errors.ts';
+import { malformed } from '../protocol/errors.ts';
 import { type Handshake, handshakeWith } from '../protocol/handshake.ts';
-import { malformed } from '../protocol/malformed.ts';
 import { drawProofNonce, nonceBytes } from '../security/challenge.ts';
 import {
   clientProof,

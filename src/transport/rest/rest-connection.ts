@@ -14,7 +14,7 @@ import {
   reportOversized,
 } from '../outbound/peer-lane.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
-import { malformed } from '../protocol/malformed.ts';
+import { malformed } from '../protocol/errors.ts';
 import type { ServerAnswer } from '../security/secret-proof.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import { encodeItems, itemBytes, routeOf } from './frame-json.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { interfacesFor, openMulticastSockets } from './multicast-sockets.ts';
+import { interfacesFor, openMulticastSockets } from './sockets.ts';
 
 test('of datagrams that the system has not taken yet there are 16 at most; later ones are sent again', async () => {
   const received: number[] = [];

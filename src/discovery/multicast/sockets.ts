@@ -3,7 +3,7 @@
 
 import { createSocket, type Socket } from 'node:dgram';
 import { networkInterfaces } from 'node:os';
-import { KommanderError } from '../base/errors.ts';
+import { KommanderError } from '../../base/errors.ts';
 
 /** A network interface that is used. */
 export interface MulticastInterface {

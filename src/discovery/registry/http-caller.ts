@@ -3,8 +3,8 @@
 
 import * as http from 'node:http';
 import * as https from 'node:https';
+import { passwordsOf } from './options.ts';
 import { type Advice, adviceFor, advised, connectionProblem, shownAnswer } from './refusals.ts';
-import { passwordsOf } from './registry-options.ts';
 
 /** The highest length of an answer, in characters. */
 const answerLengthMax = 16_777_216;

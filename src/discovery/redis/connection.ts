@@ -2,9 +2,15 @@
 // In a Redis cluster it connects to the server that has our keys, which are all in one slot.
 
 import { isIP } from 'node:net';
-import type { RedisBinding, RedisClient } from './redis-client.ts';
-import { type Advice, adviceFor, advised, connectionProblem, withoutSecrets } from './refusals.ts';
-import { passwordsOf } from './registry-options.ts';
+import { passwordsOf } from '../registry/options.ts';
+import {
+  type Advice,
+  adviceFor,
+  advised,
+  connectionProblem,
+  withoutSecrets,
+} from '../registry/refusals.ts';
+import type { RedisBinding, RedisClient } from './client.ts';
 
 export interface RedisConnection {
   /** The addresses, for messages. */

@@ -3,12 +3,12 @@
 // (`redis.ts`, `etcd.ts`, `consul.ts`, `dns.ts`) only makes the requests. When a registry fails, the known nodes stay
 // known, and requests are retried.
 
-import { assert } from '../base/assert.ts';
-import { type Random, seededRandom } from '../base/random.ts';
-import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
-import type { Endpoint } from '../ports/transport.ts';
+import { assert } from '../../base/assert.ts';
+import { type Random, seededRandom } from '../../base/random.ts';
+import type { DiscoveredNode, Discovery, DiscoveryContext } from '../../ports/discovery.ts';
+import type { Endpoint } from '../../ports/transport.ts';
+import { checkOwnEndpoint } from '../own-endpoint.ts';
 import { type AnswerOutcome, entriesMax, type KnownNodes, takeAnswer } from './known-nodes.ts';
-import { checkOwnEndpoint } from './own-endpoint.ts';
 
 /** The requests to one registry. Every call ends when its signal is aborted, and is retried when it rejects. */
 export interface Registry {

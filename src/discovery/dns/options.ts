@@ -1,9 +1,9 @@
 // The options of the discovery by DNS.
 
 import { Resolver } from 'node:dns/promises';
-import { endpointProblem } from '../base/endpoint.ts';
-import { invalidOption } from '../base/errors.ts';
-import { type OptionTable, settingsOf, type WithDefaults } from '../base/option-table.ts';
+import { endpointProblem } from '../../base/endpoint.ts';
+import { invalidOption } from '../../base/errors.ts';
+import { type OptionTable, settingsOf, type WithDefaults } from '../../base/option-table.ts';
 import { withoutClosingDot } from './search-names.ts';
 
 export interface DnsDiscoveryOptions {

@@ -7,7 +7,7 @@ import {
   settingsOf,
   type TestRule,
   type WithDefaults,
-} from '../base/option-table.ts';
+} from '../../base/option-table.ts';
 
 export interface MulticastOptions {
   /** Where nodes announce themselves. Default: `'239.0.0.222'`. */

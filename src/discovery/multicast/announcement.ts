@@ -6,11 +6,11 @@
 // decoder limits and checks everything, and never throws.
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { assert } from '../base/assert.ts';
-import { ByteReader, ByteWriter, MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
-import { isNodeId, parseEndpoint } from '../base/endpoint.ts';
-import { isKommanderError } from '../base/errors.ts';
-import type { Endpoint, NodeId } from '../ports/transport.ts';
+import { assert } from '../../base/assert.ts';
+import { ByteReader, ByteWriter, MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import { isNodeId, parseEndpoint } from '../../base/endpoint.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { Endpoint, NodeId } from '../../ports/transport.ts';
 
 export interface Announcement {
   readonly kind: 'here' | 'goodbye';

@@ -1,8 +1,8 @@
 // The table of announced nodes: which are present, which have expired, and which claim an id that another process has.
 // Time is an argument; `multicast.ts` sends and reports.
 
-import type { DiscoveredNode } from '../ports/discovery.ts';
-import type { Endpoint, NodeId } from '../ports/transport.ts';
+import type { DiscoveredNode } from '../../ports/discovery.ts';
+import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { Announcement } from './announcement.ts';
 
 /** The highest number of nodes in the table, as in a cluster. It bounds the cost of forged announcements. */

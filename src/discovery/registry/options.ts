@@ -1,8 +1,13 @@
 // The options of the registries in which nodes announce themselves, and the URLs of their servers.
 
-import { encodingRule } from '../base/endpoint.ts';
-import { invalidOption } from '../base/errors.ts';
-import { aName, type OptionTable, type TestRule, type WithDefaults } from '../base/option-table.ts';
+import { encodingRule } from '../../base/endpoint.ts';
+import { invalidOption } from '../../base/errors.ts';
+import {
+  aName,
+  type OptionTable,
+  type TestRule,
+  type WithDefaults,
+} from '../../base/option-table.ts';
 
 /** Options of the registries in which nodes announce themselves. */
 export interface RegistryOptions {

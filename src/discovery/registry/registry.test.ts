@@ -3,10 +3,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isKommanderError } from '../base/errors.ts';
-import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
-import type { ObservedEvent } from '../ports/observer.ts';
-import { type VirtualClock, virtualClock } from '../testing/virtual-clock.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
+import type { ObservedEvent } from '../../ports/observer.ts';
+import { type VirtualClock, virtualClock } from '../../testing/virtual-clock.ts';
 import { entriesMax } from './known-nodes.ts';
 import { type Registry, registryDiscovery } from './registry.ts';
 

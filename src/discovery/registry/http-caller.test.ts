@@ -6,8 +6,8 @@ import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
-import { freePorts } from '../../test/support/ports.ts';
-import { until } from '../../test/support/registry-servers.ts';
+import { freePorts } from '../../../test/support/ports.ts';
+import { until } from '../../../test/support/registry-servers.ts';
 import { httpCaller, jsonOf } from './http-caller.ts';
 
 /** Answers in this way, for the time of the test. */

@@ -1,7 +1,7 @@
 // The part of the optional package `redis` that is used. The package is loaded only when a discovery opens. Its types are
 // declared here, so that users of this library can compile without it.
 
-import { KommanderError } from '../base/errors.ts';
+import { KommanderError } from '../../base/errors.ts';
 
 /** What the package exports. */
 export interface RedisBinding {

@@ -2,11 +2,11 @@
 // Removals and repeated changes take effect only after a delay, so that a registry that lost its data, or an entry that
 // flaps, does not interrupt connections.
 
-import { must } from '../base/assert.ts';
-import { isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
-import { isKommanderError } from '../base/errors.ts';
-import type { DiscoveredNode, DiscoveryContext } from '../ports/discovery.ts';
-import type { Endpoint, NodeId } from '../ports/transport.ts';
+import { must } from '../../base/assert.ts';
+import { isNodeId, nodeIdRule, parseEndpoint } from '../../base/endpoint.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { DiscoveredNode, DiscoveryContext } from '../../ports/discovery.ts';
+import type { Endpoint, NodeId } from '../../ports/transport.ts';
 
 /** The highest number of known nodes, and of entries in one answer: longer answers are rejected. */
 export const entriesMax = 4_096;
