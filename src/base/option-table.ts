@@ -46,7 +46,14 @@ interface Traits<Value, Settings> {
 /** A row of any table. */
 export type OptionRow = Rule & Traits<unknown, never>;
 
-type RuleFor<Value> = [Value] extends [number] ? IntegerRule : ChoiceRule<Value> | TestRule;
+/** Numbers have limits, booleans and unions of literals have choices, and the rest has a test. */
+type RuleFor<Value> = [Value] extends [number]
+  ? IntegerRule
+  : string extends Value
+    ? TestRule
+    : [Value] extends [string | boolean]
+      ? ChoiceRule<Value>
+      : TestRule;
 
 /** A setting that cannot be undefined has a default, or is required. */
 type Presence<Value, Settings> =
@@ -166,7 +173,7 @@ function checkValue(name: string, row: OptionRow, value: unknown, scope: OptionS
   throw refusal(name, scope, `is ${shownValue(value, row)}; expected ${expectedText(row)}`);
 }
 
-function isValid(rule: Rule, value: unknown, option: string): boolean {
+export function isValid(rule: Rule, value: unknown, option: string): boolean {
   if ('accepts' in rule) return rule.accepts(value, option);
   if ('choices' in rule) return rule.choices.includes(value);
   return Number.isSafeInteger(value) && Number(value) >= rule.min && Number(value) <= rule.max;

@@ -65,6 +65,7 @@ import type {
 import type { NodeOptions } from './shared/api/options.ts';
 import { badArgument } from './shared/bad-argument.ts';
 import { writeProbe } from './shared/telemetry/probes.ts';
+import { warnOfCheckpointOptions } from './shared/unknown-options.ts';
 import { type Wait, waited } from './shared/wait.ts';
 import { statusOf } from './status.ts';
 
@@ -109,9 +110,10 @@ export function nodeOf(host: Host): KommanderNode {
       }
     }) as KommanderNode['replicate'],
     checkpoint: (partitionId, options) =>
-      waiting<CommitResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
-        submitProposal(host, partition, checkpointProposal(wait, forward)),
-      ),
+      waiting<CommitResult>(host, partitionId, options, (partition, wait, checked) => {
+        warnOfCheckpointOptions(host, checked);
+        submitProposal(host, partition, checkpointProposal(wait, checked.forward ?? true));
+      }),
     entries: (partitionId, options) => feedOf(host, partitionId, options),
     retain: (partitionId, fromIndex, owner) => {
       checkOpen(host);

@@ -3,6 +3,7 @@
 // file. What users may call too (`backup`, `inspection.ts`, `replay.ts`) is exported by src/index.ts, which must not load the engines.
 
 export type { Heard, MemberAnswer, NewcomerAnswer } from '../node/control/joining/questions.ts';
+export { nodeOptionTable } from '../node/shared/options.ts';
 export type { StoreDamage } from '../wal/closed/store-reader.ts';
 export type { StoreSurvey, SurveyedPartition } from '../wal/closed/store-survey.ts';
 export { dataNamesIn } from '../wal/directory/ignored-names.ts';

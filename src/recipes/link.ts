@@ -48,21 +48,22 @@ export const pollMs = 100;
 /** Work that ends after the recipes were closed may still say so. */
 const endingKinds: ReadonlySet<string> = new Set(['lease.release', 'queue.finish']);
 
-const checkWrite = optionsCheck({
+export const writeOptions: Readonly<Record<keyof RecipeWriteOptions, typeof anOption>> = {
   signal: anOption,
   timeoutMs: anOption,
   idempotencyKey: anOption,
-});
+};
+const checkWrite = optionsCheck(writeOptions);
 
 /** Writes a command, and resolves with its result. */
 export async function send<Fields, Result>(
   link: Link,
-  { kind, check }: Operation<Fields, Result>,
+  { kind, check, checkOptions = checkWrite }: Operation<Fields, Result>,
   fields: NoInfer<Fields>,
   options?: RecipeWriteOptions,
 ): Promise<Result> {
   check(fields);
-  checkWrite(options);
+  checkOptions(options);
   if (!endingKinds.has(kind)) link.closed.throwIfAborted();
   link.writeCount += 1;
   try {

@@ -3,7 +3,7 @@
 
 import * as v from 'valibot';
 import { KommanderError, type ReadOptions } from '../index.ts';
-import { aborted, ask, type Link, type RecipeWriteOptions, send } from './link.ts';
+import { aborted, ask, type Link, type RecipeWriteOptions, send, writeOptions } from './link.ts';
 import { type ChangesPage, changeSize, changesAfter, horizonOf, remember } from './map-history.ts';
 import {
   aName,
@@ -54,6 +54,7 @@ export interface ReplicatedMap<Value> {
 }
 
 const checkWatch = optionsCheck({ prefix: anOption, after: anOption, signal: anOption });
+const checkOptions = optionsCheck({ ...writeOptions, ifRevision: anOption });
 const aKey = { name: aName, key: v.string() };
 const aWrite = { ...aKey, ifRevision: v.optional(aNumber()) };
 const aRange = { name: aName, prefix: v.string() };
@@ -112,9 +113,9 @@ export function mapOf<Value>(link: Link, name: string): ReplicatedMap<Value> {
     entries: async ({ prefix = '', ...options } = {}) =>
       (await ask(link, list, { name, prefix }, options)).changes.map(entryOf<Value>),
     set: (key, value, { ifRevision, ...options } = {}) =>
-      send(link, set, { name, key, value, ifRevision }, options),
+      send(link, { ...set, checkOptions }, { name, key, value, ifRevision }, options),
     delete: (key, { ifRevision, ...options } = {}) =>
-      send(link, remove, { name, key, ifRevision }, options),
+      send(link, { ...remove, checkOptions }, { name, key, ifRevision }, options),
     watch: (options) => watchMap(link, name, options),
   };
 }

@@ -8,6 +8,8 @@ export interface Operation<Fields = never, Result = unknown> {
   readonly kind: string;
   /** @throws INVALID_ARGUMENT */
   readonly check: (fields: unknown) => void;
+  /** For a command that has more options than every write has. @throws INVALID_ARGUMENT */
+  readonly checkOptions?: (options: unknown) => void;
   readonly run: (state: State, fields: Fields) => Result;
 }
 

@@ -96,3 +96,17 @@ test('other unknown options are written, with one warning each', async () => {
     await cluster.drive(cluster.pay(1, { [`own${count}`]: 1 }));
   assert.equal(cluster.logged('option-unknown').length, warnedNamesMax);
 });
+
+test('a checkpoint warns of unknown options, and a write still refuses the misspelt one', async () => {
+  await using cluster = await opened();
+  const options = { timeout: 5, timeoutMs: 50_000, idempotencyKey: 'k' };
+  for (let count = 0; count < 2; count++)
+    await cluster.drive(cluster.node('a').checkpoint(1, options));
+  await cluster.drive(cluster.node('a').checkpoint(1, { timeout: 5 } as never));
+  assert.deepEqual(
+    cluster.logged('option-unknown').map(({ fields }) => fields),
+    [{ option: 'timeout' }, { option: 'idempotencyKey' }],
+  );
+  const { code } = await cluster.driveFailure(cluster.pay(1, { timeout: 5 }));
+  assert.equal(code, 'INVALID_ARGUMENT');
+});

@@ -332,6 +332,10 @@ recipeTest('bad arguments are refused by name', async ({ a, cluster }) => {
   };
   for (const [argument, call] of Object.entries(calls))
     await assert.rejects(async () => call(), { code: 'INVALID_ARGUMENT', details: { argument } });
+  await assert.rejects(
+    a.map('m').set('k', 1, { ifrevision: 1 } as never),
+    /idempotencyKey, ifRevision$/,
+  );
   assert.throws(() => openRecipes(cluster.node('a'), { partition: 2 } as never), {
     code: 'INVALID_OPTION',
   });

@@ -1,16 +1,21 @@
-// Options of a write that the node does not know. A misspelling of a real one is refused: without its idempotency key, a repeated
-// payment would count twice. Others give one warning, because programs for earlier releases may pass them.
+// Options of a write that the node does not know. A misspelling of a real option is refused, because
+// a repeated payment without its idempotency key would count twice. Any other name gives one warning,
+// because programs for earlier releases may pass it.
 
 import { KommanderError } from '../../base/errors.ts';
 import { misspeltName } from '../../base/misspelling.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { WriteOptions } from './api/calls.ts';
+import type { ReplicateOptions } from './api/node.ts';
 
-const writeOptions: Readonly<Record<keyof WriteOptions, true>> = {
+const checkpointOptions: Readonly<Record<keyof ReplicateOptions, true>> = {
   signal: true,
   timeoutMs: true,
   forward: true,
   key: true,
+};
+const writeOptions: Readonly<Record<keyof WriteOptions, true>> = {
+  ...checkpointOptions,
   retry: true,
   idempotencyKey: true,
   sequence: true,
@@ -20,27 +25,42 @@ const writeOptions: Readonly<Record<keyof WriteOptions, true>> = {
 };
 const knownNames: ReadonlySet<string> = new Set(Object.keys(writeOptions));
 
-/** Names that a node warns of. Further ones are passed over in silence. */
+/** How many names a node warns of. Further names are ignored silently. */
 export const warnedNamesMax = 64;
 
-/** @param warned the names that were logged @throws INVALID_ARGUMENT */
-export function checkOptionNames(
-  { observe, warnedOptions: warned }: { observe: Observer; warnedOptions: Set<string> },
-  options: object,
-): void {
+interface Warnings {
+  readonly observe: Observer;
+  /** One key for each warning that was logged. A bare name is no misspelling, and needs no second look. */
+  readonly warnedOptions: Set<string>;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function checkOptionNames(warnings: Warnings, options: object): void {
   for (const name in options) {
-    if (knownNames.has(name) || warned.has(name)) continue;
-    // Without a value it asks for nothing, so nothing is lost.
+    if (knownNames.has(name) || warnings.warnedOptions.has(name)) continue;
+    // An option without a value asks for nothing, so nothing is lost.
     if (Reflect.get(options, name) === undefined) continue;
     const meant = misspeltName(name, [...knownNames]);
-    // Beside the real option it is the caller's own property.
+    // If the real option is given too, the similar name is the caller's own property.
     if (meant !== undefined && Reflect.get(options, meant) === undefined)
       throw new KommanderError(
         `a write has no option ${name}; nothing was written. Did you mean ${meant}?`,
         { code: 'INVALID_ARGUMENT', details: { argument: name } },
       );
-    if (warned.size >= warnedNamesMax || warned.has(`${name} beside ${meant}`)) continue;
-    warned.add(meant === undefined ? name : `${name} beside ${meant}`);
-    observe({ level: 'warn', name: 'option-unknown', fields: { option: name } });
+    warnOnce(warnings, name, meant === undefined ? name : `${name} beside ${meant}`);
   }
+}
+
+/** Refuses no name, not even a misspelt one: a checkpoint does no harm when it is repeated. */
+export function warnOfCheckpointOptions(warnings: Warnings, options: object): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined || Object.hasOwn(checkpointOptions, name)) continue;
+    warnOnce(warnings, name, `${name} of a checkpoint`);
+  }
+}
+
+function warnOnce({ observe, warnedOptions }: Warnings, option: string, key: string): void {
+  if (warnedOptions.size >= warnedNamesMax || warnedOptions.has(key)) return;
+  warnedOptions.add(key);
+  observe({ level: 'warn', name: 'option-unknown', fields: { option } });
 }

@@ -4,9 +4,11 @@
 // To add an option, add a row: the name in camelCase, a kind of value from option-values.ts, the help, and a default. Read it
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
+import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
-import { ownGeneration, protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
+import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Endpoint } from '../../index.ts';
+import { nodeOptionTable as node } from '../../offline/index.ts';
 import { sessionMsMin } from '../http/keys/idempotency.ts';
 import { clientVariables } from '../input/client-variables.ts';
 import { nameAmong } from '../input/spellings.ts';
@@ -51,7 +53,11 @@ export type LogLevel = (typeof logLevels)[number];
 export const walNames = ['rocksdb', 'segment', 'sqlite', 'memory'] as const;
 export type WalName = (typeof walNames)[number];
 
-/** In the order of the help. */
+function defaultIn<Value>(row: { readonly byDefault?: Value | undefined }): Value {
+  return must(row.byDefault, 'the library has a fixed default');
+}
+
+/** In the order of the help. What goes to the library has the library's limits, or stricter ones. */
 export const serveOptionTable = {
   nodeId: { value: nodeId, help: 'id of this node', isRequired: true },
   members: {
@@ -65,12 +71,12 @@ export const serveOptionTable = {
     note: 'without a list (variable and file: true), the one that --discovery finds',
   },
   joinAs: {
-    value: choice('ROLE', ['voter', 'learner', 'none']),
+    value: choice('ROLE', node.joinAs.choices),
     help: 'role that a joining node takes in every partition',
     otherwise: 'voter',
   },
   bootstrapExpect: {
-    value: integer('N', 1, 1_024),
+    value: integer('N', 1, node.bootstrapExpect.max),
     help: 'instead of --members: this many nodes form a cluster, unless --join or --discovery leads to one',
     note: 'the same on every node',
   },
@@ -152,13 +158,13 @@ export const serveOptionTable = {
     otherwise: 'the engine that wrote the directory; in a new one segment',
   },
   partitions: {
-    value: integer('N', 1, 65_535),
+    value: integer('N', node.partitions.min, node.partitions.max),
     help: 'number of application partitions that the cluster begins with',
     note: 'the same on every node, also after splits and merges',
     otherwise: `${usualPartitionCount}; a node that joins takes the number of its cluster`,
   },
   keyRouting: {
-    value: choice('HOW', ['key', 'prefix']),
+    value: choice('HOW', node.keyRouting.choices),
     help: 'which part of a key decides its partition',
     note: 'prefix is the text before the last /; the same on every first member, and for ever',
     otherwise: 'key, or that of its cluster',
@@ -194,18 +200,18 @@ export const serveOptionTable = {
     otherwise: 'off',
   },
   partitionsMin: {
-    value: integer('N', 1, 65_535),
+    value: integer('N', node.partitions.min, node.partitions.max),
     help: 'number of partitions that automatic merges leave',
     note: 'the same on every node',
     otherwise: `--partitions, or ${usualPartitionCount}`,
   },
   quotaBytes: {
-    value: byteCount(1_024, 1_099_511_627_776),
+    value: byteCount(1_024, node.quotaBytes.max),
     help: 'refuse puts while the keys and values on this node have this size',
     otherwise: 'no quota',
   },
   memoryBytesMax: {
-    value: byteCount(67_108_864, 1_099_511_627_776),
+    value: byteCount(67_108_864, node.memoryBytesMax.max),
     help: 'memory that this process may use, if that is less than its container or machine has',
     otherwise: 'all of that',
   },
@@ -222,31 +228,31 @@ export const serveOptionTable = {
     otherwise: 'true',
   },
   sessionMs: {
-    value: duration('milliseconds', sessionMsMin, 2_147_483_647),
+    value: duration('milliseconds', sessionMsMin, node.sessionMs.max),
     help: 'milliseconds for which an Idempotency-Key is remembered after its write',
     note: 'the same on every node',
-    byDefault: 300_000,
+    byDefault: defaultIn(node.sessionMs),
   },
   sessionsMax: {
-    value: integer('N', 1, 1_000_000),
+    value: integer('N', node.sessionsMax.min, node.sessionsMax.max),
     help: 'idempotency keys that a partition remembers; writes with further ones are refused',
     note: 'the same on every node',
-    byDefault: 100_000,
+    byDefault: defaultIn(node.sessionsMax),
   },
   tickMs: {
-    value: duration('milliseconds', 5, 10_000),
+    value: duration('milliseconds', node.tickMs.min, node.tickMs.max),
     help: 'milliseconds of a tick',
-    byDefault: 50,
+    byDefault: defaultIn(node.tickMs),
   },
   electionTicks: {
-    value: integer('N', 3, 10_000),
+    value: integer('N', node.electionTicks.min, node.electionTicks.max),
     help: 'ticks without a leader before an election',
-    byDefault: 20,
+    byDefault: defaultIn(node.electionTicks),
   },
   checkpointBytes: {
-    value: byteCount(65_536, 1_099_511_627_776),
+    value: byteCount(65_536, node.checkpointBytes.max),
     help: 'size of the log of a partition at which it is compacted',
-    byDefault: 67_108_864,
+    byDefault: defaultIn(node.checkpointBytes),
   },
   watchesMax: {
     // Each is a request that is being worked on; half of `requestsMax` remains for others.
@@ -260,9 +266,9 @@ export const serveOptionTable = {
     byDefault: 33_554_432,
   },
   snapshotsFrom: {
-    value: choice('WHO', ['leader', 'followers']),
+    value: choice('WHO', node.snapshotsFrom.choices),
     help: 'which replicas send snapshots to those that lag behind',
-    byDefault: 'leader',
+    byDefault: defaultIn(node.snapshotsFrom),
   },
   protocolVersionMax: {
     value: integer('N', protocolVersionMin, protocolVersionMax),
@@ -271,7 +277,7 @@ export const serveOptionTable = {
     byDefault: protocolVersionMax,
   },
   holdGeneration: {
-    value: integer('N', 1, ownGeneration),
+    value: integer('N', node.holdGeneration.min, node.holdGeneration.max),
     help: 'refuse the features that would end the way back to this generation of releases',
     note: 'the same on every node',
     otherwise: 'none',

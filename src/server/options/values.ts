@@ -4,6 +4,7 @@
 import * as v from 'valibot';
 import { endpointProblem, isNodeId, nodeIdRule } from '../../base/endpoint.ts';
 import type { Endpoint, NodeId } from '../../index.ts';
+import { nodeOptionTable } from '../../offline/index.ts';
 import {
   booleanIn,
   bytesIn,
@@ -181,7 +182,11 @@ export const nodeId: OptionValue<NodeId> = {
   schema: v.pipe(v.string(`expected ${nodeIdRule}`), v.check(isNodeId, `expected ${nodeIdRule}`)),
 };
 
-export const replicationFactor: OptionValue<number> = integer('N', 0, 1_024);
+export const replicationFactor: OptionValue<number> = integer(
+  'N',
+  0,
+  nodeOptionTable.replicationFactor.max,
+);
 
 const labelsMax = 16;
 const labelsExpected = `expected up to ${labelsMax} labels, such as ssd,eu, each of ${nodeIdRule}`;

@@ -2,36 +2,33 @@
 // it may be a misspelt condition.
 
 import { badArgument } from '../../../base/http-errors.ts';
+import { expectedText, isValid, type Rule, timerMsMax } from '../../../base/option-table.ts';
 import { shownJson } from '../../../base/shown-json.ts';
 import { batchLimits, consistencies, type Operation } from '../../../client/protocol/batch.ts';
 import { bodyTooLarge, jsonOf } from '../../../net/index.ts';
 import { isValidKey, keyValueLimits } from '../../store/command.ts';
 
-/** Whether a value is valid, and the same in words. */
-type Rule = readonly [(value: unknown) => boolean, string];
+const aCount = { min: 0, max: Number.MAX_SAFE_INTEGER };
 
-const writeRules = {
-  ifIndex: wholeNumber(Number.MAX_SAFE_INTEGER - 1),
-  idempotencyKey: matching(/^[ -~]{1,255}$/, '1 to 255 characters of printable ASCII'),
-  sequence: wholeNumber(Number.MAX_SAFE_INTEGER),
-  ageMs: wholeNumber(Number.MAX_SAFE_INTEGER),
+const writeRules: Readonly<Record<string, Rule>> = {
+  ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 },
+  idempotencyKey: {
+    expected: '1 to 255 characters of printable ASCII',
+    accepts: (value) => typeof value === 'string' && /^[ -~]{1,255}$/.test(value),
+  },
+  sequence: aCount,
+  ageMs: aCount,
 };
 
 const rulesByOp: ReadonlyMap<unknown, ReadonlyMap<string, Rule>> = new Map(
   Object.entries<Record<string, Rule>>({
-    get: {
-      consistency: [
-        (value) => consistencies.some((each) => each === value),
-        `one of ${consistencies.join(', ')}`,
-      ],
-      maxStalenessMs: wholeNumber(2_147_483_647),
-    },
+    get: { consistency: { choices: consistencies }, maxStalenessMs: { min: 0, max: timerMsMax } },
     put: {
-      value: [
-        (value) => typeof value === 'string' && value.isWellFormed(),
-        'text without lone surrogates',
-      ],
-      valueBase64: [isBase64, 'base64 with padding'],
+      value: {
+        expected: 'text without lone surrogates',
+        accepts: (value) => typeof value === 'string' && value.isWellFormed(),
+      },
+      valueBase64: { expected: 'base64 with padding', accepts: isBase64 },
       ...writeRules,
     },
     delete: writeRules,
@@ -60,7 +57,8 @@ export function parseOperation(given: unknown): Operation {
       const valid = [...rules.keys()].join(', ');
       throw badArgument(name.slice(0, 64), `unknown field ${shownJson(name, 64)}; valid: ${valid}`);
     }
-    if (!rule[0](fields[name])) throw badArgument(name, `"${name}" must be ${rule[1]}`);
+    if (!isValid(rule, fields[name], name))
+      throw badArgument(name, `"${name}" must be ${expectedText(rule)}`);
   }
   const operation = given as Operation;
   if (
@@ -79,17 +77,6 @@ export function parseValue({ value, valueBase64 }: Operation): Uint8Array {
   const bytes = Buffer.from(text, value === undefined ? 'base64' : 'utf8');
   if (bytes.byteLength > batchLimits.valueBytesMax) throw bodyTooLarge(batchLimits.valueBytesMax);
   return bytes;
-}
-
-function wholeNumber(max: number): Rule {
-  return [
-    (value) => Number.isInteger(value) && Number(value) >= 0 && Number(value) <= max,
-    `an integer from 0 to ${max}`,
-  ];
-}
-
-function matching(pattern: RegExp, expected: string): Rule {
-  return [(value) => typeof value === 'string' && pattern.test(value), expected];
 }
 
 /** `Buffer.from` would pass over what is not. */
