@@ -21,8 +21,6 @@ export {
   backupFailure,
 } from './node/services/backup/format.ts';
 export { hashOfKey } from './node/services/routing/route.ts';
-export type { CommandEntry, MachineDefinition } from './node/services/typed/definition.ts';
-export { defineMachine, type Machine } from './node/services/typed/machine.ts';
 export type {
   BalanceReport,
   BalanceSettings,
@@ -204,4 +202,6 @@ export {
 export { type LimitedObserver, limitRepeats } from './time/repeats.ts';
 export { systemClock } from './time/system-clock.ts';
 export { formatTimestamp, parseTimestamp, timestampWallMs } from './time/timestamp.ts';
+export type { CommandEntry, MachineDefinition } from './typed/definition.ts';
+export { defineMachine, type Machine } from './typed/machine.ts';
 export { openNode } from './worker/open.ts';

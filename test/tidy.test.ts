@@ -57,10 +57,11 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   net: ['base', 'ports'],
   transport: ['base', 'raft/types', 'ports', 'net/index'],
   discovery: ['base', 'ports'],
-  node: ['base', 'raft', 'cluster', 'ports', 'time'],
-  worker: ['base', 'raft/types', 'cluster', 'ports', 'time', 'node'],
-  offline: ['base', 'raft', 'cluster', 'ports', 'time', 'wal', 'transport', 'node'],
-  index: ['base', 'node', 'offline', 'ports', 'raft/types', 'time', 'worker/open'],
+  typed: ['base', 'raft/types', 'ports', 'time'],
+  node: ['base', 'raft', 'cluster', 'ports', 'time', 'typed'],
+  worker: ['base', 'typed', 'raft/types', 'cluster', 'ports', 'time', 'node'],
+  offline: ['base', 'typed', 'raft', 'cluster', 'ports', 'time', 'wal', 'transport', 'node'],
+  index: ['base', 'typed', 'node', 'offline', 'ports', 'raft/types', 'time', 'worker/open'],
   recipes: ['index'],
   dashboard: ['index', 'server'],
   server: [
@@ -83,6 +84,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   ],
   testing: [
     'base',
+    'typed',
     'raft',
     'ports',
     'cluster',

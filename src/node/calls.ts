@@ -5,14 +5,16 @@
 import { KommanderError } from '../base/errors.ts';
 import { isThenable, watch } from '../base/thenables.ts';
 import type { NodeCalls, ProposeCall } from '../ports/calls.ts';
-import { type Host, isGettingReplicas, leaderNode, partitionOf } from './host.ts';
+import type { Host } from './host.ts';
+import { isGettingReplicas } from './peers/members.ts';
 import { checkedRead } from './replica/calls/arguments.ts';
+import { queryThere } from './replica/calls/remote.ts';
 import { notOffered, queryHere, refused } from './replica/calls/requests.ts';
 import { defersToLeader } from './replica/lag/lagging.ts';
 import { noLeader } from './replica/proposals/errors.ts';
 import { routedVersion } from './replica/ranges/fence.ts';
+import { leaderNode, partitionOf } from './replica/replicas.ts';
 import type { Partition } from './replica/state/partition.ts';
-import { queryThere } from './services/routing/remote.ts';
 import type { KommanderNode } from './shared/api/node.ts';
 import { jsonOf } from './shared/formats/results.ts';
 import type { NodeSettings } from './shared/options.ts';
@@ -25,24 +27,28 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
     isReady: () => isReady(host),
     async propose(call) {
       const { partitionId, type, data, signal } = call;
-      checkAccepted(partitionOf(host, partitionId), call);
+      checkAccepted(partitionOf(host.replicas, partitionId), call);
       const options = signal === undefined ? {} : { signal };
       const commit = await node.replicate(partitionId, type, data, options);
       const { index, term, timestamp, result } = commit;
       return { index, term, timestamp, resultJson: jsonOf(result) };
     },
     async read({ partitionId, query, consistency, maxStalenessMs, signal }) {
-      const read = checkedRead(host, { consistency, maxStalenessMs, ...(signal && { signal }) });
-      const rangeVersion = routedVersion(host, partitionId);
-      const partition = partitionOf(host, partitionId);
-      const ask = defersToLeader(host, partition) ? queryThere : queryHere;
-      return ask(host, partition, { ...read, rangeVersion }, query);
+      const read = checkedRead(host.replicas, {
+        consistency,
+        maxStalenessMs,
+        ...(signal && { signal }),
+      });
+      const rangeVersion = routedVersion(host.replicas, partitionId);
+      const partition = partitionOf(host.replicas, partitionId);
+      const ask = defersToLeader(host.replicas, partition) ? queryThere : queryHere;
+      return ask(host.replicas, partition, { ...read, rangeVersion }, query);
     },
     members: () => node.status().roster,
     leaderOf(partitionId) {
-      const partition = partitionOf(host, partitionId);
-      const leader = leaderNode(host, partition);
-      if (leader === undefined) throw noLeader(host, partition);
+      const partition = partitionOf(host.replicas, partitionId);
+      const leader = leaderNode(host.replicas, partition);
+      if (leader === undefined) throw noLeader(host.replicas, partition);
       return leader;
     },
     changeMembership: ({ partitionId, changes, signal }) =>
@@ -51,8 +57,9 @@ export function nodeCalls(host: Host, node: KommanderNode): NodeCalls {
 }
 
 function isReady(host: Host): boolean {
-  if (host.state !== 'running' || isGettingReplicas(host) || host.lag.isOutdone) return false;
-  return [...host.partitions.values()].every(({ stopped }) => stopped === undefined);
+  if (host.node.state !== 'running' || isGettingReplicas(host.peers) || host.replicas.lag.isOutdone)
+    return false;
+  return [...host.replicas.partitions.values()].every(({ stopped }) => stopped === undefined);
 }
 
 /** The calls of a node that listens before it has a cluster. @param joined undefined until it has one */

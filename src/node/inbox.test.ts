@@ -32,7 +32,7 @@ function beginningOfSnapshot(): Frame {
 
 /** The parts of a node that taking a snapshot needs. */
 function nodeOf(partition: Partition): Host {
-  const parts: Partial<Record<keyof Host, unknown>> = {
+  const parts: object = {
     state: 'running',
     settings: { inflightMessagesMax: 1, inflightBytesMax: 1 },
     writer: { full: undefined },
@@ -98,7 +98,7 @@ test('a lost connection is reported to the cores of all partitions at once, and 
       } as unknown as Partition,
     ]),
   );
-  const parts: Partial<Record<keyof Host, unknown>> = {
+  const parts: object = {
     ...{ state: 'running', partitions, dirty, isTurnScheduled: true },
     reachable: new Set(['b']),
     peerCalls: new Map(),

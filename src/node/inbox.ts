@@ -12,9 +12,11 @@ import { noteDenial } from './control/members/denials.ts';
 import { lookUp } from './control/roster/lookups.ts';
 import { noteFrameTime } from './control/time/frames.ts';
 import type { Host } from './host.ts';
-import { releasePeer } from './lost-peers.ts';
+import { handleCall } from './peers/answering.ts';
 import { handleCallResponse } from './peers/calls.ts';
+import { noteHeard } from './peers/contact.ts';
 import { noteLeaderPosition } from './replica/lag/lagging.ts';
+import { releasePeer } from './replica/loop/lost-peers.ts';
 import {
   handlePropose,
   handleProposeResponse,
@@ -35,14 +37,12 @@ import { tryOutbid } from './replica/ticks/campaigns.ts';
 import { handlePulse } from './replica/ticks/pulses.ts';
 import { noteCandidate } from './replica/ticks/sleeping.ts';
 import { markIfWorking, stepPartition } from './replica/turns.ts';
-import { noteHeard } from './services/diagnosis/history.ts';
-import { handleCall } from './topics.ts';
 
 /** Processes a frame. */
 export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
-  if (host.state === 'closed' || host.state === 'failed') return;
-  noteFrameTime(host, from, frame);
-  noteHeard(host, from);
+  if (host.node.state === 'closed' || host.node.state === 'failed') return;
+  noteFrameTime(host.control, from, frame);
+  noteHeard(host.peers, from);
   for (const item of frame.items) {
     try {
       receiveItem(host, from, item);
@@ -57,9 +57,10 @@ export function receiveFrame(host: Host, from: NodeId, frame: Frame): void {
  * a bug of this node and stops the replica.
  */
 function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unknown): void {
-  const partition = 'partitionId' in item ? host.partitions.get(item.partitionId) : undefined;
+  const partition =
+    'partitionId' in item ? host.replicas.partitions.get(item.partitionId) : undefined;
   if (!(error instanceof MalformedBytesError) && partition !== undefined) {
-    host.loop.stopPartition(partition, error);
+    host.replicas.loop.stopPartition(partition, error);
     return;
   }
   const { kind } = item;
@@ -68,15 +69,15 @@ function handleItemError(host: Host, from: NodeId, item: FrameItem, error: unkno
 
 function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
   if (item.kind === 'genesis') {
-    handleGenesis(host, from, item);
+    handleGenesis(host.control, from, item);
     return;
   }
   // Knowing the cluster id is not enough: only members are accepted.
-  if (!host.replicaIds.has(from)) return;
-  if (!host.genesis.isComplete || host.genesis.unknownDirectories.has(from)) return;
-  if (item.kind === 'call') void handleCall(host, from, item);
-  else if (item.kind === 'callResponse') handleCallResponse(host, from, item);
-  else if (item.kind === 'pulse') handlePulse(host, from, item);
+  if (!host.peers.replicaIds.has(from)) return;
+  if (!host.cluster.genesis.isComplete || host.cluster.genesis.unknownDirectories.has(from)) return;
+  if (item.kind === 'call') void handleCall(host.peers, from, item);
+  else if (item.kind === 'callResponse') handleCallResponse(host.peers, from, item);
+  else if (item.kind === 'pulse') handlePulse(host.replicas, from, item);
   else receiveForPartition(host, from, item);
 }
 
@@ -85,9 +86,9 @@ function receiveForPartition(
   from: NodeId,
   item: Extract<FrameItem, { partitionId: number }>,
 ): void {
-  const partition = host.partitions.get(item.partitionId);
+  const partition = host.replicas.partitions.get(item.partitionId);
   if (partition === undefined) {
-    if (item.kind === 'propose') refuseStray(host, from, item);
+    if (item.kind === 'propose') refuseStray(host.replicas, from, item);
     return;
   }
   // A stopped replica ignores its messages, but callers still get their responses.
@@ -101,19 +102,19 @@ function receiveForPartition(
       receiveMessage(host, partition, from, item);
       break;
     case 'propose':
-      handlePropose(host, partition, from, item);
+      handlePropose(host.replicas, partition, from, item);
       break;
     case 'proposeResponse':
-      handleProposeResponse(host, partition, item);
+      handleProposeResponse(host.replicas, partition, item);
       break;
     case 'snapshotPiece':
-      handleSnapshotPiece(host, partition, item);
+      handleSnapshotPiece(host.replicas, partition, item);
       break;
     case 'snapshotPieceRequest':
-      handleSnapshotPieceRequest(host, partition, from, item);
+      handleSnapshotPieceRequest(host.replicas, partition, from, item);
       break;
     case 'snapshotProgress':
-      handleSnapshotProgress(host, partition, from, item);
+      handleSnapshotProgress(host.replicas, partition, from, item);
       break;
   }
 }
@@ -126,34 +127,36 @@ function receiveMessage(
 ): void {
   const { message } = item;
   const isAddressed =
-    message.to === partition.raft.id && message.from === host.replicaIds.get(from);
+    message.to === partition.raft.id && message.from === host.peers.replicaIds.get(from);
   // A peer may send messages only for its own replica.
   if (!isAddressed) return;
-  noteLeaderPosition(host, partition, message);
+  noteLeaderPosition(host.replicas, partition, message);
   if (!canTake(host, partition, message)) return;
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
-  if (isVote && isUnheard(host, from)) return;
-  if (isVote && breaksPromise(host, partition, message)) return;
+  if (isVote && isUnheard(host.control, from)) return;
+  if (isVote && breaksPromise(host.replicas, partition, message)) return;
   // The core answers the announcement of a deposed leader; the current leader's transfer continues.
   if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {
-    beginSnapshotReceive(host, partition, from, message);
+    beginSnapshotReceive(host.replicas, partition, from, message);
     return;
   }
   if (message.type === 'requestVote') {
-    noteCandidate(host, partition, message.from);
-    if (tryOutbid(host, partition, message)) return;
+    noteCandidate(host.replicas, partition, message.from);
+    if (tryOutbid(host.replicas, partition, message)) return;
   }
-  noteDenial(host, partition, from, message);
+  noteDenial(host.control, partition, from, message);
   const taken =
-    message.type === 'appendEntries' ? screenAppend(host, partition, from, message) : message;
-  if (taken !== undefined) stepPartition(host, partition, taken);
-  markIfWorking(host, partition);
+    message.type === 'appendEntries'
+      ? screenAppend(host.replicas, partition, from, message)
+      : message;
+  if (taken !== undefined) stepPartition(host.replicas, partition, taken);
+  markIfWorking(host.replicas, partition);
 }
 
 /** Whether the store has room for what the message leads to. Raft repeats dropped messages. */
 function canTake(host: Host, partition: Partition, message: PeerMessage): boolean {
-  if (isQueueFull(host, partition)) return false;
-  return !isDiskFull(host) || !needsStorage(message);
+  if (isQueueFull(host.replicas, partition)) return false;
+  return !isDiskFull(host.replicas) || !needsStorage(message);
 }
 
 /**
@@ -176,30 +179,30 @@ function needsStorage({ type }: PeerMessage): boolean {
  * process that learns of the other one stops.
  */
 export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
-  if (host.state === 'closing') return;
-  const endpoint = host.endpoints.get(peer);
+  if (host.node.state === 'closing') return;
+  const endpoint = host.peers.endpoints.get(peer);
   // The refusal goes by the id, which another cluster may share. The peer's record tells which one was recovered.
-  if (isClusterRecovered(error) && endpoint !== undefined) lookUp(host, endpoint);
+  if (isClusterRecovered(error) && endpoint !== undefined) lookUp(host.control, endpoint);
   if (error.code !== 'NODE_COPIED') return;
   const { nodeId } = host.settings;
   const message = `another process with the identity of "${nodeId}" is connected to "${peer}": the data directory was copied, or the node was started twice. This process stops; remove the copy`;
-  host.loop.failNode(
+  host.failNode(
     new KommanderError(message, { code: 'NODE_COPIED', details: { nodeId, peer }, cause: error }),
   );
 }
 
 /** Handles a new or a lost connection. */
 export function noteReachable(host: Host, peer: NodeId, isReachable: boolean): void {
-  if (host.state === 'closed' || host.state === 'failed') return;
+  if (host.node.state === 'closed' || host.node.state === 'failed') return;
   if (isReachable) {
-    if (host.reachable.has(peer) || !host.replicaIds.has(peer)) return;
-    host.rosterWork.emptied.delete(peer);
-    host.reachable.add(peer);
+    if (host.peers.reachable.has(peer) || !host.peers.replicaIds.has(peer)) return;
+    host.control.rosterWork.emptied.delete(peer);
+    host.peers.reachable.add(peer);
     host.observe({ level: 'info', name: 'peer-connected', fields: { peer } });
-    sendGenesis(host, peer);
+    sendGenesis(host.control, peer);
     return;
   }
-  if (!host.reachable.has(peer)) return;
+  if (!host.peers.reachable.has(peer)) return;
   host.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
-  releasePeer(host, peer);
+  releasePeer(host.replicas, peer);
 }

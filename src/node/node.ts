@@ -7,6 +7,7 @@ import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
+import type { Machine } from '../typed/machine.ts';
 import { closeHost } from './closing.ts';
 import { balanceMethods } from './control/balance/balancer.ts';
 import { partitionMethods } from './control/map/changing.ts';
@@ -17,7 +18,7 @@ import {
 } from './control/members/readmission.ts';
 import { setMembers } from './control/members/set-members.ts';
 import { hasLeft } from './control/roster/adoption.ts';
-import { type Host, isLeading, leaderNode, partitionOf } from './host.ts';
+import type { Host } from './host.ts';
 import { openHost } from './opening.ts';
 import {
   checkedKey,
@@ -28,12 +29,14 @@ import {
   limitsOf,
   type WriteArguments,
 } from './replica/calls/arguments.ts';
+import { isServedHere, transferThere } from './replica/calls/remote.ts';
 import { checkServing, readHere, writeHere } from './replica/calls/requests.ts';
 import { submitLeaderWait, submitTransfer } from './replica/leadership/leadership.ts';
 import { membershipProposal } from './replica/leadership/membership.ts';
 import { checkRoom } from './replica/memory/admission.ts';
 import { submitProposal } from './replica/proposals/proposals.ts';
 import { partitionMoved, routedVersion } from './replica/ranges/fence.ts';
+import { isLeading, leaderNode, partitionOf } from './replica/replicas.ts';
 import { holdLog } from './replica/snapshots/retention.ts';
 import { deliveredIndex } from './replica/state/ledger.ts';
 import { hasReplica, type Partition } from './replica/state/partition.ts';
@@ -45,13 +48,11 @@ import { verify } from './services/comparison/verifying.ts';
 import { diagnosisMethods } from './services/diagnosis/methods.ts';
 import { feedOf } from './services/feed/feed.ts';
 import { metricsOf } from './services/metrics/collecting.ts';
-import { isServedHere, transferThere } from './services/routing/remote.ts';
 import { queryReplica } from './services/routing/replica-query.ts';
 import { query, routeOf } from './services/routing/route.ts';
+import { type Owner, typedPartition, typedRoute } from './services/routing/typed-handles.ts';
 import { writeOnce } from './services/sessions/sessions.ts';
 import { ticketMethods } from './services/sessions/tickets.ts';
-import { type Owner, typedPartition, typedRoute } from './services/typed/handles.ts';
-import type { Machine } from './services/typed/machine.ts';
 import { upgradeStatus } from './services/upgrade/status.ts';
 import type {
   CommitResult,
@@ -81,10 +82,10 @@ export async function openNode(options: NodeOptions): Promise<KommanderNode> {
 export function nodeOf(host: Host): KommanderNode {
   const node: KommanderNode = {
     nodeId: host.settings.nodeId,
-    ...partitionMethods(host),
-    ...balanceMethods(host),
-    ...diagnosisMethods(host),
-    ...ticketMethods(host),
+    ...partitionMethods(host.control),
+    ...balanceMethods(host.control),
+    ...diagnosisMethods(host.services),
+    ...ticketMethods(host.services),
     replicate: ((
       partitionId: PartitionId,
       first: WriteArguments[0],
@@ -94,16 +95,22 @@ export function nodeOf(host: Host): KommanderNode {
       const probe = writeProbe(host);
       // Not `rejecting`: its closure would cost every write.
       try {
-        const write = checkedWrite(host, first, second, third);
+        const write = checkedWrite(host.replicas, first, second, third);
         write.trace = probe.trace;
         write.trace?.routed(partitionId);
         const partition = namedPartition(host, partitionId, write.key);
-        checkRoom(host, partition, write);
+        checkRoom(host.replicas, partition, write);
         if (write.once === undefined)
-          return writeHere(host, partition, write, routedVersion(host, partitionId), probe);
+          return writeHere(
+            host.replicas,
+            partition,
+            write,
+            routedVersion(host.replicas, partitionId),
+            probe,
+          );
         const hash =
-          write.key === undefined ? undefined : hashOfKey(write.key, host.map.keyRouting);
-        return writeOnce(host, write, { partitionId, hash }, probe);
+          write.key === undefined ? undefined : hashOfKey(write.key, host.cluster.map.keyRouting);
+        return writeOnce(host.services, write, { partitionId, hash }, probe);
       } catch (error) {
         probe.fail(error);
         return rejection(error);
@@ -112,55 +119,58 @@ export function nodeOf(host: Host): KommanderNode {
     checkpoint: (partitionId, options) =>
       waiting<CommitResult>(host, partitionId, options, (partition, wait, checked) => {
         warnOfCheckpointOptions(host, checked);
-        submitProposal(host, partition, checkpointProposal(wait, checked.forward ?? true));
+        submitProposal(host.replicas, partition, checkpointProposal(wait, checked.forward ?? true));
       }),
-    entries: (partitionId, options) => feedOf(host, partitionId, options),
+    entries: (partitionId, options) => feedOf(host.services, partitionId, options),
     retain: (partitionId, fromIndex, owner) => {
-      checkOpen(host);
-      return holdLog(host, partitionOf(host, partitionId), { fromIndex, owner });
+      checkOpen(host.replicas);
+      return holdLog(host.replicas, partitionOf(host.replicas, partitionId), { fromIndex, owner });
     },
-    isLeader: (partitionId) => isLeading(host, partitionOf(host, partitionId)),
+    isLeader: (partitionId) => isLeading(host.replicas, partitionOf(host.replicas, partitionId)),
     leaderOf: (partitionId) => {
-      const partition = partitionOf(host, partitionId);
+      const partition = partitionOf(host.replicas, partitionId);
       const found =
-        hasReplica(partition) || host.state !== 'running' ? undefined : partition.leadership.found;
-      return found ?? leaderNode(host, partition);
+        hasReplica(partition) || host.node.state !== 'running'
+          ? undefined
+          : partition.leadership.found;
+      return found ?? leaderNode(host.replicas, partition);
     },
     waitForLeader: (partitionId, options) =>
       waiting(host, partitionId, options, (partition, wait) =>
-        submitLeaderWait(host, partition, wait),
+        submitLeaderWait(host.replicas, partition, wait),
       ),
     read: (partitionId, options) =>
       rejecting(() => {
-        const read = checkedRead(host, options);
+        const read = checkedRead(host.replicas, options);
         const partition = namedPartition(host, partitionId, options?.key);
-        return readHere(host, partition, read, routedVersion(host, partitionId));
+        return readHere(host.replicas, partition, read, routedVersion(host.replicas, partitionId));
       }),
     query: (partitionId, request, options) =>
       options?.replica === undefined
-        ? query(host, () => partitionId, request, options)
-        : queryReplica(host, { partitionId, nodeId: options.replica }, request, options),
+        ? query(host.services, () => partitionId, request, options)
+        : queryReplica(host.services, { partitionId, nodeId: options.replica }, request, options),
     partition: (partitionId, machine) => typedPartition(owner, partitionId, machine),
     route: ((key: unknown, machine?: Machine<unknown, unknown, unknown>) => {
-      const route = routeOf(host, key);
+      const route = routeOf(host.services, key);
       return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
     }) as KommanderNode['route'],
     transferLeadership: async (partitionId, to, options) => {
       const { tickMs, electionTicks } = host.settings;
-      const limits = limitsOf(host, checkedOptions(options), 3 * tickMs * electionTicks);
-      checkOpen(host);
-      const partition = partitionOf(host, partitionId);
-      if (!isServedHere(host, partition)) return transferThere(host, partition, to, limits);
-      checkServing(host, partition);
-      await waited<NodeId>(limits, (wait) => submitTransfer(host, partition, to, wait));
+      const limits = limitsOf(host.replicas, checkedOptions(options), 3 * tickMs * electionTicks);
+      checkOpen(host.replicas);
+      const partition = partitionOf(host.replicas, partitionId);
+      if (!isServedHere(host.replicas, partition))
+        return transferThere(host.replicas, partition, to, limits);
+      checkServing(host.replicas, partition);
+      await waited<NodeId>(limits, (wait) => submitTransfer(host.replicas, partition, to, wait));
     },
     changeMembership: (partitionId, changes, options) =>
       waiting<MembershipResult>(host, partitionId, options, (partition, wait, { forward = true }) =>
         submitProposal(
-          host,
+          host.replicas,
           partition,
           membershipProposal(
-            host,
+            host.replicas,
             { changes, plannedAtIndex: undefined },
             {
               origin: { kind: 'membership', wait },
@@ -175,27 +185,28 @@ export function nodeOf(host: Host): KommanderNode {
       const limits = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
       await changeMembers(host, { [host.settings.nodeId]: 'removed' }, limits).catch(
         (error: unknown) => {
-          if (!hasLeft(host)) throw error;
+          if (!hasLeft(host.control)) throw error;
         },
       );
       await closeHost(host);
     },
     readmit: (nodeId, options) => readmit(host, nodeId, options),
     forgetLeader: (partitionId) => {
-      checkOpen(host);
-      const partition = partitionOf(host, partitionId);
+      checkOpen(host.replicas);
+      const partition = partitionOf(host.replicas, partitionId);
       if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
-      guard(host, partition, () => forgetLeader(partition.raft));
-      markDirty(host, partition);
+      guard(host.replicas, partition, () => forgetLeader(partition.raft));
+      markDirty(host.replicas, partition);
     },
-    verify: (partitionId, options) => verify(host, partitionId, options),
-    rebuild: (partitionId, options) => rebuild(host, partitionId, options),
-    backup: ({ signal } = {}) => backUp(host, signal),
-    partitionOf: (key) => partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting),
-    partitionIds: () => partitionIdsOf(host.map),
+    verify: (partitionId, options) => verify(host.services, partitionId, options),
+    rebuild: (partitionId, options) => rebuild(host.services, partitionId, options),
+    backup: ({ signal } = {}) => backUp(host.services, signal),
+    partitionOf: (key) =>
+      partitionOfKey(host.cluster.map.ranges, checkedKey(key), host.cluster.map.keyRouting),
+    partitionIds: () => partitionIdsOf(host.cluster.map),
     status: (page) => statusOf(host, page),
-    upgradeStatus: (options) => upgradeStatus(host, options),
-    metrics: () => metricsOf(host),
+    upgradeStatus: (options) => upgradeStatus(host.services, options),
+    metrics: () => metricsOf(host.services),
     on: host.events.on,
     off: host.events.off,
     close: () => closeHost(host),
@@ -203,9 +214,9 @@ export function nodeOf(host: Host): KommanderNode {
   };
   const owner: Owner = {
     node,
-    machineOf: (partitionId) => partitionOf(host, partitionId).machine,
-    isMerged: (partitionId) => isMerged(host.map, partitionId),
-    indexOf: (partitionId) => deliveredIndex(partitionOf(host, partitionId)),
+    machineOf: (partitionId) => partitionOf(host.replicas, partitionId).machine,
+    isMerged: (partitionId) => isMerged(host.cluster.map, partitionId),
+    indexOf: (partitionId) => deliveredIndex(partitionOf(host.replicas, partitionId)),
   };
   return node;
 }
@@ -215,16 +226,16 @@ async function changeMembers(
   wanted: unknown,
   options: SetMembersOptions | undefined,
 ): Promise<SetMembersResult> {
-  checkOpen(host);
+  checkOpen(host.replicas);
   const { partitions, plan = false, ...given } = checkedOptions(options);
   if (typeof plan !== 'boolean') throw badArgument('plan', plan);
-  const ids: unknown = partitions ?? partitionIdsOf(host.map);
+  const ids: unknown = partitions ?? partitionIdsOf(host.cluster.map);
   if (!Array.isArray(ids)) throw badArgument('partitions', ids);
-  return setMembers(host, {
+  return setMembers(host.control, {
     wanted,
     partitionIds: [...new Set<PartitionId>(ids)],
     isPlan: plan,
-    ...limitsOf(host, given, setMembersMsMax),
+    ...limitsOf(host.replicas, given, setMembersMsMax),
   });
 }
 
@@ -233,20 +244,20 @@ async function readmit(
   nodeId: NodeId,
   options: WaitOptions | undefined,
 ): Promise<ReadmissionResult> {
-  checkOpen(host);
-  const readmission = readmissionOf(host, nodeId);
+  checkOpen(host.replicas);
+  const readmission = readmissionOf(host.control, nodeId);
   if (readmission !== undefined) {
     const payloads = [readmissionPayload(readmission)];
     await waiting<CommitResult>(host, 0, options, (system, wait) => {
       const origin = new LocalOrigin(wait);
       submitProposal(
-        host,
+        host.replicas,
         system,
         new Proposal(payloads, { isBatch: false, mayForward: true, origin }),
       );
     });
   }
-  return readmissionResult(host, nodeId, readmission);
+  return readmissionResult(host.control, nodeId, readmission);
 }
 
 /** Checks a call for one of this node's replicas, and settles with the wait passed to `begin`. */
@@ -258,10 +269,10 @@ function waiting<Result>(
 ): Promise<Result> {
   return rejecting(() => {
     const options = checkedOptions(given);
-    checkOpen(host);
-    const partition = partitionOf(host, partitionId);
-    const limits = limitsOf(host, options);
-    checkServing(host, partition);
+    checkOpen(host.replicas);
+    const partition = partitionOf(host.replicas, partitionId);
+    const limits = limitsOf(host.replicas, options);
+    checkServing(host.replicas, partition);
     return waited(limits, (wait) => begin(partition, wait, options));
   });
 }
@@ -285,9 +296,9 @@ function namedPartition(
   partitionId: PartitionId,
   key?: string | Uint8Array,
 ): Partition {
-  const { ranges, keyRouting } = host.map;
-  if (isMerged(host.map, partitionId)) throw partitionMoved(partitionId);
+  const { ranges, keyRouting } = host.cluster.map;
+  if (isMerged(host.cluster.map, partitionId)) throw partitionMoved(partitionId);
   if (key !== undefined && partitionOfKey(ranges, checkedKey(key), keyRouting) !== partitionId)
     throw partitionMoved(partitionId);
-  return partitionOf(host, partitionId);
+  return partitionOf(host.replicas, partitionId);
 }

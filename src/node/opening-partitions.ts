@@ -8,10 +8,14 @@ import type { LogStorage } from '../raft/log.ts';
 import { shrink, skipElectionTimeout, storageReady } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
 import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../raft/types.ts';
+import type { ApplyBug } from '../typed/instance.ts';
+import { instanceOf } from '../typed/machine.ts';
 import { systemMachine } from './control/system-machine.ts';
-import { type Host, isCrowded, ownReplicaId } from './host.ts';
+import type { Host } from './host.ts';
+import { ownReplicaId } from './peers/members.ts';
 import { checkCopyFits } from './replica/memory/fitting.ts';
 import { machineFailed } from './replica/ranges/range-machine.ts';
+import { isCrowded } from './replica/replicas.ts';
 import { seeksLongerLog } from './replica/snapshots/longer-logs.ts';
 import { wantSnapshot } from './replica/snapshots/snapshots.ts';
 import { baseDescriptor } from './replica/snapshots/stored.ts';
@@ -19,8 +23,6 @@ import { LogPages, type PageSource } from './replica/state/log-pages.ts';
 import { openPartition, type Partition, snapshotOf } from './replica/state/partition.ts';
 import { guard, markDirty, watch } from './replica/turns.ts';
 import { noteBug } from './services/diagnosis/bugs.ts';
-import type { ApplyBug } from './services/typed/instance.ts';
-import { instanceOf } from './services/typed/machine.ts';
 import { gapsOf, originalIndex } from './shared/formats/gaps.ts';
 
 /** Receives the trace events of the cores. */
@@ -33,11 +35,11 @@ export function openStored(
   trace: CoreTrace | undefined,
 ): Partition {
   const partition = openOne(host, stored, { machine: machineFor(host, stored.partitionId), trace });
-  host.partitions.set(partition.id, partition);
-  watch(host, partition);
-  if (!isCrowded(host)) return partition;
+  host.replicas.partitions.set(partition.id, partition);
+  watch(host.replicas, partition);
+  if (!isCrowded(host.replicas)) return partition;
   // The queue of campaigns spreads the first elections, at a fraction of the cost of thousands of timers.
-  if (host.tickCount === 0) skipElectionTimeout(partition.raft);
+  if (host.node.tickCount === 0) skipElectionTimeout(partition.raft);
   shrink(partition.raft);
   return partition;
 }
@@ -52,8 +54,11 @@ export function openAdded(
     return openStored(host, stored, trace);
   } catch (cause) {
     const partition = openOne(host, stored, { machine: undefined, trace });
-    host.partitions.set(partition.id, partition);
-    host.loop.stopPartition(partition, machineFailed(partition, 'could not be created', cause));
+    host.replicas.partitions.set(partition.id, partition);
+    host.replicas.loop.stopPartition(
+      partition,
+      machineFailed(partition, 'could not be created', cause),
+    );
     return partition;
   }
 }
@@ -67,7 +72,7 @@ function openOne(
   }: { readonly machine: StateMachine | undefined; readonly trace: CoreTrace | undefined },
 ): Partition {
   const { partitionId, base } = stored;
-  const gaps = gapsOf(host.genesis.gaps, partitionId);
+  const gaps = gapsOf(host.cluster.genesis.gaps, partitionId);
   const baseIndex = originalIndex(gaps, base.index);
   if (machine !== undefined && baseIndex > 0 && baseDescriptor(partitionId, base) === undefined) {
     throw invalidOption(
@@ -79,14 +84,14 @@ function openOne(
     stored,
     descriptor: baseDescriptor(partitionId, stored.base),
     gaps,
-    replicaId: ownReplicaId(host),
+    replicaId: ownReplicaId(host.peers),
     settings: host.settings,
     log: new StoredLog(host, partitionId),
     machine,
-    partitionCount: host.map.entries.size + 1,
-    firstReadContext: host.nextRequestId,
+    partitionCount: host.cluster.map.entries.size + 1,
+    firstReadContext: host.node.nextRequestId,
     // A generator takes 300 bytes.
-    random: isCrowded(host) ? host.random : seededRandom(host.random.below(0x7fff_ffff)),
+    random: isCrowded(host.replicas) ? host.random : seededRandom(host.random.below(0x7fff_ffff)),
     trace: trace === undefined ? undefined : (event) => trace(partitionId, event),
   });
 }
@@ -101,7 +106,7 @@ class StoredLog implements LogStorage, PageSource {
   constructor(host: Host, partitionId: PartitionId) {
     this.#host = host;
     this.#partitionId = partitionId;
-    this.wal = host.wal;
+    this.wal = host.replicas.wal;
     this.pages = new LogPages(this, partitionId);
   }
 
@@ -110,11 +115,12 @@ class StoredLog implements LogStorage, PageSource {
   }
 
   snapshot(): Snapshot | undefined {
-    const partition = this.#host.partitions.get(this.#partitionId);
-    if (partition === undefined || seeksLongerLog(this.#host, partition)) return undefined;
+    const partition = this.#host.replicas.partitions.get(this.#partitionId);
+    if (partition === undefined || seeksLongerLog(this.#host.replicas, partition)) return undefined;
     const beginning = beginningOf(this.#host, partition);
     if (beginning !== undefined) return beginning;
-    if (partition.snapshots.latest === undefined) wantSnapshot(this.#host, partition, 'peer');
+    if (partition.snapshots.latest === undefined)
+      wantSnapshot(this.#host.replicas, partition, 'peer');
     return partition.snapshots.latest;
   }
 
@@ -134,18 +140,23 @@ class StoredLog implements LogStorage, PageSource {
 function beginningOf(host: Host, { id, machine, gaps, raft }: Partition): Snapshot | undefined {
   const { compactedIndex: index, compactedTerm: term } = raft.log;
   if (machine?.snapshot !== undefined || originalIndex(gaps, index) !== 0) return undefined;
-  const origin = host.map.entries.get(id)?.origin;
+  const origin = host.cluster.map.entries.get(id)?.origin;
   const { voters, learners } =
     origin?.kind === 'created'
       ? origin
-      : { voters: host.genesis.record.members.map(({ replicaId }) => replicaId), learners: [] };
+      : {
+          voters: host.cluster.genesis.record.members.map(({ replicaId }) => replicaId),
+          learners: [],
+        };
   const confState = { ...emptyConfState, voters, learners };
   return snapshotOf({ index, term, confState, data: undefined });
 }
 
 /** Stops a replica whose stored log cannot be read. */
 export function stopReplica(host: Host, partitionId: PartitionId, error: unknown): void {
-  withPartition(host, partitionId, (partition) => host.loop.stopPartition(partition, error));
+  withPartition(host, partitionId, (partition) =>
+    host.replicas.loop.stopPartition(partition, error),
+  );
 }
 
 function withPartition(
@@ -153,15 +164,15 @@ function withPartition(
   partitionId: PartitionId,
   call: (partition: Partition) => void,
 ): void {
-  const partition = host.partitions.get(partitionId);
+  const partition = host.replicas.partitions.get(partitionId);
   if (partition === undefined) return;
-  guard(host, partition, () => call(partition));
-  markDirty(host, partition);
+  guard(host.replicas, partition, () => call(partition));
+  markDirty(host.replicas, partition);
 }
 
 function machineFor(host: Host, partitionId: PartitionId): StateMachine | undefined {
-  if (partitionId === 0) return systemMachine(host);
-  return applicationMachine(host.settings, partitionId, (bug) => noteBug(host, bug));
+  if (partitionId === 0) return systemMachine(host.control);
+  return applicationMachine(host.settings, partitionId, (bug) => noteBug(host.services, bug));
 }
 
 /** @throws INVALID_OPTION, and what the option `stateMachine` throws */

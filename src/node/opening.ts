@@ -19,38 +19,39 @@ import { releasesMetadata, storedReleases } from './control/formation/releases.t
 import { encodeStarts, nextStart, storedStarts } from './control/formation/starts.ts';
 import { findStarts } from './control/formation/untimed-starts.ts';
 import { noteRetired } from './control/map/adoption.ts';
+import { followMap } from './control/map/upkeep.ts';
 import { checkJoinOption } from './control/roster/lookups.ts';
-import { newBalanceWork } from './control/state/balance.ts';
-import { newMapWork } from './control/state/map.ts';
-import { newRosterWork } from './control/state/roster.ts';
-import { type Host, ownReplicaId } from './host.ts';
+import { newControl } from './control/state/context.ts';
+import { applySystemEntry, proposeGenesis } from './control/system-machine.ts';
+import { controlTopics } from './control/topics.ts';
+import { failNode, refuseNode } from './failing.ts';
+import type { Host } from './host.ts';
 import { type CoreTrace, openAdded, openStored, stopReplica } from './opening-partitions.ts';
 import { checkOwnStores } from './own-stores.ts';
-import { failUnsentCalls } from './peers/calls.ts';
+import { answerTopics, failUnsentCalls } from './peers/calls.ts';
+import { newPeers, type Peers } from './peers/context.ts';
+import { ownReplicaId } from './peers/members.ts';
 import { Outbox } from './peers/outbox.ts';
 import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { restoreAll } from './replaying.ts';
-import { failNode, refuseNode, stopPartition } from './replica/loop/failure.ts';
+import { stopPartition } from './replica/loop/failure.ts';
 import { runTurn } from './replica/loop/ready-loop.ts';
 import { measureMemory } from './replica/memory/measuring.ts';
 import { failUnsent } from './replica/proposals/forwarded.ts';
 import { baseDescriptor } from './replica/snapshots/stored.ts';
-import { newComparisons } from './replica/state/comparison.ts';
-import { newNodeLag } from './replica/state/lag.ts';
-import { newLedgerWork } from './replica/state/ledger.ts';
-import { newMemoryWatch } from './replica/state/memory.ts';
-import { newPacing } from './replica/state/pacing.ts';
+import { newReplicas, type Replicas } from './replica/state/context.ts';
 import { storedPromises } from './replica/state/reads.ts';
-import { newCheckpointSchedule, newNodeSnapshots } from './replica/state/transfers.ts';
-import { Worklist } from './replica/state/worklist.ts';
-import { newStorageWriter } from './replica/state/writer.ts';
 import { partitionWrite } from './replica/storage/queue.ts';
+import { replicaTopics } from './replica/topics.ts';
+import { scheduleTurn } from './replica/turns.ts';
+import { noteUnwatched } from './services/diagnosis/history.ts';
 import { followProviders } from './services/metrics/open-telemetry.ts';
-import { newBackups } from './services/state/backup.ts';
-import { newHistory } from './services/state/diagnosis.ts';
+import { newServices } from './services/state/context.ts';
+import { serviceTopics } from './services/topics.ts';
 import { guardedTransport, guardedWal } from './shared/adapters.ts';
 import type { KommanderNode, NodeListeners } from './shared/api/node.ts';
 import type { NodeOptions } from './shared/api/options.ts';
+import type { Shared } from './shared/context.ts';
 import { type EventHub, eventHub } from './shared/events.ts';
 import {
   clusterIdOf,
@@ -111,20 +112,21 @@ export async function openHost(
     for (const damage of damages) stopReplica(host, ...damage);
     await restoreAll(host);
     checkOwnStores(host);
-    measureMemory(host, true);
+    measureMemory(host.replicas, true);
     opened.add(options.transport);
     const calls = nodeCalls(host, faceOf(host));
     await attachHost(presence, host, { calls, endpoints: first.endpoints });
     // Peers may have completed this node's admission while it was opening.
-    if (host.genesis.isComplete && host.state === 'forming') host.state = 'running';
+    if (host.cluster.genesis.isComplete && host.node.state === 'forming')
+      host.node.state = 'running';
     startTimer(host);
-    followProviders(host);
-    if (presence.newcomer === undefined) checkJoinOption(host);
+    followProviders(host.services);
+    if (presence.newcomer === undefined) checkJoinOption(host.control);
     else reportJoined(host);
     return host;
   } catch (error) {
     // Turns and frames in progress check the state and stop.
-    if (built !== undefined) built.state = 'closed';
+    if (built !== undefined) built.node.state = 'closed';
     await releaseAll([...opened]);
     processHold?.cancel();
     throw error;
@@ -135,7 +137,10 @@ export async function openHost(
 const noDiscovery: Discovery = { open: async () => {}, close: async () => {} };
 
 function reportJoined(host: Host): void {
-  const fields = { clusterId: clusterIdOf(host.genesis), replicaId: ownReplicaId(host) };
+  const fields = {
+    clusterId: clusterIdOf(host.cluster.genesis),
+    replicaId: ownReplicaId(host.peers),
+  };
   host.observe({ level: 'info', name: 'cluster-joined', fields });
 }
 
@@ -220,92 +225,85 @@ async function buildHost(
   const random = randomOf(settings);
   const events = eventHub(settings.logger);
   attach(events, settings.listeners);
-  const host: Host = {
+  const shared: Shared = {
     settings,
-    hybridClock: time.hybrid,
+    node: {
+      state: 'forming',
+      failure: undefined,
+      isReplaying: false,
+      isDrained: false,
+      incarnation,
+      startId,
+      startedAt: firstRequestId,
+      nextRequestId: firstRequestId,
+      tickCount: 0,
+      timerDueMs: 0,
+      timerLatenessMsMax: 0,
+    },
+    cluster: { genesis, roster, map },
     time,
     random,
-    wal,
-    transport,
-    discovery,
     observe: settings.logger,
-    massEvents: new Map(),
-    warnedOptions: new Set(),
     events,
     ...newTelemetry(),
-    genesis,
-    incarnation,
-    startId,
-    ownStart,
-    replicaIds,
-    nodeIds: new Map([...replicaIds].map(([nodeId, replicaId]) => [replicaId, nodeId])),
-    partitions: new Map(),
-    system: genesis.record,
-    isSystemKnown: false,
-    roster,
-    rosterWork: newRosterWork(),
-    map,
-    mapWork: newMapWork(),
-    balance: newBalanceWork(),
-    history: newHistory(settings.clock.monotonicMs()),
-    peerCalls: new Map(),
-    lag: newNodeLag(),
-    ledgerWork: newLedgerWork(),
-    releases,
-    promises: storedPromises(settings.clock, contents.meta),
-    state: 'forming',
-    voterCheck: { dueTick: 0, hasWarned: false },
-    isDrained: false,
-    isReplaying: false,
-    failure: undefined,
-    endpoint: settings.listen,
-    reachable: new Set(),
-    endpoints: new Map(),
-    discovered: [],
-    addresses: new Map(),
-    starts: storedStarts(starts.members),
-    dirty: new Worklist('dirty'),
-    toApply: new Worklist('toApply'),
-    backlog: { entryCount: 0, turnCount: 0 },
-    watched: new Set(),
-    campaigners: [],
-    links: new Map(),
-    isTurnScheduled: false,
-    turnCount: 0,
-    pacing: newPacing(),
-    loop: {
-      runTurn: () => runTurn(host),
-      addPartition: (partition) => openAdded(host, partition, trace),
-      stopPartition: (partition, cause) => stopPartition(host, partition, cause),
-      failNode: (error) => failNode(host, error),
-      refuseNode: (error) => refuseNode(host, error),
-    },
+    warnedOptions: new Set(),
+    failNode: (error) => failNode(host, error),
+  };
+  const peers: Peers = newPeers(shared, {
+    transport,
     outbox: new Outbox({
       transport,
       clock: time.hybrid,
       notSent: (peer, items) => {
-        failUnsent(host, peer, items);
-        failUnsentCalls(host, items);
+        failUnsent(replicas, peer, items);
+        failUnsentCalls(peers, items);
       },
     }),
-    writer: newStorageWriter(),
-    snapshots: newNodeSnapshots(settings.clock.monotonicMs()),
-    backups: newBackups(),
-    checkpoints: newCheckpointSchedule(),
-    comparisons: newComparisons(),
-    memory: newMemoryWatch(),
-    startedAt: firstRequestId,
-    nextRequestId: firstRequestId,
-    tickCount: 0,
-    crashReportCount: 0,
-    timerDueMs: 0,
-    timerLatenessMsMax: 0,
+    scheduleFlush: () => scheduleTurn(replicas),
+    replicaIds,
+    releases,
+    starts: storedStarts(starts.members),
+  });
+  const replicas: Replicas = newReplicas(shared, {
+    peers,
+    wal,
+    promises: storedPromises(settings.clock, contents.meta),
+    loop: {
+      runTurn: () => runTurn(replicas),
+      stopPartition: (partition, cause) => stopPartition(replicas, partition, cause),
+    },
+    owner: {
+      openPartition: (partition) => openAdded(host, partition, trace),
+      applySystemEntry: (partition, entry, type) =>
+        applySystemEntry(control, partition, entry, type),
+      onTermBegun: (partition) => proposeGenesis(control, partition),
+      onSystemLagging: () => followMap(control),
+      onUnwatched: (partition) => noteUnwatched(services, partition),
+    },
+  });
+  const control = newControl(shared, {
+    peers,
+    replicas,
+    ownStart,
+    refuseNode: (error) => refuseNode(host, error),
+  });
+  const services = newServices(shared, control);
+  const host: Host = {
+    ...shared,
+    peers,
+    replicas,
+    control,
+    services,
+    discovery,
     stopTimer: () => {},
     processHold,
     closing: undefined,
   };
+  answerTopics(peers, replicas, replicaTopics);
+  answerTopics(peers, control, controlTopics);
+  answerTopics(peers, services, serviceTopics);
   for (const { partition } of stored) openStored(host, partition, trace);
-  noteRetired(host);
+  noteRetired(host.control);
   return host;
 }
 

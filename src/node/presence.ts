@@ -99,7 +99,8 @@ export async function attachHost(
   host: Host,
   { calls, endpoints }: { readonly calls: NodeCalls; readonly endpoints: FirstMembers },
 ): Promise<void> {
-  const { genesis, incarnation } = host;
+  const { genesis } = host.cluster;
+  const { incarnation } = host.node;
   const { nodeId, advertise, members } = host.settings;
   const { newcomer, identity } = presence;
   const clusterId = clusterIdOf(genesis);
@@ -111,10 +112,10 @@ export async function attachHost(
   });
   presence.host = host;
   presence.calls = calls;
-  host.endpoint = newcomer?.endpoint ?? (await listen(presence));
-  connectMembers(host, endpoints);
-  if (newcomer !== undefined) noteDiscovered(host, presence.discovered);
-  else await discover(presence, advertise ?? members?.get(nodeId) ?? host.endpoint);
+  host.control.endpoint = newcomer?.endpoint ?? (await listen(presence));
+  connectMembers(host.control, endpoints);
+  if (newcomer !== undefined) noteDiscovered(host.control, presence.discovered);
+  else await discover(presence, advertise ?? members?.get(nodeId) ?? host.control.endpoint);
 }
 
 async function listen(presence: Presence): Promise<Endpoint> {
@@ -135,7 +136,7 @@ async function listen(presence: Presence): Promise<Endpoint> {
 
 async function answer(presence: Presence, from: NodeId, question: Question): Promise<Answer> {
   const { host, newcomer, settings } = presence;
-  if (host !== undefined) return answerAsMember(host, from, question);
+  if (host !== undefined) return answerAsMember(host.control, from, question);
   if (newcomer !== undefined) return answerAsNewcomer(newcomer, question);
   throw new KommanderError(`"${settings.nodeId}" is still starting`, {
     code: 'TRANSPORT_FAILED',
@@ -160,7 +161,7 @@ async function discover(presence: Presence, endpoint: Endpoint): Promise<void> {
   await presence.discovery.open(
     (nodes) => {
       presence.discovered = nodes;
-      if (presence.host !== undefined) noteDiscovered(presence.host, nodes);
+      if (presence.host !== undefined) noteDiscovered(presence.host.control, nodes);
     },
     { self, clock, observer },
   );

@@ -3,7 +3,8 @@
 import { isKommanderError } from '../base/errors.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { shrink } from '../raft/raft.ts';
-import { type Host, isCrowded } from './host.ts';
+import type { Host } from './host.ts';
+import { isCrowded } from './replica/replicas.ts';
 import { restoreBase } from './replica/snapshots/restoring.ts';
 import { openSnapshots } from './replica/snapshots/stored.ts';
 import type { Partition } from './replica/state/partition.ts';
@@ -15,8 +16,8 @@ const readAheadCount = 64;
 
 /** Restores every state machine from its snapshot and the committed entries after it. */
 export async function restoreAll(host: Host): Promise<void> {
-  await openSnapshots(host);
-  const bases = [...host.partitions.values()].map(
+  await openSnapshots(host.replicas);
+  const bases = [...host.replicas.partitions.values()].map(
     (each) => [each, each.storage.durableBase] as const,
   );
   // The split that gives it its state may be applied long before its turn.
@@ -31,12 +32,12 @@ export async function restoreAll(host: Host): Promise<void> {
     await begin(partition);
     if (unended.delete(partition)) await endRestore(host, partition);
   };
-  host.isReplaying = true;
-  host.mapWork.restoreNow = restore;
+  host.node.isReplaying = true;
+  host.replicas.ranges.restoreNow = restore;
   for (let at = 0; at < bases.length; at += readAheadCount) {
     const group = bases.slice(at, at + readAheadCount);
-    const early = isCrowded(host) ? group.filter(isSmall) : [];
-    if (isCrowded(host)) await Promise.all(group.map(([each]) => readAhead(each)));
+    const early = isCrowded(host.replicas) ? group.filter(isSmall) : [];
+    if (isCrowded(host.replicas)) await Promise.all(group.map(([each]) => readAhead(each)));
     const restoring = early.map(([each]) => begin(each));
     // Nothing still runs when a failure is reported.
     await Promise.allSettled(restoring);
@@ -44,8 +45,8 @@ export async function restoreAll(host: Host): Promise<void> {
     // Entries are applied in the order of the partitions, since a split gives a later one its state.
     for (const [each] of group) await restore(each);
   }
-  host.mapWork.restoreNow = undefined;
-  host.isReplaying = false;
+  host.replicas.ranges.restoreNow = undefined;
+  host.node.isReplaying = false;
 }
 
 /** A partition, and the base that it had in the store. */
@@ -64,17 +65,17 @@ async function beginRestore(host: Host, [partition, descriptor]: FirstBase): Pro
   host.events.emit('restoreStarted', { partitionId: partition.id });
   // A split that was applied again has just given it a state, which it restores by itself.
   const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
-  if (!isSeeded) await restoreBase(host, partition, partition.storage.durableBase);
+  if (!isSeeded) await restoreBase(host.replicas, partition, partition.storage.durableBase);
   if (!isBorrowed(descriptor)) return;
   partition.applying.isBusy = false;
-  host.toApply.add(partition);
+  host.replicas.toApply.add(partition);
 }
 
 async function endRestore(host: Host, partition: Partition): Promise<void> {
   const { isRestored, lastApplied } = partition.applying;
   if (isRestored) host.events.emit('restoreFinished', { partitionId: partition.id, lastApplied });
   else await restored(host, partition);
-  if (!isCrowded(host)) return;
+  if (!isCrowded(host.replicas)) return;
   partition.pages.clear();
   shrink(partition.raft);
 }
@@ -103,7 +104,7 @@ function restored(host: Host, partition: Partition): Promise<void> {
     };
     host.events.on('restoreFinished', finished);
     host.events.on('replicationError', failed);
-    markDirty(host, partition);
+    markDirty(host.replicas, partition);
   });
 }
 

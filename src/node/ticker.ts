@@ -8,15 +8,16 @@ import { Role } from '../raft/types.ts';
 import { tickBalance } from './control/balance/balancer.ts';
 import { repeatGenesis, tellSynced } from './control/formation/genesis-message.ts';
 import { tickMap } from './control/map/upkeep.ts';
-import { checkVoters } from './control/members/two-voters.ts';
 import { tickRoster } from './control/roster/upkeep.ts';
 import { tickTime } from './control/time/agreement.ts';
-import { type Host, nowMs } from './host.ts';
+import type { Host } from './host.ts';
 import { expireCalls } from './peers/calls.ts';
 import { tickComparisons } from './replica/comparison/schedule.ts';
 import { tickSurveys } from './replica/lag/surveys.ts';
+import { checkVoters } from './replica/leadership/two-voters.ts';
 import { tickLedgers } from './replica/ledger/expiry.ts';
 import { sweepPartitions, tickPartitions } from './replica/loop/partition-ticks.ts';
+import { observeMassEvent, sumUpMassEvents } from './replica/mass-events.ts';
 import { tickMemory } from './replica/memory/measuring.ts';
 import { proposeDueCheckpoints } from './replica/snapshots/checkpoints.ts';
 import { tickSnapshotReceives } from './replica/snapshots/receiving.ts';
@@ -30,7 +31,7 @@ import { reviewLinks, sendPulses } from './replica/ticks/pulses.ts';
 import { guard, markDirty } from './replica/turns.ts';
 import { tickHistory } from './services/diagnosis/history.ts';
 import { followProviders } from './services/metrics/open-telemetry.ts';
-import { observeMassEvent, sumUpMassEvents } from './shared/mass-events.ts';
+import { nowMs } from './shared/context.ts';
 import { noteDuration, renewSamplers } from './shared/telemetry/probes.ts';
 
 /** Ticks between two writes of commit indexes that wait for an idle disk. */
@@ -54,12 +55,12 @@ export function startTimer(host: Host): void {
   let timer: Timer | undefined;
   let isStopped = false;
   const arm = (): void => {
-    host.timerDueMs = nowMs(host) + tickMs;
+    host.node.timerDueMs = nowMs(host) + tickMs;
     timer = clock.setTimer(tickMs, fire);
   };
   const fire = (): void => {
-    const latenessMs = nowMs(host) - host.timerDueMs;
-    host.timerLatenessMsMax = Math.max(host.timerLatenessMsMax, latenessMs);
+    const latenessMs = nowMs(host) - host.node.timerDueMs;
+    host.node.timerLatenessMsMax = Math.max(host.node.timerLatenessMsMax, latenessMs);
     if (latenessMs < lateTicks * tickMs) {
       beat(Math.max(0, latenessMs));
       return;
@@ -82,42 +83,42 @@ export function startTimer(host: Host): void {
 }
 
 function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
-  host.tickCount += 1;
+  host.node.tickCount += 1;
   noteDuration(host, 'timerDelay', latenessMs);
   renewSamplers(host);
-  followProviders(host);
-  tickTime(host);
-  repeatGenesis(host);
-  tickRoster(host);
-  tickMap(host);
-  checkVoters(host);
-  tickBalance(host, latenessMs);
-  tickLedgers(host);
-  tickMemory(host);
-  expireCalls(host);
-  retryWrite(host);
-  if (host.state === 'running' || host.state === 'closing') {
-    reviewLinks(host);
-    releaseOverdue(host);
-    tickSurveys(host);
-    tickPartitions(host);
-    sendPulses(host);
-    if (host.tickCount % host.settings.electionTicks === 0) {
-      tellSynced(host);
-      sumUpMassEvents(host);
-      compactBehindFollowers(host);
+  followProviders(host.services);
+  tickTime(host.control);
+  repeatGenesis(host.control);
+  tickRoster(host.control);
+  tickMap(host.control);
+  checkVoters(host.replicas);
+  tickBalance(host.control, latenessMs);
+  tickLedgers(host.replicas);
+  tickMemory(host.replicas);
+  expireCalls(host.peers);
+  retryWrite(host.replicas);
+  if (host.node.state === 'running' || host.node.state === 'closing') {
+    reviewLinks(host.replicas);
+    releaseOverdue(host.replicas);
+    tickSurveys(host.replicas);
+    tickPartitions(host.replicas);
+    sendPulses(host.replicas);
+    if (host.node.tickCount % host.settings.electionTicks === 0) {
+      tellSynced(host.control);
+      sumUpMassEvents(host.replicas);
+      compactBehindFollowers(host.replicas);
     }
-    tickSnapshotSends(host);
-    tickSnapshotServes(host);
-    tickSnapshotReceives(host);
-    proposeDueCheckpoints(host);
-    tickComparisons(host);
+    tickSnapshotSends(host.replicas);
+    tickSnapshotServes(host.replicas);
+    tickSnapshotReceives(host.replicas);
+    proposeDueCheckpoints(host.replicas);
+    tickComparisons(host.replicas);
     yieldIfStalled(host, stall, latenessMs);
     transferWhileFull(host, stall.offers);
-    if (host.tickCount % lazyFlushTicks === 0) void flushLazyHardStates(host);
+    if (host.node.tickCount % lazyFlushTicks === 0) void flushLazyHardStates(host.replicas);
   }
-  sweepPartitions(host);
-  tickHistory(host, latenessMs);
+  sweepPartitions(host.replicas);
+  tickHistory(host.services, latenessMs);
 }
 
 /**
@@ -127,34 +128,34 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
 function yieldIfStalled(host: Host, stall: DiskStall, latenessMs: number): void {
   const { tickMs, electionTicks } = host.settings;
   const electionMs = tickMs * electionTicks;
-  const { busySinceMs } = host.writer;
+  const { busySinceMs } = host.replicas.writer;
   const stalledMs = busySinceMs === undefined ? 0 : nowMs(host) - busySinceMs;
   if (latenessMs < electionMs && stalledMs < electionMs) return;
   if (stall.sinceMs !== busySinceMs) {
     stall.sinceMs = busySinceMs;
     stall.reported.clear();
   }
-  for (const partition of host.partitions.values()) {
+  for (const partition of host.replicas.partitions.values()) {
     if (partition.stopped !== undefined) continue;
     if (partition.raft.role !== Role.leader || isAlone(partition)) continue;
     const isLost = latenessMs >= electionMs || stalledMs >= 2 * electionMs;
     // A stall of the disk is seen at every tick but logged once. Every late timer is a new stall.
     if (latenessMs >= electionMs || !stall.reported.has(partition)) {
       stall.reported.add(partition);
-      observeMassEvent(host, {
+      observeMassEvent(host.replicas, {
         level: 'warn',
         name: 'leadership-given-away',
         fields: { partitionId: partition.id, latenessMs, stalledMs },
       });
     }
-    guard(host, partition, () => {
+    guard(host.replicas, partition, () => {
       const [successor] = successors(partition.raft);
       if (isLost || successor === undefined) stepDown(partition.raft);
       else if (partition.raft.transferee === undefined) {
         transferLeadership(partition.raft, successor);
       }
     });
-    markDirty(host, partition);
+    markDirty(host.replicas, partition);
   }
 }
 
@@ -164,14 +165,14 @@ function yieldIfStalled(host: Host, stall: DiskStall, latenessMs: number): void 
  */
 function transferWhileFull(host: Host, offers: Map<Partition, number>): void {
   const { tickMs, electionTicks } = host.settings;
-  const { full } = host.writer;
+  const { full } = host.replicas.writer;
   if (full === undefined) {
     offers.clear();
     return;
   }
   const fullMs = nowMs(host) - full.sinceMs;
   if (fullMs < tickMs * electionTicks) return;
-  for (const partition of host.partitions.values()) {
+  for (const partition of host.replicas.partitions.values()) {
     if (partition.stopped !== undefined || partition.raft.role !== Role.leader) continue;
     if (partition.raft.transferee !== undefined) continue;
     const candidates = successors(partition.raft);
@@ -179,15 +180,15 @@ function transferWhileFull(host: Host, offers: Map<Partition, number>): void {
     const successor = candidates[offerCount % candidates.length];
     if (successor === undefined) continue;
     if (offerCount === 0) {
-      observeMassEvent(host, {
+      observeMassEvent(host.replicas, {
         level: 'warn',
         name: 'leadership-given-away',
         fields: { partitionId: partition.id, fullMs },
       });
     }
     offers.set(partition, offerCount + 1);
-    guard(host, partition, () => transferLeadership(partition.raft, successor));
-    markDirty(host, partition);
+    guard(host.replicas, partition, () => transferLeadership(partition.raft, successor));
+    markDirty(host.replicas, partition);
   }
 }
 

@@ -163,3 +163,13 @@ export interface StateMachine {
    */
   freesMemory?(type: string, data: Uint8Array): boolean;
 }
+
+/** One entry to write. */
+export interface ProposalInput {
+  /** 1 to 255 bytes of UTF-8 that the application chooses; must not begin with `_`. */
+  readonly type: string;
+  /**
+   * 0 … `entryBytesMax` bytes. They are copied during the call, so the caller may change them afterwards.
+   */
+  readonly data: Uint8Array;
+}

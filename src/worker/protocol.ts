@@ -4,7 +4,6 @@
 import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { WriteArguments } from '../node/replica/calls/arguments.ts';
-import type { ApplyBug } from '../node/services/typed/instance.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
 import type {
   CommitResult,
@@ -27,6 +26,7 @@ import type { MemoryUse, StateMachine } from '../ports/state-machine.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
+import type { ApplyBug } from '../typed/instance.ts';
 import type { FlatEntries } from './entries.ts';
 import type { Lent, Link, LinkEnd } from './link.ts';
 import type { Sink, Source } from './streams.ts';

@@ -1,17 +1,17 @@
 // The decoders of typed machines: commands, states, outcomes and outlines.
 
-import { dataCodec, tableIn } from '../../src/node/services/typed/data-codec.ts';
-import { jsonCodec } from '../../src/node/services/typed/json-codec.ts';
-import { failureOf, outcomeCodec } from '../../src/node/services/typed/outcome.ts';
+import { dataCodec, tableIn } from '../../src/typed/data-codec.ts';
+import { jsonCodec } from '../../src/typed/json-codec.ts';
+import { failureOf, outcomeCodec } from '../../src/typed/outcome.ts';
 import {
   decodeFocus,
   decodeOutline,
   jsonBytes,
   narrowed,
   rootFocus,
-} from '../../src/node/services/typed/outline.ts';
-import { outlineOf } from '../../src/node/services/typed/state-outline.ts';
-import { finished } from '../../src/node/services/typed/steps.ts';
+} from '../../src/typed/outline.ts';
+import { outlineOf } from '../../src/typed/state-outline.ts';
+import { finished } from '../../src/typed/steps.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 const shared = { list: [1n, undefined, new Date(1), Uint8Array.of(1)], holes: new Array(2) };
@@ -72,14 +72,14 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'typed-focus',
-    covers: ['node/services/typed/outline.ts#decodeFocus'],
+    covers: ['typed/outline.ts#decodeFocus'],
     samples: [rootFocus, listFocus, groupFocus],
     decode: (focus) => narrowed(focus, outlineAt(lists[0] as object, focus), other),
   }),
   decoderOf({
     ...facts,
     name: 'typed-outline',
-    covers: ['node/services/typed/outline.ts#decodeOutline'],
+    covers: ['typed/outline.ts#decodeOutline'],
     samples: [one, outlineAt(lists[0] as object, groupFocus)],
     decode(bytes) {
       narrowed(rootFocus, bytes, other);

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { transfersMax } from '../../src/node/closing.ts';
-import { uncrowdedPartitionsMax } from '../../src/node/host.ts';
+import { transfersMax } from '../../src/node/replica/leadership/handing-over.ts';
+import { massEventsMax } from '../../src/node/replica/mass-events.ts';
+import { uncrowdedPartitionsMax } from '../../src/node/replica/replicas.ts';
 import { campaignsMax, lonelyCampaignsMax } from '../../src/node/replica/ticks/campaigns.ts';
-import { massEventsMax } from '../../src/node/shared/mass-events.ts';
 import { electionMs, nodeCluster, type Seat, testSettings, text } from '../support/node-cluster.ts';
 import { assertSettles, talking } from '../support/quiet-cluster.ts';
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
 import type { FeedOptions, KeyMove, KommanderNode } from '../../src/index.ts';
-import { feedLimits, pageTopic } from '../../src/node/services/feed/serving.ts';
+import { feedLimits, pageTopic } from '../../src/node/replica/feed/serving.ts';
 import { counterCluster, keys } from '../support/counter-cluster.ts';
 import { withoutLevel } from '../support/earlier-version.ts';
 import { codeOf, electionMs, type NodeCluster, text } from '../support/node-cluster.ts';

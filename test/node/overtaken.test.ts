@@ -196,7 +196,10 @@ test('a slow state machine costs a bounded part of memory, and gets everything i
     ),
   );
   await Promise.all([cluster.open('a'), cluster.open('c')]);
-  const { partitions, stopTimer } = await host;
+  const {
+    stopTimer,
+    replicas: { partitions },
+  } = await host;
   await cluster.until(
     () => cluster.node('a').isLeader(1) || cluster.node('c').isLeader(1),
     'somebody leads',

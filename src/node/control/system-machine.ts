@@ -18,7 +18,6 @@ import { layOutRun } from '../../ports/run.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
 import { propose } from '../../raft/raft.ts';
 import { type Entry, payloadOf, Role } from '../../raft/types.ts';
-import type { Host } from '../host.ts';
 import type { Partition } from '../replica/state/partition.ts';
 import { markDirty } from '../replica/turns.ts';
 import { decodePayload, OutgoingPayload, typeBytes } from '../shared/formats/payload.ts';
@@ -26,24 +25,25 @@ import { systemTypes } from '../shared/formats/system-types.ts';
 import { noteAdmission } from './formation/admissions.ts';
 import { adoptMap } from './map/adoption.ts';
 import { adoptRoster } from './roster/adoption.ts';
+import type { Control } from './state/context.ts';
 
 /** Applies a library entry that does not concern the application's state machine. @returns its result for the proposer */
 export function applySystemEntry(
-  host: Host,
+  control: Control,
   partition: Partition,
   entry: Entry,
   type: string,
 ): unknown {
-  const { system } = host;
+  const { system } = control;
   const { data } = decodePayload(entry);
-  if (type === systemTypes.genesis && partition.id === 0 && !host.isSystemKnown)
-    return setSystem(host, decodeSystemState(data));
+  if (type === systemTypes.genesis && partition.id === 0 && !control.isSystemKnown)
+    return setSystem(control, decodeSystemState(data));
   if (type === systemTypes.readmission && partition.id === 0)
-    return setSystem(host, readmitted(system, decodeReadmission(data)));
+    return setSystem(control, readmitted(system, decodeReadmission(data)));
   if (type === systemTypes.roster && partition.id === 0)
-    return setSystem(host, { ...system, ...committedRoster(system, decodeRoster(data)) });
+    return setSystem(control, { ...system, ...committedRoster(system, decodeRoster(data)) });
   if (type === systemTypes.map && partition.id === 0)
-    return applyMapCommand(host, partition, decode(mapCommandCodec, data));
+    return applyMapCommand(control, partition, decode(mapCommandCodec, data));
   // A newer release may write types that this one does not know. Ignoring them would let the replicas diverge.
   if (type !== systemTypes.genesis) {
     throw new Error(
@@ -58,58 +58,58 @@ const mapVersionsPerCheckpoint = 256;
 
 /** @returns the next map, or why the command was refused */
 function applyMapCommand(
-  host: Host,
+  control: Control,
   system: Partition,
   command: MapCommand,
 ): PartitionMap | KommanderError {
   let map: PartitionMap;
   try {
-    map = nextMap(host.system.map, command, host.system);
+    map = nextMap(control.system.map, command, control.system);
   } catch (error) {
     if (isKommanderError(error)) return error;
     throw error;
   }
-  setSystem(host, { ...host.system, map });
-  if (map.version % mapVersionsPerCheckpoint === 0 && host.settings.checkpointEntries > 0)
-    host.checkpoints.due.add(system);
+  setSystem(control, { ...control.system, map });
+  if (map.version % mapVersionsPerCheckpoint === 0 && control.settings.checkpointEntries > 0)
+    control.replicas.checkpoints.due.add(system);
   return map;
 }
 
-function setSystem(host: Host, system: SystemState): void {
-  host.system = system;
+function setSystem(control: Control, system: SystemState): void {
+  control.system = system;
   // An entry before the genesis entry changes the genesis record, which every node has. The genesis entry must not undo that.
-  host.isSystemKnown = true;
-  adoptRoster(host, system);
-  adoptMap(host, system.map);
-  if (host.roster.version > 0) return;
+  control.isSystemKnown = true;
+  adoptRoster(control, system);
+  adoptMap(control, system.map);
+  if (control.cluster.roster.version > 0) return;
   // Readmissions do not change version 0.
-  host.roster = system;
-  for (const { nodeId, nonce, replicaId } of host.system.members) {
-    if (nonce !== undefined) noteAdmission(host, { nodeId, nonce, replicaId });
+  control.cluster.roster = system;
+  for (const { nodeId, nonce, replicaId } of control.system.members) {
+    if (nonce !== undefined) noteAdmission(control, { nodeId, nonce, replicaId });
   }
 }
 
 /** On the first leader of partition 0, proposes the members and the partition map. */
-export function proposeGenesis(host: Host, partition: Partition): void {
-  if (partition.id !== 0 || host.isSystemKnown || partition.raft.role !== Role.leader) return;
-  const data = encodeSystemState(host.genesis.record);
+export function proposeGenesis(control: Control, partition: Partition): void {
+  if (partition.id !== 0 || control.isSystemKnown || partition.raft.role !== Role.leader) return;
+  const data = encodeSystemState(control.cluster.genesis.record);
   const payload = new OutgoingPayload(typeBytes(systemTypes.genesis), data);
-  payload.timestamp = host.hybridClock.now();
+  payload.timestamp = control.time.hybrid.now();
   // If a change of leader drops this entry, the first entry of the next leader triggers another attempt.
   propose(partition.raft, layOutRun([payload]));
-  markDirty(host, partition);
+  markDirty(control.replicas, partition);
 }
 
 /**
  * The state machine of partition 0, which holds the system state. Application entries in partition 0 have no state
  * machine.
  */
-export function systemMachine(host: Host): StateMachine {
+export function systemMachine(control: Control): StateMachine {
   return {
     apply: () => undefined,
-    snapshot: () => encodeSystemState(host.system),
+    snapshot: () => encodeSystemState(control.system),
     async restore(data) {
-      setSystem(host, decodeSystemState(await data.bytes()));
+      setSystem(control, decodeSystemState(await data.bytes()));
     },
   };
 }

@@ -20,11 +20,11 @@ test('callers that fill the table of calls leave room for 1,024 calls of upkeep'
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
   const topics = [plain, plain, plain, ...Array.from({ length: 1_025 }, () => replicaTopic)];
   const calls = topics.map((topic) =>
-    callPeer(host, 'b', { topic, request: 1, limits }).catch((error: unknown) =>
+    callPeer(host.peers, 'b', { topic, request: 1, limits }).catch((error: unknown) =>
       isKommanderError(error, 'QUEUE_FULL'),
     ),
   );
-  failCalls(host);
+  failCalls(host.peers);
   const outcomes = await Promise.all(calls);
   const refused = outcomes.flatMap((isRefused, at) => (isRefused === true ? at : []));
   assert.deepEqual(refused, [2, 1_027]);

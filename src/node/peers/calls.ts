@@ -1,20 +1,20 @@
 // Calls a function on a peer: for what concerns the node as a whole, or a partition of which the caller may have no replica.
-// A call is sent once. Each kind is a topic, declared where it is answered and listed in `answering.ts`.
+// A call is sent once. Each kind is a topic, declared where it is answered and listed in the `topics.ts` of its layer.
 
+import { assert, must } from '../../base/assert.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { type Codec, decode, encode } from '../../base/codec.ts';
 import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { type CallResponseItem, type Frame, Lane, type NodeId } from '../../ports/transport.ts';
-import { type Host, leaderNode, nowMs } from '../host.ts';
-import { noLeader } from '../replica/proposals/errors.ts';
-import { hasReplica, type Partition } from '../replica/state/partition.ts';
-import { scheduleTurn } from '../replica/turns.ts';
+import { nowMs } from '../shared/context.ts';
 import { type WaitLimits, waited } from '../shared/wait.ts';
+import type { Peers } from './context.ts';
 
 /** Calls for upkeep that may wait beyond `queuedEntriesMax`. */
 const upkeepCallsMax = 1_024;
 
-export interface Topic<Request, Response> {
+/** @template Context what its answer needs; `never` for a caller, who does not answer */
+export interface Topic<Request, Response, Context = never> {
   /** On the wire. Other fields need another name. */
   readonly name: string;
   readonly request: Codec<Request>;
@@ -24,7 +24,7 @@ export interface Topic<Request, Response> {
   /** The cluster's own work, which callers that fill the table of calls must not hold up. */
   readonly isUpkeep?: true;
   /** The caller gets a `KommanderError` that it throws. */
-  answer(host: Host, request: Request, from: NodeId): Response | Promise<Response>;
+  answer(context: Context, request: Request, from: NodeId): Response | Promise<Response>;
 }
 
 export interface PeerCall<Request, Response> {
@@ -33,10 +33,26 @@ export interface PeerCall<Request, Response> {
   readonly limits: WaitLimits;
 }
 
+/** Lets this node answer the calls of these topics. */
+export function answerTopics<Context>(
+  peers: Peers,
+  context: Context,
+  topics: readonly Topic<unknown, unknown, Context>[],
+): void {
+  for (const topic of topics) {
+    assert(!peers.answers.has(topic.name), 'each topic has a name of its own');
+    peers.answers.set(topic.name, {
+      ...topic,
+      answer: (request, from) => topic.answer(context, request, from),
+    });
+  }
+}
+
 /** Whether the peer is connected, and its release takes calls. */
-export function takesCalls(host: Host, peer: NodeId): boolean {
-  if (!host.reachable.has(peer) || host.genesis.unknownDirectories.has(peer)) return false;
-  return host.mapWork.peerVersions.has(peer);
+export function takesCalls(peers: Peers, peer: NodeId): boolean {
+  if (!peers.reachable.has(peer) || peers.cluster.genesis.unknownDirectories.has(peer))
+    return false;
+  return peers.mapVersions.has(peer);
 }
 
 /**
@@ -44,27 +60,28 @@ export function takesCalls(host: Host, peer: NodeId): boolean {
  * @throws PEER_UNAVAILABLE, QUEUE_FULL, ABORTED, and what the answer throws
  */
 export async function callPeer<Request, Response>(
-  host: Host,
+  peers: Peers,
   peer: NodeId,
   { topic, request, limits }: PeerCall<Request, Response>,
 ): Promise<Response> {
-  const { nodeId, queuedEntriesMax } = host.settings;
+  const { nodeId, queuedEntriesMax } = peers.settings;
   // Without its timer, nothing would end the wait.
-  if (host.state !== 'running') throw unavailable(peer, `this node is ${host.state}`, false);
-  if (peer === nodeId) return callSelf(host, { topic, request, limits });
-  if (!takesCalls(host, peer)) throw unavailable(peer, 'it is not connected', false);
-  if (host.peerCalls.size >= queuedEntriesMax + (topic.isUpkeep ? upkeepCallsMax : 0)) {
+  if (peers.node.state !== 'running')
+    throw unavailable(peer, `this node is ${peers.node.state}`, false);
+  if (peer === nodeId) return callSelf(peers, { topic, request, limits });
+  if (!takesCalls(peers, peer)) throw unavailable(peer, 'it is not connected', false);
+  if (peers.calls.size >= queuedEntriesMax + (topic.isUpkeep ? upkeepCallsMax : 0)) {
     const message = `${queuedEntriesMax} calls wait for other nodes, the maximum; try again later`;
     throw new KommanderError(message, { code: 'QUEUE_FULL', details: { queuedEntriesMax } });
   }
   const response = await waited<Uint8Array>(limits, (wait) => {
-    const requestId = host.nextRequestId++;
+    const requestId = peers.node.nextRequestId++;
     const bytes = encode(topic.request, request);
     wait.mayTakeEffect = !topic.isReadOnly;
     wait.trace?.forwarded(peer);
-    host.peerCalls.set(requestId, { peer, wait });
-    host.outbox.queue(peer, Lane.bulk, { kind: 'call', requestId, topic: topic.name, bytes });
-    scheduleTurn(host);
+    peers.calls.set(requestId, { peer, wait });
+    peers.outbox.queue(peer, Lane.bulk, { kind: 'call', requestId, topic: topic.name, bytes });
+    peers.scheduleFlush();
   });
   try {
     return decode(topic.response, response);
@@ -76,15 +93,16 @@ export async function callPeer<Request, Response>(
 
 /** The caller's limits hold here too. */
 function callSelf<Request, Response>(
-  host: Host,
+  peers: Peers,
   { topic, request, limits }: PeerCall<Request, Response>,
 ): Promise<Response> {
-  const { nodeId, clock } = host.settings;
+  const { nodeId, clock } = peers.settings;
   return waited(limits, (wait) => {
     wait.mayTakeEffect = !topic.isReadOnly;
-    const answer = topic.answer(host, request, nodeId);
+    const own = must(peers.answers.get(topic.name), 'a node answers every topic that it calls');
+    const answer = own.answer(request, nodeId) as Response | Promise<Response>;
     if (!(answer instanceof Promise)) return wait.succeed(answer);
-    const restMs = Math.max(0, limits.deadlineMs - nowMs(host));
+    const restMs = Math.max(0, limits.deadlineMs - nowMs(peers));
     const timer = clock.setTimer(restMs, () =>
       wait.fail(unavailable(nodeId, 'the time is over', true)),
     );
@@ -97,84 +115,41 @@ function callSelf<Request, Response>(
   });
 }
 
-/**
- * Calls the partition's leader, with a topic that others refuse with NOT_LEADER. Each peer is tried at most once.
- *
- * @throws NO_LEADER, and as `callPeer`
- */
-export async function callLeader<Request, Response>(
-  host: Host,
-  partition: Partition,
-  call: PeerCall<Request, Response> | ((leader: NodeId) => PeerCall<Request, Response>),
-): Promise<Response> {
-  const ask = (peer: NodeId): Promise<Response> =>
-    callPeer(host, peer, typeof call === 'function' ? call(peer) : call);
-  const { leadership } = partition;
-  const untried = [...host.reachable].filter((peer) => takesCalls(host, peer));
-  let hint: unknown = hasReplica(partition) ? leaderNode(host, partition) : leadership.found;
-  if (hint === host.settings.nodeId) return ask(host.settings.nodeId);
-  while (untried.length > 0) {
-    const hinted = untried.indexOf(hint as NodeId);
-    // At random, so that a silent peer does not use up the time of every call.
-    const [peer = ''] = untried.splice(hinted >= 0 ? hinted : host.random.below(untried.length), 1);
-    try {
-      const response = await ask(peer);
-      leadership.found = peer;
-      return response;
-    } catch (error) {
-      if (leadership.found === peer) leadership.found = undefined;
-      if (!isKommanderError(error, 'NOT_LEADER')) throw error;
-      hint = error.details.leader;
-    }
-  }
-  throw noLeader(host, partition);
-}
-
-/** For the answer to `callLeader`: the partition, if this node leads it. @throws NOT_LEADER */
-export function ledPartition(host: Host, partitionId: number): Partition {
-  const partition = host.partitions.get(partitionId);
-  const leader = partition === undefined ? undefined : leaderNode(host, partition);
-  if (partition !== undefined && leader === host.settings.nodeId) return partition;
-  throw new KommanderError(`"${host.settings.nodeId}" does not lead partition ${partitionId}`, {
-    code: 'NOT_LEADER',
-    details: { partitionId, leader },
-  });
-}
-
-export function handleCallResponse(host: Host, from: NodeId, item: CallResponseItem): void {
+export function handleCallResponse(peers: Peers, from: NodeId, item: CallResponseItem): void {
   const { requestId, bytes, refused, mayHaveCommitted } = item;
-  const call = host.peerCalls.get(requestId);
+  const call = peers.calls.get(requestId);
   if (call?.peer !== from) return;
-  host.peerCalls.delete(requestId);
+  peers.calls.delete(requestId);
   if (refused === undefined) call.wait.succeed(bytes);
   else call.wait.fail(new FreeKommanderError(refused.message, { ...refused, mayHaveCommitted }));
 }
 
 /** Fails the calls whose time is over. Called at every tick. */
-export function expireCalls(host: Host): void {
-  for (const [requestId, { wait }] of host.peerCalls) {
-    if (wait.isSettled || wait.deadlineMs <= nowMs(host)) fail(host, requestId, 'the time is over');
+export function expireCalls(peers: Peers): void {
+  for (const [requestId, { wait }] of peers.calls) {
+    if (wait.isSettled || wait.deadlineMs <= nowMs(peers))
+      fail(peers, requestId, 'the time is over');
   }
 }
 
 /** Fails the calls to `peer`, or all of them. */
-export function failCalls(host: Host, peer?: NodeId): void {
-  for (const [requestId, call] of host.peerCalls) {
-    if ((peer ?? call.peer) === call.peer) fail(host, requestId, 'the connection has ended');
+export function failCalls(peers: Peers, peer?: NodeId): void {
+  for (const [requestId, call] of peers.calls) {
+    if ((peer ?? call.peer) === call.peer) fail(peers, requestId, 'the connection has ended');
   }
 }
 
 /** Fails the calls in a frame of which the transport has dropped all or a part. */
-export function failUnsentCalls(host: Host, items: Frame['items']): void {
+export function failUnsentCalls(peers: Peers, items: Frame['items']): void {
   for (const item of items) {
     if (item.kind === 'call')
-      fail(host, item.requestId, 'it is not reachable, or its queue is full');
+      fail(peers, item.requestId, 'it is not reachable, or its queue is full');
   }
 }
 
-function fail(host: Host, requestId: number, reason: string): void {
-  const call = host.peerCalls.get(requestId);
-  host.peerCalls.delete(requestId);
+function fail(peers: Peers, requestId: number, reason: string): void {
+  const call = peers.calls.get(requestId);
+  peers.calls.delete(requestId);
   call?.wait.fail(unavailable(call.peer, reason, call.wait.mayTakeEffect));
 }
 

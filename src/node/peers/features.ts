@@ -2,8 +2,8 @@
 // generations. `upgrade/releases.ts` learns those of the peers.
 
 import type { NodeId } from '../../ports/transport.ts';
-import type { Host } from '../host.ts';
 import type { FeatureName, FeatureObstacle } from '../shared/api/upgrade.ts';
+import type { Peers } from './context.ts';
 
 interface Feature {
   /** The first that has it. */
@@ -13,11 +13,11 @@ interface Feature {
   /** Present if earlier releases stop at what it writes, or misread it. Its first use then needs all members; other features need two. */
   readonly stored?: {
     /** Absent if what it writes does not last. */
-    readonly isUsed?: (host: Host) => boolean;
+    readonly isUsed?: (peers: Peers) => boolean;
     /** Only a new cluster can begin to use it, so every node knows whether it is in use. */
     readonly isSetAtGenesis?: true;
     /** Whether a member that was not heard since this node's start is known to have it. */
-    readonly isRemembered: (host: Host, peer: NodeId) => boolean;
+    readonly isRemembered: (peers: Peers, peer: NodeId) => boolean;
   };
 }
 
@@ -27,7 +27,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     generation: 2,
     title: 'joins, removals and moves',
     stored: {
-      isUsed: ({ roster }) => roster.version > 0,
+      isUsed: ({ cluster: { roster } }) => roster.version > 0,
       isRemembered: ({ starts }, peer) => starts.has(peer),
     },
   },
@@ -36,7 +36,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'splits, merges and placement',
     stored: {
       // A restored cluster may balance at version 0.
-      isUsed: ({ map }) =>
+      isUsed: ({ cluster: { map } }) =>
         map.version > 0 || map.keyRouting !== 'key' || map.policy.isBalancing !== undefined,
       isRemembered: () => false,
     },
@@ -68,8 +68,8 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'new indexes after a restore',
     stored: {
       isSetAtGenesis: true,
-      isUsed: ({ genesis }) => genesis.gaps !== undefined,
-      isRemembered: ({ genesis, releases }) =>
+      isUsed: ({ cluster: { genesis } }) => genesis.gaps !== undefined,
+      isRemembered: ({ releases, cluster: { genesis } }) =>
         genesis.gaps !== undefined || releases.clusterLevel >= 3,
     },
   },
@@ -78,63 +78,63 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
 
 /** The generation that a peer ran when it was last heard; undefined if it was not heard since this node's start. */
-function peerGeneration(host: Host, peer: NodeId): number | undefined {
-  return host.releases.peers.get(peer)?.generation;
+function peerGeneration(peers: Peers, peer: NodeId): number | undefined {
+  return peers.releases.peers.get(peer)?.generation;
 }
 
 /** Whether the peer was heard to have the feature. */
-export function peerHas(host: Host, peer: NodeId, name: FeatureName): boolean {
-  return (peerGeneration(host, peer) ?? 0) >= features[name].generation;
+export function peerHas(peers: Peers, peer: NodeId, name: FeatureName): boolean {
+  return (peerGeneration(peers, peer) ?? 0) >= features[name].generation;
 }
 
 /** Whether the peer was heard to lack the feature. */
-export function peerLacks(host: Host, peer: NodeId, name: FeatureName): boolean {
-  return (peerGeneration(host, peer) ?? Infinity) < features[name].generation;
+export function peerLacks(peers: Peers, peer: NodeId, name: FeatureName): boolean {
+  return (peerGeneration(peers, peer) ?? Infinity) < features[name].generation;
 }
 
 /** The stored features that the cluster has used, as far as this node knows. */
-export function usedFeatures(host: Host): FeatureName[] {
-  return featureNames.filter((name) => features[name].stored?.isUsed?.(host));
+export function usedFeatures(peers: Peers): FeatureName[] {
+  return featureNames.filter((name) => features[name].stored?.isUsed?.(peers));
 }
 
 /** The earliest generation that can run in the cluster. */
-export function neededGeneration(host: Host): number {
-  return Math.max(1, ...usedFeatures(host).map((name) => features[name].generation));
+export function neededGeneration(peers: Peers): number {
+  return Math.max(1, ...usedFeatures(peers).map((name) => features[name].generation));
 }
 
 /** The members that are in the way of a feature, this node included. */
-export function obstaclesOf(host: Host, name: FeatureName): FeatureObstacle[] {
+export function obstaclesOf(peers: Peers, name: FeatureName): FeatureObstacle[] {
   const obstacles: FeatureObstacle[] = [];
-  for (const nodeId of host.replicaIds.keys()) {
-    const reason = reasonAgainst(host, nodeId, features[name]);
+  for (const nodeId of peers.replicaIds.keys()) {
+    const reason = reasonAgainst(peers, nodeId, features[name]);
     if (reason !== undefined) obstacles.push({ nodeId, reason });
   }
   return obstacles;
 }
 
 /** Whether all members have the feature, and none holds it off. */
-export function isAvailable(host: Host, name: FeatureName): boolean {
-  return obstaclesOf(host, name).length === 0;
+export function isAvailable(peers: Peers, name: FeatureName): boolean {
+  return obstaclesOf(peers, name).length === 0;
 }
 
 function reasonAgainst(
-  host: Host,
+  peers: Peers,
   nodeId: NodeId,
   { generation, stored }: Feature,
 ): FeatureObstacle['reason'] | undefined {
-  const { own, peers } = host.releases;
-  const release = nodeId === host.settings.nodeId ? own : peers.get(nodeId);
+  const { own, peers: heard } = peers.releases;
+  const release = nodeId === peers.settings.nodeId ? own : heard.get(nodeId);
   if (release !== undefined && release.generation < generation) return 'earlierRelease';
   if (stored === undefined) return undefined;
-  if (release === undefined) return stored.isRemembered(host, nodeId) ? undefined : 'unheard';
+  if (release === undefined) return stored.isRemembered(peers, nodeId) ? undefined : 'unheard';
   // A hold protects nothing once the way back is gone.
-  const isHeld = release.holdGeneration < generation && neededGeneration(host) < generation;
+  const isHeld = release.holdGeneration < generation && neededGeneration(peers) < generation;
   return isHeld ? 'hold' : undefined;
 }
 
 /** Why a feature is refused, if a member holds it off. */
-export function holdRefusal(host: Host, name: FeatureName): string | undefined {
-  const holder = obstaclesOf(host, name).find(({ reason }) => reason === 'hold');
+export function holdRefusal(peers: Peers, name: FeatureName): string | undefined {
+  const holder = obstaclesOf(peers, name).find(({ reason }) => reason === 'hold');
   return (
     holder &&
     `"${holder.nodeId}" keeps the way back to an earlier version: restart all nodes without holdGeneration (--hold-generation) first`
@@ -143,15 +143,21 @@ export function holdRefusal(host: Host, name: FeatureName): string | undefined {
 
 /** Why a node must get no replicas, if they would stop at what the cluster has written. */
 export function releaseRefusal(
-  host: Host,
+  peers: Peers,
   nodeId: NodeId,
-  generation: number | undefined = peerGeneration(host, nodeId),
+  generation: number | undefined = peerGeneration(peers, nodeId),
 ): string | undefined {
-  const lacked = usedFeatures(host).findLast(
+  const lacked = usedFeatures(peers).findLast(
     (name) => (generation ?? Infinity) < features[name].generation,
   );
   return (
     lacked &&
     `"${nodeId}" runs an earlier version, and the cluster uses ${features[lacked].title}: upgrade this node`
   );
+}
+
+/** A connected member whose release keeps the map from changing. */
+export function earlierMember(peers: Peers): NodeId | undefined {
+  if (peers.cluster.map.version > 0) return undefined;
+  return [...peers.reachable].find((peer) => peerLacks(peers, peer, 'map'));
 }

@@ -2,8 +2,9 @@
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { type Host, nowMs } from '../host.ts';
+import { nowMs } from '../shared/context.ts';
 import { callPeer, type PeerCall, takesCalls } from './calls.ts';
+import type { Peers } from './context.ts';
 import { peerHas, peerLacks } from './features.ts';
 
 /** The answer of a slow node is the one that matters. */
@@ -11,26 +12,26 @@ const inquiryTimeoutMs = 3_000;
 
 /** Why a peer cannot be asked. */
 export function inquiryObstacle(
-  host: Host,
+  peers: Peers,
   peer: NodeId,
 ): 'earlier-release' | 'not-connected' | undefined {
-  const isOpen = host.state === 'running' && host.reachable.has(peer);
-  if (isOpen && peerLacks(host, peer, 'reports')) return 'earlier-release';
-  return isOpen && peerHas(host, peer, 'reports') && takesCalls(host, peer)
+  const isOpen = peers.node.state === 'running' && peers.reachable.has(peer);
+  if (isOpen && peerLacks(peers, peer, 'reports')) return 'earlier-release';
+  return isOpen && peerHas(peers, peer, 'reports') && takesCalls(peers, peer)
     ? undefined
     : 'not-connected';
 }
 
 /** Resolves with undefined if the peer cannot be asked, or does not answer in time. */
 export async function tryInquire<Request, Response>(
-  host: Host,
+  peers: Peers,
   peer: NodeId,
   call: Omit<PeerCall<Request, Response>, 'limits'>,
 ): Promise<Response | undefined> {
-  if (inquiryObstacle(host, peer) !== undefined) return undefined;
-  const limits = { deadlineMs: nowMs(host) + inquiryTimeoutMs, signal: undefined };
+  if (inquiryObstacle(peers, peer) !== undefined) return undefined;
+  const limits = { deadlineMs: nowMs(peers) + inquiryTimeoutMs, signal: undefined };
   try {
-    return await callPeer(host, peer, { ...call, limits });
+    return await callPeer(peers, peer, { ...call, limits });
   } catch (error) {
     if (isKommanderError(error)) return undefined;
     throw error;

@@ -2,8 +2,8 @@
 // disguises. Reading a source is no mistake in itself, since a machine may measure its time or balance a tree with it.
 
 import { isDeepStrictEqual } from 'node:util';
-import { instanceOf } from '../../node/services/typed/machine.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
+import { instanceOf } from '../../typed/machine.ts';
 import { differenceOf, type Specimen, shown } from './differences.ts';
 import { type Disguise, disguised, newDisguise, type Source } from './disguises.ts';
 

@@ -1,8 +1,8 @@
 // Looks at the states of machines under test, and says where two of them differ.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
-import { instanceOf } from '../../node/services/typed/machine.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
+import { instanceOf } from '../../typed/machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../snapshot-bytes.ts';
 
 /** A kind of machine under test. */

@@ -271,7 +271,7 @@ export function leaderOf(world: World, partitionId: PartitionId): Life | undefin
   let found: Life | undefined;
   let foundTerm = -1;
   for (const life of openLives(world)) {
-    const raft = life.host?.partitions.get(partitionId)?.raft;
+    const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
     if (raft?.role !== Role.leader || raft.currentTerm <= foundTerm) continue;
     found = life;
     foundTerm = raft.currentTerm;

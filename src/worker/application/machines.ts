@@ -7,8 +7,6 @@ import { applicationMachine } from '../../node/opening-partitions.ts';
 import { areFreeing } from '../../node/replica/memory/admission.ts';
 import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
 import { joined } from '../../node/replica/snapshots/stream.ts';
-import type { ApplyBug } from '../../node/services/typed/instance.ts';
-import { instanceOf } from '../../node/services/typed/machine.ts';
 import type { EventHub } from '../../node/shared/events.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
@@ -21,6 +19,8 @@ import type {
 } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import type { ApplyBug } from '../../typed/instance.ts';
+import { instanceOf } from '../../typed/machine.ts';
 import { entriesOf, type FlatEntries } from '../entries.ts';
 import type {
   LinkToThread,

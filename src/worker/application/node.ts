@@ -9,8 +9,11 @@ import {
   checkedOptions,
   type WriteArguments,
 } from '../../node/replica/calls/arguments.ts';
-import { type Owner, typedPartition, typedRoute } from '../../node/services/typed/handles.ts';
-import type { Machine } from '../../node/services/typed/machine.ts';
+import {
+  type Owner,
+  typedPartition,
+  typedRoute,
+} from '../../node/services/routing/typed-handles.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
 import type {
   CommitResult,
@@ -26,6 +29,7 @@ import { aborted } from '../../node/shared/wait.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import type { Machine } from '../../typed/machine.ts';
 import type { Methods, PassedMethods, SentCommit, TraceStep, WritingMethods } from '../protocol.ts';
 import { receiveAll, type Sink } from '../streams.ts';
 import type { Machines } from './machines.ts';

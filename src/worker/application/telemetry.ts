@@ -16,11 +16,11 @@ export interface OpenTelemetry {
 /** Looks for new providers at every tick, as a node does. */
 export function openTelemetry(settings: NodeSettings, thread: Thread, view: View): OpenTelemetry {
   const { telemetry } = newTelemetry();
-  const observed = { settings, observe: settings.logger, telemetry, tickCount: 0 };
+  const observed = { settings, observe: settings.logger, telemetry, node: { tickCount: 0 } };
   let timer: Timer;
   const tick = (): void => {
     const { instruments } = telemetry;
-    observed.tickCount += 1;
+    observed.node.tickCount += 1;
     followProvidersWith(observed, () => view.get('metrics'));
     if (telemetry.instruments !== instruments)
       thread.link.tell('wantDurations', telemetry.instruments !== undefined);

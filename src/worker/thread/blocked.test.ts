@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { staticDiscovery } from '../../discovery/static.ts';
-import { type Host, partitionOf } from '../../node/host.ts';
+import type { Host } from '../../node/host.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openHost } from '../../node/opening.ts';
+import { partitionOf } from '../../node/replica/replicas.ts';
 import { resumeApplying } from '../../node/replica/turns.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../transport/memory.ts';
@@ -71,11 +72,11 @@ test('a leader that lags because its application is blocked is left to the watch
   const { clock, host } = await ledPair(t);
   const node = nodeOf(host);
   void watchApplication(blockedApplication().link, host);
-  partitionOf(host, 1).applying.isBusy = true;
+  partitionOf(host.replicas, 1).applying.isBusy = true;
   void node.replicate(1, 'type', new Uint8Array(1)).catch(() => {});
   await clock.run(8_000);
   assert.deepEqual([node.status().partitions[1]?.lagging, node.leaderOf(1)], [true, 'a']);
-  resumeApplying(host, partitionOf(host, 1));
+  resumeApplying(host.replicas, partitionOf(host.replicas, 1));
 });
 
 test('lines of the log and events beyond their limits are dropped and counted', async (t) => {

@@ -1,8 +1,9 @@
 // Makes the application's asynchronous calls on the node. Most pass as they are; here are those with results of a machine,
 // callbacks or streams, and the signals of all.
 
-import { type Host, partitionOf } from '../../node/host.ts';
+import type { Host } from '../../node/host.ts';
 import { partitionMoved, routedVersion } from '../../node/replica/ranges/fence.ts';
+import { partitionOf } from '../../node/replica/replicas.ts';
 import { deliveredIndex } from '../../node/replica/state/ledger.ts';
 import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
@@ -53,7 +54,8 @@ function methodsOf(parts: Parts): Methods {
   const { link, host, node, standIns } = parts;
   /** The node would count the call as routed by its own map, which may be newer than the application's. */
   const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
-    if (routedVersion(host, partitionId) !== rangeVersion) throw partitionMoved(partitionId);
+    if (routedVersion(host.replicas, partitionId) !== rangeVersion)
+      throw partitionMoved(partitionId);
     return partitionId;
   };
   return {
@@ -73,7 +75,10 @@ function methodsOf(parts: Parts): Methods {
     readByKey: (key, reader, options) =>
       node
         .route(key)
-        .read((id) => link.call(reader, id, deliveredIndex(partitionOf(host, id))), options),
+        .read(
+          (id) => link.call(reader, id, deliveredIndex(partitionOf(host.replicas, id))),
+          options,
+        ),
     queryByKey: (key, request, options) => node.route(key).query(request, options),
     entries(sink, id, { wantsMoves, ...options }) {
       const onMove = (move: KeyMove): void => link.tell(sink.put, move);

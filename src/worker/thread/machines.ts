@@ -4,7 +4,6 @@
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Host } from '../../node/host.ts';
-import { instanceKey } from '../../node/services/typed/machine.ts';
 import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type {
@@ -15,6 +14,7 @@ import type {
 } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import { instanceKey } from '../../typed/machine.ts';
 import { flatEntries } from '../entries.ts';
 import type { LinkToApplication, SentRange, SentSnapshot, SentState, Shape } from '../protocol.ts';
 import { itemBytes, receiveAll, type Sink, sendAll } from '../streams.ts';
@@ -71,7 +71,7 @@ export class StandIns {
   /** A split compares a typed machine with that of the next partition, which must not be provisional then. */
   async prepareSplit(sourceId: PartitionId): Promise<void> {
     if (this.#shapes.get(sourceId)?.definitionId === undefined) return;
-    const id = this.#host.map.nextPartitionId;
+    const id = this.#host.cluster.map.nextPartitionId;
     this.#shapes.set(id, await this.#link.call('shapeOf', id));
   }
 
@@ -116,7 +116,7 @@ export class StandIns {
     const sent = ({ fromHash, endHash }: KeyRange): SentRange => ({
       fromHash,
       endHash,
-      keyRouting: this.#host.map.keyRouting,
+      keyRouting: this.#host.cluster.map.keyRouting,
     });
     return {
       partitionId: id,

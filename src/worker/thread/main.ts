@@ -61,7 +61,7 @@ async function open(): Promise<Picture> {
     (built) => {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
-      link.serve<'applyBug'>({ applyBug: (bug) => noteBug(built, bug) });
+      link.serve<'applyBug'>({ applyBug: (bug) => noteBug(built.services, bug) });
     },
   );
   const node = nodeOf(host);
@@ -129,7 +129,7 @@ function holdHandlers(
   };
 }
 
-function pictureOf({ map }: Host, node: KommanderNode): Picture {
+function pictureOf({ cluster: { map } }: Host, node: KommanderNode): Picture {
   return {
     map,
     status: node.status(),

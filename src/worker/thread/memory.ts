@@ -4,9 +4,9 @@
 import type { Host } from '../../node/host.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { refusalOf } from '../../node/replica/memory/admission.ts';
-import type { ProposalInput, WriteOptions } from '../../node/shared/api/calls.ts';
+import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
-import type { MemoryUse } from '../../ports/state-machine.ts';
+import type { MemoryUse, ProposalInput } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LinkToApplication } from '../protocol.ts';
 
@@ -51,8 +51,11 @@ export function withFreeing<Result>(
   given: WriteArguments,
   write: (...given: WriteArguments) => Promise<Result>,
 ): Promise<Result> {
-  const partition = host.partitions.get(id);
-  if (partition?.machine?.freesMemory === undefined || refusalOf(host, partition) === undefined)
+  const partition = host.replicas.partitions.get(id);
+  if (
+    partition?.machine?.freesMemory === undefined ||
+    refusalOf(host.replicas, partition) === undefined
+  )
     return write(...given);
   const [first, second, third] = given;
   const isBatch = typeof first !== 'string';

@@ -1,7 +1,8 @@
 // Tells the application when its copies of the partition map and of the leaders are out of date. It fetches them when it needs
 // them, so nothing piles up while it is busy.
 
-import { type Host, leaderNode } from '../../node/host.ts';
+import type { Host } from '../../node/host.ts';
+import { leaderNode } from '../../node/replica/replicas.ts';
 import { hasReplica } from '../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LinkToApplication, ThreadHandlers } from '../protocol.ts';
@@ -11,7 +12,8 @@ export function newsHandlers(
   host: Host,
   leaderNews: Int32Array,
 ): Pick<ThreadHandlers, 'map' | 'leaders'> {
-  const { events, partitions } = host;
+  const { events } = host;
+  const { partitions } = host.replicas;
   const changed = new Set<PartitionId>();
   const note = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
     changed.add(partitionId);
@@ -37,7 +39,7 @@ export function newsHandlers(
   return {
     map() {
       hasMap = true;
-      return host.map;
+      return host.cluster.map;
     },
     leaders() {
       Atomics.store(leaderNews, 0, 0);
@@ -45,7 +47,10 @@ export function newsHandlers(
       changed.clear();
       return ids.map((id) => {
         const partition = partitions.get(id);
-        return [id, partition && hasReplica(partition) ? leaderNode(host, partition) : undefined];
+        return [
+          id,
+          partition && hasReplica(partition) ? leaderNode(host.replicas, partition) : undefined,
+        ];
       });
     },
   };

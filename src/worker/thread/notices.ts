@@ -59,14 +59,14 @@ export class Notices {
       if (this.#events.tryAdd('events')) this.#link.tell('event', name, event);
       return;
     }
-    const partition = host.partitions.get(event.entry.partitionId);
+    const partition = host.replicas.partitions.get(event.entry.partitionId);
     // The application's thread announces the entries that it has applied itself.
     if (partition === undefined || (partition.id !== 0 && partition.machine !== undefined)) return;
     this.#link.tell('event', name, event);
     this.#entries.add(itemBytes + event.entry.data.length);
     if (!this.#entries.isFull || partition.applying.isBusy) return;
     partition.applying.isBusy = true;
-    void this.#link.call('ping').then(() => resumeApplying(host, partition));
+    void this.#link.call('ping').then(() => resumeApplying(host.replicas, partition));
   }
 }
 

@@ -1,9 +1,9 @@
 // Gives the leaderships away when the application does not come back. Otherwise this thread would keep them for ever, for
 // partitions in which nothing is applied, no member can be changed and no leader task runs.
 
-import { handLeadershipOver } from '../../node/closing.ts';
 import { electionMs, nowElections } from '../../node/control/balance/reports.ts';
 import type { Host } from '../../node/host.ts';
+import { handLeadershipOver } from '../../node/replica/leadership/handing-over.ts';
 import type { LinkToApplication } from '../protocol.ts';
 
 /** Election timeouts for which the application may be blocked. Counted by timers, so a pause of the whole process is one. */
@@ -14,20 +14,26 @@ export async function watchApplication(link: LinkToApplication, host: Host): Pro
   let silentCount = 0;
   while (host.closing === undefined) {
     if (silentCount++ === 0) {
-      host.lag.isApplicationSilent = true;
+      host.replicas.lag.isApplicationSilent = true;
       void link.call('ping').then(() => {
         silentCount = 0;
-        host.lag.isApplicationSilent = false;
+        host.replicas.lag.isApplicationSilent = false;
       });
     }
-    await new Promise<void>((resolve) => host.settings.clock.setTimer(electionMs(host), resolve));
-    if (silentCount === 0 || silentCount % blockedElectionsMax !== 0 || host.state !== 'running')
+    await new Promise<void>((resolve) =>
+      host.settings.clock.setTimer(electionMs(host.control), resolve),
+    );
+    if (
+      silentCount === 0 ||
+      silentCount % blockedElectionsMax !== 0 ||
+      host.node.state !== 'running'
+    )
       continue;
-    const fields = { blockedMs: silentCount * electionMs(host) };
+    const fields = { blockedMs: silentCount * electionMs(host.control) };
     host.observe({ level: 'warn', name: 'application-blocked', fields });
     // Or the balancer would bring them back.
-    const slowUntil = nowElections(host) + 2 * blockedElectionsMax;
-    host.balance.slowUntil = Math.max(host.balance.slowUntil, slowUntil);
-    await handLeadershipOver(host, [...host.partitions.values()]);
+    const slowUntil = nowElections(host.control) + 2 * blockedElectionsMax;
+    host.control.balance.slowUntil = Math.max(host.control.balance.slowUntil, slowUntil);
+    await handLeadershipOver(host.replicas, [...host.replicas.partitions.values()]);
   }
 }

@@ -9,10 +9,11 @@ import { nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.
 import { shortage } from '../../../cluster/placement-repair.ts';
 import { memberCountMax } from '../../../cluster/roster.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, partitionOf } from '../../host.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/api/balance.ts';
 import { backgroundCall, pause } from '../members/leader-calls.ts';
+import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { electionMs, nowElections } from './reports.ts';
 import { roundLimits, stepOf } from './rounds.ts';
@@ -41,7 +42,7 @@ const nodeLoad = record<NodeLoad>({
   bytesPerSecond: whole,
 });
 
-export const explainTopic: Topic<void, BalanceReport> = {
+export const explainTopic: Topic<void, BalanceReport, Control> = {
   name: 'explain-balance',
   request: nothing,
   response: record<BalanceReport>({
@@ -52,19 +53,19 @@ export const explainTopic: Topic<void, BalanceReport> = {
     next: list(step, roundLimits.movesMax),
     problems: list(text, problemsMax),
   }),
-  async answer(host) {
-    if (watchOf(host).nodes.size === 0) await takeFirstSample(host);
-    const seen = await survey(host);
+  async answer(control) {
+    if (watchOf(control).nodes.size === 0) await takeFirstSample(control);
+    const seen = await survey(control);
     const moves = planBalance(seen, roundLimits.movesMax);
     const problems = [
-      host.balance.problem ?? [],
-      seen.nodes.flatMap((node) => nodeProblem(host, node) ?? []),
-      partitionProblems(host, seen, moves),
+      control.balance.problem ?? [],
+      seen.nodes.flatMap((node) => nodeProblem(control, node) ?? []),
+      partitionProblems(control, seen, moves),
     ];
     return {
-      state: stateOf(host, seen, moves),
-      replicationFactor: policyOf(host).replicationFactor ?? 0,
-      nodes: seen.nodes.map((node) => loadOf(host, seen, node)),
+      state: stateOf(control, seen, moves),
+      replicationFactor: policyOf(control).replicationFactor ?? 0,
+      nodes: seen.nodes.map((node) => loadOf(control, seen, node)),
       recent: structuredClone(seen.watch.recent),
       next: moves.map(stepOf),
       problems: problems.flat().slice(0, problemsMax),
@@ -73,37 +74,37 @@ export const explainTopic: Topic<void, BalanceReport> = {
 };
 
 /** Rates need two surveys. */
-async function takeFirstSample(host: Host): Promise<void> {
-  const call = backgroundCall(host);
-  const endAt = nowElections(host) + sampleElectionsMin.partition;
-  await survey(host);
-  while (nowElections(host) <= endAt)
-    await pause(call, partitionOf(host, 0), 'the load is being measured');
+async function takeFirstSample(control: Control): Promise<void> {
+  const call = backgroundCall(control);
+  const endAt = nowElections(control) + sampleElectionsMin.partition;
+  await survey(control);
+  while (nowElections(control) <= endAt)
+    await pause(call, partitionOf(control.replicas, 0), 'the load is being measured');
 }
 
 function stateOf(
-  host: Host,
+  control: Control,
   { nodes, partitions, ledIds }: Survey,
   moves: readonly Move[],
 ): BalanceReport['state'] {
-  const { isBalancing } = policyOf(host);
+  const { isBalancing } = policyOf(control);
   if (!isBalancing) return isBalancing === undefined ? 'off' : 'paused';
   const isWaiting =
-    ledIds.size < host.map.entries.size ||
+    ledIds.size < control.cluster.map.entries.size ||
     partitions.some(({ isFixed }) => isFixed) ||
     nodes.some(({ state }) => state === 'joining');
   return isWaiting || moves.length > 0 ? 'moving' : 'balanced';
 }
 
 function loadOf(
-  host: Host,
+  control: Control,
   { partitions, watch, ledIds }: Survey,
   { nodeId, zone, labels, state }: PlacedNode,
 ): NodeLoad {
   const led = partitions.filter((each) => each.leader === nodeId && ledIds.has(each.partitionId));
   const rates = led.flatMap(({ partitionId }) => watch.partitions.get(partitionId)?.rates ?? []);
   const perSecond = (what: 'writes' | 'bytes'): number =>
-    Math.round((1_000 * rates.reduce((sum, each) => sum + each[what], 0)) / electionMs(host));
+    Math.round((1_000 * rates.reduce((sum, each) => sum + each[what], 0)) / electionMs(control));
   return {
     nodeId,
     zone,
@@ -116,21 +117,21 @@ function loadOf(
   };
 }
 
-function nodeProblem(host: Host, { nodeId, state, isLost }: PlacedNode): string | undefined {
+function nodeProblem(control: Control, { nodeId, state, isLost }: PlacedNode): string | undefined {
   if (state === 'slow') return `${nodeId} is slow, or was lately; check its disk and its processor`;
   if (state !== 'unreachable') return undefined;
-  const since = isLost ? ` for more than ${(lostElections * electionMs(host)) / 1_000} s` : '';
+  const since = isLost ? ` for more than ${(lostElections * electionMs(control)) / 1_000} s` : '';
   return `${nodeId} has not answered${since}; start it, or remove it from the cluster`;
 }
 
-function partitionProblems(host: Host, seen: Survey, moves: readonly Move[]): string[] {
+function partitionProblems(control: Control, seen: Survey, moves: readonly Move[]): string[] {
   const concerned = new Map<string, PartitionId[]>();
   const note = (partitionId: PartitionId, problem: string | undefined): void => {
     if (problem === undefined) return;
     if (!concerned.has(problem)) concerned.set(problem, []);
     concerned.get(problem)?.push(partitionId);
   };
-  for (const id of host.map.entries.keys())
+  for (const id of control.cluster.map.entries.keys())
     if (!seen.ledIds.has(id)) note(id, 'no leader has answered');
   for (const id of new Set(moves.map(({ partition }) => partition.partitionId)))
     note(id, seen.watch.partitions.get(id)?.failure?.reason);

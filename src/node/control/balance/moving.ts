@@ -10,18 +10,21 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import { demandOf, roleIn } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, partitionOf } from '../../host.ts';
-import { callPeer, ledPartition, type Topic, takesCalls } from '../../peers/calls.ts';
+import type { Topic } from '../../peers/calls.ts';
+import { callPeer, takesCalls } from '../../peers/calls.ts';
+import { ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitTransfer } from '../../replica/leadership/leadership.ts';
+import { hasCaughtUp } from '../../replica/leadership/readmitting.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { waited } from '../../shared/wait.ts';
 import { backgroundCall, type Found, roundTripLimits } from '../members/leader-calls.ts';
 import { changePartitions } from '../members/partition-steps.ts';
-import { hasCaughtUp } from '../members/readmission.ts';
+import type { Control } from '../state/context.ts';
 
 /** Changes with the leadership of partition 0, and with the nodes and their roles. @throws NOT_LEADER */
-export function premisesOf(host: Host): string {
-  const { currentTerm, confIndex } = ledPartition(host, 0).raft;
-  return `${currentTerm} ${confIndex} ${host.roster.version}`;
+export function premisesOf(control: Control): string {
+  const { currentTerm, confIndex } = ledPartition(control.replicas, 0).raft;
+  return `${currentTerm} ${confIndex} ${control.cluster.roster.version}`;
 }
 
 /**
@@ -31,25 +34,29 @@ export function premisesOf(host: Host): string {
  * @throws PARTITION_BUSY, NOT_LEADER the plan is outdated
  * @throws MEMBERSHIP_TIMEOUT the new replica goes on catching up; the errors of a transfer
  */
-export async function makeMove(host: Host, move: Move, premises: string): Promise<void> {
+export async function makeMove(control: Control, move: Move, premises: string): Promise<void> {
   const { partitionId, leader } = move.partition;
-  const call = backgroundCall(host);
+  const call = backgroundCall(control);
   const check = (found?: Found): void => {
-    const isOnTrack = found === undefined || hasExpectedMembers(host, move, found);
-    if (!isOnTrack || premisesOf(host) !== premises || !isStillWanted(host, move))
+    const isOnTrack = found === undefined || hasExpectedMembers(control, move, found);
+    if (!isOnTrack || premisesOf(control) !== premises || !isStillWanted(control, move))
       throw partitionBusy(partitionId, 'another change came first');
   };
   check();
   if (move.kind === 'leader') {
     const request = { partitionId, to: move.leader };
-    await callPeer(host, leader, { topic: handOverTopic, request, limits: roundTripLimits(call) });
+    await callPeer(control.peers, leader, {
+      topic: handOverTopic,
+      request,
+      limits: roundTripLimits(call),
+    });
     return;
   }
-  const partition = partitionOf(host, partitionId);
+  const partition = partitionOf(control.replicas, partitionId);
   partition.leadership.found = leader;
   await changePartitions(call, {
     partitions: [partition],
-    replicaIds: new Map(host.replicaIds),
+    replicaIds: new Map(control.peers.replicaIds),
     roles: move.roles,
     successors: [move.leader],
     rolesIn(found) {
@@ -61,19 +68,24 @@ export async function makeMove(host: Host, move: Move, premises: string): Promis
   });
 }
 
-function isStillWanted(host: Host, { partition, to }: Move): boolean {
-  const { map, settings } = host;
+function isStillWanted(control: Control, { partition, to }: Move): boolean {
+  const { map } = control.cluster;
+  const { settings } = control;
   const entry = map.entries.get(partition.partitionId);
   if (entry === undefined || changeOf(map, entry.partitionId) !== undefined) return false;
-  if (to !== undefined && to !== settings.nodeId && !takesCalls(host, to)) return false;
+  if (to !== undefined && to !== settings.nodeId && !takesCalls(control.peers, to)) return false;
   const { factor, labels } = demandOf(map.policy, entry.placement);
   return factor === partition.factor && labels.join() === partition.labels.join();
 }
 
 /** Whether nothing but this move has changed the members. */
-function hasExpectedMembers(host: Host, { partition, roles, to }: Move, found: Found): boolean {
+function hasExpectedMembers(
+  control: Control,
+  { partition, roles, to }: Move,
+  found: Found,
+): boolean {
   const members = lastingMembers(found);
-  return [...host.replicaIds.keys()].every((nodeId) => {
+  return [...control.peers.replicaIds.keys()].every((nodeId) => {
     const role = roleIn(members, nodeId);
     if (nodeId === to && role === 'learner') return true;
     return role === roleIn(partition, nodeId) || role === roles.get(nodeId);
@@ -85,24 +97,31 @@ interface HandOver {
   readonly to: NodeId;
 }
 
-export const handOverTopic: Topic<HandOver, void> = {
+export const handOverTopic: Topic<HandOver, void, Control> = {
   name: 'hand-over',
   request: record<HandOver>({ partitionId: whole, to: text }),
   response: nothing,
-  async answer(host, { partitionId, to }) {
-    const partition = ledPartition(host, partitionId);
+  async answer(control, { partitionId, to }) {
+    const partition = ledPartition(control.replicas, partitionId);
     const committedBefore =
       partition.membership.readmissionCommitIndex ?? partition.raft.log.commitIndex;
     // Writes would wait while it catches up.
-    if (!hasCaughtUp(host, partition, host.replicaIds.get(to) ?? 0, committedBefore)) {
+    if (
+      !hasCaughtUp(
+        control.replicas,
+        partition,
+        control.peers.replicaIds.get(to) ?? 0,
+        committedBefore,
+      )
+    ) {
       const reason = `${to} must catch up first`;
       throw new KommanderError(reason, {
         code: 'TRANSFER_REFUSED',
         details: { partitionId, to, reason },
       });
     }
-    await waited<NodeId>(roundTripLimits(backgroundCall(host)), (wait) =>
-      submitTransfer(host, partition, to, wait),
+    await waited<NodeId>(roundTripLimits(backgroundCall(control)), (wait) =>
+      submitTransfer(control.replicas, partition, to, wait),
     );
   },
 };

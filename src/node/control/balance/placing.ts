@@ -25,8 +25,9 @@ import {
 import { memberCountMax, memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, nodesOf, partitionOf } from '../../host.ts';
 import { takesCalls } from '../../peers/calls.ts';
+import { nodesOf } from '../../peers/members.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type { PlacementOptions } from '../../shared/api/balance.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { areLabels, labelsRule } from '../../shared/options.ts';
@@ -38,6 +39,7 @@ import {
   joinedSteps,
   type PartitionSteps,
 } from '../members/partition-steps.ts';
+import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, placedNodes } from './reports.ts';
 
@@ -58,11 +60,11 @@ export function checkedFactor(factor: number | undefined): number | undefined {
 }
 
 async function findNodes(call: Call): Promise<Nodes> {
-  const { host, limits } = call;
-  const system = await findMembers(call, partitionOf(host, 0));
-  const reports = await collectReports(host, limits, false);
+  const { control, limits } = call;
+  const system = await findMembers(call, partitionOf(control.replicas, 0));
+  const reports = await collectReports(control, limits, false);
   const votes = new Map([...reports].map(([nodeId, { voteCount }]) => [nodeId, voteCount]));
-  return { nodes: placedNodes(host, reports, system), votes };
+  return { nodes: placedNodes(control, reports, system), votes };
 }
 
 /** The nodes of the cluster. @throws PARTITION_REFUSED the labels would cost the partition voters, or its leader; NO_LEADER */
@@ -72,7 +74,7 @@ export async function nodesFor(
   placement: Placement,
 ): Promise<Nodes> {
   const found = await findNodes(call);
-  const demand = demandOf(policyOf(call.host), placement);
+  const demand = demandOf(policyOf(call.control), placement);
   const voting = found.nodes.filter(({ role }) => role === 'voter');
   const able = voting.filter((node) => mayVote(node, demand));
   const neededCount = Math.min(Math.max(1, demand.factor), voting.length);
@@ -95,15 +97,15 @@ export async function nodesFor(
 
 /** The members with which a new partition begins. @throws PARTITION_BUSY, and as `nodesFor` */
 export async function firstReplicas(call: Call, placement: Placement): Promise<FirstReplicas> {
-  const { host } = call;
-  const partitionId = host.map.nextPartitionId;
+  const { control } = call;
+  const partitionId = control.cluster.map.nextPartitionId;
   const found = await nodesFor(call, partitionId, placement);
-  const demand = demandOf(policyOf(host), placement);
+  const demand = demandOf(policyOf(control), placement);
   const voters = bestVoters(found, { ...demand, partitionId, voters: [], learners: [] });
   if (!hasReachableMajority(voters))
     throw partitionBusy(partitionId, 'too few of the nodes that may hold it are reachable');
   const idsOf = (nodes: readonly PlacedNode[]): number[] =>
-    nodes.flatMap(({ nodeId }) => host.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
+    nodes.flatMap(({ nodeId }) => control.peers.replicaIds.get(nodeId) ?? []).sort((a, b) => a - b);
   return {
     voters: idsOf(voters),
     learners: idsOf(found.nodes.filter((node) => shouldLearn(node, demand))),
@@ -115,19 +117,22 @@ export async function firstReplicas(call: Call, placement: Placement): Promise<F
  * in partition 0 yet will find it by itself. @throws as `changePartitions`
  */
 export async function addLatecomers(call: Call, partitionId: PartitionId): Promise<void> {
-  const { host } = call;
-  const origin = host.map.entries.get(partitionId)?.origin;
+  const { control } = call;
+  const origin = control.cluster.map.entries.get(partitionId)?.origin;
   if (
     origin?.kind !== 'created' ||
-    !isEverywhere(host.map, partitionId) ||
-    policyOf(host).isBalancing
+    !isEverywhere(control.cluster.map, partitionId) ||
+    policyOf(control).isBalancing
   )
     return;
-  const partitions = [partitionOf(host, partitionId)];
-  const system = lastingMembers(await findMembers(call, partitionOf(host, 0)));
-  const [voters, learners] = [nodesOf(host, origin.voters), nodesOf(host, origin.learners)];
+  const partitions = [partitionOf(control.replicas, partitionId)];
+  const system = lastingMembers(await findMembers(call, partitionOf(control.replicas, 0)));
+  const [voters, learners] = [
+    nodesOf(control.peers, origin.voters),
+    nodesOf(control.peers, origin.learners),
+  ];
   const roles = new Map(
-    host.roster.members
+    control.cluster.roster.members
       .filter(({ nodeId, phase }) => phase !== 'leaving' && !voters.includes(nodeId))
       .map(
         ({ nodeId, phase }) =>
@@ -137,7 +142,7 @@ export async function addLatecomers(call: Call, partitionId: PartitionId): Promi
       .filter(([nodeId, role]) => role === 'voter' || !learners.includes(nodeId)),
   );
   if (roles.size > 0)
-    await changePartitions(call, { partitions, roles, replicaIds: host.replicaIds });
+    await changePartitions(call, { partitions, roles, replicaIds: control.peers.replicaIds });
 }
 
 interface PlacedGoal extends Goal {
@@ -147,31 +152,37 @@ interface PlacedGoal extends Goal {
 
 /** Makes a goal for all partitions keep their placements. @throws NO_LEADER */
 export async function placedGoal(call: Call, goal: Goal): Promise<PlacedGoal> {
-  const { host } = call;
-  if (goal.roles.size === 0 || policyOf(host).isBalancing === undefined) return goal;
+  const { control } = call;
+  if (goal.roles.size === 0 || policyOf(control).isBalancing === undefined) return goal;
   const { nodes, votes } = await findNodes(call);
-  const { raft } = partitionOf(host, 0);
-  const firstVoters = nodesOf(host, raft.confState.voters);
+  const { raft } = partitionOf(control.replicas, 0);
+  const firstVoters = nodesOf(control.peers, raft.confState.voters);
   // Another call may take a node's vote meanwhile. What this node does not see in time, `changePlaced` corrects.
   const isDemoted = ({ nodeId }: PlacedNode): boolean =>
     !goal.roles.has(nodeId) &&
     firstVoters.includes(nodeId) &&
-    !nodesOf(host, raft.confState.voters).includes(nodeId);
+    !nodesOf(control.peers, raft.confState.voters).includes(nodeId);
   // A choice stands while its facts do, so that the steps are those of the plan.
   const choices = new Map<PartitionId, { readonly facts: string; readonly roles: Goal['roles'] }>();
   const substitutes = new Set<NodeId>();
   const rolesIn = (found: Found): Goal['roles'] => {
     const { partitionId, returning } = found;
     const { voters, learners } = lastingMembers(found);
-    const placement = host.map.entries.get(partitionId)?.placement;
-    if (placement === undefined || isEverywhere(host.map, partitionId)) return goal.roles;
+    const placement = control.cluster.map.entries.get(partitionId)?.placement;
+    if (placement === undefined || isEverywhere(control.cluster.map, partitionId))
+      return goal.roles;
     const present = nodes.map((node) =>
-      asOfNow(host, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
+      asOfNow(control, isDemoted(node) ? { ...node, role: 'none' } : node, goal.roles),
     );
     const facts = `${voters} ${learners} ${returning} ${present.map(({ state, role }) => state + role)}`;
     const before = choices.get(partitionId);
     if (before?.facts === facts) return before.roles;
-    const partition = { ...demandOf(host.map.policy, placement), partitionId, voters, learners };
+    const partition = {
+      ...demandOf(control.cluster.map.policy, placement),
+      partitionId,
+      voters,
+      learners,
+    };
     const roles = placedRoles({ nodes: present, votes }, partition, goal.roles);
     checkVoterRemains(partition, roles);
     // The call need not wait for the readmissions of other nodes.
@@ -210,16 +221,16 @@ function checkVoterRemains(
  * @throws as `changePartitions`
  */
 export async function changePlaced(call: Call, first: PlacedGoal): Promise<PartitionSteps> {
-  const { host } = call;
+  const { control } = call;
   const isPlaced = (id: PartitionId): boolean =>
-    host.map.entries.has(id) && !isEverywhere(host.map, id);
+    control.cluster.map.entries.has(id) && !isEverywhere(control.cluster.map, id);
   const rounds = [await changeWithNewPartitions(call, first)];
   for (let goal = first; (goal.substitutes?.size ?? 0) > 0; ) {
     const demoted = (await findNodes(call)).nodes
       .filter(({ nodeId, role }) => role !== 'voter' && goal.substitutes?.has(nodeId))
       .map(({ nodeId, role }) => [nodeId, role] as const);
     if (demoted.length === 0) break;
-    const partitions = [...host.partitions.values()].filter(({ id }) => isPlaced(id));
+    const partitions = [...control.replicas.partitions.values()].filter(({ id }) => isPlaced(id));
     goal = await placedGoal(call, {
       ...goal,
       partitions,
@@ -231,12 +242,12 @@ export async function changePlaced(call: Call, first: PlacedGoal): Promise<Parti
 }
 
 /** Nodes may fail or begin to leave during a long call. The call itself waits for those that it names to join. */
-function asOfNow(host: Host, node: PlacedNode, wanted: Goal['roles']): PlacedNode {
+function asOfNow(control: Control, node: PlacedNode, wanted: Goal['roles']): PlacedNode {
   const { nodeId, state } = node;
-  const phase = memberNamed(host.roster, nodeId)?.phase ?? 'leaving';
+  const phase = memberNamed(control.cluster.roster, nodeId)?.phase ?? 'leaving';
   const isGoing = wanted.has(nodeId) ? wanted.get(nodeId) !== 'voter' : phase === 'leaving';
   if (isGoing) return { ...node, role: 'none', state: 'leaving' };
-  if (nodeId !== host.settings.nodeId && !takesCalls(host, nodeId))
+  if (nodeId !== control.settings.nodeId && !takesCalls(control.peers, nodeId))
     return { ...node, state: 'unreachable' };
   return state === 'joining' && wanted.has(nodeId) ? { ...node, state: 'healthy' } : node;
 }

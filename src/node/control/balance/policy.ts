@@ -1,13 +1,14 @@
 // Decides whether the cluster is balanced at all, and brings the options of the nodes into the partition map. A cluster
 // that asks for nothing commits nothing, so that earlier releases can still read its data.
 
-import type { Policy, Site } from '../../../cluster/partition-map.ts';
-import { type Host, isLeading, partitionOf } from '../../host.ts';
+import type { PartitionMap, Policy, Site } from '../../../cluster/partition-map.ts';
+import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { commitMap } from '../map/committing.ts';
 import type { Call } from '../members/leader-calls.ts';
+import type { Control } from '../state/context.ts';
 
 /** The policy of the map, completed by the options of this node. `isBalancing` is undefined if nothing asks for it. */
-export function policyOf({ map, settings }: Host): Policy {
+export function policyOf({ settings, cluster: { map } }: Control): Policy {
   const replicationFactor =
     map.policy.replicationFactor ?? (settings.replicationFactor || undefined);
   const isAsked = (): boolean =>
@@ -17,7 +18,7 @@ export function policyOf({ map, settings }: Host): Policy {
   return { replicationFactor, isBalancing };
 }
 
-function hasPlacement({ entries }: Host['map']): boolean {
+function hasPlacement({ entries }: PartitionMap): boolean {
   for (const { placement } of entries.values()) {
     if (placement.replicationFactor !== undefined || placement.labels.length > 0) return true;
   }
@@ -25,13 +26,14 @@ function hasPlacement({ entries }: Host['map']): boolean {
 }
 
 /** Commits what the map lacks of `policyOf`. @throws as `commitMap` */
-export async function commitDefaults({ host, limits }: Call): Promise<void> {
-  const { settings, map } = host;
+export async function commitDefaults({ control, limits }: Call): Promise<void> {
+  const { settings } = control;
+  const { map } = control.cluster;
   const hasOptions = settings.balance !== undefined || settings.replicationFactor > 0;
-  if (!hasOptions && !isLeading(host, partitionOf(host, 0))) return;
-  const policy = policyOf(host);
+  if (!hasOptions && !isLeading(control.replicas, partitionOf(control.replicas, 0))) return;
+  const policy = policyOf(control);
   if (!isSamePolicy(policy, map.policy))
-    await commitMap(host, { kind: 'policy', isDefault: true, ...policy }, limits);
+    await commitMap(control, { kind: 'policy', isDefault: true, ...policy }, limits);
 }
 
 function isSamePolicy(one: Policy, other: Policy): boolean {
@@ -39,9 +41,12 @@ function isSamePolicy(one: Policy, other: Policy): boolean {
 }
 
 /** Commits zones and labels that have changed, for the time when their nodes are down. @throws as `commitMap` */
-export async function commitSites({ host, limits }: Call, nodes: readonly Site[]): Promise<void> {
+export async function commitSites(
+  { control, limits }: Call,
+  nodes: readonly Site[],
+): Promise<void> {
   const sites = nodes.filter(({ zone, labels }) => zone !== undefined || labels.length > 0);
   const shown = (all: readonly Site[]): string => JSON.stringify(all, ['nodeId', 'zone', 'labels']);
-  if (shown(sites) !== shown(host.map.sites))
-    await commitMap(host, { kind: 'sites', sites }, limits);
+  if (shown(sites) !== shown(control.cluster.map.sites))
+    await commitMap(control, { kind: 'sites', sites }, limits);
 }

@@ -10,13 +10,15 @@ import { isJoining, memberCountMax, type RosterMember } from '../../../cluster/r
 import type { NodeId } from '../../../ports/transport.ts';
 import { isJoint } from '../../../raft/membership.ts';
 import { priorityMax } from '../../../raft/state.ts';
-import { type Host, isLeading, nowMs } from '../../host.ts';
 import { callPeer, type Topic } from '../../peers/calls.ts';
 import type { LeaderAnswer } from '../../replica/leadership/members-answer.ts';
+import { isLeading } from '../../replica/replicas.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { isDiskFull } from '../../replica/storage/queue.ts';
+import { nowMs } from '../../shared/context.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import type { LeaderReport, Meters } from '../state/balance.ts';
+import type { Control } from '../state/context.ts';
 
 export interface NodeReport extends Omit<Site, 'nodeId'> {
   readonly electionPriority: number;
@@ -39,7 +41,7 @@ interface ReportRequest {
   readonly slowElections: number;
 }
 
-export const reportTopic: Topic<ReportRequest, NodeReport> = {
+export const reportTopic: Topic<ReportRequest, NodeReport, Control> = {
   name: 'node-report',
   request: record<ReportRequest>({ wantsLed: flag, slowElections: whole }),
   response: record<NodeReport>({
@@ -69,19 +71,23 @@ export const reportTopic: Topic<ReportRequest, NodeReport> = {
       partitionCountMax,
     ),
   }),
-  answer(host, { wantsLed, slowElections }) {
-    const { startId, tickCount, writer, balance } = host;
-    const { zone, labels, electionPriority } = host.settings;
-    if (slowElections > 0) balance.slowUntil = nowElections(host) + slowElections;
-    const partitions = [...host.partitions.values()].filter(({ id }) => host.map.entries.has(id));
+  answer(control, { wantsLed, slowElections }) {
+    const { startId, tickCount } = control.node;
+    const { writer } = control.replicas;
+    const { balance } = control;
+    const { zone, labels, electionPriority } = control.settings;
+    if (slowElections > 0) balance.slowUntil = nowElections(control) + slowElections;
+    const partitions = [...control.replicas.partitions.values()].filter(({ id }) =>
+      control.cluster.map.entries.has(id),
+    );
     // A replica that lags would give every leadership back.
-    const isSlow = host.lag.isOutdone && !host.lag.isApplicationSilent;
+    const isSlow = control.replicas.lag.isOutdone && !control.replicas.lag.isApplicationSilent;
     return {
       zone,
       labels,
       electionPriority,
-      isDiskFull: isDiskFull(host),
-      slowElections: Math.max(electionsUntil(host, balance.slowUntil), isSlow ? 1 : 0),
+      isDiskFull: isDiskFull(control.replicas),
+      slowElections: Math.max(electionsUntil(control, balance.slowUntil), isSlow ? 1 : 0),
       voteCount: partitions.filter(({ raft }) => raft.confState.voters.includes(raft.id)).length,
       meters: {
         startId,
@@ -90,7 +96,9 @@ export const reportTopic: Topic<ReportRequest, NodeReport> = {
         syncCount: writer.syncCount,
         syncMs: Math.round(writer.syncMs),
       },
-      led: wantsLed ? partitions.filter((each) => isLeading(host, each)).map(leaderReport) : [],
+      led: wantsLed
+        ? partitions.filter((each) => isLeading(control.replicas, each)).map(leaderReport)
+        : [],
     };
   },
 };
@@ -107,48 +115,55 @@ function leaderReport({ id, raft, applying, retention }: Partition): LeaderRepor
   };
 }
 
-export function electionMs({ settings }: Host): number {
+export function electionMs({ settings }: Control): number {
   return settings.tickMs * settings.electionTicks;
 }
 
 /** The monotonic clock in election timeouts. */
-export function nowElections(host: Host): number {
-  return nowMs(host) / electionMs(host);
+export function nowElections(control: Control): number {
+  return nowMs(control) / electionMs(control);
 }
 
-function electionsUntil(host: Host, time = -Infinity): number {
-  return Math.max(0, Math.floor(time - nowElections(host)));
+function electionsUntil(control: Control, time = -Infinity): number {
+  return Math.max(0, Math.floor(time - nowElections(control)));
 }
 
 /** The reports of the nodes that answer within an election timeout. @throws ABORTED */
 export async function collectReports(
-  host: Host,
+  control: Control,
   { deadlineMs, signal }: WaitLimits,
   wantsLed: boolean,
 ): Promise<Reports> {
-  const limits = { deadlineMs: Math.min(deadlineMs, nowMs(host) + electionMs(host)), signal };
+  const limits = { deadlineMs: Math.min(deadlineMs, nowMs(control) + electionMs(control)), signal };
   const reports = new Map<NodeId, NodeReport>();
   const ask = async ({ nodeId }: RosterMember): Promise<void> => {
-    const { slowUntil } = host.balance.watch?.nodes.get(nodeId)?.health ?? {};
-    const request = { wantsLed, slowElections: electionsUntil(host, slowUntil) };
+    const { slowUntil } = control.balance.watch?.nodes.get(nodeId)?.health ?? {};
+    const request = { wantsLed, slowElections: electionsUntil(control, slowUntil) };
     try {
-      reports.set(nodeId, await callPeer(host, nodeId, { topic: reportTopic, request, limits }));
+      reports.set(
+        nodeId,
+        await callPeer(control.peers, nodeId, { topic: reportTopic, request, limits }),
+      );
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (error.code === 'ABORTED') throw withoutEffect(error);
     }
   };
-  await Promise.all(host.roster.members.map(ask));
+  await Promise.all(control.cluster.roster.members.map(ask));
   return reports;
 }
 
 /** The members of the cluster. The map knows where those are that have not answered. @param system the members of partition 0 */
-export function placedNodes(host: Host, reports: Reports, system: LeaderAnswer): PlacedNode[] {
-  return host.roster.members.map((member) => {
+export function placedNodes(
+  control: Control,
+  reports: Reports,
+  system: LeaderAnswer,
+): PlacedNode[] {
+  return control.cluster.roster.members.map((member) => {
     const { nodeId, phase } = member;
     const report = reports.get(nodeId);
     const { zone, labels = [] } =
-      report ?? host.map.sites.find((site) => site.nodeId === nodeId) ?? {};
+      report ?? control.cluster.map.sites.find((site) => site.nodeId === nodeId) ?? {};
     const isAboutToVote =
       system.returning.includes(nodeId) || (phase === 'joiningAsVoter' && report !== undefined);
     const stayingRole = isAboutToVote ? 'voter' : roleIn(system, nodeId);

@@ -5,11 +5,12 @@ import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import type { Move } from '../../../cluster/balance-layout.ts';
 import { claimToLead, planBalance } from '../../../cluster/balance-plan.ts';
 import { lowest, type PlacedNode } from '../../../cluster/placement.ts';
-import { type Host, isLeading, partitionOf } from '../../host.ts';
+import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import type { BalanceStep } from '../../shared/api/balance.ts';
 import { refreshMap } from '../map/committing.ts';
 import { backgroundCall, pause } from '../members/leader-calls.ts';
 import type { Watch, WatchedPartition } from '../state/balance.ts';
+import type { Control } from '../state/context.ts';
 import { handOverTopic, makeMove, premisesOf } from './moving.ts';
 import { commitDefaults, commitSites } from './policy.ts';
 import { nowElections } from './reports.ts';
@@ -28,74 +29,79 @@ export const roundLimits = {
 } as const;
 
 /** Never rejects: what has failed is logged, and planned again. */
-export async function runRound(host: Host): Promise<void> {
-  const { balance } = host;
+export async function runRound(control: Control): Promise<void> {
+  const { balance } = control;
   let hasMoves = false;
   balance.isRunning = true;
   try {
-    await commitDefaults(backgroundCall(host));
-    if (!isLeading(host, partitionOf(host, 0))) balance.watch = undefined;
-    else if (host.map.policy.isBalancing !== undefined) hasMoves = await tryBalance(host);
+    await commitDefaults(backgroundCall(control));
+    if (!isLeading(control.replicas, partitionOf(control.replicas, 0))) balance.watch = undefined;
+    else if (control.cluster.map.policy.isBalancing !== undefined)
+      hasMoves = await tryBalance(control);
     balance.problem = undefined;
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
     if (
-      host.state !== 'running' ||
+      control.node.state !== 'running' ||
       isKommanderError(error, 'NOT_LEADER') ||
       reason === balance.problem
     )
       return;
     balance.problem = reason;
     const level = isKommanderError(error) ? 'info' : 'error';
-    host.observe({ level, name: 'balance-waits', fields: { reason } });
+    control.observe({ level, name: 'balance-waits', fields: { reason } });
   } finally {
     // A survey takes time for each partition. This keeps its share of the processor the same for any number.
-    const idleElections = 2 + host.map.entries.size / 500;
-    balance.dueAt = nowElections(host) + (hasMoves ? idleElections / 8 : idleElections);
+    const idleElections = 2 + control.cluster.map.entries.size / 500;
+    balance.dueAt = nowElections(control) + (hasMoves ? idleElections / 8 : idleElections);
     balance.isRunning = false;
   }
 }
 
 /** @returns whether there was something to do */
-async function tryBalance(host: Host): Promise<boolean> {
-  const premises = premisesOf(host);
-  const { watch, nodes, partitions } = await survey(host);
-  await commitSites(backgroundCall(host), nodes);
-  if (!host.map.policy.isBalancing) return false;
-  const now = nowElections(host);
+async function tryBalance(control: Control): Promise<boolean> {
+  const premises = premisesOf(control);
+  const { watch, nodes, partitions } = await survey(control);
+  await commitSites(backgroundCall(control), nodes);
+  if (!control.cluster.map.policy.isBalancing) return false;
+  const now = nowElections(control);
   const due = partitions.map((each) => {
     const retryAt = watch.partitions.get(each.partitionId)?.failure?.retryAt ?? now;
     return retryAt > now ? { ...each, isFixed: true } : each;
   });
   const moves = planBalance({ nodes, partitions: due }, roundLimits.movesMax);
   if (moves.length === 0) {
-    if (now < host.balance.slowUntil) await resign(host, nodes);
+    if (now < control.balance.slowUntil) await resign(control, nodes);
     return false;
   }
   // A new leader may not have applied a pause yet.
-  await refreshMap(host, backgroundCall(host).limits);
+  await refreshMap(control, backgroundCall(control).limits);
   for (const move of moves) {
-    if (!host.map.policy.isBalancing || !(await tryMove(host, move, { watch, premises }))) break;
-    await pause(backgroundCall(host), partitionOf(host, 0), 'the balancer rests');
+    if (
+      !control.cluster.map.policy.isBalancing ||
+      !(await tryMove(control, move, { watch, premises }))
+    )
+      break;
+    await pause(backgroundCall(control), partitionOf(control.replicas, 0), 'the balancer rests');
   }
   return true;
 }
 
 /** A slow node gives up partition 0 last, since that ends its rounds. */
-async function resign(host: Host, nodes: readonly PlacedNode[]): Promise<void> {
-  const from = host.settings.nodeId;
+async function resign(control: Control, nodes: readonly PlacedNode[]): Promise<void> {
+  const from = control.settings.nodeId;
   const able = nodes.filter(
     (node) => node.role === 'voter' && node.nodeId !== from && claimToLead(node) > 0,
   );
   const to = lowest(able, (node) => [-claimToLead(node)])?.nodeId;
   if (to === undefined) return;
-  await handOverTopic.answer(host, { partitionId: 0, to }, from);
+  await handOverTopic.answer(control, { partitionId: 0, to }, from);
   const fields = { kind: 'leader', partitionId: 0, from, to, reason: `${from} is slow` };
-  host.observe({ level: 'info', name: 'balance-step', fields });
+  control.observe({ level: 'info', name: 'balance-step', fields });
 }
 
 async function tryMove(
-  host: Host,
+  control: Control,
   move: Move,
   { watch, premises }: { readonly watch: Watch; readonly premises: string },
 ): Promise<boolean> {
@@ -103,26 +109,26 @@ async function tryMove(
   const watched = watch.partitions.get(step.partitionId);
   if (watched === undefined) return false;
   try {
-    await makeMove(host, move, premises);
+    await makeMove(control, move, premises);
   } catch (error) {
-    if (!isKommanderError(error) || host.state !== 'running') throw error;
+    if (!isKommanderError(error) || control.node.state !== 'running') throw error;
     if (error.code === 'PARTITION_BUSY' || error.code === 'NOT_LEADER') return false;
     if (watched.failure === undefined)
-      host.observe({
+      control.observe({
         level: 'info',
         name: 'balance-step-waits',
         fields: { ...step, problem: reasonOf(error) },
       });
-    noteFailure(watched, error, nowElections(host));
+    noteFailure(watched, error, nowElections(control));
     return false;
   }
   watched.failure = undefined;
   if (move.cause === 'load' && move.from !== undefined) {
-    const until = nowElections(host) + roundLimits.awayElections;
+    const until = nowElections(control) + roundLimits.awayElections;
     watched.left = [...watched.left, { kind: move.kind, nodeId: move.from, until }];
   }
   watch.recent = [...watch.recent, step].slice(-roundLimits.recentMax);
-  host.observe({ level: 'info', name: 'balance-step', fields: { ...step } });
+  control.observe({ level: 'info', name: 'balance-step', fields: { ...step } });
   return true;
 }
 

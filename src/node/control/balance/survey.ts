@@ -16,12 +16,12 @@ import { demandOf, type PlacedNode } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
-import { ledPartition } from '../../peers/calls.ts';
+import { ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { membersOf } from '../../replica/leadership/members-answer.ts';
+import { returningNodes } from '../../replica/leadership/readmitting.ts';
 import { backgroundCall } from '../members/leader-calls.ts';
-import { returningNodes } from '../members/readmission.ts';
 import type { LeaderReport, Meters, Watch, WatchedPartition } from '../state/balance.ts';
+import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, electionMs, nowElections, placedNodes, type Reports } from './reports.ts';
 
@@ -37,38 +37,42 @@ export interface Survey extends Layout {
 }
 
 /** @throws NOT_LEADER */
-export function watchOf(host: Host): Watch {
-  const term = ledPartition(host, 0).raft.currentTerm;
-  if (host.balance.watch?.term !== term)
-    host.balance.watch = {
+export function watchOf(control: Control): Watch {
+  const term = ledPartition(control.replicas, 0).raft.currentTerm;
+  if (control.balance.watch?.term !== term)
+    control.balance.watch = {
       term,
       nodes: new Map(),
       partitions: new Map(),
       sampledAt: -Infinity,
       recent: [],
     };
-  return host.balance.watch;
+  return control.balance.watch;
 }
 
 /** @throws NOT_LEADER */
-export async function survey(host: Host): Promise<Survey> {
-  const askedAt = nowElections(host);
-  const reports = await collectReports(host, backgroundCall(host).limits, true);
-  const watch = watchOf(host);
-  watchNodes(host, watch, reports);
+export async function survey(control: Control): Promise<Survey> {
+  const askedAt = nowElections(control);
+  const reports = await collectReports(control, backgroundCall(control).limits, true);
+  const watch = watchOf(control);
+  watchNodes(control, watch, reports);
   for (const id of watch.partitions.keys())
-    if (!host.map.entries.has(id)) watch.partitions.delete(id);
+    if (!control.cluster.map.entries.has(id)) watch.partitions.delete(id);
   const ledIds = watchPartitions(watch, reports, askedAt);
-  const placed = placedNodes(host, reports, membersOf(host, ledPartition(host, 0)));
+  const placed = placedNodes(
+    control,
+    reports,
+    membersOf(control.replicas, ledPartition(control.replicas, 0)),
+  );
   const nodes = placed.map((node) => judged(watch, node, askedAt));
-  return { watch, ledIds, nodes, partitions: ledPartitions(host, { watch, ledIds, nodes }) };
+  return { watch, ledIds, nodes, partitions: ledPartitions(control, { watch, ledIds, nodes }) };
 }
 
-function watchNodes(host: Host, watch: Watch, reports: Reports): void {
-  const now = nowElections(host);
+function watchNodes(control: Control, watch: Watch, reports: Reports): void {
+  const now = nowElections(control);
   for (const nodeId of watch.nodes.keys())
-    if (!host.replicaIds.has(nodeId)) watch.nodes.delete(nodeId);
-  for (const nodeId of host.replicaIds.keys()) {
+    if (!control.peers.replicaIds.has(nodeId)) watch.nodes.delete(nodeId);
+  for (const nodeId of control.peers.replicaIds.keys()) {
     const node = watch.nodes.get(nodeId) ?? { heardAt: now, meters: undefined, health: goodHealth };
     if (reports.has(nodeId)) node.heardAt = now;
     watch.nodes.set(nodeId, node);
@@ -80,7 +84,7 @@ function watchNodes(host: Host, watch: Watch, reports: Reports): void {
     const meters = reports.get(nodeId)?.meters;
     if (meters === undefined) continue;
     if (node.meters?.startId === meters.startId)
-      samples.set(nodeId, delaysOf(host, node.meters, meters));
+      samples.set(nodeId, delaysOf(control, node.meters, meters));
     node.meters = meters;
   }
   for (const [nodeId, node] of watch.nodes) {
@@ -89,13 +93,13 @@ function watchNodes(host: Host, watch: Watch, reports: Reports): void {
     const wasSlow = now < node.health.slowUntil;
     node.health = nextHealth(node.health, part !== undefined, now);
     if (!wasSlow && now < node.health.slowUntil)
-      host.observe({ level: 'warn', name: 'node-slow', fields: { peer: nodeId, part } });
+      control.observe({ level: 'warn', name: 'node-slow', fields: { peer: nodeId, part } });
   }
 }
 
-function delaysOf(host: Host, before: Meters, after: Meters): Delays {
+function delaysOf(control: Control, before: Meters, after: Meters): Delays {
   const mean = (ms: number, count: number): number | undefined =>
-    count > 0 ? ms / count / electionMs(host) : undefined;
+    count > 0 ? ms / count / electionMs(control) : undefined;
   return {
     disk: mean(after.syncMs - before.syncMs, after.syncCount - before.syncCount),
     eventLoop: mean(after.latenessMs - before.latenessMs, after.tickCount - before.tickCount),
@@ -161,16 +165,16 @@ function sample(watched: WatchedPartition, now: number): void {
 
 /** A partition without a leader counts where it was seen last. */
 function ledPartitions(
-  host: Host,
+  control: Control,
   { watch, ledIds, nodes }: Omit<Survey, 'partitions'>,
 ): LedPartition[] {
   const isLost = (nodeId: NodeId): boolean =>
     nodes.some((node) => node.nodeId === nodeId && node.isLost);
-  const policy = policyOf(host);
+  const policy = policyOf(control);
   const namesOf = (replicas: readonly ReplicaId[]): NodeId[] =>
-    replicas.map((id) => host.nodeIds.get(id)).filter((nodeId) => nodeId !== undefined);
+    replicas.map((id) => control.peers.nodeIds.get(id)).filter((nodeId) => nodeId !== undefined);
   const partitions: LedPartition[] = [];
-  for (const { partitionId, placement } of host.map.entries.values()) {
+  for (const { partitionId, placement } of control.cluster.map.entries.values()) {
     const watched = watch.partitions.get(partitionId);
     if (watched === undefined) continue;
     const { report, leader, heat, left } = watched;
@@ -178,11 +182,11 @@ function ledPartitions(
     // No node has the id of a replica from before a readmission.
     const hasFormer =
       named.voters.length < report.voters.length || named.learners.length < report.learners.length;
-    const returning = hasFormer ? returningNodes(host, report) : [];
+    const returning = hasFormer ? returningNodes(control.replicas, report) : [];
     // The readmission of a lost node never ends, so that node is replaced like any lost voter.
     const isReadmitting = hasFormer && !returning.some(isLost);
     const { voters, learners } = hasFormer ? lastingMembers({ ...named, returning }) : named;
-    const isChanging = report.isJoint || changeOf(host.map, partitionId) !== undefined;
+    const isChanging = report.isJoint || changeOf(control.cluster.map, partitionId) !== undefined;
     const isFixed = isReadmitting || isChanging || !ledIds.has(partitionId);
     const { factor, labels } = demandOf(policy, placement);
     partitions.push({ partitionId, factor, labels, voters, learners, leader, heat, left, isFixed });

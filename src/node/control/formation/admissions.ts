@@ -5,21 +5,23 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
 import { reopenRaft } from '../../../raft/raft.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { type Host, ownReplicaId } from '../../host.ts';
-import { endTransfers } from '../../lost-peers.ts';
+import { ownReplicaId } from '../../peers/members.ts';
+import { endTransfers } from '../../replica/loop/lost-peers.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { markDirty, scheduleTurn } from '../../replica/turns.ts';
 import { clusterIdOf, membersMetadata } from '../../shared/formats/genesis-record.ts';
+import type { Control } from '../state/context.ts';
 import { tellPeers } from './genesis-message.ts';
 
 /**
  * Records that a member was admitted with a directory and a replica id, by the genesis, by a readmission applied
  * here, or according to a peer. Older admissions than the known one are ignored.
  */
-export function noteAdmission(host: Host, acceptance: GenesisAcceptance): void {
-  const { genesis, settings } = host;
+export function noteAdmission(control: Control, acceptance: GenesisAcceptance): void {
+  const { genesis } = control.cluster;
+  const { settings } = control;
   const { nodeId, nonce, replicaId } = acceptance;
-  const former = host.replicaIds.get(nodeId);
+  const former = control.peers.replicaIds.get(nodeId);
   if (former === undefined || replicaId < former) return;
   const isSelf = nodeId === settings.nodeId;
   if (replicaId === former) {
@@ -30,21 +32,21 @@ export function noteAdmission(host: Host, acceptance: GenesisAcceptance): void {
   }
   // A directory that took part as one replica cannot become another replica.
   if (isSelf && (genesis.isComplete || nonce !== genesis.admissions.get(nodeId)?.nonce)) {
-    rejectDirectory(host, undefined);
+    rejectDirectory(control, undefined);
     return;
   }
   genesis.admissions.set(nodeId, { nonce, replicaId });
   if (genesis.unknownDirectories.get(nodeId)?.nonce === nonce)
     genesis.unknownDirectories.delete(nodeId);
-  host.rosterWork.emptied.delete(nodeId);
-  host.replicaIds.set(nodeId, replicaId);
-  host.nodeIds.delete(former);
-  host.nodeIds.set(replicaId, nodeId);
+  control.rosterWork.emptied.delete(nodeId);
+  control.peers.replicaIds.set(nodeId, replicaId);
+  control.peers.nodeIds.delete(former);
+  control.peers.nodeIds.set(replicaId, nodeId);
   // Transfers to and from the former replica are obsolete.
-  endTransfers(host, nodeId);
-  storeMembers(host);
-  host.observe({ level: 'info', name: 'member-readmitted', fields: { nodeId, replicaId } });
-  tellPeers(host);
+  endTransfers(control.replicas, nodeId);
+  storeMembers(control);
+  control.observe({ level: 'info', name: 'member-readmitted', fields: { nodeId, replicaId } });
+  tellPeers(control);
 }
 
 /**
@@ -52,7 +54,7 @@ export function noteAdmission(host: Host, acceptance: GenesisAcceptance): void {
  * lone first member that is started on an empty disk forms a cluster with the same id and another history.
  */
 export function isOtherDirectory(
-  { genesis }: Host,
+  { cluster: { genesis } }: Control,
   { nodeId, nonce, replicaId }: GenesisAcceptance,
 ): boolean {
   const known = genesis.admissions.get(nodeId);
@@ -61,29 +63,31 @@ export function isOtherDirectory(
 }
 
 /** Stores the admissions and the roster with the next write. */
-export function storeMembers(host: Host): void {
+export function storeMembers(control: Control): void {
   // A node that is not admitted may still be restarted with another record, to which this roster would not belong.
-  if (!host.genesis.isComplete && host.roster.version > 0) return;
-  for (const [key, value] of membersMetadata(host)) host.writer.meta.set(key, value);
-  scheduleTurn(host);
+  if (!control.cluster.genesis.isComplete && control.cluster.roster.version > 0) return;
+  for (const [key, value] of membersMetadata(control.cluster))
+    control.replicas.writer.meta.set(key, value);
+  scheduleTurn(control.replicas);
 }
 
 /**
  * Starts to take part in the groups, once all first members have accepted or this node was readmitted.
  */
-export function takePart(host: Host): void {
-  host.genesis.isComplete = true;
-  const clusterId = clusterIdOf(host.genesis);
-  const replicaId = ownReplicaId(host);
-  host.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });
+export function takePart(control: Control): void {
+  control.cluster.genesis.isComplete = true;
+  const clusterId = clusterIdOf(control.cluster.genesis);
+  const replicaId = ownReplicaId(control.peers);
+  control.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });
   // This is written in the same batch as the replica's first promises, or earlier.
-  storeMembers(host);
-  host.state = 'running';
-  host.failure = undefined;
-  for (const partition of host.partitions.values()) {
+  storeMembers(control);
+  control.node.state = 'running';
+  control.node.failure = undefined;
+  for (const partition of control.replicas.partitions.values()) {
     if (partition.raft.id !== replicaId) replaceReplicaId(partition, replicaId);
   }
-  for (const partition of host.partitions.values()) markDirty(host, partition);
+  for (const partition of control.replicas.partitions.values())
+    markDirty(control.replicas, partition);
 }
 
 /** Gives an unused replica the id that its node got by the readmission. */
@@ -100,10 +104,10 @@ function replaceReplicaId(partition: Partition, replicaId: ReplicaId): void {
  * The cluster knows this node by another directory. With an empty directory, the node waits for its readmission;
  * otherwise it fails.
  */
-export function rejectDirectory(host: Host, peer: NodeId | undefined): void {
-  const { nodeId } = host.settings;
-  if (host.genesis.isComplete) host.loop.failNode(replaced(nodeId, peer));
-  else host.loop.refuseNode(wiped(nodeId, peer));
+export function rejectDirectory(control: Control, peer: NodeId | undefined): void {
+  const { nodeId } = control.settings;
+  if (control.cluster.genesis.isComplete) control.failNode(replaced(nodeId, peer));
+  else control.refuseNode(wiped(nodeId, peer));
 }
 
 export function readmitCommand(nodeId: NodeId): string {

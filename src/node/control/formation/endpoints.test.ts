@@ -14,8 +14,8 @@ test('an announcement that looks older counts only from the member itself', () =
     endpoints: new Map(),
   } as unknown as Host;
   const heard = (from: string, endpoint: string, startedAt: number): string | undefined => {
-    hearAddresses(host, from, [{ nodeId: 'b', endpoint, startedAt }]);
-    return host.endpoints.get('b');
+    hearAddresses(host.control, from, [{ nodeId: 'b', endpoint, startedAt }]);
+    return host.peers.endpoints.get('b');
   };
   assert.equal(heard('b', 'old:1', 9), 'old:1');
   assert.equal(heard('c', 'new:1', 5), 'old:1');

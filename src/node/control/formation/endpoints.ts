@@ -6,7 +6,7 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { DiscoveredNode } from '../../../ports/discovery.ts';
 import type { Endpoint, MemberAddress, NodeId } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
+import type { Control } from '../state/context.ts';
 
 /**
  * Connects to the members with a configured endpoint.
@@ -15,29 +15,37 @@ import type { Host } from '../../host.ts';
  * moved
  * @throws INVALID_OPTION an endpoint is malformed
  */
-export function connectMembers(host: Host, given: ReadonlyMap<NodeId, Endpoint | undefined>): void {
-  for (const { nodeId, endpoint: committed, movedAt } of host.roster.members) {
+export function connectMembers(
+  control: Control,
+  given: ReadonlyMap<NodeId, Endpoint | undefined>,
+): void {
+  for (const { nodeId, endpoint: committed, movedAt } of control.cluster.roster.members) {
     const listed = given.get(nodeId);
-    const endpoint = listed === undefined || isOutdated(host, nodeId, listed) ? committed : listed;
-    if (nodeId === host.settings.nodeId || endpoint === undefined) continue;
-    host.transport.setPeer(nodeId, endpoint);
-    host.endpoints.set(nodeId, endpoint);
-    if (committed !== undefined && movedAt > 0 && !host.addresses.has(nodeId))
-      host.addresses.set(nodeId, { nodeId, endpoint: committed, startedAt: movedAt });
+    const endpoint =
+      listed === undefined || isOutdated(control, nodeId, listed) ? committed : listed;
+    if (nodeId === control.settings.nodeId || endpoint === undefined) continue;
+    control.peers.transport.setPeer(nodeId, endpoint);
+    control.peers.endpoints.set(nodeId, endpoint);
+    if (committed !== undefined && movedAt > 0 && !control.peers.addresses.has(nodeId))
+      control.peers.addresses.set(nodeId, { nodeId, endpoint: committed, startedAt: movedAt });
   }
 }
 
 /** Whether this is the member's first endpoint, and it has committed another one. Lists in the options rarely follow. */
-function isOutdated({ genesis, roster }: Host, nodeId: NodeId, endpoint: Endpoint): boolean {
+function isOutdated(
+  { cluster: { genesis, roster } }: Control,
+  nodeId: NodeId,
+  endpoint: Endpoint,
+): boolean {
   const isFirst = memberNamed(genesis.record, nodeId)?.endpoint === endpoint;
   return isFirst && memberNamed(roster, nodeId)?.endpoint !== endpoint;
 }
 
 /** Connects to members that have joined, and have not called this node. */
-export function connectMissing(host: Host): void {
-  for (const { nodeId, endpoint } of host.roster.members) {
-    const isMissing = nodeId !== host.settings.nodeId && !host.endpoints.has(nodeId);
-    if (isMissing && endpoint !== undefined) noteEndpoint(host, nodeId, endpoint);
+export function connectMissing(control: Control): void {
+  for (const { nodeId, endpoint } of control.cluster.roster.members) {
+    const isMissing = nodeId !== control.settings.nodeId && !control.peers.endpoints.has(nodeId);
+    if (isMissing && endpoint !== undefined) noteEndpoint(control, nodeId, endpoint);
   }
 }
 
@@ -46,14 +54,14 @@ export function connectMissing(host: Host): void {
  * count: an unchanged entry must not override what a member has announced about itself since. Nodes that are not
  * members are ignored. A node missing from the report keeps its endpoint.
  */
-export function noteDiscovered(host: Host, nodes: readonly DiscoveredNode[]): void {
-  if (host.state === 'closed' || host.state === 'failed') return;
-  const before = new Map(host.discovered.map(({ nodeId, endpoint }) => [nodeId, endpoint]));
-  host.discovered = [...nodes];
+export function noteDiscovered(control: Control, nodes: readonly DiscoveredNode[]): void {
+  if (control.node.state === 'closed' || control.node.state === 'failed') return;
+  const before = new Map(control.discovered.map(({ nodeId, endpoint }) => [nodeId, endpoint]));
+  control.discovered = [...nodes];
   for (const { nodeId, endpoint } of nodes) {
-    if (nodeId === undefined || !host.replicaIds.has(nodeId)) continue;
-    const isChanged = before.get(nodeId) !== endpoint && !isOutdated(host, nodeId, endpoint);
-    if (isChanged && nodeId !== host.settings.nodeId) noteEndpoint(host, nodeId, endpoint);
+    if (nodeId === undefined || !control.peers.replicaIds.has(nodeId)) continue;
+    const isChanged = before.get(nodeId) !== endpoint && !isOutdated(control, nodeId, endpoint);
+    if (isChanged && nodeId !== control.settings.nodeId) noteEndpoint(control, nodeId, endpoint);
   }
 }
 
@@ -61,26 +69,30 @@ export function noteDiscovered(host: Host, nodes: readonly DiscoveredNode[]): vo
  * Sets the endpoint of a peer. A malformed one is logged rather than thrown: it comes from another node, not from a
  * caller.
  */
-export function noteEndpoint(host: Host, peer: NodeId, endpoint: Endpoint): void {
-  if (host.endpoints.get(peer) === endpoint) return;
+export function noteEndpoint(control: Control, peer: NodeId, endpoint: Endpoint): void {
+  if (control.peers.endpoints.get(peer) === endpoint) return;
   try {
-    host.transport.setPeer(peer, endpoint);
-    host.endpoints.set(peer, endpoint);
+    control.peers.transport.setPeer(peer, endpoint);
+    control.peers.endpoints.set(peer, endpoint);
   } catch (error) {
     if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
-    host.observe({ level: 'warn', name: 'endpoint-refused', fields: { peer, error } });
+    control.observe({ level: 'warn', name: 'endpoint-refused', fields: { peer, error } });
   }
 }
 
 /** Where peers reach this node; undefined if only their discovery can tell. */
-export function ownEndpoint(host: Host): Endpoint | undefined {
-  const { advertise, join } = host.settings;
-  const endpoint = advertise ?? (join === undefined ? listedEndpoint(host) : host.endpoint);
+export function ownEndpoint(control: Control): Endpoint | undefined {
+  const { advertise, join } = control.settings;
+  const endpoint = advertise ?? (join === undefined ? listedEndpoint(control) : control.endpoint);
   return endpoint === undefined || isWildcardEndpoint(endpoint) ? undefined : endpoint;
 }
 
 /** Of the list of members and discovery, one may still have the endpoint that the cluster was formed with. */
-function listedEndpoint({ settings, genesis, discovered }: Host): Endpoint | undefined {
+function listedEndpoint({
+  settings,
+  discovered,
+  cluster: { genesis },
+}: Control): Endpoint | undefined {
   const listed = settings.members?.get(settings.nodeId);
   const first = memberNamed(genesis.record, settings.nodeId)?.endpoint;
   if (first === undefined || (listed ?? first) !== first) return listed;
@@ -88,11 +100,12 @@ function listedEndpoint({ settings, genesis, discovered }: Host): Endpoint | und
 }
 
 /** The announcements that this node sends to a peer: its own, and those that it has heard. */
-export function announcedAddresses(host: Host): MemberAddress[] {
-  const { addresses, startedAt } = host;
-  const { nodeId } = host.settings;
+export function announcedAddresses(control: Control): MemberAddress[] {
+  const { addresses } = control.peers;
+  const { startedAt } = control.node;
+  const { nodeId } = control.settings;
   // Its listed endpoint too: peers may have heard of another one at an earlier start.
-  const endpoint = ownEndpoint(host);
+  const endpoint = ownEndpoint(control);
   const heard = [...addresses.values()];
   return endpoint === undefined ? heard : [...heard, { nodeId, endpoint, startedAt }];
 }
@@ -104,17 +117,17 @@ export function announcedAddresses(host: Host): MemberAddress[] {
  * @returns as `noteAddresses`
  */
 export function hearAddresses(
-  host: Host,
+  control: Control,
   peer: NodeId,
   announced: readonly MemberAddress[],
 ): boolean {
-  const known = host.addresses.get(peer);
+  const known = control.peers.addresses.get(peer);
   const renewed = announced.map((address) => {
     const isMove = address.nodeId === peer && address.endpoint !== known?.endpoint;
     if (!isMove || known === undefined) return address;
     return { ...address, startedAt: Math.max(address.startedAt, known.startedAt + 1) };
   });
-  return noteAddresses(host, renewed);
+  return noteAddresses(control, renewed);
 }
 
 /**
@@ -122,8 +135,9 @@ export function hearAddresses(
  *
  * @returns whether a member has moved, which other peers may not know yet
  */
-export function noteAddresses(host: Host, announced: readonly MemberAddress[]): boolean {
-  const { addresses, endpoints, settings, replicaIds } = host;
+export function noteAddresses(control: Control, announced: readonly MemberAddress[]): boolean {
+  const { addresses, endpoints, replicaIds } = control.peers;
+  const { settings } = control;
   let hasMoved = false;
   for (const address of announced) {
     const { nodeId, endpoint, startedAt } = address;
@@ -131,7 +145,7 @@ export function noteAddresses(host: Host, announced: readonly MemberAddress[]): 
     if (startedAt <= (addresses.get(nodeId)?.startedAt ?? 0)) continue;
     addresses.set(nodeId, address);
     if (endpoints.get(nodeId) !== endpoint) hasMoved = true;
-    noteEndpoint(host, nodeId, endpoint);
+    noteEndpoint(control, nodeId, endpoint);
   }
   return hasMoved;
 }

@@ -3,8 +3,8 @@
 
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
+import type { Control } from '../state/context.ts';
 import { announcedAddresses } from './endpoints.ts';
 import { toldRelease } from './releases.ts';
 import { knownStarts } from './starts.ts';
@@ -14,39 +14,39 @@ const repeatTicks = 5;
 
 /** Sends this node's genesis state to a peer. */
 export function sendGenesis(
-  host: Host,
+  control: Control,
   peer: NodeId,
   options?: { readonly wantsAnswer: true },
 ): void {
-  const { recordHash, isComplete, admissions } = host.genesis;
-  host.outbox.queue(peer, Lane.control, {
+  const { recordHash, isComplete, admissions } = control.cluster.genesis;
+  control.peers.outbox.queue(peer, Lane.control, {
     kind: 'genesis',
     recordHash,
     complete: isComplete,
     acceptances: [...admissions].map(([nodeId, admission]) => ({ nodeId, ...admission })),
-    endpoint: host.settings.advertise,
-    addresses: announcedAddresses(host),
-    starts: knownStarts(host),
-    roster: encodeRoster(host.roster),
-    mapVersion: host.map.version,
-    ...toldRelease(host),
+    endpoint: control.settings.advertise,
+    addresses: announcedAddresses(control),
+    starts: knownStarts(control),
+    roster: encodeRoster(control.cluster.roster),
+    mapVersion: control.cluster.map.version,
+    ...toldRelease(control),
     wantsAnswer: options?.wantsAnswer,
   });
-  scheduleTurn(host);
+  scheduleTurn(control.replicas);
 }
 
-export function tellPeers(host: Host): void {
-  for (const peer of host.reachable) sendGenesis(host, peer);
+export function tellPeers(control: Control): void {
+  for (const peer of control.peers.reachable) sendGenesis(control, peer);
 }
 
 /** Repeats the genesis message until the cluster is complete and the peer has answered, since messages can be lost. */
-export function repeatGenesis(host: Host): void {
-  if (host.tickCount % repeatTicks !== 0) return;
-  for (const peer of host.replicaIds.keys()) {
-    if (peer === host.settings.nodeId) continue;
-    if (!host.genesis.isComplete) sendGenesis(host, peer);
-    else if (host.reachable.has(peer) && isUnheard(host, peer))
-      sendGenesis(host, peer, { wantsAnswer: true });
+export function repeatGenesis(control: Control): void {
+  if (control.node.tickCount % repeatTicks !== 0) return;
+  for (const peer of control.peers.replicaIds.keys()) {
+    if (peer === control.settings.nodeId) continue;
+    if (!control.cluster.genesis.isComplete) sendGenesis(control, peer);
+    else if (control.peers.reachable.has(peer) && isUnheard(control, peer))
+      sendGenesis(control, peer, { wantsAnswer: true });
   }
 }
 
@@ -54,7 +54,10 @@ export function repeatGenesis(host: Host): void {
  * Whether a peer may know that this node's directory is an older copy, and has not said since this start what it knows. The two
  * hold no election until then. Earlier releases keep no starts.
  */
-export function isUnheard({ starts, roster, rosterWork }: Host, peer: NodeId): boolean {
+export function isUnheard(
+  { rosterWork, peers: { starts }, cluster: { roster } }: Control,
+  peer: NodeId,
+): boolean {
   return !rosterWork.peerVersions.has(peer) && (starts.has(peer) || roster.version > 0);
 }
 
@@ -62,9 +65,9 @@ export function isUnheard({ starts, roster, rosterWork }: Host, peer: NodeId): b
 const witnessesMax = 8;
 
 /** Tells peers how far this node's directory has come, so that they recognise an older image. Called once per election timeout. */
-export function tellSynced(host: Host): void {
-  if (host.writer.isSyncTold) return;
-  host.writer.isSyncTold = true;
-  const witnesses = [...host.reachable].filter((peer) => host.starts.has(peer));
-  for (const peer of witnesses.slice(0, witnessesMax)) sendGenesis(host, peer);
+export function tellSynced(control: Control): void {
+  if (control.replicas.writer.isSyncTold) return;
+  control.replicas.writer.isSyncTold = true;
+  const witnesses = [...control.peers.reachable].filter((peer) => control.peers.starts.has(peer));
+  for (const peer of witnesses.slice(0, witnessesMax)) sendGenesis(control, peer);
 }

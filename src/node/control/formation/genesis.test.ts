@@ -8,7 +8,6 @@ import { KommanderError } from '../../../base/errors.ts';
 import { genesisState } from '../../../cluster/system-state.ts';
 import { type Entry, EntryKind } from '../../../raft/types.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../../testing/snapshot-bytes.ts';
-import type { Host } from '../../host.ts';
 import { eventHub } from '../../shared/events.ts';
 import {
   clusterIdOf,
@@ -27,6 +26,7 @@ import {
   payloadTimestamp,
   typeBytes,
 } from '../../shared/formats/payload.ts';
+import type { Control } from '../state/context.ts';
 import { systemMachine } from '../system-machine.ts';
 
 const members = new Map([
@@ -98,10 +98,10 @@ test('the cluster id depends on the members and the number of partitions', () =>
 test('partition 0 restores members and partition map from its snapshot, not from the options', async () => {
   const replicated = genesisState(members, 3);
   const system = genesisState(new Map([['a', 'h:1']]), 1);
-  const holder = { system, roster: system, map: system.map, isSystemKnown: false };
-  const machine = systemMachine({ system: replicated, isSystemKnown: true } as Host);
+  const holder = { system, cluster: { roster: system, map: system.map }, isSystemKnown: false };
+  const machine = systemMachine({ system: replicated, isSystemKnown: true } as Control);
   const source = await (machine.snapshot?.() ?? assert.fail('it gives its state'));
-  await systemMachine(holder as unknown as Host).restore?.(
+  await systemMachine(holder as unknown as Control).restore?.(
     snapshotDataOf(await bytesOfSnapshot(source)),
   );
   assert.deepEqual(holder, {

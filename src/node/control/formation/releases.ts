@@ -4,14 +4,16 @@ import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import { ownGeneration } from '../../../base/release.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { Endpoint, GenesisItem, NodeId } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import { features } from '../../peers/features.ts';
 import { generationWithoutLevel, levelOf, type Releases } from '../../peers/releases.ts';
-import { decodeMetadata, decodeNumber, encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import { reviewLevel } from '../../replica/storage/cluster-level.ts';
+import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import type { Control } from '../state/context.ts';
 import type { FoundStarts } from './untimed-starts.ts';
 
 type Metadata = ReadonlyMap<string, Uint8Array>;
-type Opening = Pick<Host, 'settings' | 'genesis' | 'roster'> & { readonly starts: FoundStarts };
+type Opening = Pick<Control, 'settings'> &
+  Pick<Control['cluster'], 'genesis' | 'roster'> & { readonly starts: FoundStarts };
 
 /** @throws WAL_CORRUPT */
 export function storedReleases(opening: Opening, meta: Metadata): Releases {
@@ -51,8 +53,10 @@ function inheritedEndpointOf(
 
 /** This node's part of a genesis message. */
 export function toldRelease({
-  releases: { own, clusterLevel, hasLedger },
-}: Host): Pick<GenesisItem, 'level' | 'clusterLevel' | 'holdGeneration' | 'hasLedger'> {
+  peers: {
+    releases: { own, clusterLevel, hasLedger },
+  },
+}: Control): Pick<GenesisItem, 'level' | 'clusterLevel' | 'holdGeneration' | 'hasLedger'> {
   return {
     level: levelOf(ownGeneration),
     clusterLevel,
@@ -62,28 +66,15 @@ export function toldRelease({
 }
 
 /** Takes what a member says about itself and the others. */
-export function hearRelease(host: Host, peer: NodeId, item: GenesisItem): void {
-  const { releases } = host;
+export function hearRelease(control: Control, peer: NodeId, item: GenesisItem): void {
+  const { releases } = control.peers;
   const generation = generationOf(item);
   releases.peers.set(peer, { generation, holdGeneration: item.holdGeneration ?? generation });
   releases.hasLedger ||= item.hasLedger === true;
-  reviewLevel(host, Math.max(releases.clusterLevel, item.clusterLevel ?? 0));
+  reviewLevel(control.replicas, Math.max(releases.clusterLevel, item.clusterLevel ?? 0));
 }
 
 function generationOf({ roster, mapVersion, level = 0 }: GenesisItem): number {
   if (roster === undefined) return 1;
   return mapVersion === undefined ? features.roster.generation : generationWithoutLevel + level;
-}
-
-/** @param unheardLevel counts for the members that this node has not heard itself */
-export function reviewLevel(host: Host, unheardLevel: number): void {
-  const { releases, replicaIds, settings } = host;
-  const levels = [...replicaIds.keys()].map((nodeId) => {
-    const release = nodeId === settings.nodeId ? releases.own : releases.peers.get(nodeId);
-    return release === undefined ? unheardLevel : levelOf(release.generation);
-  });
-  const level = Math.min(levelOf(ownGeneration), ...levels);
-  if (level === releases.clusterLevel) return;
-  releases.clusterLevel = level;
-  host.writer.meta.set(metaKeys.clusterLevel, encodeNumber(level));
 }

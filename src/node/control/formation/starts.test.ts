@@ -24,16 +24,16 @@ test('a late message of an earlier start does not make an older copy of its send
   const host = hostOfA();
   const first = startOf('b', 1, 'b1');
   const second = startOf('b', 2, 'b2', [first]);
-  assert.equal(noteStarts(host, 'b', [first]), 'current');
-  assert.equal(noteStarts(host, 'b', [second]), 'current');
-  assert.equal(noteStarts(host, 'b', [first]), 'late');
-  assert.equal(noteStarts(host, 'b', [second]), 'current');
+  assert.equal(noteStarts(host.control, 'b', [first]), 'current');
+  assert.equal(noteStarts(host.control, 'b', [second]), 'current');
+  assert.equal(noteStarts(host.control, 'b', [first]), 'late');
+  assert.equal(noteStarts(host.control, 'b', [second]), 'current');
 });
 
 test('another start with the number of a known one is that of a copy, then and later', () => {
   const host = hostOfA();
-  noteStarts(host, 'b', [startOf('b', 2, 'b2')]);
+  noteStarts(host.control, 'b', [startOf('b', 2, 'b2')]);
   const copy = startOf('b', 2, 'copy');
-  assert.equal(noteStarts(host, 'b', [copy]), 'outdated');
-  assert.equal(noteStarts(host, 'b', [startOf('b', 3, 'next', [copy])]), 'outdated');
+  assert.equal(noteStarts(host.control, 'b', [copy]), 'outdated');
+  assert.equal(noteStarts(host.control, 'b', [startOf('b', 3, 'next', [copy])]), 'outdated');
 });

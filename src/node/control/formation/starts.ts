@@ -7,8 +7,8 @@
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { MemberStart, NodeId, NodeStart } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import type { Control } from '../state/context.ts';
 
 const formatVersion = 1;
 
@@ -19,8 +19,11 @@ export function storedStarts(bytes: Uint8Array | undefined): Map<NodeId, MemberS
 }
 
 /** The starts that this node knows, including its own. */
-export function knownStarts(host: Host): MemberStart[] {
-  return [...host.starts.values(), { ...host.ownStart, syncedAt: host.writer.syncedAt }];
+export function knownStarts(control: Control): MemberStart[] {
+  return [
+    ...control.peers.starts.values(),
+    { ...control.ownStart, syncedAt: control.replicas.writer.syncedAt },
+  ];
 }
 
 /** Earlier starts that a directory keeps: enough to outlast a node that is restarted again and again. */
@@ -51,11 +54,14 @@ export function nextStart(
 }
 
 /** A peer has compared the earlier starts with what it knows: most of them have served. */
-function forgetEarlier(host: Host): void {
-  const { ownStart } = host;
+function forgetEarlier(control: Control): void {
+  const { ownStart } = control;
   if (ownStart.earlier.length <= 2 * earlierKept) return;
-  host.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
-  host.writer.meta.set(host.releases.startKeys.own, encodeStarts([host.ownStart]));
+  control.ownStart = { ...ownStart, earlier: ownStart.earlier.slice(-earlierKept) };
+  control.replicas.writer.meta.set(
+    control.peers.releases.startKeys.own,
+    encodeStarts([control.ownStart]),
+  );
 }
 
 /**
@@ -65,26 +71,26 @@ function forgetEarlier(host: Host): void {
  * @throws NODE_OUTDATED the peer knows a start of this node that is not in its directory
  */
 export function noteStarts(
-  host: Host,
+  control: Control,
   from: NodeId,
   starts: readonly MemberStart[],
 ): 'current' | 'late' | 'outdated' {
-  const { ownStart: own } = host;
+  const { ownStart: own } = control;
   let isOutdated = false;
   let isLate = false;
   for (const start of starts) {
     if (start.nodeId === own.nodeId) {
       if (isBehind(own, start)) throw outdated(own, from);
-      if (start.nonce === own.nonce) forgetEarlier(host);
+      if (start.nonce === own.nonce) forgetEarlier(control);
       continue;
     }
-    const known = host.starts.get(start.nodeId);
+    const known = control.peers.starts.get(start.nodeId);
     if (start.nodeId === from && known !== undefined && isBehind(start, known)) {
       // With a lower number it may be a late message of an earlier start. If it is none, the peer learns from our answer.
       if (start.incarnation < known.incarnation && known.incarnation !== voidIncarnation)
         isLate = true;
       else isOutdated = true;
-    } else if (isNews(host, start, known, from)) keepStart(host, start);
+    } else if (isNews(control, start, known, from)) keepStart(control, start);
   }
   if (isOutdated) return 'outdated';
   return isLate ? 'late' : 'current';
@@ -104,13 +110,13 @@ export function isBehind(start: MemberStart, known: MemberStart): boolean {
 
 /** Only a member itself says which start it has, for only it can show that its directory has the one before. */
 function isNews(
-  host: Host,
+  control: Control,
   start: MemberStart,
   known: MemberStart | undefined,
   from: NodeId,
 ): boolean {
-  if (!host.replicaIds.has(start.nodeId)) return false;
-  const admitted = host.genesis.admissions.get(start.nodeId)?.nonce;
+  if (!control.peers.replicaIds.has(start.nodeId)) return false;
+  const admitted = control.cluster.genesis.admissions.get(start.nodeId)?.nonce;
   if (start.incarnation === voidIncarnation)
     return start.nonce === admitted && known?.incarnation !== voidIncarnation;
   if (start.nodeId !== from) return false;
@@ -127,8 +133,8 @@ function isNews(
 export const voidIncarnation: number = Number.MAX_SAFE_INTEGER;
 
 /** Makes every later start with a directory that of an older copy. */
-export function voidDirectory(host: Host, nodeId: NodeId, nonce: string): void {
-  keepStart(host, {
+export function voidDirectory(control: Control, nodeId: NodeId, nonce: string): void {
+  keepStart(control, {
     nodeId,
     nonce,
     incarnation: voidIncarnation,
@@ -139,12 +145,18 @@ export function voidDirectory(host: Host, nodeId: NodeId, nonce: string): void {
 }
 
 /** A peer runs a release that keeps no starts. After a restart, it must not pass for one that does. */
-export function forgetStarts({ starts, writer, releases }: Host, peer: NodeId): void {
+export function forgetStarts(
+  { peers: { starts, releases }, replicas: { writer } }: Control,
+  peer: NodeId,
+): void {
   if (starts.get(peer)?.incarnation === voidIncarnation || !starts.delete(peer)) return;
   writer.meta.set(releases.startKeys.members, encodeStarts(starts.values()));
 }
 
-function keepStart({ starts, writer, releases }: Host, start: MemberStart): void {
+function keepStart(
+  { peers: { starts, releases }, replicas: { writer } }: Control,
+  start: MemberStart,
+): void {
   const known = starts.get(start.nodeId);
   const isOnlyLater = known?.startId === start.startId && known.nonce === start.nonce;
   starts.set(start.nodeId, { ...start, earlier: [] });

@@ -24,7 +24,7 @@ test('a cluster of 1,024 nodes admits no more', () => {
     partitions: new Map([[0, { id: 0 }]]),
   } as unknown as Host;
   const node = { clusterId: clusterIdOf(genesis), nonce: 'e', endpoint: 'x:1' };
-  assert.throws(() => answerAsMember(host, 'x', { kind: 'join', role: 'voter', ...node }), {
+  assert.throws(() => answerAsMember(host.control, 'x', { kind: 'join', role: 'voter', ...node }), {
     code: 'MEMBERSHIP_REFUSED',
     message: /has 1024 nodes, the maximum: remove one first/,
   });

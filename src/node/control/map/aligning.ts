@@ -5,10 +5,11 @@ import { lastingMembers, type MemberRole } from '../../../cluster/member-plan.ts
 import type { RangeChange } from '../../../cluster/partition-map.ts';
 import { isJoining, memberNamed } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { type Host, partitionOf } from '../../host.ts';
 import { takesCalls } from '../../peers/calls.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { type Call, type Found, findMembers } from '../members/leader-calls.ts';
 import type { Goal } from '../members/partition-steps.ts';
+import type { Control } from '../state/context.ts';
 
 export interface Alignment extends Goal {
   /** Why a merge that can still be refused or cancelled should be. */
@@ -20,15 +21,15 @@ export async function alignment(
   call: Call,
   { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
 ): Promise<Alignment> {
-  const { host } = call;
-  const target = await findMembers(call, partitionOf(host, targetId));
-  const source = await findMembers(call, partitionOf(host, sourceId));
+  const { control } = call;
+  const target = await findMembers(call, partitionOf(control.replicas, targetId));
+  const source = await findMembers(call, partitionOf(control.replicas, sourceId));
   return {
-    partitions: [partitionOf(host, sourceId)],
-    roles: alignedRoles(host, { source, target }),
-    replicaIds: new Map(host.replicaIds),
+    partitions: [partitionOf(control.replicas, sourceId)],
+    roles: alignedRoles(control, { source, target }),
+    replicaIds: new Map(control.peers.replicaIds),
     isAlignment: true,
-    obstacle: obstacleOf(host, { source, target }),
+    obstacle: obstacleOf(control, { source, target }),
   };
 }
 
@@ -37,18 +38,18 @@ interface Sides {
   readonly target: Found;
 }
 
-function alignedRoles(host: Host, { source, target }: Sides): Map<NodeId, MemberRole> {
+function alignedRoles(control: Control, { source, target }: Sides): Map<NodeId, MemberRole> {
   const wanted = lastingMembers(target);
   const present = lastingMembers(source).voters;
   // No leader gives a role to a node that leaves.
-  const voters = wanted.voters.filter((nodeId) => !isLeaving(host, nodeId));
-  const learners = wanted.learners.filter((nodeId) => !isLeaving(host, nodeId));
+  const voters = wanted.voters.filter((nodeId) => !isLeaving(control, nodeId));
+  const learners = wanted.learners.filter((nodeId) => !isLeaving(control, nodeId));
   const newCount = voters.filter((nodeId) => !present.includes(nodeId)).length;
   const others = present.filter(
-    (nodeId) => !voters.includes(nodeId) && !isJoining(memberNamed(host.roster, nodeId)),
+    (nodeId) => !voters.includes(nodeId) && !isJoining(memberNamed(control.cluster.roster, nodeId)),
   );
   const isOfUse = (nodeId: NodeId): boolean =>
-    isConnected(host, nodeId) && !isLeaving(host, nodeId) && source.voters.includes(nodeId);
+    isConnected(control, nodeId) && !isLeaving(control, nodeId) && source.voters.includes(nodeId);
   const replaced = others
     .toSorted((one, other) => Number(isOfUse(other)) - Number(isOfUse(one)))
     .slice(Math.max(0, others.length - newCount));
@@ -59,25 +60,25 @@ function alignedRoles(host: Host, { source, target }: Sides): Map<NodeId, Member
   return roles;
 }
 
-function obstacleOf(host: Host, { source, target }: Sides): string | undefined {
+function obstacleOf(control: Control, { source, target }: Sides): string | undefined {
   const { voters } = lastingMembers(target);
   // The keys of the source would be one voter short, too.
   const readmitted = voters.find((nodeId) => target.readmitting.includes(nodeId));
   if (readmitted !== undefined)
     return `${readmitted} is being readmitted in partition ${target.partitionId}`;
   const needed = voters.filter((nodeId) => !source.voters.includes(nodeId));
-  const leaving = needed.find((nodeId) => isLeaving(host, nodeId));
+  const leaving = needed.find((nodeId) => isLeaving(control, nodeId));
   if (leaving !== undefined)
     return `${leaving} is being removed, and still votes in partition ${target.partitionId}`;
-  const missing = needed.filter((nodeId) => !isConnected(host, nodeId));
+  const missing = needed.filter((nodeId) => !isConnected(control, nodeId));
   if (missing.length === 0) return undefined;
   return `it must move to ${missing.join(', ')}, which cannot be reached`;
 }
 
-function isLeaving(host: Host, nodeId: NodeId): boolean {
-  return memberNamed(host.roster, nodeId)?.phase === 'leaving';
+function isLeaving(control: Control, nodeId: NodeId): boolean {
+  return memberNamed(control.cluster.roster, nodeId)?.phase === 'leaving';
 }
 
-function isConnected(host: Host, nodeId: NodeId): boolean {
-  return nodeId === host.settings.nodeId || takesCalls(host, nodeId);
+function isConnected(control: Control, nodeId: NodeId): boolean {
+  return nodeId === control.settings.nodeId || takesCalls(control.peers, nodeId);
 }

@@ -13,8 +13,10 @@ import {
 } from '../../../cluster/map-commands.ts';
 import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, nodesOf, nowMs, partitionOf } from '../../host.ts';
+import { nodesOf } from '../../peers/members.ts';
+import { backOff } from '../../peers/retry.ts';
 import { checkedKey, checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type {
   PartitionChange,
   PartitionChangeOptions,
@@ -22,6 +24,7 @@ import type {
   PartitionMethods,
 } from '../../shared/api/map.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { nowMs } from '../../shared/context.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
 import {
@@ -32,7 +35,7 @@ import {
   writeLimits,
 } from '../members/leader-calls.ts';
 import { planPartitions } from '../members/partition-steps.ts';
-import { backOff } from './adoption.ts';
+import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
 import { checkNoEarlierMember, commitMap, refreshMap } from './committing.ts';
 import { askReplica } from './range-calls.ts';
@@ -43,29 +46,29 @@ const changeMsMax = 600_000;
 
 type Command = Extract<MapCommand, { readonly kind: PartitionChange['kind'] }>;
 
-export function partitionMethods(host: Host): PartitionMethods {
+export function partitionMethods(control: Control): PartitionMethods {
   return {
     partitionMap() {
-      const { version, keyRouting, entries, changes } = host.map;
+      const { version, keyRouting, entries, changes } = control.cluster.map;
       const partitions = [...entries.values()].map(infoOf);
       return { version, keyRouting, partitions, changes: structuredClone(changes) };
     },
     createPartition: async (options) => {
       const placement = checkedPlacement(checkedOptions(options));
-      return change(host, options, async (call) => ({
+      return change(control, options, async (call) => ({
         kind: 'create',
         placement,
         ...(await firstReplicas(call, placement)),
       }));
     },
     removePartition: (partitionId, options) =>
-      change(host, options, () => ({ kind: 'remove', partitionId })),
+      change(control, options, () => ({ kind: 'remove', partitionId })),
     splitPartition: async (partitionId, options) => {
-      const atHash = splitHash(host, checkedOptions(options).at);
-      return change(host, options, () => ({ kind: 'split', partitionId, atHash }));
+      const atHash = splitHash(control, checkedOptions(options).at);
+      return change(control, options, () => ({ kind: 'split', partitionId, atHash }));
     },
     mergePartitions: (targetId, sourceId, options) =>
-      change(host, options, () => ({ kind: 'merge', targetId, sourceId })),
+      change(control, options, () => ({ kind: 'merge', targetId, sourceId })),
   };
 }
 
@@ -80,50 +83,58 @@ function infoOf({ partitionId, range, rangeVersion, placement }: MapEntry): Part
   };
 }
 
-function splitHash(host: Host, at: unknown): number | undefined {
+function splitHash(control: Control, at: unknown): number | undefined {
   if (at === undefined) return undefined;
-  if (typeof at !== 'number') return hashOfKey(checkedKey(at, 'at'), host.map.keyRouting);
+  if (typeof at !== 'number')
+    return hashOfKey(checkedKey(at, 'at'), control.cluster.map.keyRouting);
   if (Number.isInteger(at) && at >= 0 && at < hashEnd) return at;
   throw badArgument('at', `${at} is not a hash, 0 to ${hashEnd - 1}`);
 }
 
 async function change(
-  host: Host,
+  control: Control,
   options: PartitionChangeOptions | undefined,
   commandOf: (call: Call) => Command | Promise<Command>,
 ): Promise<PartitionChange> {
   const { plan: isPlan = false, ...given } = checkedOptions(options);
   if (typeof isPlan !== 'boolean') throw badArgument('plan', isPlan);
-  const limits = limitsOf(host, given, changeMsMax);
+  const limits = limitsOf(control.replicas, given, changeMsMax);
   // A partition without a leader is found out soon, before anything is changed.
-  const asking: Call = { host, limits: writeLimits({ host, limits }), isChanging: false };
-  await refreshMap(host, asking.limits);
-  checkNoEarlierMember(host);
+  const asking: Call = { control, limits: writeLimits({ control, limits }), isChanging: false };
+  await refreshMap(control, asking.limits);
+  checkNoEarlierMember(control);
   const command = await commandOf(asking);
-  const planned = plannedChange(nextMap(host.map, command, host.roster), command);
-  if (command.kind === 'merge') checkSameMachine(host, command);
+  const planned = plannedChange(
+    nextMap(control.cluster.map, command, control.cluster.roster),
+    command,
+  );
+  if (command.kind === 'merge') checkSameMachine(control, command);
   if (command.kind === 'split')
-    checkSameMachine(host, { sourceId: command.partitionId, targetId: planned.partitionId });
+    checkSameMachine(control, { sourceId: command.partitionId, targetId: planned.partitionId });
   const members = await plannedMembers(asking, command);
   if (isPlan) return { ...planned, ...members };
-  const committed = await commitMap(host, command, limits);
+  const committed = await commitMap(control, command, limits);
   const ids = resultingIds(committed, command);
   const partitionId = ids.at(-1) ?? planned.partitionId;
-  await awaitFinished(host, limits, { partitionId, version: committed.version });
+  await awaitFinished(control, limits, { partitionId, version: committed.version });
   if (command.kind === 'create') {
     // The partition exists, so its caller must get the id in any case.
-    await addLatecomers(backgroundCall(host, limits.signal), partitionId).catch(
+    await addLatecomers(backgroundCall(control, limits.signal), partitionId).catch(
       (error: unknown) => {
-        host.observe({ level: 'warn', name: 'replicas-not-added', fields: { partitionId, error } });
+        control.observe({
+          level: 'warn',
+          name: 'replicas-not-added',
+          fields: { partitionId, error },
+        });
       },
     );
   }
-  if (command.kind === 'merge' && host.map.entries.has(command.sourceId))
+  if (command.kind === 'merge' && control.cluster.map.entries.has(command.sourceId))
     throw partitionBusy(
       partitionId,
       'the merge was cancelled, because a node that it needs has failed or is leaving',
     );
-  const partitions = ids.flatMap((id) => host.map.entries.get(id) ?? []).map(infoOf);
+  const partitions = ids.flatMap((id) => control.cluster.map.entries.get(id) ?? []).map(infoOf);
   return { kind: command.kind, partitionId, partitions, ...members };
 }
 
@@ -163,7 +174,8 @@ async function plannedMembers(
 ): Promise<Pick<PartitionChange, 'voters' | 'steps'>> {
   // A partition that has lost its quorum can still be removed.
   if (command.kind === 'remove') return { voters: [], steps: [] };
-  if (command.kind === 'create') return { voters: nodesOf(call.host, command.voters), steps: [] };
+  if (command.kind === 'create')
+    return { voters: nodesOf(call.control.peers, command.voters), steps: [] };
   if (command.kind === 'split')
     return { voters: await ableVoters(call, command.partitionId), steps: [] };
   const voters = await ableVoters(call, command.targetId);
@@ -175,11 +187,13 @@ async function plannedMembers(
 
 /** The voters of a partition. @throws PARTITION_REFUSED the state machine of a connected member could not take part */
 async function ableVoters(call: Call, partitionId: PartitionId): Promise<readonly string[]> {
-  const { host } = call;
-  const { voters, learners } = await findMembers(call, partitionOf(host, partitionId));
+  const { control } = call;
+  const { voters, learners } = await findMembers(call, partitionOf(control.replicas, partitionId));
   const question = { request: partitionId, limits: roundTripLimits(call) };
   const members = [...voters, ...learners];
-  const replicas = await Promise.all(members.map((nodeId) => askReplica(host, nodeId, question)));
+  const replicas = await Promise.all(
+    members.map((nodeId) => askReplica(control, nodeId, question)),
+  );
   for (const [at, replica] of replicas.entries()) {
     if (replica === undefined || replica.missingMethods === '') continue;
     const reason = `splits and merges need a state machine with ${replica.missingMethods}, which "${members[at]}" lacks`;
@@ -190,22 +204,25 @@ async function ableVoters(call: Call, partitionId: PartitionId): Promise<readonl
 
 /** Waits until this node's map has `version`, and a change that began with it has ended. */
 export async function awaitFinished(
-  host: Host,
+  control: Control,
   limits: WaitLimits,
   { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
 ): Promise<void> {
   const rest = 'the change has begun, and the cluster finishes it by itself: see the partition map';
   try {
-    while (host.map.version < version || changeAt(host.map, version) !== undefined) {
-      checkOpen(host);
-      if (nowMs(host) >= limits.deadlineMs) {
+    while (
+      control.cluster.map.version < version ||
+      changeAt(control.cluster.map, version) !== undefined
+    ) {
+      checkOpen(control.replicas);
+      if (nowMs(control) >= limits.deadlineMs) {
         const details = { partitionId };
         throw new KommanderError(`the time is over; ${rest}`, {
           code: 'PARTITION_TIMEOUT',
           details,
         });
       }
-      await backOff(host, limits, Number.POSITIVE_INFINITY);
+      await backOff(control.peers, limits, Number.POSITIVE_INFINITY);
     }
   } catch (cause) {
     if (!isKommanderError(cause) || cause.mayHaveCommitted) throw cause;

@@ -6,19 +6,22 @@ import { isKommanderError, KommanderError, withoutEffect } from '../../../base/e
 import { type MapCommand, partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec } from '../../../cluster/map-format.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import { type Host, nowMs, partitionOf } from '../../host.ts';
-import { callLeader, callPeer, ledPartition, type Topic, takesCalls } from '../../peers/calls.ts';
-import { holdRefusal, obstaclesOf, peerLacks } from '../../peers/features.ts';
+import type { Topic } from '../../peers/calls.ts';
+import { callPeer, takesCalls } from '../../peers/calls.ts';
+import { earlierMember, holdRefusal, obstaclesOf } from '../../peers/features.ts';
 import { checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { submitRead } from '../../replica/reads/reads.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';
 import type { CommitResult, ReadResult } from '../../shared/api/node.ts';
+import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
+import { formingReason } from '../../shared/forming-reason.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
-import { formingReason } from '../formation/waiting.ts';
 import { roundTripLimits, writeLimits } from '../members/leader-calls.ts';
+import type { Control } from '../state/context.ts';
 import { adoptMap, pauseAfter } from './adoption.ts';
 
 /** Of the map right after a command. */
@@ -30,25 +33,29 @@ export type Committed = Pick<PartitionMap, 'version' | 'nextPartitionId'>;
  * @throws UNKNOWN_PARTITION, PARTITION_REFUSED, PARTITION_BUSY, NO_LEADER nothing was changed
  * @throws the errors of a write whose outcome is unknown
  */
-export function commitMap(host: Host, request: MapCommand, limits: WaitLimits): Promise<Committed> {
-  return persistently(host, limits, () => {
-    const call = { topic: commitTopic, request, limits: writeLimits({ host, limits }) };
-    return callLeader(host, partitionOf(host, 0), call);
+export function commitMap(
+  control: Control,
+  request: MapCommand,
+  limits: WaitLimits,
+): Promise<Committed> {
+  return persistently(control, limits, () => {
+    const call = { topic: commitTopic, request, limits: writeLimits({ control, limits }) };
+    return callLeader(control.replicas, partitionOf(control.replicas, 0), call);
   });
 }
 
-export const commitTopic: Topic<MapCommand, Committed> = {
+export const commitTopic: Topic<MapCommand, Committed, Control> = {
   name: 'commit-map',
   isUpkeep: true,
   request: mapCommandCodec,
   response: record<Committed>({ version: whole, nextPartitionId: whole }),
-  async answer(host, command) {
-    const system = ledPartition(host, 0);
-    checkMapUpgraded(host);
-    const { result } = await waited<CommitResult>(limitsOf(host, {}), (wait) => {
+  async answer(control, command) {
+    const system = ledPartition(control.replicas, 0);
+    checkMapUpgraded(control);
+    const { result } = await waited<CommitResult>(limitsOf(control.replicas, {}), (wait) => {
       const data = encode(mapCommandCodec, command);
       submitProposal(
-        host,
+        control.replicas,
         system,
         systemProposal(systemTypes.map, data, new LocalOrigin(wait), false),
       );
@@ -58,95 +65,98 @@ export const commitTopic: Topic<MapCommand, Committed> = {
   },
 };
 
-/** A connected member whose release keeps the map from changing. */
-export function earlierMember(host: Host): NodeId | undefined {
-  if (host.map.version > 0) return undefined;
-  return [...host.reachable].find((peer) => peerLacks(host, peer, 'map'));
-}
-
 /** @throws PARTITION_REFUSED a member runs an earlier release */
-export function checkNoEarlierMember(host: Host): void {
-  const peer = earlierMember(host);
+export function checkNoEarlierMember(control: Control): void {
+  const peer = earlierMember(control.peers);
   if (peer !== undefined)
     throw partitionRefused(0, `"${peer}" runs an earlier version: upgrade all nodes first`);
 }
 
-function checkMapUpgraded(host: Host): void {
-  if (host.map.version > 0) return;
-  checkNoEarlierMember(host);
-  const hold = holdRefusal(host, 'map');
+function checkMapUpgraded(control: Control): void {
+  if (control.cluster.map.version > 0) return;
+  checkNoEarlierMember(control);
+  const hold = holdRefusal(control.peers, 'map');
   if (hold !== undefined) throw partitionRefused(0, hold);
-  const unknown = obstaclesOf(host, 'map').map(({ nodeId }) => nodeId);
+  const unknown = obstaclesOf(control.peers, 'map').map(({ nodeId }) => nodeId);
   if (unknown.length === 0) return;
   const reason = `${unknown.join(', ')} may run an earlier version: for the first change, start all nodes, or remove those that are gone`;
   throw partitionBusy(0, reason);
 }
 
 /** Waits until this node knows every change of the map that was committed before. @throws NO_LEADER, ABORTED, NODE_CLOSED */
-export async function refreshMap(host: Host, limits: WaitLimits): Promise<void> {
-  await persistently(host, limits, async () => {
-    if (earlierMember(host) !== undefined) return;
-    const system = partitionOf(host, 0);
-    const call = { request: undefined, limits: roundTripLimits({ host, limits }) };
+export async function refreshMap(control: Control, limits: WaitLimits): Promise<void> {
+  await persistently(control, limits, async () => {
+    if (earlierMember(control.peers) !== undefined) return;
+    const system = partitionOf(control.replicas, 0);
+    const call = { request: undefined, limits: roundTripLimits({ control, limits }) };
     try {
-      const version = await callLeader(host, system, { ...call, topic: mapVersionTopic });
-      if (host.map.version >= version) return;
-      const peer = system.leadership.found ?? host.settings.nodeId;
-      adoptMap(host, await callPeer(host, peer, { ...call, topic: mapTopic }));
-      if (host.map.version < version) throw noMap(host, `"${peer}" is behind`);
+      const version = await callLeader(control.replicas, system, {
+        ...call,
+        topic: mapVersionTopic,
+      });
+      if (control.cluster.map.version >= version) return;
+      const peer = system.leadership.found ?? control.settings.nodeId;
+      adoptMap(control, await callPeer(control.peers, peer, { ...call, topic: mapTopic }));
+      if (control.cluster.map.version < version) throw noMap(control, `"${peer}" is behind`);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       throw error.retryable && error.code !== 'ABORTED'
-        ? noMap(host, error.code)
+        ? noMap(control, error.code)
         : withoutEffect(error);
     }
   });
 }
 
-function noMap(host: Host, reason: string): KommanderError {
+function noMap(control: Control, reason: string): KommanderError {
   return new KommanderError(
-    formingReason(host) ??
+    formingReason(control) ??
       `no leader of partition 0 confirmed the partition map in time (${reason}); a majority of its voters must run`,
     { code: 'NO_LEADER', details: { partitionId: 0 } },
   );
 }
 
-export const mapVersionTopic: Topic<void, number> = {
+export const mapVersionTopic: Topic<void, number, Control> = {
   name: 'map-version',
   isUpkeep: true,
   request: nothing,
   response: whole,
-  async answer(host) {
-    const system = ledPartition(host, 0);
-    await waited<ReadResult>(limitsOf(host, {}), (wait) => submitRead(host, system, wait));
-    return host.map.version;
+  async answer(control) {
+    const system = ledPartition(control.replicas, 0);
+    await waited<ReadResult>(limitsOf(control.replicas, {}), (wait) =>
+      submitRead(control.replicas, system, wait),
+    );
+    return control.cluster.map.version;
   },
 };
 
-export const mapTopic: Topic<void, PartitionMap> = {
+export const mapTopic: Topic<void, PartitionMap, Control> = {
   name: 'map',
   isUpkeep: true,
   request: nothing,
   response: mapCodec,
-  answer: (host) => host.map,
+  answer: (control) => control.cluster.map,
 };
 
 /** Gets the map from a peer that has told of a newer one, if there is any. */
-export async function fetchMap(host: Host): Promise<void> {
-  const { mapWork } = host;
-  const ahead = [...mapWork.peerVersions].filter(
-    ([peer, version]) => version > host.map.version && takesCalls(host, peer),
+export async function fetchMap(control: Control): Promise<void> {
+  const { mapWork } = control;
+  const ahead = [...control.peers.mapVersions].filter(
+    ([peer, version]) => version > control.cluster.map.version && takesCalls(control.peers, peer),
   );
   if (mapWork.isFetching || ahead.length === 0) return;
-  const [peer = ''] = ahead[host.random.below(ahead.length)] ?? [];
+  const [peer = ''] = ahead[control.random.below(ahead.length)] ?? [];
   mapWork.isFetching = true;
   try {
-    const limits = roundTripLimits({ host, limits: limitsOf(host, {}) });
-    const map = await callPeer(host, peer, { topic: mapTopic, request: undefined, limits });
-    if (host.state === 'running') adoptMap(host, map);
+    const limits = roundTripLimits({ control, limits: limitsOf(control.replicas, {}) });
+    const map = await callPeer(control.peers, peer, {
+      topic: mapTopic,
+      request: undefined,
+      limits,
+    });
+    if (control.node.state === 'running') adoptMap(control, map);
   } catch (error) {
     const level = isKommanderError(error) ? 'debug' : 'error';
-    host.observe({ level, name: 'map-not-fetched', fields: { peer, error } });
+    control.observe({ level, name: 'map-not-fetched', fields: { peer, error } });
   } finally {
     mapWork.isFetching = false;
   }
@@ -169,23 +179,23 @@ const misses: ReadonlySet<string> = new Set([
  * @throws the error of the last attempt, also when `queuedEntriesMax` callers are pausing; ABORTED, NODE_CLOSED
  */
 export async function persistently<Result>(
-  host: Host,
+  control: Control,
   limits: WaitLimits,
   attempt: () => Promise<Result>,
   retried: ReadonlySet<string> = misses,
 ): Promise<Result> {
   for (let count = 0; ; ) {
-    checkOpen(host);
-    const { version } = host.map;
+    checkOpen(control.replicas);
+    const { version } = control.cluster.map;
     try {
       return await attempt();
     } catch (error) {
       if (!isKommanderError(error) || error.mayHaveCommitted || !retried.has(error.code))
         throw error;
-      if (host.mapWork.sleepers.size >= host.settings.queuedEntriesMax) throw error;
+      if (control.peers.sleepers.size >= control.settings.queuedEntriesMax) throw error;
       limits.trace?.attemptFailed(error);
-      count = await pauseAfter(host, limits, { error, version, count });
-      if (nowMs(host) >= limits.deadlineMs) throw error;
+      count = await pauseAfter(control, limits, { error, version, count });
+      if (nowMs(control) >= limits.deadlineMs) throw error;
     }
   }
 }

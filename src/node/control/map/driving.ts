@@ -7,9 +7,11 @@ import type { RangeStep } from '../../../cluster/map-format.ts';
 import { changeAt, type RangeChange } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, isLeading, nowMs, partitionOf } from '../../host.ts';
-import { callLeader } from '../../peers/calls.ts';
-import { noteChangeProblem } from '../../services/diagnosis/history.ts';
+import { reasonOf } from '../../../typed/thrown.ts';
+import { backOff } from '../../peers/retry.ts';
+import { callLeader } from '../../replica/leadership/leader-calls.ts';
+import { isLeading, partitionOf } from '../../replica/replicas.ts';
+import { nowMs } from '../../shared/context.ts';
 import {
   askLeader,
   backgroundCall,
@@ -18,53 +20,57 @@ import {
   roundTripLimits,
 } from '../members/leader-calls.ts';
 import { changePartitions } from '../members/partition-steps.ts';
-import { backOff } from './adoption.ts';
+import type { Control } from '../state/context.ts';
 import { alignment } from './aligning.ts';
 import { commitMap } from './committing.ts';
 import { askReplica, stepPartitionId, stepTopic } from './range-calls.ts';
 
 /** Begins to drive the changes that this node does not drive yet. */
-export function driveChanges(host: Host): void {
-  for (const { version } of host.map.changes) {
-    if (isDriver(host) && !host.mapWork.driven.has(version)) void drive(host, version);
+export function driveChanges(control: Control): void {
+  for (const { version } of control.cluster.map.changes) {
+    if (isDriver(control) && !control.mapWork.driven.has(version)) void drive(control, version);
   }
 }
 
-function isDriver(host: Host): boolean {
-  return host.state === 'running' && isLeading(host, partitionOf(host, 0));
+function isDriver(control: Control): boolean {
+  return (
+    control.node.state === 'running' &&
+    isLeading(control.replicas, partitionOf(control.replicas, 0))
+  );
 }
 
 /** Failed attempts after which a change counts as stuck, and the reason is logged. */
 const silentAttemptsMax = 8;
 
 /** Never rejects. It ends with the change, or with this node's leadership. */
-async function drive(host: Host, version: number): Promise<void> {
-  host.mapWork.driven.add(version);
+async function drive(control: Control, version: number): Promise<void> {
+  control.mapWork.driven.set(version, undefined);
   let failures = 0;
   for (
-    let change = changeAt(host.map, version);
-    change !== undefined && isDriver(host);
-    change = changeAt(host.map, version)
+    let change = changeAt(control.cluster.map, version);
+    change !== undefined && isDriver(control);
+    change = changeAt(control.cluster.map, version)
   ) {
     const { kind, sourceId, targetId, phase } = change;
     const fields = { kind, sourceId, targetId };
     try {
-      const call = backgroundCall(host);
+      const call = backgroundCall(control);
       const outcome = await runPhase(call, change, failures >= silentAttemptsMax);
-      await commitMap(host, { kind: outcome, version, phase }, call.limits);
+      await commitMap(control, { kind: outcome, version, phase }, call.limits);
       failures = 0;
-      if (phase === 'settling') host.observe({ level: 'info', name: 'range-moved', fields });
-      if (outcome === 'cancel') host.observe({ level: 'warn', name: 'merge-cancelled', fields });
+      control.mapWork.driven.set(version, undefined);
+      if (phase === 'settling') control.observe({ level: 'info', name: 'range-moved', fields });
+      if (outcome === 'cancel') control.observe({ level: 'warn', name: 'merge-cancelled', fields });
     } catch (error) {
-      if (failures >= silentAttemptsMax) noteChangeProblem(host, version, error);
+      if (failures >= silentAttemptsMax) control.mapWork.driven.set(version, reasonOf(error));
       if (failures === silentAttemptsMax) {
         const level = isKommanderError(error) ? 'warn' : 'error';
-        host.observe({ level, name: 'range-change-waits', fields: { ...fields, phase, error } });
+        control.observe({ level, name: 'range-change-waits', fields: { ...fields, phase, error } });
       }
-      await backOff(host, backgroundCall(host).limits, failures++);
+      await backOff(control.peers, backgroundCall(control).limits, failures++);
     }
   }
-  host.mapWork.driven.delete(version);
+  control.mapWork.driven.delete(version);
 }
 
 async function runPhase(
@@ -108,7 +114,7 @@ async function handOverTo(
   targetId: PartitionId,
   holders: readonly NodeId[],
 ): Promise<void> {
-  const target = partitionOf(call.host, targetId);
+  const target = partitionOf(call.control.replicas, targetId);
   const { leader } = await findMembers(call, target);
   if (!holders.includes(leader))
     await askLeader(call, target, leader, { settles: false, successor: holders[0] });
@@ -123,8 +129,8 @@ async function tryAlign(call: Call, change: RangeChange): Promise<boolean> {
 }
 
 function makeStep(call: Call, request: RangeStep): Promise<void> {
-  const partition = partitionOf(call.host, stepPartitionId(request));
-  return callLeader(call.host, partition, {
+  const partition = partitionOf(call.control.replicas, stepPartitionId(request));
+  return callLeader(call.control.replicas, partition, {
     topic: stepTopic,
     request,
     limits: roundTripLimits(call),
@@ -133,7 +139,10 @@ function makeStep(call: Call, request: RangeStep): Promise<void> {
 
 /** @throws PARTITION_BUSY they are being changed */
 async function votersOf(call: Call, partitionId: PartitionId): Promise<readonly NodeId[]> {
-  const { voters, isJoint } = await findMembers(call, partitionOf(call.host, partitionId));
+  const { voters, isJoint } = await findMembers(
+    call,
+    partitionOf(call.control.replicas, partitionId),
+  );
   if (isJoint) throw partitionBusy(partitionId, 'its members are being changed');
   return voters;
 }
@@ -149,22 +158,22 @@ async function awaitStored(
   voters: readonly NodeId[],
   { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
 ): Promise<NodeId[]> {
-  const { host } = call;
+  const { control } = call;
   const limits = roundTripLimits(call);
   const missing = new Set(voters);
   const isEnough = (): boolean => 2 * missing.size < voters.length;
   const watch = async (nodeId: NodeId): Promise<void> => {
     for (
       let attempt = 0;
-      !isEnough() && nowMs(host) < limits.deadlineMs && isDriver(host);
+      !isEnough() && nowMs(control) < limits.deadlineMs && isDriver(control);
       attempt++
     ) {
       if (missing.has(nodeId)) {
-        const replica = await askReplica(host, nodeId, { request: partitionId, limits });
+        const replica = await askReplica(control, nodeId, { request: partitionId, limits });
         if (replica !== undefined && replica.storedVersion >= version) missing.delete(nodeId);
       }
       // Writes may be waiting, so the pauses grow slowly.
-      if (!isEnough()) await backOff(host, limits, attempt / 4);
+      if (!isEnough()) await backOff(control.peers, limits, attempt / 4);
     }
   };
   // A silent node must not hold the others up.

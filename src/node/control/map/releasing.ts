@@ -9,25 +9,28 @@ import { changeOf, isRetired } from '../../../cluster/partition-map.ts';
 import { lastTerm, termAt } from '../../../raft/log.ts';
 import { compactLog, leaveGroup } from '../../../raft/raft.ts';
 import { emptyConfState } from '../../../raft/types.ts';
-import { type Host, hearsLeader, nowMs } from '../../host.ts';
+import { earlierMember } from '../../peers/features.ts';
 import { failCallers, failCallersOfRemoved } from '../../replica/loop/failure.ts';
+import { observeMassEvent } from '../../replica/mass-events.ts';
 import { noReplica, outcomeUnknown } from '../../replica/proposals/errors.ts';
 import { failProposals } from '../../replica/proposals/proposals.ts';
 import { partitionMoved } from '../../replica/ranges/fence.ts';
 import { isLending } from '../../replica/ranges/loans.ts';
 import { dependentTarget } from '../../replica/ranges/merging.ts';
 import { emptyMachine } from '../../replica/ranges/range-machine.ts';
+import { hearsLeader } from '../../replica/replicas.ts';
 import { noteCheckpoint } from '../../replica/snapshots/checkpoints.ts';
 import { endSnapshotReceive } from '../../replica/snapshots/receiving.ts';
 import { wantSnapshotFrom } from '../../replica/snapshots/snapshots.ts';
 import { sweepSnapshots } from '../../replica/snapshots/stored.ts';
 import type { MissedRemoval } from '../../replica/state/leadership.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
-import { firstRangeState, type RangeState } from '../../replica/state/ranges.ts';
+import { hasReplica, isLogDropped, type Partition } from '../../replica/state/partition.ts';
+import { firstRangeState } from '../../replica/state/ranges.ts';
 import { enqueueBase } from '../../replica/storage/queue.ts';
 import { guard } from '../../replica/turns.ts';
+import { nowMs } from '../../shared/context.ts';
+import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 import { encodeDescriptor } from '../../shared/formats/snapshot-descriptor.ts';
-import { observeMassEvent } from '../../shared/mass-events.ts';
 import {
   backgroundCall,
   type Call,
@@ -36,7 +39,8 @@ import {
   pause,
   roundTripLimits,
 } from '../members/leader-calls.ts';
-import { earlierMember, refreshMap } from './committing.ts';
+import type { Control } from '../state/context.ts';
+import { refreshMap } from './committing.ts';
 
 /** Replicas whose leaders are asked at a time. */
 const doubtedMax = 16;
@@ -53,33 +57,33 @@ const releasedData = encodeDescriptor({
 });
 
 /** Finds the replicas that were removed, whether or not they have heard of it. Called once per election timeout. */
-export function releaseStrays(host: Host): void {
-  const { doubted } = host.mapWork;
+export function releaseStrays(control: Control): void {
+  const { doubted } = control.mapWork;
   const due: Partition[] = [];
   // The others sleep, which only members with a leader do, or have no data.
-  for (const partition of host.watched) {
+  for (const partition of control.replicas.watched) {
     const { ranging } = partition;
-    ranging.strayRounds = isStray(host, partition) ? ranging.strayRounds + 1 : 0;
+    ranging.strayRounds = isStray(control, partition) ? ranging.strayRounds + 1 : 0;
     if (ranging.strayRounds >= strayRoundsMin && !doubted.has(partition)) due.push(partition);
   }
   due.sort((a, b) => b.ranging.strayRounds - a.ranging.strayRounds);
-  for (const partition of due.slice(0, doubtedMax - doubted.size)) void examine(host, partition);
+  for (const partition of due.slice(0, doubtedMax - doubted.size)) void examine(control, partition);
 }
 
 /** Whether this node has a replica that leads, or hears from a leader. */
-function isLed(host: Host, partition: Partition): boolean {
-  return hasReplica(partition) && hearsLeader(host, partition);
+function isLed(control: Control, partition: Partition): boolean {
+  return hasReplica(partition) && hearsLeader(control.replicas, partition);
 }
 
-function isStray(host: Host, partition: Partition): boolean {
+function isStray(control: Control, partition: Partition): boolean {
   const { id, raft, ranging } = partition;
-  if (isLed(host, partition) || (id !== 0 && !host.map.entries.has(id))) return false;
+  if (isLed(control, partition) || (id !== 0 && !control.cluster.map.entries.has(id))) return false;
   if (ranging.applied.isReleased || partition.stopped !== undefined) return false;
-  if (mayRelease(host, partition)) return hasReplica(partition) || raft.log.lastIndex > 0;
-  return hasReplica(partition) && earlierMember(host) === undefined;
+  if (mayRelease(control, partition)) return hasReplica(partition) || raft.log.lastIndex > 0;
+  return hasReplica(partition) && earlierMember(control.peers) === undefined;
 }
 
-function mayRelease({ map }: Host, { id, machine }: Partition): boolean {
+function mayRelease({ cluster: { map } }: Control, { id, machine }: Partition): boolean {
   // Without snapshots, nothing could bring it back.
   if (id === 0 || machine?.snapshot === undefined) return false;
   // Earlier releases could not bring a released replica back. A restored cluster may balance at version 0.
@@ -87,27 +91,32 @@ function mayRelease({ map }: Host, { id, machine }: Partition): boolean {
 }
 
 /** Never rejects: without an answer, the replica stays and is examined again. */
-async function examine(host: Host, partition: Partition): Promise<void> {
+async function examine(control: Control, partition: Partition): Promise<void> {
   const { log } = partition.raft;
   const end = { lastIndex: log.lastIndex, lastTerm: lastTerm(log) };
-  host.mapWork.doubted.add(partition);
+  control.mapWork.doubted.add(partition);
   try {
-    const call = { host, limits: roundTripLimits(backgroundCall(host)), isChanging: false };
+    const call = { control, limits: roundTripLimits(backgroundCall(control)), isChanging: false };
     const found = await findRemoval(call, partition);
     if (found === undefined) return;
     // An unfinished split or merge may count on this replica's state.
-    await refreshMap(host, call.limits);
-    if (isRetired(host.map, partition.id) || changeOf(host.map, partition.id) !== undefined) return;
-    if (isLending(host, partition) || host.state !== 'running') return;
+    await refreshMap(control, call.limits);
+    if (
+      isRetired(control.cluster.map, partition.id) ||
+      changeOf(control.cluster.map, partition.id) !== undefined
+    )
+      return;
+    if (isLending(control.replicas, partition) || control.node.state !== 'running') return;
     // If its log has grown, it was added again.
     if (log.lastIndex !== end.lastIndex || lastTerm(log) !== end.lastTerm) return;
-    if (!mayRelease(host, partition)) noteMissedRemoval(host, partition, found, end);
-    else if (isAtRest(partition)) guard(host, partition, () => release(host, partition));
+    if (!mayRelease(control, partition)) noteMissedRemoval(control, partition, found, end);
+    else if (isAtRest(partition))
+      guard(control.replicas, partition, () => release(control, partition));
   } catch (error) {
-    if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
+    if (!isKommanderError(error)) control.replicas.loop.stopPartition(partition, error);
   } finally {
     partition.ranging.strayRounds = 0;
-    host.mapWork.doubted.delete(partition);
+    control.mapWork.doubted.delete(partition);
   }
 }
 
@@ -117,7 +126,8 @@ async function findRemoval(call: Call, partition: Partition): Promise<Found | un
   for (let settles = false; ; settles = true) {
     const found = await findMembers(call, partition, { settles });
     const { voters, learners, isJoint, isSettled } = found;
-    if (isJoint || [...voters, ...learners].includes(call.host.settings.nodeId)) return undefined;
+    if (isJoint || [...voters, ...learners].includes(call.control.settings.nodeId))
+      return undefined;
     if (isSettled) return found;
     if (settles) await pause(call, partition, 'the members are not settled');
   }
@@ -128,7 +138,7 @@ async function findRemoval(call: Call, partition: Partition): Promise<Found | un
  * has missed to those.
  */
 function noteMissedRemoval(
-  host: Host,
+  control: Control,
   partition: Partition,
   { voters, learners }: Found,
   end: Omit<MissedRemoval, 'members'>,
@@ -136,14 +146,14 @@ function noteMissedRemoval(
   const members = [...voters, ...learners];
   partition.membership.missedRemoval = { ...end, members };
   const fields = { partitionId: partition.id, members };
-  observeMassEvent(host, { level: 'info', name: 'replica-found-removed', fields });
-  dismissCallers(host, partition);
+  observeMassEvent(control.replicas, { level: 'info', name: 'replica-found-removed', fields });
+  dismissCallers(control, partition);
 }
 
 /** Those that wait for a leader too: none will turn to this replica. */
-function dismissCallers(host: Host, partition: Partition): void {
-  failCallersOfRemoved(host, partition);
-  partition.leadership.waits.fail(noReplica(host, partition));
+function dismissCallers(control: Control, partition: Partition): void {
+  failCallersOfRemoved(control.replicas, partition);
+  partition.leadership.waits.fail(noReplica(control.replicas, partition));
 }
 
 function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
@@ -152,7 +162,7 @@ function isAtRest({ raft, applying, snapshots, storage, retention }: Partition):
   return retention.holds.size === 0 && applying.lastApplied === raft.log.commitIndex;
 }
 
-function release(host: Host, partition: Partition): void {
+function release(control: Control, partition: Partition): void {
   const { raft } = partition;
   const { lastApplied: index } = partition.applying;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
@@ -161,49 +171,49 @@ function release(host: Host, partition: Partition): void {
   partition.snapshots.latest = undefined;
   // The state machine is emptied when this base is durable.
   const base = { index, term, confState: emptyConfState, data: releasedData };
-  enqueueBase(host, partition, { base, compactThroughIndex: index });
+  enqueueBase(control.replicas, partition, { base, compactThroughIndex: index });
   compactLog(raft, index);
   partition.pages.clear();
-  noteCheckpoint(host, partition, index);
-  dismissCallers(host, partition);
+  noteCheckpoint(control.replicas, partition, index);
+  dismissCallers(control, partition);
 }
 
 /** Deletes the partitions that have left the map, step by step. Called at every tick. */
-export function dropRetired(host: Host): void {
-  for (const partition of host.mapWork.retired) {
+export function dropRetired(control: Control): void {
+  for (const partition of control.replicas.ranges.retired) {
     const { storage, applying, snapshots } = partition;
     const isBusy = storage.requests > 0 || applying.isBusy || snapshots.taking !== undefined;
-    if (host.partitions.has(partition.id)) {
+    if (control.replicas.partitions.has(partition.id)) {
       // The source of a merge that is just storing its final state spares its target a transfer.
-      if (isBusy && host.map.mergedIds.includes(partition.id)) continue;
-      if (dependentTarget(host, partition) !== undefined) continue;
-      if (isLending(host, partition)) continue;
-      if (isSealAwaited(host, partition)) {
-        wantSnapshotFrom(host, partition, partition.ranging.sinceIndex);
+      if (isBusy && control.cluster.map.mergedIds.includes(partition.id)) continue;
+      if (dependentTarget(control.replicas, partition) !== undefined) continue;
+      if (isLending(control.replicas, partition)) continue;
+      if (isSealAwaited(control, partition)) {
+        wantSnapshotFrom(control.replicas, partition, partition.ranging.sinceIndex);
         continue;
       }
-      stopRetired(host, partition);
+      stopRetired(control, partition);
     }
     if (!isLogDropped(partition)) {
-      if (!hasSealedBase(partition) || !isLogRead(host, partition)) dropLog(host, partition);
+      if (!hasSealedBase(partition) || !isLogRead(control, partition)) dropLog(control, partition);
     } else if (!isBusy) {
-      host.mapWork.retired.delete(partition);
-      void dropState(host, partition);
+      control.replicas.ranges.retired.delete(partition);
+      void dropState(control, partition);
     }
   }
 }
 
-function stopRetired(host: Host, partition: Partition): void {
+function stopRetired(control: Control, partition: Partition): void {
   const { id } = partition;
-  const gone = host.map.mergedIds.includes(id)
+  const gone = control.cluster.map.mergedIds.includes(id)
     ? partitionMoved(id)
-    : unknownPartition(host.map, id);
-  host.partitions.delete(id);
+    : unknownPartition(control.cluster.map, id);
+  control.replicas.partitions.delete(id);
   partition.stopped = gone;
   const unknown = outcomeUnknown(partition, 'the partition no longer exists');
-  failProposals(host, partition, unknown, gone);
+  failProposals(control.replicas, partition, unknown, gone);
   partition.membership.waits.fail(unknown);
-  failCallers(host, partition, gone);
+  failCallers(control.replicas, partition, gone);
   endSnapshotReceive(partition);
   partition.snapshots.latest = undefined;
 }
@@ -213,22 +223,20 @@ function hasSealedBase({ storage }: Partition): boolean {
   return storage.durableBase?.range?.sealedFor !== undefined;
 }
 
-function isSealAwaited(host: Host, partition: Partition): boolean {
+function isSealAwaited(control: Control, partition: Partition): boolean {
   if (partition.ranging.applied.sealedFor === undefined || partition.stopped !== undefined)
     return false;
-  return !hasSealedBase(partition) && isLogRead(host, partition);
+  return !hasSealedBase(partition) && isLogRead(control, partition);
 }
 
 /** Whether feeds may still want the end of a merged partition. */
-function isLogRead(host: Host, { retention, feeding }: Partition): boolean {
-  return retention.holds.size > 0 || (feeding !== undefined && nowMs(host) < feeding.keptUntilMs);
+function isLogRead(control: Control, { retention, feeding }: Partition): boolean {
+  return (
+    retention.holds.size > 0 || (feeding !== undefined && nowMs(control) < feeding.keptUntilMs)
+  );
 }
 
-export function isLogDropped({ storage, raft }: Partition): boolean {
-  return storage.baseIndex > raft.log.lastIndex;
-}
-
-function dropLog(host: Host, partition: Partition): void {
+function dropLog(control: Control, partition: Partition): void {
   const { raft } = partition;
   // A store cannot forget a partition, so this base remains of it.
   const base = {
@@ -237,18 +245,18 @@ function dropLog(host: Host, partition: Partition): void {
     confState: emptyConfState,
     data: releasedData,
   };
-  enqueueBase(host, partition, { base, resetLog: true });
+  enqueueBase(control.replicas, partition, { base, resetLog: true });
 }
 
 /** Never rejects. What is left of its snapshots goes at the next start. */
-async function dropState(host: Host, partition: Partition): Promise<void> {
+async function dropState(control: Control, partition: Partition): Promise<void> {
   const { snapshots } = partition;
   await snapshots.receiving;
-  if (host.state !== 'running') return;
+  if (control.node.state !== 'running') return;
   if (snapshots.draft !== undefined) snapshots.names.add(snapshots.draft);
-  sweepSnapshots(host, partition);
-  await emptyMachine(host, partition).catch((error: unknown) => {
-    host.observe({
+  sweepSnapshots(control.replicas, partition);
+  await emptyMachine(control.replicas, partition).catch((error: unknown) => {
+    control.observe({
       level: 'error',
       name: 'replica-not-released',
       fields: { partitionId: partition.id, error },

@@ -3,18 +3,19 @@
 
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, partitionOf } from '../../host.ts';
-import { instanceOf } from '../../services/typed/machine.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import { partitionOf } from '../../replica/replicas.ts';
+import type { Control } from '../state/context.ts';
 
 /** Judges by this node's option `stateMachine`, which is asked on trial for a target that is still to be made. @throws PARTITION_REFUSED */
 export function checkSameMachine(
-  host: Host,
+  control: Control,
   { sourceId, targetId }: Readonly<Record<'sourceId' | 'targetId', PartitionId>>,
 ): void {
-  const source = instanceOf(partitionOf(host, sourceId).machine);
-  const known = host.partitions.get(targetId);
+  const source = instanceOf(partitionOf(control.replicas, sourceId).machine);
+  const known = control.replicas.partitions.get(targetId);
   const target =
-    known === undefined ? source && host.settings.stateMachine?.(targetId) : known.machine;
+    known === undefined ? source && control.settings.stateMachine?.(targetId) : known.machine;
   if (instanceOf(target)?.machine !== source?.machine)
     throw partitionRefused(
       sourceId,

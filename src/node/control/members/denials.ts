@@ -4,9 +4,9 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { type PeerMessage, Role } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { rejectForgetful } from '../formation/genesis.ts';
+import type { Control } from '../state/context.ts';
 
 /**
  * Ticks with a denial, and no acknowledgement between them, until the replica is taken for one that has forgotten. Late
@@ -16,7 +16,7 @@ const denialsMax = 8;
 
 /** Called for each message of a peer before the core handles it. */
 export function noteDenial(
-  host: Host,
+  control: Control,
   { raft, membership: { denials } }: Partition,
   from: NodeId,
   message: PeerMessage,
@@ -35,10 +35,10 @@ export function noteDenial(
     progress.matchIndex === message.index;
   if (!isDenial) return;
   const last = denials.get(from);
-  if (last?.tick === host.tickCount) return;
+  if (last?.tick === control.node.tickCount) return;
   const count = (last?.count ?? 0) + 1;
-  denials.set(from, { count, tick: host.tickCount });
+  denials.set(from, { count, tick: control.node.tickCount });
   if (count < denialsMax) return;
   denials.delete(from);
-  rejectForgetful(host, from);
+  rejectForgetful(control, from);
 }

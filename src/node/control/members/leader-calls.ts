@@ -6,7 +6,6 @@ import { unknownPartition } from '../../../cluster/map-commands.ts';
 import type { PartitionMembers } from '../../../cluster/member-plan.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
-import { type Host, leaderNode, nowMs } from '../../host.ts';
 import {
   answerAsLeader,
   answerIn,
@@ -15,21 +14,24 @@ import {
   type LeaderQuestion,
 } from '../../replica/leadership/members-answer.ts';
 import { sendProposal } from '../../replica/proposals/proposals.ts';
+import { leaderNode } from '../../replica/replicas.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { systemProposal } from '../../replica/state/proposals.ts';
+import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
+import { formingReason } from '../../shared/forming-reason.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
-import { formingReason } from '../formation/waiting.ts';
+import type { Control } from '../state/context.ts';
 
 /** A running call. */
 export interface Call {
-  readonly host: Host;
+  readonly control: Control;
   readonly limits: WaitLimits;
   /** Before that, the partitions are only asked for their members. */
   readonly isChanging: boolean;
 }
 
-type Limited = Pick<Call, 'host' | 'limits'>;
+type Limited = Pick<Call, 'control' | 'limits'>;
 
 /** The present members, and the node that leads them. */
 export interface Found extends Pick<PartitionMembers, 'partitionId'>, LeaderAnswer {
@@ -40,25 +42,28 @@ export interface Found extends Pick<PartitionMembers, 'partitionId'>, LeaderAnsw
 const backgroundElections = 10;
 
 /** A call that the node makes by itself. */
-export function backgroundCall(host: Host, signal?: AbortSignal): Call {
-  const { tickMs, electionTicks } = host.settings;
-  const deadlineMs = nowMs(host) + backgroundElections * tickMs * electionTicks;
-  return { host, limits: { deadlineMs, signal }, isChanging: true };
+export function backgroundCall(control: Control, signal?: AbortSignal): Call {
+  const { tickMs, electionTicks } = control.settings;
+  const deadlineMs = nowMs(control) + backgroundElections * tickMs * electionTicks;
+  return { control, limits: { deadlineMs, signal }, isChanging: true };
 }
 
 /** The limits of one write within the call. */
 export function writeLimits(call: Limited): WaitLimits {
-  return within(call, call.host.settings.proposalTimeoutMs);
+  return within(call, call.control.settings.proposalTimeoutMs);
 }
 
 /** The limits of one question within the call. */
 export function roundTripLimits(call: Limited): WaitLimits {
-  const { tickMs, electionTicks } = call.host.settings;
+  const { tickMs, electionTicks } = call.control.settings;
   return within(call, 2 * tickMs * electionTicks);
 }
 
-function within({ host, limits: { deadlineMs, signal } }: Limited, timeoutMs: number): WaitLimits {
-  return { deadlineMs: Math.min(deadlineMs, nowMs(host) + timeoutMs), signal };
+function within(
+  { control, limits: { deadlineMs, signal } }: Limited,
+  timeoutMs: number,
+): WaitLimits {
+  return { deadlineMs: Math.min(deadlineMs, nowMs(control) + timeoutMs), signal };
 }
 
 export const moreSteps = 'not all steps are made';
@@ -73,23 +78,24 @@ export async function findMembers(
   partition: Partition,
   options: { readonly missing?: string | undefined; readonly settles?: boolean } = {},
 ): Promise<Found> {
-  const { host } = call;
+  const { control } = call;
   const { missing = moreSteps, settles = false } = options;
   let hint: NodeId | undefined;
   for (let attempt = 0; ; attempt++) {
-    const peers = [...host.reachable].sort();
+    const peers = [...control.peers.reachable].sort();
     // A node that was removed may know an earlier leader for ever, so every other question goes to somebody else.
-    const known = attempt % 2 === 0 ? likelyLeader(host, partition) : undefined;
+    const known = attempt % 2 === 0 ? likelyLeader(control, partition) : undefined;
     const asked = hint ?? known ?? peers[Math.floor(attempt / 2) % peers.length];
-    checkRunning(host);
-    if (isRetired(host.map, partition.id)) throw unknownPartition(host.map, partition.id);
+    checkRunning(control);
+    if (isRetired(control.cluster.map, partition.id))
+      throw unknownPartition(control.cluster.map, partition.id);
     const heard =
       asked === undefined
         ? { reason: 'no other node is connected' }
         : await askLeader(call, partition, asked, { settles, successor: undefined });
     if (!hasReplica(partition))
       partition.leadership.found =
-        'voters' in heard && asked !== host.settings.nodeId ? asked : undefined;
+        'voters' in heard && asked !== control.settings.nodeId ? asked : undefined;
     if ('voters' in heard) return heard;
     if (call.isChanging && attempt === 0 && isOver(call)) throw timedOut(call, partition, missing);
     hint = heard.leader;
@@ -98,10 +104,11 @@ export async function findMembers(
   }
 }
 
-function likelyLeader(host: Host, partition: Partition): NodeId | undefined {
+function likelyLeader(control: Control, partition: Partition): NodeId | undefined {
   const { found } = partition.leadership;
-  const isBetter = !hasReplica(partition) && found !== undefined && host.reachable.has(found);
-  return isBetter ? found : leaderNode(host, partition);
+  const isBetter =
+    !hasReplica(partition) && found !== undefined && control.peers.reachable.has(found);
+  return isBetter ? found : leaderNode(control.replicas, partition);
 }
 
 /** Why a node did not tell the members, and which leader it knows. */
@@ -117,16 +124,20 @@ export async function askLeader(
   asked: NodeId,
   question: LeaderQuestion,
 ): Promise<Found | NoAnswer> {
-  const { host } = call;
+  const { control } = call;
   const limits = roundTripLimits(call);
   let response: ProposeResponseItem;
   try {
-    if (asked === host.settings.nodeId)
-      return foundAt(asked, partition, await answerAsLeader(host, partition, question, limits));
+    if (asked === control.settings.nodeId)
+      return foundAt(
+        asked,
+        partition,
+        await answerAsLeader(control.replicas, partition, question, limits),
+      );
     response = await waited<ProposeResponseItem>(limits, (wait) => {
       const data = encodeLeaderQuestion(question);
       sendProposal(
-        host,
+        control.replicas,
         partition,
         systemProposal(systemTypes.members, data, { kind: 'response', wait }),
         asked,
@@ -168,23 +179,23 @@ export function passing(error: unknown): KommanderError {
  * @throws ABORTED, NODE_CLOSED
  */
 export async function pause(call: Call, partition: Partition, reason: string): Promise<void> {
-  const { host, limits } = call;
-  const { tickMs, electionTicks, clock } = host.settings;
-  const restMs = Math.max(0, limits.deadlineMs - nowMs(host));
+  const { control, limits } = call;
+  const { tickMs, electionTicks, clock } = control.settings;
+  const restMs = Math.max(0, limits.deadlineMs - nowMs(control));
   const pauseMs = Math.min(restMs, Math.max(tickMs, (tickMs * electionTicks) / 10));
   await waited<void>(limits, (wait) => {
     clock.setTimer(pauseMs, () => wait.succeed());
   });
   if (isOver(call)) throw timedOut(call, partition, reason);
-  checkRunning(host);
+  checkRunning(control);
 }
 
 /** A node that has stopped has no timer any more, which would end a wait. */
-function checkRunning(host: Host): void {
-  const { nodeId } = host.settings;
-  if (host.state === 'forming' || host.state === 'running') return;
+function checkRunning(control: Control): void {
+  const { nodeId } = control.settings;
+  if (control.node.state === 'forming' || control.node.state === 'running') return;
   throw (
-    host.failure ??
+    control.node.failure ??
     new KommanderError('this node closes; what was done stays, call another node to continue', {
       code: 'NODE_CLOSED',
       details: { nodeId },
@@ -192,20 +203,20 @@ function checkRunning(host: Host): void {
   );
 }
 
-export function isOver({ host, limits }: Call): boolean {
-  return nowMs(host) >= limits.deadlineMs;
+export function isOver({ control, limits }: Call): boolean {
+  return nowMs(control) >= limits.deadlineMs;
 }
 
 export function timedOut(
-  { host, isChanging }: Call,
+  { control, isChanging }: Call,
   { id }: Partition,
   reason: string,
 ): KommanderError {
-  const lost = [...host.replicaIds.keys()].filter(
-    (nodeId) => nodeId !== host.settings.nodeId && !host.reachable.has(nodeId),
+  const lost = [...control.peers.replicaIds.keys()].filter(
+    (nodeId) => nodeId !== control.settings.nodeId && !control.peers.reachable.has(nodeId),
   );
   const why =
-    formingReason(host) ??
+    formingReason(control) ??
     (lost.length === 0
       ? reason
       : `${lost.join(', ')} cannot be reached, and a majority of the voters must run`);

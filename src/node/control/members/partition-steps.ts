@@ -18,9 +18,9 @@ import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { partitionOf } from '../../host.ts';
 import { membershipProposal } from '../../replica/leadership/membership.ts';
 import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import type { SetMembersResult } from '../../shared/api/node.ts';
 import { waited } from '../../shared/wait.ts';
@@ -107,17 +107,17 @@ export async function changeWithNewPartitions(
   goal: Goal,
   isMeant: (partitionId: PartitionId) => boolean = () => true,
 ): Promise<PartitionSteps> {
-  const { host } = call;
+  const { control } = call;
   const done = new Set<PartitionId>();
   const rounds: PartitionSteps[] = [];
   for (let { partitions } = goal; partitions.length > 0; ) {
     rounds.push(await changePartitions(call, { ...goal, partitions }));
     for (const { id } of partitions) done.add(id);
-    await refreshMap(host, call.limits).catch((error: unknown) => {
-      throw timedOut(call, partitionOf(host, 0), passing(error).message);
+    await refreshMap(control, call.limits).catch((error: unknown) => {
+      throw timedOut(call, partitionOf(control.replicas, 0), passing(error).message);
     });
-    const rest = partitionIdsOf(host.map).filter((id) => !done.has(id) && isMeant(id));
-    partitions = rest.map((id) => partitionOf(host, id));
+    const rest = partitionIdsOf(control.cluster.map).filter((id) => !done.has(id) && isMeant(id));
+    partitions = rest.map((id) => partitionOf(control.replicas, id));
   }
   return joinedSteps(rounds);
 }
@@ -155,15 +155,17 @@ function shownMembers({ partitions, found }: Run): PartitionMembers[] {
 }
 
 function wishesOf(run: Run, found: Found): MemberWishes {
-  const { host, replicaIds } = run;
+  const { control, replicaIds } = run;
   const roles = run.rolesIn?.(found) ?? run.roles;
-  const isMeant = (nodeId: NodeId): boolean => !isRemoved(host.roster, replicaIds.get(nodeId) ?? 0);
+  const isMeant = (nodeId: NodeId): boolean =>
+    !isRemoved(control.cluster.roster, replicaIds.get(nodeId) ?? 0);
   return {
     wanted: new Map([...roles].filter(([nodeId, role]) => role !== 'none' || isMeant(nodeId))),
     // A node with an emptied or outdated directory is connected, but cannot vote.
     isReachable: (nodeId) =>
-      nodeId === host.settings.nodeId ||
-      (host.reachable.has(nodeId) && !host.genesis.unknownDirectories.has(nodeId)),
+      nodeId === control.settings.nodeId ||
+      (control.peers.reachable.has(nodeId) &&
+        !control.cluster.genesis.unknownDirectories.has(nodeId)),
     isCaughtUp: (_, nodeId) => found.caughtUp.includes(nodeId),
   };
 }
@@ -224,7 +226,7 @@ function obstacle(
  */
 function mergeObstacle(run: Run, found: Found, step: MemberStep | undefined): string | undefined {
   if (run.isAlignment || run.leavingVersion !== undefined) return undefined;
-  const change = changeOf(run.host.map, found.partitionId);
+  const change = changeOf(run.control.cluster.map, found.partitionId);
   if (change?.kind !== 'merge' || change.sourceId !== found.partitionId) return undefined;
   const losesVote = step !== undefined && step.voters.length < found.voters.length;
   return losesVote ? `it is being merged into partition ${change.targetId}` : undefined;
@@ -285,8 +287,8 @@ async function tryChange(
   { leader, voters, learners, index }: Found,
   changes: readonly MembershipChange[],
 ): Promise<string | undefined> {
-  const { host } = run;
-  const own = host.settings.nodeId;
+  const { control } = run;
+  const own = control.settings.nodeId;
   const ownLimits = writeLimits(run);
   const request = { changes, plannedAtIndex: index };
   // A replica that is removed may never hear that the change is complete.
@@ -296,20 +298,20 @@ async function tryChange(
   try {
     if (leader === own || (hasReplica(partition) && isStaying)) {
       await waited<MembershipResult>(ownLimits, (wait) => {
-        const proposal = membershipProposal(host, request, {
+        const proposal = membershipProposal(control.replicas, request, {
           origin: { kind: 'membership', wait },
           mayForward: true,
         });
-        submitProposal(host, partition, proposal);
+        submitProposal(control.replicas, partition, proposal);
       });
       return undefined;
     }
     const { refused } = await waited<ProposeResponseItem>(ownLimits, (wait) => {
-      const proposal = membershipProposal(host, request, {
+      const proposal = membershipProposal(control.replicas, request, {
         origin: { kind: 'response', wait },
         mayForward: true,
       });
-      sendProposal(host, partition, proposal, leader);
+      sendProposal(control.replicas, partition, proposal, leader);
     });
     return refused?.message ?? 'the change is not complete';
   } catch (error) {
@@ -331,7 +333,7 @@ async function eachOf(
       try {
         run.found.set(partition.id, await work(partition));
       } catch (error) {
-        if (isRetired(run.host.map, partition.id)) continue;
+        if (isRetired(run.control.cluster.map, partition.id)) continue;
         run.isFailed = true;
         errors.push(error);
       }

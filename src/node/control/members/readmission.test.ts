@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../../host.ts';
+import { hasCaughtUp } from '../../replica/leadership/readmitting.ts';
 import type { Partition } from '../../replica/state/partition.ts';
-import { hasCaughtUp } from './readmission.ts';
 
 test('a learner has not caught up before it has stored the present members', () => {
-  const host = { nodeIds: new Map([[2, 'b']]), reachable: new Set(['b']) } as Host;
+  const host = { nodeIds: new Map([[2, 'b']]), reachable: new Set(['b']) } as unknown as Host;
   const isReadyAt = (matchIndex: number): boolean => {
     const progress = new Map([[2, { state: 'replicate', matchIndex }]]);
-    return hasCaughtUp(host, { raft: { progress, confIndex: 9 } } as Partition, 2, 5);
+    return hasCaughtUp(host.replicas, { raft: { progress, confIndex: 9 } } as Partition, 2, 5);
   };
   assert.deepEqual([5, 8, 9].map(isReadyAt), [false, false, true]);
 });

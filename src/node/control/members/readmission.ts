@@ -8,34 +8,29 @@ import { nextReplicaId, type RosterMember } from '../../../cluster/roster.ts';
 import { encodeReadmission, type Readmission } from '../../../cluster/system-state.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
-import { type ConfState, type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
-import { type Host, nodesOf } from '../../host.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
 import { releaseRefusal } from '../../peers/features.ts';
-import {
-  formerReplicas,
-  isReturning,
-  leftoverRemoval,
-  nextReadmissionStep,
-} from '../../replica/leadership/readmission-step.ts';
+import { formerReplicas } from '../../replica/leadership/readmission-step.ts';
 import type { Partition } from '../../replica/state/partition.ts';
-import { markDirty } from '../../replica/turns.ts';
 import type { ReadmissionResult } from '../../shared/api/node.ts';
 import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
+import type { Control } from '../state/context.ts';
 
 /**
  * The readmission to commit in partition 0; undefined if the member's current directory was already readmitted.
  *
  * @throws INVALID_ARGUMENT, UNKNOWN_NODE, READMISSION_REFUSED
  */
-export function readmissionOf(host: Host, nodeId: NodeId): Readmission | undefined {
-  const member = memberOf(host, nodeId);
-  if (nodeId === host.settings.nodeId)
+export function readmissionOf(control: Control, nodeId: NodeId): Readmission | undefined {
+  const member = memberOf(control, nodeId);
+  if (nodeId === control.settings.nodeId)
     throw refused(nodeId, 'a node cannot readmit itself; send the request to another node');
-  const nonce = host.rosterWork.emptied.get(nodeId);
+  const nonce = control.rosterWork.emptied.get(nodeId);
   const directory =
-    nonce === undefined ? host.genesis.unknownDirectories.get(nodeId) : { nonce, isEmpty: true };
+    nonce === undefined
+      ? control.cluster.genesis.unknownDirectories.get(nodeId)
+      : { nonce, isEmpty: true };
   if (directory === undefined) {
     if (member.replicaId !== member.firstReplicaId) return undefined;
     throw refused(
@@ -49,7 +44,9 @@ export function readmissionOf(host: Host, nodeId: NodeId): Readmission | undefin
       'its directory contains old data; empty the directory, start the node (with --join, if it formed the cluster alone), then try again',
     );
   }
-  const refusal = host.reachable.has(nodeId) ? releaseRefusal(host, nodeId) : undefined;
+  const refusal = control.peers.reachable.has(nodeId)
+    ? releaseRefusal(control.peers, nodeId)
+    : undefined;
   if (refusal !== undefined) throw refused(nodeId, refusal);
   // The readmission is committed, but the node does not know it yet.
   if (member.nonce === directory.nonce) return undefined;
@@ -65,11 +62,11 @@ export function readmissionPayload(readmission: Readmission): OutgoingPayload {
  * directory
  */
 export function readmissionResult(
-  host: Host,
+  control: Control,
   nodeId: NodeId,
   readmission: Readmission | undefined,
 ): ReadmissionResult {
-  const { replicaId, nonce } = memberOf(host, nodeId);
+  const { replicaId, nonce } = memberOf(control, nodeId);
   if (readmission !== undefined && nonce !== readmission.nonce) {
     throw refused(
       nodeId,
@@ -79,8 +76,8 @@ export function readmissionResult(
   return { nodeId, replicaId };
 }
 
-function memberOf(host: Host, nodeId: NodeId): RosterMember {
-  const { members } = host.roster;
+function memberOf(control: Control, nodeId: NodeId): RosterMember {
+  const { members } = control.cluster.roster;
   const member = members.find((each) => each.nodeId === nodeId);
   if (member !== undefined) return member;
   const names = members.map((each) => each.nodeId).join(', ');
@@ -90,49 +87,6 @@ function memberOf(host: Host, nodeId: NodeId): RosterMember {
   });
 }
 
-/** On the leader, takes the partition's next readmission step. Called once per election timeout. */
-export function advanceReadmissions(host: Host, partition: Partition): void {
-  const { raft } = partition;
-  const committedBefore = partition.membership.readmissionCommitIndex;
-  partition.membership.readmissionCommitIndex =
-    raft.role === Role.leader ? raft.log.commitIndex : undefined;
-  if (committedBefore === undefined || partition.membership.readmissionCommitIndex === undefined)
-    return;
-  const isCaughtUp = (replica: ReplicaId): boolean =>
-    hasCaughtUp(host, partition, replica, committedBefore);
-  const change =
-    leftoverRemoval(raft.confState, host.roster) ??
-    nextReadmissionStep(raft.confState, host.replicaIds.values(), isCaughtUp);
-  if (change === undefined || confChangeRefusal(raft, change) !== undefined) return;
-  // If a change of leader drops this entry, the next leader proposes it again.
-  proposeConfChange(raft, change);
-  markDirty(host, partition);
-}
-
-/**
- * Whether a learner can become a voter without delaying writes: it is connected and has received, within one election
- * timeout, everything that was committed before (dissertation 4.2.1).
- */
-export function hasCaughtUp(
-  host: Host,
-  { raft }: Partition,
-  replica: ReplicaId,
-  committedBefore: LogIndex,
-): boolean {
-  const progress = raft.progress.get(replica);
-  const nodeId = host.nodeIds.get(replica);
-  if (progress === undefined || nodeId === undefined || !host.reachable.has(nodeId)) return false;
-  // A voter that does not know the present members could not be elected, nor tell whose votes it needs.
-  const neededIndex = Math.max(committedBefore, raft.confIndex);
-  return progress.state === 'replicate' && progress.matchIndex >= neededIndex;
-}
-
-/** The nodes that are learners only until their readmission is complete. */
-export function returningNodes(host: Host, conf: Pick<ConfState, 'voters' | 'learners'>): NodeId[] {
-  const returning = [...host.replicaIds.values()].filter((replica) => isReturning(conf, replica));
-  return nodesOf(host, returning);
-}
-
 /** The partitions in which a member is a voter, a learner or being readmitted. */
 export interface MemberParts {
   readonly voterOf: readonly PartitionId[];
@@ -140,8 +94,12 @@ export interface MemberParts {
   readonly readmittingIn: readonly PartitionId[];
 }
 
-export function partsOf(host: Host, nodeId: NodeId, partitions: readonly Partition[]): MemberParts {
-  const replicaId = host.replicaIds.get(nodeId) ?? 0;
+export function partsOf(
+  control: Control,
+  nodeId: NodeId,
+  partitions: readonly Partition[],
+): MemberParts {
+  const replicaId = control.peers.replicaIds.get(nodeId) ?? 0;
   const isIn = (list: (partition: Partition) => readonly ReplicaId[]): PartitionId[] =>
     partitions.filter((each) => list(each).includes(replicaId)).map(({ id }) => id);
   return {

@@ -14,13 +14,14 @@ import {
 import { checkedWanted, rolesAmong, type WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, partitionOf } from '../../host.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type { SetMembersResult } from '../../shared/api/node.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import { changePlaced, placedGoal } from '../balance/placing.ts';
 import { refreshMap } from '../map/committing.ts';
 import { checkUpgraded, commitRoster, refreshRoster } from '../roster/committing.ts';
+import type { Control } from '../state/context.ts';
 import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
 import {
   changePartitions,
@@ -42,44 +43,51 @@ type Roles = ReadonlyMap<NodeId, WantedRole>;
  * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, MEMBERSHIP_REFUSED, NO_LEADER nothing was changed
  * @throws MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED what was done stays
  */
-export async function setMembers(host: Host, request: SetMembersCall): Promise<SetMembersResult> {
+export async function setMembers(
+  control: Control,
+  request: SetMembersCall,
+): Promise<SetMembersResult> {
   const wanted = checkedWanted(request.wanted);
-  const partitions = request.partitionIds.map((id) => partitionOf(host, id));
+  const partitions = request.partitionIds.map((id) => partitionOf(control.replicas, id));
   const removes = wanted.removesOthers || [...wanted.named.values()].includes('removed');
-  const isForAll = partitions.length > host.map.entries.size;
+  const isForAll = partitions.length > control.cluster.map.entries.size;
   if (removes && !isForAll)
     throw badArgument(
       'partitions',
       "a node is removed from all of them; the role 'none' takes it out of some",
     );
-  const call: Call = { host, limits: request, isChanging: true };
+  const call: Call = { control, limits: request, isChanging: true };
   // A partition without a leader is found out soon, before anything is changed.
-  const asking: Call = { host, limits: writeLimits(call), isChanging: false };
-  const hasUnknown = [...wanted.named.keys()].some((nodeId) => !host.replicaIds.has(nodeId));
+  const asking: Call = { control, limits: writeLimits(call), isChanging: false };
+  const hasUnknown = [...wanted.named.keys()].some(
+    (nodeId) => !control.peers.replicaIds.has(nodeId),
+  );
   if (removes || hasUnknown) await refreshRoster(asking);
   const roles = rolesAmong(
     wanted,
-    host.roster.members.map(({ nodeId }) => nodeId),
+    control.cluster.roster.members.map(({ nodeId }) => nodeId),
   );
-  const leaving = host.roster.members.filter(({ nodeId }) => roles.get(nodeId) === 'removed');
+  const leaving = control.cluster.roster.members.filter(
+    ({ nodeId }) => roles.get(nodeId) === 'removed',
+  );
   const removed = leaving.map(({ nodeId }) => nodeId);
-  if (removed.length > 0) checkUpgraded(host, removed);
+  if (removed.length > 0) checkUpgraded(control, removed);
   const exact: Goal = {
     partitions,
-    replicaIds: new Map(host.replicaIds),
+    replicaIds: new Map(control.peers.replicaIds),
     roles: new Map(
       [...roles].map(([nodeId, role]) => [nodeId, role === 'removed' ? 'none' : role]),
     ),
   };
   // A placement that was just committed counts too.
-  if (isForAll && roles.size > 0) await refreshMap(host, asking.limits);
+  if (isForAll && roles.size > 0) await refreshMap(control, asking.limits);
   const goal = isForAll ? await placedGoal(asking, exact) : exact;
   const plan = await planPartitions(asking, goal);
   if (request.isPlan) return { ...plan, removed };
   try {
     await awaitJoins(call, roles);
     const marked = await markLeaving(call, roles, leaving);
-    const leavingVersion = marked.length === 0 ? undefined : host.roster.version;
+    const leavingVersion = marked.length === 0 ? undefined : control.cluster.roster.version;
     const change = isForAll ? changePlaced : changePartitions;
     const made = await change(call, { ...goal, leavingVersion, keptCounts: keptCounts(plan) });
     await dropLeaving(call, marked);
@@ -101,12 +109,12 @@ function keptCounts({ partitions, steps }: PartitionSteps): Map<PartitionId, num
 
 /** A node that is still getting its replicas would undo another role. */
 async function awaitJoins(call: Call, roles: Roles): Promise<void> {
-  const { host } = call;
+  const { control } = call;
   for (const [nodeId, role] of roles) {
-    while (role !== 'removed' && isJoining(memberNamed(host.roster, nodeId)))
+    while (role !== 'removed' && isJoining(memberNamed(control.cluster.roster, nodeId)))
       await pause(
         call,
-        partitionOf(host, 0),
+        partitionOf(control.replicas, 0),
         `another change is under way: ${nodeId} is still joining`,
       );
   }
@@ -129,7 +137,7 @@ async function markLeaving(
       return isKept(member) ? 'member' : member.phase;
     }),
   );
-  return call.host.roster.members.filter(isLeaving);
+  return call.control.cluster.roster.members.filter(isLeaving);
 }
 
 async function dropLeaving(call: Call, marked: readonly RosterMember[]): Promise<void> {
@@ -141,7 +149,7 @@ async function dropLeaving(call: Call, marked: readonly RosterMember[]): Promise
       // It may have replicas again.
       throw timedOut(
         call,
-        partitionOf(call.host, 0),
+        partitionOf(call.control.replicas, 0),
         `another caller has kept ${nodeId} in the cluster`,
       );
     });
@@ -151,7 +159,7 @@ async function dropLeaving(call: Call, marked: readonly RosterMember[]): Promise
     await commitRoster(call, without);
   } catch (error) {
     // A node that removes itself stops when it has succeeded.
-    if (without(call.host.roster) !== undefined) throw error;
+    if (without(call.control.cluster.roster) !== undefined) throw error;
   }
 }
 

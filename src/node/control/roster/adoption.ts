@@ -11,9 +11,9 @@ import {
   type RosterMember,
 } from '../../../cluster/roster.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
-import { type Host, ownReplicaId } from '../../host.ts';
-import { releasePeer } from '../../lost-peers.ts';
-import { shownMember } from '../../status.ts';
+import { ownReplicaId } from '../../peers/members.ts';
+import { releasePeer } from '../../replica/loop/lost-peers.ts';
+import type { ClusterMember } from '../../shared/api/node.ts';
 import {
   isOtherDirectory,
   noteAdmission,
@@ -22,115 +22,131 @@ import {
 } from '../formation/admissions.ts';
 import { noteAddresses } from '../formation/endpoints.ts';
 import { tellPeers } from '../formation/genesis-message.ts';
+import type { Control } from '../state/context.ts';
 
 /**
  * Takes the roster of another node, unless the cluster does not know that node's directory.
  *
  * @returns false when it is the roster of another cluster with the same id
  */
-export function hearRoster(host: Host, sender: GenesisAcceptance, roster: Roster): boolean {
-  if (!isOfLineage(host, roster)) {
-    refuseRoster(host, sender.nodeId, roster);
+export function hearRoster(control: Control, sender: GenesisAcceptance, roster: Roster): boolean {
+  if (!isOfLineage(control, roster)) {
+    refuseRoster(control, sender.nodeId, roster);
     return false;
   }
-  if (!isRemoved(host.roster, sender.replicaId) && !isOtherDirectory(host, sender))
-    adoptRoster(host, roster);
+  if (!isRemoved(control.cluster.roster, sender.replicaId) && !isOtherDirectory(control, sender))
+    adoptRoster(control, roster);
   return true;
 }
 
-function isOfLineage({ genesis, roster: own }: Host, { version, lineage }: Roster): boolean {
+function isOfLineage(
+  { cluster: { genesis, roster: own } }: Control,
+  { version, lineage }: Roster,
+): boolean {
   if (version === 0 || !genesis.isComplete) return true;
   if (own.version > 0) return own.lineage.join() === lineage.join();
   return [...genesis.admissions.values()].some(({ nonce }) => lineage.includes(nonce));
 }
 
-function refuseRoster(host: Host, peer: NodeId, roster: Roster): void {
+function refuseRoster(control: Control, peer: NodeId, roster: Roster): void {
   // Most likely this node has founded that cluster alone, has lost its disk, and has just founded another one.
-  if (host.replicaIds.size === 1 && memberNamed(roster, host.settings.nodeId) !== undefined) {
-    rejectDirectory(host, peer);
+  if (
+    control.peers.replicaIds.size === 1 &&
+    memberNamed(roster, control.settings.nodeId) !== undefined
+  ) {
+    rejectDirectory(control, peer);
     return;
   }
-  if (host.rosterWork.hasRefusedRoster) return;
-  host.rosterWork.hasRefusedRoster = true;
+  if (control.rosterWork.hasRefusedRoster) return;
+  control.rosterWork.hasRefusedRoster = true;
   const reason = 'it belongs to another cluster that was formed with the same list of members';
-  host.observe({ level: 'error', name: 'roster-refused', fields: { peer, reason } });
+  control.observe({ level: 'error', name: 'roster-refused', fields: { peer, reason } });
 }
 
 /** Takes a committed roster, if it is newer than the known one. */
-export function adoptRoster(host: Host, roster: Roster): void {
+export function adoptRoster(control: Control, roster: Roster): void {
   const { version, members } = roster;
-  if (version <= host.roster.version || hasLeft(host)) return;
-  host.roster = roster;
-  if (hasLeft(host)) host.rosterWork.removedAtTicks.set(host.settings.nodeId, host.tickCount);
-  else adoptMembers(host, roster);
-  storeMembers(host);
+  if (version <= control.cluster.roster.version || hasLeft(control)) return;
+  control.cluster.roster = roster;
+  if (hasLeft(control))
+    control.rosterWork.removedAtTicks.set(control.settings.nodeId, control.node.tickCount);
+  else adoptMembers(control, roster);
+  storeMembers(control);
   const fields = { version, members: members.map(({ nodeId }) => nodeId) };
-  host.observe({ level: 'info', name: 'roster-changed', fields });
-  adviseJoin(host);
-  host.events.emit('rosterChanged', { version, members: members.map(shownMember) });
+  control.observe({ level: 'info', name: 'roster-changed', fields });
+  adviseJoin(control);
+  control.events.emit('rosterChanged', { version, members: members.map(shownMember) });
 }
 
 /** Warns a node that would form a cluster by itself on an empty disk, when the second node has joined it. */
-function adviseJoin(host: Host): void {
-  const { genesis, roster, settings } = host;
+function adviseJoin(control: Control): void {
+  const { genesis, roster } = control.cluster;
+  const { settings } = control;
   const { record } = genesis;
   const isAlone =
     settings.join === undefined ? record.members.length === 1 : settings.bootstrapExpect === 1;
   if (!isAlone || roster.members.length !== 2 || !roster.members.some(isJoining)) return;
   const advice =
     'with its present options, this node would form a new cluster on an empty disk: from now on, start it with the option join (--join) instead';
-  host.observe({ level: 'warn', name: 'join-advised', fields: { advice } });
+  control.observe({ level: 'warn', name: 'join-advised', fields: { advice } });
 }
 
-function adoptMembers(host: Host, roster: Roster): void {
+function adoptMembers(control: Control, roster: Roster): void {
   // Before they are forgotten, so that those who were removed hear of it too.
-  tellPeers(host);
-  for (const [nodeId, replicaId] of host.replicaIds) {
+  tellPeers(control);
+  for (const [nodeId, replicaId] of control.peers.replicaIds) {
     if (!isRemoved(roster, replicaId)) continue;
-    releasePeer(host, nodeId);
-    host.nodeIds.delete(replicaId);
-    forgetMember(host, nodeId);
+    releasePeer(control.replicas, nodeId);
+    control.peers.nodeIds.delete(replicaId);
+    forgetMember(control, nodeId);
   }
   for (const member of roster.members) {
     const { nodeId, replicaId, nonce, endpoint, movedAt } = member;
-    if (!host.replicaIds.has(nodeId)) addMember(host, member);
-    else if (nonce !== undefined) noteAdmission(host, { nodeId, nonce, replicaId });
-    if (endpoint !== undefined && host.endpoints.has(nodeId))
-      noteAddresses(host, [{ nodeId, endpoint, startedAt: movedAt }]);
+    if (!control.peers.replicaIds.has(nodeId)) addMember(control, member);
+    else if (nonce !== undefined) noteAdmission(control, { nodeId, nonce, replicaId });
+    if (endpoint !== undefined && control.peers.endpoints.has(nodeId))
+      noteAddresses(control, [{ nodeId, endpoint, startedAt: movedAt }]);
   }
 }
 
 /** The connection follows when the new node has made its own, or with `connectMissing`: it may not be ready yet. */
-function addMember(host: Host, { nodeId, replicaId, nonce }: RosterMember): void {
+function addMember(control: Control, { nodeId, replicaId, nonce }: RosterMember): void {
   // A removed node of this name may still be connected.
-  disconnectRemoved(host, nodeId);
-  host.replicaIds.set(nodeId, replicaId);
-  host.nodeIds.set(replicaId, nodeId);
-  if (nonce !== undefined) host.genesis.admissions.set(nodeId, { nonce, replicaId });
+  disconnectRemoved(control, nodeId);
+  control.peers.replicaIds.set(nodeId, replicaId);
+  control.peers.nodeIds.set(replicaId, nodeId);
+  if (nonce !== undefined) control.cluster.genesis.admissions.set(nodeId, { nonce, replicaId });
 }
 
-function forgetMember(host: Host, nodeId: NodeId): void {
-  const { genesis, rosterWork } = host;
-  if (host.endpoints.delete(nodeId)) rosterWork.removedAtTicks.set(nodeId, host.tickCount);
+function forgetMember(control: Control, nodeId: NodeId): void {
+  const { genesis } = control.cluster;
+  const { rosterWork } = control;
+  if (control.peers.endpoints.delete(nodeId))
+    rosterWork.removedAtTicks.set(nodeId, control.node.tickCount);
   for (const table of [
-    ...[host.replicaIds, host.addresses, host.starts, host.releases.peers],
+    ...[
+      control.peers.replicaIds,
+      control.peers.addresses,
+      control.peers.starts,
+      control.peers.releases.peers,
+    ],
     ...[genesis.admissions, genesis.unknownDirectories],
-    ...[rosterWork.peerVersions, rosterWork.emptied, host.mapWork.peerVersions],
+    ...[rosterWork.peerVersions, rosterWork.emptied, control.peers.mapVersions],
   ]) {
     table.delete(nodeId);
   }
 }
 
 /** Closes the connection that was kept to a removed node, if there is one. */
-export function disconnectRemoved(host: Host, nodeId: NodeId): void {
-  if (!host.rosterWork.removedAtTicks.delete(nodeId)) return;
-  host.outbox.forget(nodeId);
-  host.transport.setPeer(nodeId, undefined);
+export function disconnectRemoved(control: Control, nodeId: NodeId): void {
+  if (!control.rosterWork.removedAtTicks.delete(nodeId)) return;
+  control.peers.outbox.forget(nodeId);
+  control.peers.transport.setPeer(nodeId, undefined);
 }
 
 /** Whether this node knows that it was removed. */
-export function hasLeft(host: Host): boolean {
-  return isRemoved(host.roster, ownReplicaId(host));
+export function hasLeft(control: Control): boolean {
+  return isRemoved(control.cluster.roster, ownReplicaId(control.peers));
 }
 
 export function nodeRemoved(nodeId: NodeId): KommanderError {
@@ -138,4 +154,9 @@ export function nodeRemoved(nodeId: NodeId): KommanderError {
     `"${nodeId}" was removed from its cluster and takes no part any more; its data is kept. To bring it back, start it with an empty data directory and the option join (--join)`,
     { code: 'NODE_REMOVED', details: { nodeId } },
   );
+}
+
+export function shownMember(member: RosterMember): ClusterMember {
+  const { nodeId, endpoint, phase } = member;
+  return { nodeId, endpoint, phase: phase === 'member' || phase === 'leaving' ? phase : 'joining' };
 }

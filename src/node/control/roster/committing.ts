@@ -4,12 +4,13 @@
 import type { KommanderError } from '../../../base/errors.ts';
 import { encodeRoster, lineageMax, type Roster } from '../../../cluster/roster.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
-import { type Host, nowMs, partitionOf } from '../../host.ts';
 import { holdRefusal, obstaclesOf, peerLacks } from '../../peers/features.ts';
 import { membershipRefused } from '../../replica/leadership/membership.ts';
 import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';
 import type { CommitResult } from '../../shared/api/node.ts';
+import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { waited } from '../../shared/wait.ts';
 import { sendGenesis } from '../formation/genesis-message.ts';
@@ -21,6 +22,7 @@ import {
   pause,
   roundTripLimits,
 } from '../members/leader-calls.ts';
+import type { Control } from '../state/context.ts';
 
 /**
  * Resolves when this node knows a roster that needs no change.
@@ -33,16 +35,24 @@ export async function commitRoster(
   call: Call,
   change: (roster: Roster) => Roster | undefined,
 ): Promise<void> {
-  const { host } = call;
-  const system = partitionOf(host, 0);
-  for (let next = change(host.roster); next !== undefined; next = change(host.roster)) {
+  const { control } = call;
+  const system = partitionOf(control.replicas, 0);
+  for (
+    let next = change(control.cluster.roster);
+    next !== undefined;
+    next = change(control.cluster.roster)
+  ) {
     const leaving = next.members.flatMap((each) => (each.phase === 'leaving' ? each.nodeId : []));
-    checkUpgraded(host, leaving);
+    checkUpgraded(control, leaving);
     const { leader } = await findMembers(call, system, { missing: notCommitted });
     const problem = await tryPropose(call, leader, next);
     if (problem !== undefined) await pause(call, system, problem);
     const { deadlineMs } = roundTripLimits(call);
-    while (problem === undefined && host.roster.version < next.version && nowMs(host) < deadlineMs)
+    while (
+      problem === undefined &&
+      control.cluster.roster.version < next.version &&
+      nowMs(control) < deadlineMs
+    )
       await pause(call, system, notCommitted);
   }
 }
@@ -51,22 +61,22 @@ const notCommitted = 'the new list of members is not committed';
 
 /** @returns why the leader may not have appended it */
 async function tryPropose(call: Call, leader: NodeId, roster: Roster): Promise<string | undefined> {
-  const { host } = call;
-  const system = partitionOf(host, 0);
-  const nonces = [...host.genesis.admissions.values()].map(({ nonce }) => nonce);
+  const { control } = call;
+  const system = partitionOf(control.replicas, 0);
+  const nonces = [...control.cluster.genesis.admissions.values()].map(({ nonce }) => nonce);
   const lineage = roster.version === 1 ? nonces.slice(0, lineageMax) : roster.lineage;
   const data = encodeRoster({ ...roster, lineage });
   try {
-    if (leader === host.settings.nodeId) {
+    if (leader === control.settings.nodeId) {
       await waited<CommitResult>(roundTripLimits(call), (wait) => {
         const proposal = systemProposal(systemTypes.roster, data, new LocalOrigin(wait));
-        submitProposal(host, system, proposal);
+        submitProposal(control.replicas, system, proposal);
       });
       return undefined;
     }
     const { refused } = await waited<ProposeResponseItem>(roundTripLimits(call), (wait) => {
       const proposal = systemProposal(systemTypes.roster, data, { kind: 'response', wait });
-      sendProposal(host, system, proposal, leader);
+      sendProposal(control.replicas, system, proposal, leader);
     });
     return refused?.message;
   } catch (error) {
@@ -76,9 +86,9 @@ async function tryPropose(call: Call, leader: NodeId, roster: Roster): Promise<s
 
 /** Waits until this node knows every change of the roster that was committed before. @throws as `findMembers` */
 export async function refreshRoster(call: Call): Promise<void> {
-  const system = partitionOf(call.host, 0);
+  const system = partitionOf(call.control.replicas, 0);
   const { rosterVersion } = await findMembers(call, system);
-  while (call.host.roster.version < rosterVersion)
+  while (call.control.cluster.roster.version < rosterVersion)
     await pause(call, system, 'this node does not have the newest list of members');
 }
 
@@ -86,26 +96,28 @@ export async function refreshRoster(call: Call): Promise<void> {
  * @param leaving nodes that do not count while they are down: one that never comes back could not be removed otherwise
  * @throws MEMBERSHIP_REFUSED a member runs an earlier release, or may do so
  */
-export function checkUpgraded(host: Host, leaving: readonly NodeId[] = []): void {
-  if (host.roster.version > 0) return;
-  const refusal = rosterRefusal(host);
+export function checkUpgraded(control: Control, leaving: readonly NodeId[] = []): void {
+  if (control.cluster.roster.version > 0) return;
+  const refusal = rosterRefusal(control);
   if (refusal !== undefined) throw refusal;
-  const unknown = obstaclesOf(host, 'roster')
+  const unknown = obstaclesOf(control.peers, 'roster')
     .map(({ nodeId }) => nodeId)
-    .filter((peer) => host.reachable.has(peer) || !leaving.includes(peer));
+    .filter((peer) => control.peers.reachable.has(peer) || !leaving.includes(peer));
   if (unknown.length === 0) return;
-  for (const peer of unknown) sendGenesis(host, peer, { wantsAnswer: true });
+  for (const peer of unknown) sendGenesis(control, peer, { wantsAnswer: true });
   throw membershipRefused(
-    partitionOf(host, 0),
+    partitionOf(control.replicas, 0),
     `${unknown.join(', ')} may run an earlier version: start every node with this version once, or remove those that are gone`,
   );
 }
 
 /** The refusal for a cluster in which a connected member runs an earlier release, or one keeps the way back to it. */
-export function rosterRefusal(host: Host): KommanderError | undefined {
-  const system = partitionOf(host, 0);
-  const peer = [...host.reachable].find((each) => peerLacks(host, each, 'roster'));
+export function rosterRefusal(control: Control): KommanderError | undefined {
+  const system = partitionOf(control.replicas, 0);
+  const peer = [...control.peers.reachable].find((each) =>
+    peerLacks(control.peers, each, 'roster'),
+  );
   if (peer !== undefined) return earlierVersion(system, peer);
-  const hold = holdRefusal(host, 'roster');
+  const hold = holdRefusal(control.peers, 'roster');
   return hold === undefined ? undefined : membershipRefused(system, hold);
 }

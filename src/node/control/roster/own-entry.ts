@@ -12,78 +12,84 @@ import {
   withEndpoint,
   withPhases,
 } from '../../../cluster/roster.ts';
-import { type Host, partitionOf } from '../../host.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import { ownEndpoint } from '../formation/endpoints.ts';
 import { refreshMap } from '../map/committing.ts';
 import { backgroundCall, type Call, pause } from '../members/leader-calls.ts';
 import { changeWithNewPartitions, type Goal } from '../members/partition-steps.ts';
+import type { Control } from '../state/context.ts';
 import { commitRoster } from './committing.ts';
 
 /** Begins what is to be done, unless it is under way. */
-export function advanceOwnEntry(host: Host): void {
-  const { rosterWork: work, roster } = host;
-  const own = memberNamed(roster, host.settings.nodeId);
-  if (own === undefined || (!isJoining(own) && afterMove(host, roster) === undefined)) {
+export function advanceOwnEntry(control: Control): void {
+  const { rosterWork: work } = control;
+  const { roster } = control.cluster;
+  const own = memberNamed(roster, control.settings.nodeId);
+  if (own === undefined || (!isJoining(own) && afterMove(control, roster) === undefined)) {
     work.ownChange?.abort();
     return;
   }
   if (work.ownChange !== undefined) return;
   work.ownChange = new AbortController();
-  void update(backgroundCall(host, work.ownChange.signal), own);
+  void update(backgroundCall(control, work.ownChange.signal), own);
 }
 
 /** Never rejects: what has failed is logged, and begun again. */
 async function update(call: Call, own: RosterMember): Promise<void> {
-  const { host } = call;
-  const { rosterWork: work } = host;
+  const { control } = call;
+  const { rosterWork: work } = control;
   try {
-    if (afterMove(host, host.roster) === undefined) await takeReplicas(call, own);
-    else await commitRoster(call, (roster) => afterMove(host, roster));
+    if (afterMove(control, control.cluster.roster) === undefined) await takeReplicas(call, own);
+    else await commitRoster(call, (roster) => afterMove(control, roster));
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
-    const isOver = isKommanderError(error, 'ABORTED') || host.state !== 'running';
+    const isOver = isKommanderError(error, 'ABORTED') || control.node.state !== 'running';
     if (isOver || reason === work.ownProblem) return;
     work.ownProblem = reason;
     const level = isKommanderError(error) ? 'info' : 'error';
-    if (isJoining(own)) host.observe({ level, name: 'join-waits', fields: { reason } });
-    else host.observe({ level, name: 'move-waits', fields: { reason } });
+    if (isJoining(own)) control.observe({ level, name: 'join-waits', fields: { reason } });
+    else control.observe({ level, name: 'move-waits', fields: { reason } });
   } finally {
     work.ownChange = undefined;
   }
 }
 
 /** The next roster, if this node is not where the present one says. */
-export function afterMove(host: Host, roster: Roster): Roster | undefined {
-  const { nodeId } = host.settings;
-  const endpoint = ownEndpoint(host);
+export function afterMove(control: Control, roster: Roster): Roster | undefined {
+  const { nodeId } = control.settings;
+  const endpoint = ownEndpoint(control);
   // A cluster gets no new format merely because it was upgraded.
   const isLeftOpen = memberNamed(roster, nodeId)?.endpoint === undefined;
-  const isAsBefore = isLeftOpen || endpoint === host.releases.inheritedEndpoint;
+  const isAsBefore = isLeftOpen || endpoint === control.peers.releases.inheritedEndpoint;
   if (endpoint === undefined || (roster.version === 0 && isAsBefore)) return undefined;
-  return withEndpoint(roster, { nodeId, endpoint, movedAt: host.startedAt });
+  return withEndpoint(roster, { nodeId, endpoint, movedAt: control.node.startedAt });
 }
 
 async function takeReplicas(call: Call, { nodeId, phase }: RosterMember): Promise<void> {
-  const { host } = call;
-  await refreshMap(host, call.limits);
+  const { control } = call;
+  await refreshMap(control, call.limits);
   const role = phase === 'joiningAsVoter' ? 'voter' : 'learner';
   // A voter gets its share of the other partitions from the balancer.
   const isMeant = (id: number): boolean =>
     role === 'voter'
-      ? isEverywhere(host.map, id)
-      : hasLabels(host.settings, host.map.entries.get(id)?.placement.labels ?? []);
-  const partitions = partitionIdsOf(host.map)
+      ? isEverywhere(control.cluster.map, id)
+      : hasLabels(control.settings, control.cluster.map.entries.get(id)?.placement.labels ?? []);
+  const partitions = partitionIdsOf(control.cluster.map)
     .filter(isMeant)
-    .map((id) => partitionOf(host, id));
+    .map((id) => partitionOf(control.replicas, id));
   const goal: Goal = {
     partitions,
     roles: new Map([[nodeId, role]]),
-    replicaIds: host.replicaIds,
+    replicaIds: control.peers.replicaIds,
   };
   await changeWithNewPartitions(call, goal, isMeant);
   for (const partition of partitions) {
-    while (!hasReplica(partition) && !isRetired(host.map, partition.id) && isMeant(partition.id))
+    while (
+      !hasReplica(partition) &&
+      !isRetired(control.cluster.map, partition.id) &&
+      isMeant(partition.id)
+    )
       await pause(call, partition, `${nodeId} must catch up first`);
   }
   await commitRoster(call, (roster) =>

@@ -1,46 +1,48 @@
 // What the roster needs as time passes: lost messages are repeated, connections follow the members, and a node that was
 // removed stops.
 
-import type { Host } from '../../host.ts';
 import { isWriterBusy } from '../../replica/storage/queue.ts';
 import { connectMissing } from '../formation/endpoints.ts';
 import { sendGenesis } from '../formation/genesis-message.ts';
+import type { Control } from '../state/context.ts';
 import { disconnectRemoved, nodeRemoved } from './adoption.ts';
 import { lookAround } from './lookups.ts';
 import { advanceOwnEntry, afterMove } from './own-entry.ts';
 
 /** Called at every tick. */
-export function tickRoster(host: Host): void {
-  const { tickCount, settings } = host;
-  endRemoved(host);
-  if (host.state === 'closing' || host.state === 'failed') return;
-  if (tickCount % Math.ceil(settings.electionTicks / 4) === 0 && host.state === 'running')
-    advanceOwnEntry(host);
+export function tickRoster(control: Control): void {
+  const { tickCount } = control.node;
+  const { settings } = control;
+  endRemoved(control);
+  if (control.node.state === 'closing' || control.node.state === 'failed') return;
+  if (tickCount % Math.ceil(settings.electionTicks / 4) === 0 && control.node.state === 'running')
+    advanceOwnEntry(control);
   if (tickCount % settings.electionTicks !== 0) return;
-  connectMissing(host);
-  repeatRoster(host);
-  if (tickCount % (2 * settings.electionTicks) === 0) lookAround(host);
+  connectMissing(control);
+  repeatRoster(control);
+  if (tickCount % (2 * settings.electionTicks) === 0) lookAround(control);
 }
 
-function endRemoved(host: Host): void {
-  for (const [nodeId, tick] of host.rosterWork.removedAtTicks) {
-    const isDue = host.tickCount - tick >= host.settings.electionTicks;
-    if (nodeId !== host.settings.nodeId) {
-      if (isDue) disconnectRemoved(host, nodeId);
+function endRemoved(control: Control): void {
+  for (const [nodeId, tick] of control.rosterWork.removedAtTicks) {
+    const isDue = control.node.tickCount - tick >= control.settings.electionTicks;
+    if (nodeId !== control.settings.nodeId) {
+      if (isDue) disconnectRemoved(control, nodeId);
       continue;
     }
     // With the roster on its disk, the next start ends at once.
-    const isStored = host.writer.meta.size === 0 && !isWriterBusy(host);
-    if ((isStored || isDue) && host.state !== 'closing') host.loop.failNode(nodeRemoved(nodeId));
+    const isStored = control.replicas.writer.meta.size === 0 && !isWriterBusy(control.replicas);
+    if ((isStored || isDue) && control.node.state !== 'closing')
+      control.failNode(nodeRemoved(nodeId));
   }
 }
 
-function repeatRoster(host: Host): void {
+function repeatRoster(control: Control): void {
   // To commit a move, this node needs answers from peers, which must know of the move to send them.
-  const hasMoved = afterMove(host, host.roster) !== undefined;
-  for (const peer of host.reachable) {
-    const version = host.rosterWork.peerVersions.get(peer) ?? 0;
-    if (version !== 'earlierRelease' && (hasMoved || version < host.roster.version))
-      sendGenesis(host, peer, { wantsAnswer: true });
+  const hasMoved = afterMove(control, control.cluster.roster) !== undefined;
+  for (const peer of control.peers.reachable) {
+    const version = control.rosterWork.peerVersions.get(peer) ?? 0;
+    if (version !== 'earlierRelease' && (hasMoved || version < control.cluster.roster.version))
+      sendGenesis(control, peer, { wantsAnswer: true });
   }
 }

@@ -5,59 +5,41 @@ import { driftError } from '../../../time/hybrid-clock.ts';
 import { type ClockReading, hasMajority, nearestMedianMs } from '../../../time/median-time.ts';
 import { clockToleranceMs, isPlausible } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { type Host, nowMs } from '../../host.ts';
 import { markDirty } from '../../replica/turns.ts';
+import { nowMs } from '../../shared/context.ts';
 import { keepMarks } from '../../shared/time/marks.ts';
 import { driftMsMax } from '../../shared/time/state.ts';
+import type { Control } from '../state/context.ts';
 import { forgetAbsentClocks, readPeerClocks } from './peer-clocks.ts';
 
 /** Finds a clock that runs fast or slow without ever jumping. */
 const comparisonIntervalMs = 60_000;
 /** For how long a step must be called for, if no other node bears it out or if it takes timestamps back. */
 const patienceMs = 60_000;
-/** Election timeouts for which the first entries of a node wait for a comparison. */
-const holdElections = 2;
-
 /** Called at every tick. */
-export function tickTime(host: Host): void {
-  const { time } = host;
+export function tickTime(control: Control): void {
+  const { time } = control;
   time.steady.wallMs();
   if (time.jump?.isLogged === false) {
     time.jump.isLogged = true;
-    host.observe({ level: 'warn', name: 'clock-jumped', fields: { byMs: time.jump.byMs } });
+    control.observe({ level: 'warn', name: 'clock-jumped', fields: { byMs: time.jump.byMs } });
   }
-  forgetAbsentClocks(host);
-  if (host.state !== 'running') return;
-  if (time.start?.heldUntilMs !== undefined && !time.start.hasStamped) releaseEntries(host);
-  if (nowMs(host) - time.comparedAtMs < intervalMs(host)) return;
-  void compareClocks(host);
-}
-
-/**
- * Whether a leader may give entries their timestamps. It may not while a peer disputes the time with which this node has
- * started and the clocks are not compared yet: either of the two may be hours off.
- */
-export function mayStamp(host: Host): boolean {
-  const { start } = host.time;
-  if (start === undefined || start.hasStamped) return true;
-  if (start.disputedMs !== undefined && !start.isCompared) {
-    const { tickMs, electionTicks } = host.settings;
-    start.heldUntilMs ??= nowMs(host) + holdElections * tickMs * electionTicks;
-    if (nowMs(host) < start.heldUntilMs) return false;
-  }
-  start.hasStamped = true;
-  return true;
+  forgetAbsentClocks(control);
+  if (control.node.state !== 'running') return;
+  if (time.start?.heldUntilMs !== undefined && !time.start.hasStamped) releaseEntries(control);
+  if (nowMs(control) - time.comparedAtMs < intervalMs(control)) return;
+  void compareClocks(control);
 }
 
 /** Another node agrees with this node's time. */
-export function endStart(host: Host): void {
-  if (host.time.start?.heldUntilMs !== undefined) releaseEntries(host);
-  host.time.start = undefined;
+export function endStart(control: Control): void {
+  if (control.time.start?.heldUntilMs !== undefined) releaseEntries(control);
+  control.time.start = undefined;
 }
 
 /** Moves the time. Timestamps go back with it only if they would otherwise stand still for more than a minute. */
-export function stepTime(host: Host, toMs: number): void {
-  const { time } = host;
+export function stepTime(control: Control, toMs: number): void {
+  const { time } = control;
   const { steady, hybrid, start } = time;
   const byMs = Math.round(toMs - steady.wallMs());
   steady.set(toMs);
@@ -70,68 +52,68 @@ export function stepTime(host: Host, toMs: number): void {
     const floor = start?.floor ?? 0;
     hybrid.setBack(isUnused && timestampWallMs(floor) - toMs <= driftMsMax ? floor : 0);
   }
-  host.observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });
+  control.observe({ level: 'warn', name: 'time-corrected', fields: { byMs } });
 }
 
-function intervalMs({ time, settings }: Host): number {
+function intervalMs({ time, settings }: Control): number {
   const { start } = time;
   if (start?.disputedMs !== undefined && !start.isCompared && !start.hasStamped) return 0;
   const isInDoubt = time.isDisputed || time.steady.leadMs !== 0 || time.plannedStep !== undefined;
   return isInDoubt ? settings.tickMs * settings.electionTicks : comparisonIntervalMs;
 }
 
-function releaseEntries(host: Host): void {
-  for (const partition of host.watched)
-    if (partition.proposals.queue.length > 0) markDirty(host, partition);
+function releaseEntries(control: Control): void {
+  for (const partition of control.replicas.watched)
+    if (partition.proposals.queue.length > 0) markDirty(control.replicas, partition);
 }
 
 /** Never rejects: the next comparison tries again. */
-async function compareClocks(host: Host): Promise<void> {
-  const { time } = host;
-  const beganMs = nowMs(host);
+async function compareClocks(control: Control): Promise<void> {
+  const { time } = control;
+  const beganMs = nowMs(control);
   time.comparedAtMs = Number.POSITIVE_INFINITY;
   time.isDisputed = false;
   try {
-    await readPeerClocks(host);
-    if (host.state === 'running') judgeClocks(host);
+    await readPeerClocks(control);
+    if (control.node.state === 'running') judgeClocks(control);
   } catch (error) {
-    host.observe({ level: 'error', name: 'clock-comparison-failed', fields: { error } });
+    control.observe({ level: 'error', name: 'clock-comparison-failed', fields: { error } });
   }
   time.comparedAtMs = beganMs;
 }
 
-function judgeClocks(host: Host): void {
-  const { time } = host;
-  const readings = plausibleReadings(host);
-  const isAlone = host.replicaIds.size === 1;
+function judgeClocks(control: Control): void {
+  const { time } = control;
+  const readings = plausibleReadings(control);
+  const isAlone = control.peers.replicaIds.size === 1;
   // Without an answer, the node's own clock is a majority only if there is no other member.
   if (!isAlone && time.peerClocks.size === 0) return;
   const timeMs = time.steady.wallMs();
-  const toMs = wantedMs(host, readings, timeMs);
+  const toMs = wantedMs(control, readings, timeMs);
   if (Math.abs(toMs - timeMs) <= clockToleranceMs) time.plannedStep = undefined;
-  else if (!(isAlone || isBackwards(host, toMs)) || hasWaitedFor(host, toMs - timeMs))
-    stepTime(host, toMs);
+  else if (!(isAlone || isBackwards(control, toMs)) || hasWaitedFor(control, toMs - timeMs))
+    stepTime(control, toMs);
   if (time.start === undefined || isAlone) return;
   time.start.isCompared = true;
-  if (hasMajority(readings, time.steady.lastMs)) endStart(host);
+  if (hasMajority(readings, time.steady.lastMs)) endStart(control);
 }
 
 /** Also warns of peers that are far ahead. */
-function plausibleReadings(host: Host): ClockReading[] {
-  const { steady, peerClocks } = host.time;
+function plausibleReadings(control: Control): ClockReading[] {
+  const { steady, peerClocks } = control.time;
   const timeMs = steady.wallMs();
   const readings = [{ wallMs: timeMs - steady.leadMs, errorMs: 0 }];
   for (const [from, { originMs, errorMs }] of peerClocks) {
-    const wallMs = Math.round(originMs + nowMs(host));
+    const wallMs = Math.round(originMs + nowMs(control));
     readings.push({ wallMs, errorMs });
     if (wallMs - errorMs - timeMs <= driftMsMax) continue;
     const error = driftError(wallMs - timeMs, driftMsMax);
-    host.observe({ level: 'warn', name: 'clock-drift', fields: { from, error } });
+    control.observe({ level: 'warn', name: 'clock-drift', fields: { from, error } });
   }
   return readings.filter(({ wallMs }) => isPlausible(wallMs));
 }
 
-function wantedMs({ time }: Host, readings: readonly ClockReading[], timeMs: number): number {
+function wantedMs({ time }: Control, readings: readonly ClockReading[], timeMs: number): number {
   const medianMs = nearestMedianMs(readings, timeMs);
   const { start } = time;
   if (start?.hasStamped !== false || start.isCompared || readings.length !== 2) return medianMs;
@@ -143,7 +125,7 @@ function wantedMs({ time }: Host, readings: readonly ClockReading[], timeMs: num
 }
 
 /** Whether a step would take the timestamps of the log back, and not only bring a starting node to those of its peers. */
-function isBackwards({ time }: Host, toMs: number): boolean {
+function isBackwards({ time }: Control, toMs: number): boolean {
   const { start, hybrid } = time;
   if (timestampWallMs(hybrid.now()) - toMs <= driftMsMax) return false;
   if (start?.hasStamped !== false) return true;
@@ -152,9 +134,9 @@ function isBackwards({ time }: Host, toMs: number): boolean {
 }
 
 /** Whether the same step has been called for during `patienceMs`. */
-function hasWaitedFor(host: Host, byMs: number): boolean {
-  const { time } = host;
+function hasWaitedFor(control: Control, byMs: number): boolean {
+  const { time } = control;
   if (time.plannedStep === undefined || Math.abs(time.plannedStep.byMs - byMs) > driftMsMax)
-    time.plannedStep = { byMs, dueMs: nowMs(host) + patienceMs };
-  return nowMs(host) >= time.plannedStep.dueMs;
+    time.plannedStep = { byMs, dueMs: nowMs(control) + patienceMs };
+  return nowMs(control) >= time.plannedStep.dueMs;
 }

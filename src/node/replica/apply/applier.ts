@@ -12,15 +12,13 @@ import {
   payloadOf,
   type Snapshot,
 } from '../../../raft/types.ts';
-import { noteVotersChanged } from '../../control/members/two-voters.ts';
-import { applySystemEntry, proposeGenesis } from '../../control/system-machine.ts';
-import type { Host } from '../../host.ts';
 import { originalEntries, originalIndex } from '../../shared/formats/gaps.ts';
 import { payloadType } from '../../shared/formats/payload.ts';
 import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
 import { settleMembershipWaits } from '../leadership/membership.ts';
+import { noteVotersChanged } from '../leadership/two-voters.ts';
 import { failCallersOfRemoved } from '../loop/failure.ts';
 import { replayCountMax } from '../memory/fitting.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
@@ -33,6 +31,7 @@ import { restoreState } from '../snapshots/restoring.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { releaseSnapshot } from '../snapshots/stored.ts';
 import type { ApplyUnit } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
@@ -42,7 +41,11 @@ import { countBeforePause, runDuePause } from './pauses.ts';
 import { trimCache } from './tail-cache.ts';
 
 /** Queues the committed entries of a `Ready`. */
-export function enqueueApply(host: Host, partition: Partition, request: StorageApply): void {
+export function enqueueApply(
+  replicas: Replicas,
+  partition: Partition,
+  request: StorageApply,
+): void {
   const { units } = partition.applying;
   const { entries, response } = request;
   let from = 0;
@@ -56,8 +59,8 @@ export function enqueueApply(host: Host, partition: Partition, request: StorageA
   if (from < entries.length)
     units.push({ kind: 'entries', entries: from === 0 ? entries : entries.slice(from) });
   units.push({ kind: 'done', response });
-  host.backlog.entryCount += entries.length;
-  host.toApply.add(partition);
+  replicas.backlog.entryCount += entries.length;
+  replicas.toApply.add(partition);
 }
 
 function specialUnit(entry: Entry): ApplyUnit | undefined {
@@ -69,59 +72,71 @@ function specialUnit(entry: Entry): ApplyUnit | undefined {
 }
 
 /** Executes the queued units until the queue is empty or a unit is asynchronous. */
-export function runApplier(host: Host, partition: Partition): void {
-  while (!partition.applying.isBusy && partition.stopped === undefined && !host.isDrained) {
+export function runApplier(replicas: Replicas, partition: Partition): void {
+  while (
+    !partition.applying.isBusy &&
+    partition.stopped === undefined &&
+    !replicas.node.isDrained
+  ) {
     let waiting = runDuePause(partition);
     if (waiting === undefined) {
       const unit = partition.applying.units.shift();
       if (unit === undefined) return;
-      waiting = execute(host, partition, unit);
+      waiting = execute(replicas, partition, unit);
     }
     if (waiting === undefined) continue;
     partition.applying.isBusy = true;
     waiting.then(
-      () => resumeApplying(host, partition),
+      () => resumeApplying(replicas, partition),
       (error: unknown) => {
         partition.applying.isBusy = false;
-        host.loop.stopPartition(partition, error);
+        replicas.loop.stopPartition(partition, error);
       },
     );
   }
 }
 
-function execute(host: Host, partition: Partition, unit: ApplyUnit): Promise<void> | undefined {
+function execute(
+  replicas: Replicas,
+  partition: Partition,
+  unit: ApplyUnit,
+): Promise<void> | undefined {
   if (partition.ranging.applied.isReleased && needsState(unit)) return undefined;
   switch (unit.kind) {
     case 'entries':
-      return applyEntries(host, partition, nextBatch(host, partition, unit.entries));
+      return applyEntries(replicas, partition, nextBatch(replicas, partition, unit.entries));
     case 'empty':
-      finish(host, partition, [unit.entry], undefined);
-      proposeGenesis(host, partition);
+      finish(replicas, partition, [unit.entry], undefined);
+      replicas.owner.onTermBegun(partition);
       return undefined;
     case 'confChange':
-      applyMembership(host, partition, unit.entry);
+      applyMembership(replicas, partition, unit.entry);
       return undefined;
     case 'system':
-      return applySystem(host, partition, unit);
+      return applySystem(replicas, partition, unit);
     case 'restore':
-      return restoreApplied(host, partition, unit.snapshot);
+      return restoreApplied(replicas, partition, unit.snapshot);
     case 'snapshot':
-      return takeDueSnapshot(host, partition, unit.why);
+      return takeDueSnapshot(replicas, partition, unit.why);
     case 'release':
-      return emptyMachine(host, partition);
+      return emptyMachine(replicas, partition);
     case 'done':
-      stepPartition(host, partition, unit.response);
-      trimCache(host, partition);
-      markIfWorking(host, partition);
+      stepPartition(replicas, partition, unit.response);
+      trimCache(replicas, partition);
+      markIfWorking(replicas, partition);
       return undefined;
   }
 }
 
 /** What is applied in one call. Entries beyond a pause, or beyond what a start has room for, go back to the front of the queue. */
-function nextBatch(host: Host, partition: Partition, first: readonly Entry[]): readonly Entry[] {
+function nextBatch(
+  replicas: Replicas,
+  partition: Partition,
+  first: readonly Entry[],
+): readonly Entry[] {
   const { applying } = partition;
   const entries = withBacklog(partition, first);
-  const countMax = host.isReplaying ? replayCountMax(host, partition) : entries.length;
+  const countMax = replicas.node.isReplaying ? replayCountMax(replicas, partition) : entries.length;
   const count = Math.min(countMax, countBeforePause(applying, entries));
   if (count === entries.length) return entries;
   applying.units.unshift({ kind: 'entries', entries: entries.slice(count) });
@@ -152,22 +167,24 @@ function needsState({ kind }: ApplyUnit): boolean {
 }
 
 function applyEntries(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   committedEntries: readonly Entry[],
 ): Promise<void> | undefined {
   const hasLedger = committedEntries.some(isSystemType);
   const entries = hasLedger
     ? committedEntries
-    : skipAlreadyApplied(host, partition, committedEntries);
+    : skipAlreadyApplied(replicas, partition, committedEntries);
   const deliver = hasLedger ? deliverWithLedger : deliverPlain;
   const original = originalEntries(partition.gaps, entries);
-  return deliver(host, partition, original, (results) => finish(host, partition, entries, results));
+  return deliver(replicas, partition, original, (results) =>
+    finish(replicas, partition, entries, results),
+  );
 }
 
 /** Skips the entries that a machine with its own store already has. */
 function skipAlreadyApplied(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   entries: readonly Entry[],
 ): readonly Entry[] {
@@ -176,55 +193,55 @@ function skipAlreadyApplied(
   if (first === undefined || originalIndex(partition.gaps, first.index) > machineIndex)
     return entries;
   const newer = entries.filter(({ index }) => originalIndex(partition.gaps, index) > machineIndex);
-  finish(host, partition, entries.slice(0, entries.length - newer.length), undefined);
+  finish(replicas, partition, entries.slice(0, entries.length - newer.length), undefined);
   return newer;
 }
 
-function applyMembership(host: Host, partition: Partition, entry: Entry): void {
+function applyMembership(replicas: Replicas, partition: Partition, entry: Entry): void {
   const change = decodeConfChange(payloadOf(entry));
   const hadReplica = hasReplica(partition);
   const confState = applyConfChange(partition.raft, change, entry.index);
-  finish(host, partition, [entry], undefined);
-  if (hadReplica && !hasReplica(partition)) failCallersOfRemoved(host, partition);
-  noteVotersChanged(host);
-  host.events.emit('membershipChanged', { partitionId: partition.id, confState });
+  finish(replicas, partition, [entry], undefined);
+  if (hadReplica && !hasReplica(partition)) failCallersOfRemoved(replicas, partition);
+  noteVotersChanged(replicas);
+  replicas.events.emit('membershipChanged', { partitionId: partition.id, confState });
 }
 
 function applySystem(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   unit: { readonly entry: Entry; readonly type: string },
 ): Promise<void> | undefined {
   const { entry, type } = unit;
   if (type === systemTypes.range) {
-    return tryApplyStep(host, partition, entry).then((isApplied) => {
-      if (isApplied) finish(host, partition, [entry], undefined);
+    return tryApplyStep(replicas, partition, entry).then((isApplied) => {
+      if (isApplied) finish(replicas, partition, [entry], undefined);
       else partition.applying.units.length = 0;
     });
   }
   if (type !== systemTypes.checkpoint) {
-    finish(host, partition, [entry], [applySystemEntry(host, partition, entry, type)]);
+    finish(replicas, partition, [entry], [replicas.owner.applySystemEntry(partition, entry, type)]);
     return undefined;
   }
-  beginCheckpoint(host, partition);
+  beginCheckpoint(replicas, partition);
   const finished = (): void => {
-    finish(host, partition, [entry], undefined);
-    noteCheckpoint(host, partition, entry.index);
-    compareAtCheckpoint(host, partition, entry.index);
+    finish(replicas, partition, [entry], undefined);
+    noteCheckpoint(replicas, partition, entry.index);
+    compareAtCheckpoint(replicas, partition, entry.index);
   };
-  const waiting = takeCheckpoint(host, partition, entry);
+  const waiting = takeCheckpoint(replicas, partition, entry);
   if (waiting === undefined) {
     finished();
     return undefined;
   }
   return waiting.then(() => {
-    if (host.state !== 'closed') finished();
+    if (replicas.node.state !== 'closed') finished();
   });
 }
 
 /** Replaces the state by a held snapshot, and releases that. Only for a unit or a pause of the applier. */
 export async function restoreApplied(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   snapshot: Snapshot,
 ): Promise<void> {
@@ -236,40 +253,40 @@ export async function restoreApplied(
   partition.applying.isRestoring = true;
   partition.ranging.applied = descriptorOf(snapshot.data)?.range ?? firstRangeState;
   partition.ranging.sinceIndex = snapshot.index;
-  await restoreState(host, partition, snapshot);
+  await restoreState(replicas, partition, snapshot);
   partition.applying.isRestoring = false;
-  releaseSnapshot(host, partition, storedName(snapshot.data));
+  releaseSnapshot(replicas, partition, storedName(snapshot.data));
   // Late answers from an earlier leader may have reported indexes below the snapshot in the meantime.
   settleSkipped(partition, snapshot.index);
-  noteApplied(host, partition, snapshot.index);
-  noteCheckpoint(host, partition, snapshot.index);
-  noteVotersChanged(host);
-  host.events.emit('membershipChanged', {
+  noteApplied(replicas, partition, snapshot.index);
+  noteCheckpoint(replicas, partition, snapshot.index);
+  noteVotersChanged(replicas);
+  replicas.events.emit('membershipChanged', {
     partitionId: partition.id,
     confState: snapshot.confState,
   });
 }
 
 function finish(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   entries: readonly Entry[],
   results: readonly unknown[] | undefined,
 ): void {
   const last = entries.at(-1);
   if (last === undefined) return;
-  countApplied(host, partition, entries);
-  host.meters.appliedEntries += entries.length;
+  countApplied(replicas, partition, entries);
+  replicas.meters.appliedEntries += entries.length;
   settleApplied(partition, entries, results);
-  noteApplied(host, partition, last.index);
+  noteApplied(replicas, partition, last.index);
 }
 
-function noteApplied(host: Host, partition: Partition, index: LogIndex): void {
+function noteApplied(replicas: Replicas, partition: Partition, index: LogIndex): void {
   partition.applying.lastApplied = Math.max(partition.applying.lastApplied, index);
-  noteChanged(host, partition);
+  noteChanged(replicas, partition);
   releaseReads(partition);
   wakeFeeds(partition);
-  settleMembershipWaits(host, partition);
+  settleMembershipWaits(replicas, partition);
   if (
     partition.applying.isRestored ||
     partition.applying.lastApplied < partition.applying.restoreThroughIndex
@@ -278,7 +295,7 @@ function noteApplied(host: Host, partition: Partition, index: LogIndex): void {
   partition.applying.isRestored = true;
   // The pages read for the restart are no longer needed; an idle partition should use little memory.
   partition.pages.clear();
-  host.events.emit('restoreFinished', {
+  replicas.events.emit('restoreFinished', {
     partitionId: partition.id,
     lastApplied: partition.applying.lastApplied,
   });

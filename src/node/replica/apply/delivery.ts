@@ -8,10 +8,10 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry, LogIndex, Term } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { payloadDataStart, payloadTimestamp, payloadType } from '../../shared/formats/payload.ts';
 import { applicationEntries, ledgerEntryIn } from '../ledger/entries.ts';
 import { applyToLedger } from '../ledger/replica.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
 /** Takes one result per entry, or nothing. It is not called once the node is closed. */
@@ -19,19 +19,19 @@ type Done = (results: readonly unknown[] | undefined) => void;
 
 /** For entries of the application alone. @returns a promise if the state machine does @throws APPLY_FAILED */
 export function deliverPlain(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   entries: readonly Entry[],
   done: Done,
 ): Promise<void> | undefined {
-  const isWanted = partition.machine !== undefined || hasListeners(host);
+  const isWanted = partition.machine !== undefined || hasListeners(replicas);
   const committed = isWanted ? committedEntries(partition, entries) : [];
-  return deliver(host, partition, committed, done);
+  return deliver(replicas, partition, committed, done);
 }
 
 /** The same, with entries of the ledger among them. The result of each of those is an `Outcome`. */
 export function deliverWithLedger(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   entries: readonly Entry[],
   done: Done,
@@ -56,20 +56,20 @@ export function deliverWithLedger(
       isWhole: committed.length - start === commands.length,
     };
   });
-  return deliver(host, partition, committed, (results) =>
+  return deliver(replicas, partition, committed, (results) =>
     done(
       opened.map(({ entry, content, commands, start, isWhole }) => {
         const ownResults = isWhole ? commands.map((_, at) => results?.[start + at]) : undefined;
         return content === undefined
           ? ownResults?.[0]
-          : applyToLedger(host, partition, { entry, content, ownResults });
+          : applyToLedger(replicas, partition, { entry, content, ownResults });
       }),
     ),
   );
 }
 
 function deliver(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   entries: readonly CommittedEntry[],
   done: Done,
@@ -80,10 +80,10 @@ function deliver(
     return undefined;
   }
   const settle = (results: readonly unknown[] | void): void => {
-    if (host.state === 'closed') return;
+    if (replicas.node.state === 'closed') return;
     const checked = checkResults(partition, entries, results ?? undefined);
     // Emit the entries before `done`, which may emit `restoreFinished`.
-    if (hasListeners(host)) emitEntries(host, entries);
+    if (hasListeners(replicas)) emitEntries(replicas, entries);
     partition.applying.machineIndex = lastIndex;
     done(checked);
   };
@@ -103,7 +103,7 @@ function deliver(
   });
 }
 
-function hasListeners({ events }: Host): boolean {
+function hasListeners({ events }: Replicas): boolean {
   return events.has('entryReplicated') || events.has('entryRestored');
 }
 
@@ -165,9 +165,9 @@ function checkResults(
   throw applyFailed(partition, entries, new Error(problem));
 }
 
-function emitEntries(host: Host, committed: readonly CommittedEntry[]): void {
+function emitEntries(replicas: Replicas, committed: readonly CommittedEntry[]): void {
   for (const entry of committed) {
-    host.events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
+    replicas.events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
   }
 }
 

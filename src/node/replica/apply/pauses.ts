@@ -1,17 +1,17 @@
 // Lets other components work on a replica's state at one exact index: the applier pauses there until the work is done.
 
 import type { Entry, LogIndex } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import type { Applying, Pause } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { scheduleTurn } from '../turns.ts';
 
 /** The caller bounds the number of its pauses, and cancels one that it no longer waits for. */
-export function addPause(host: Host, partition: Partition, pause: Pause): void {
+export function addPause(replicas: Replicas, partition: Partition, pause: Pause): void {
   const { applying } = partition;
   applying.pauses = [...(applying.pauses ?? []), pause].sort((a, b) => a.index - b.index);
-  host.toApply.add(partition);
-  scheduleTurn(host);
+  replicas.toApply.add(partition);
+  scheduleTurn(replicas);
 }
 
 /** Does nothing once the work has begun. */

@@ -25,7 +25,7 @@ function keptOf(
     progress: new Map([[2, { matchIndex }]]),
   };
   const host = { partitions: { size: partitions + 1 } } as unknown as Host;
-  trimCache(host, { raft } as unknown as Partition);
+  trimCache(host.replicas, { raft } as unknown as Partition);
   return raft.log as unknown as RaftLog;
 }
 

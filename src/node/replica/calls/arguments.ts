@@ -2,7 +2,6 @@
 
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { listOf } from '../../../base/plain-object.ts';
-import { type Host, nowMs } from '../../host.ts';
 import type { WriteOptions } from '../../shared/api/calls.ts';
 import type {
   ProposalInput,
@@ -11,6 +10,7 @@ import type {
   WaitOptions,
 } from '../../shared/api/node.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { nowMs } from '../../shared/context.ts';
 import { type OutgoingPayload, typeBytes, typeBytesMax } from '../../shared/formats/payload.ts';
 import { reservedPrefix } from '../../shared/formats/system-types.ts';
 import { checkOptionNames } from '../../shared/unknown-options.ts';
@@ -19,6 +19,7 @@ import { commandsMax } from '../ledger/entries.ts';
 import { notEncoded } from '../proposals/errors.ts';
 import { copiedPayload } from '../proposals/staging.ts';
 import { checkFreshness, type Freshness } from '../reads/consistency.ts';
+import type { Replicas } from '../state/context.ts';
 import { checkedOnce, type Once } from './write-options.ts';
 
 /** A checked write. Its data is copied, so it can be submitted again. */
@@ -41,23 +42,23 @@ export type WriteArguments = [
 
 /** @throws INVALID_ARGUMENT, RESERVED_TYPE, ENTRY_TOO_LARGE, NODE_CLOSED */
 export function checkedWrite(
-  host: Host,
+  replicas: Replicas,
   first: WriteArguments[0],
   second?: WriteArguments[1],
   third?: WriteArguments[2],
 ): Write {
   const isBatch = typeof first !== 'string';
   const options = checkedOptions(isBatch ? (second as WriteOptions | undefined) : third);
-  checkOpen(host);
-  if (options !== noOptions) checkOptionNames(host, options);
+  checkOpen(replicas);
+  if (options !== noOptions) checkOptionNames(replicas, options);
   const { frees: isFreeing = false } = options;
   if (typeof isFreeing !== 'boolean') throw badArgument('frees', isFreeing);
   const once = options === noOptions ? undefined : checkedOnce(options);
-  const { deadlineMs, signal } = limitsOf(host, options, once && retryingMs(host));
+  const { deadlineMs, signal } = limitsOf(replicas, options, once && retryingMs(replicas));
   const payloads = isBatch
-    ? checkedBatch(host, first)
-    : listOf(checkedPayload(host, first, second as Uint8Array));
-  if (payloads.length > 1) checkBatchBytes(host, payloads);
+    ? checkedBatch(replicas, first)
+    : listOf(checkedPayload(replicas, first, second as Uint8Array));
+  if (payloads.length > 1) checkBatchBytes(replicas, payloads);
   if (once !== undefined && payloads.length > commandsMax)
     throw badArgument('entries', `a write with a session has at most ${commandsMax}; split it`);
   return {
@@ -73,23 +74,26 @@ export function checkedWrite(
   };
 }
 
-function checkBatchBytes(host: Host, payloads: readonly OutgoingPayload[]): void {
-  const { entryBytesMax, appendBytesMax } = host.settings;
+function checkBatchBytes(replicas: Replicas, payloads: readonly OutgoingPayload[]): void {
+  const { entryBytesMax, appendBytesMax } = replicas.settings;
   const batchBytesMax = Math.max(appendBytesMax, entryBytesMax);
   const bytes = payloads.reduce((sum, { byteLength }) => sum + byteLength, 0);
   if (bytes > batchBytesMax) throw tooLarge(bytes, batchBytesMax);
 }
 
-function checkedBatch(host: Host, entries: readonly ProposalInput[]): readonly OutgoingPayload[] {
+function checkedBatch(
+  replicas: Replicas,
+  entries: readonly ProposalInput[],
+): readonly OutgoingPayload[] {
   if (!Array.isArray(entries)) throw badArgument('type', entries);
   if (entries.length === 0) throw badArgument('entries', 'an empty list');
   return entries.map((entry: ProposalInput | null | undefined) => {
     if (typeof entry !== 'object' || entry === null) throw badArgument('entries', `has ${entry}`);
-    return checkedPayload(host, entry.type, entry.data);
+    return checkedPayload(replicas, entry.type, entry.data);
   });
 }
 
-function checkedPayload(host: Host, type: string, data: Uint8Array): OutgoingPayload {
+function checkedPayload(replicas: Replicas, type: string, data: Uint8Array): OutgoingPayload {
   if (typeof type !== 'string' || type === '') throw badArgument('type', type);
   if (type.startsWith(reservedPrefix)) {
     throw new KommanderError(
@@ -100,7 +104,7 @@ function checkedPayload(host: Host, type: string, data: Uint8Array): OutgoingPay
   const bytes = typeBytes(type);
   if (bytes.byteLength > typeBytesMax) throw badArgument('type', `${bytes.byteLength} bytes long`);
   if (!(data instanceof Uint8Array)) throw badArgument('data', typeof data);
-  const { entryBytesMax } = host.settings;
+  const { entryBytesMax } = replicas.settings;
   const { byteLength } = data;
   if (byteLength > entryBytesMax) throw tooLarge(byteLength, entryBytesMax);
   if (byteLength === 0 && data.buffer instanceof ArrayBuffer && data.buffer.detached) {
@@ -119,12 +123,12 @@ export interface Read extends WaitLimits, Freshness {
 }
 
 /** @throws INVALID_ARGUMENT, NODE_CLOSED */
-export function checkedRead(host: Host, given: ReadOptions | undefined): Read {
+export function checkedRead(replicas: Replicas, given: ReadOptions | undefined): Read {
   const options = checkedOptions(given);
   const { consistency = 'linearizable', maxStalenessMs, forward: mayForward = true } = options;
-  checkOpen(host);
+  checkOpen(replicas);
   checkFreshness(consistency, maxStalenessMs);
-  const { deadlineMs, signal } = limitsOf(host, options);
+  const { deadlineMs, signal } = limitsOf(replicas, options);
   return { consistency, maxStalenessMs, mayForward, deadlineMs, signal };
 }
 
@@ -136,18 +140,18 @@ export function checkedKey(key: unknown, argument = 'key'): string | Uint8Array 
 
 /** @throws INVALID_ARGUMENT */
 export function limitsOf(
-  host: Host,
+  replicas: Replicas,
   options: WaitOptions,
-  defaultMs: number = host.settings.proposalTimeoutMs,
+  defaultMs: number = replicas.settings.proposalTimeoutMs,
 ): WaitLimits {
   const { timeoutMs = defaultMs, signal } = options;
   const isTime = typeof timeoutMs === 'number' && timeoutMs >= 1 && timeoutMs <= 2_147_483_647;
   if (!isTime) throw badArgument('timeoutMs', timeoutMs);
-  return { deadlineMs: nowMs(host) + timeoutMs, signal: signal ?? undefined };
+  return { deadlineMs: nowMs(replicas) + timeoutMs, signal: signal ?? undefined };
 }
 
 /** The default time for all attempts of a request that may be repeated. */
-export function retryingMs({ settings }: Host): number {
+export function retryingMs({ settings }: Replicas): number {
   return Math.min(6 * settings.proposalTimeoutMs, 2_147_483_647);
 }
 
@@ -169,12 +173,12 @@ export function checkedOptions<Options extends ReplicateOptions>(
 }
 
 /** @throws NODE_CLOSED, or why the node has failed */
-export function checkOpen(host: Host): void {
-  if (host.failure !== undefined) throw withoutEffect(host.failure);
-  if (host.state === 'forming' || host.state === 'running') return;
+export function checkOpen(replicas: Replicas): void {
+  if (replicas.node.failure !== undefined) throw withoutEffect(replicas.node.failure);
+  if (replicas.node.state === 'forming' || replicas.node.state === 'running') return;
   throw new KommanderError('this node is closing or closed; the call had no effect', {
     code: 'NODE_CLOSED',
-    details: { nodeId: host.settings.nodeId },
+    details: { nodeId: replicas.settings.nodeId },
     mayHaveCommitted: false,
   });
 }

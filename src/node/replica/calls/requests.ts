@@ -5,7 +5,7 @@ import { isEverywhere } from '../../../cluster/partition-map.ts';
 import type { ReadAnswer } from '../../../ports/calls.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import { Role } from '../../../raft/types.ts';
-import { type Host, isGettingReplicas } from '../../host.ts';
+import { isGettingReplicas } from '../../peers/members.ts';
 import type { CommitResult, ReadResult } from '../../shared/api/node.ts';
 import { readProbe } from '../../shared/telemetry/probes.ts';
 import type { Probe } from '../../shared/telemetry/state.ts';
@@ -22,6 +22,7 @@ import {
   submitRead,
   submitReadAt,
 } from '../reads/reads.ts';
+import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
 import type { Read, Write } from './arguments.ts';
@@ -37,22 +38,22 @@ export function routedRead(read: Read, rangeVersion: number, mayMove = false): R
 }
 
 /** @throws NO_REPLICA unless this node has a replica or is about to get one; what has stopped the replica */
-export function checkServing(host: Host, partition: Partition): void {
+export function checkServing(replicas: Replicas, partition: Partition): void {
   if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
-  if (hasReplica(partition) || awaitedParent(host, partition) !== undefined) return;
-  if (!isGettingReplicas(host) || !isEverywhere(host.map, partition.id))
-    throw noReplica(host, partition);
+  if (hasReplica(partition) || awaitedParent(replicas, partition) !== undefined) return;
+  if (!isGettingReplicas(replicas.peers) || !isEverywhere(replicas.cluster.map, partition.id))
+    throw noReplica(replicas, partition);
 }
 
 /** @param probe ends with the promise @throws as `checkServing` */
 export function writeHere(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   write: Write,
   rangeVersion: number,
   probe?: Probe,
 ): Promise<CommitResult> {
-  checkServing(host, partition);
+  checkServing(replicas, partition);
   // As `waited`, with one closure less.
   return new Promise((resolve, reject) => {
     const wait = new Wait<CommitResult>(resolve, reject, write, probe);
@@ -60,7 +61,7 @@ export function writeHere(
     const { payloads, isBatch, mayForward } = write;
     const handling = { isBatch, mayForward, origin: new LocalOrigin(wait), rangeVersion };
     try {
-      submitProposal(host, partition, new Proposal(payloads, handling));
+      submitProposal(replicas, partition, new Proposal(payloads, handling));
     } catch (error) {
       wait.fail(error as Error);
     }
@@ -68,25 +69,25 @@ export function writeHere(
 }
 
 export async function readHere(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   read: Read,
   rangeVersion: number,
 ): Promise<ReadResult> {
-  const probe = readProbe(host);
+  const probe = readProbe(replicas);
   try {
-    checkServing(host, partition);
+    checkServing(replicas, partition);
     const { consistency, mayForward, signal } = read;
     const isAborted = signal?.aborted === true;
     const isRefused = !mayForward && consistency !== 'local' && partition.raft.role !== Role.leader;
-    const index = isAborted || isRefused ? undefined : knownIndex(host, partition, read);
+    const index = isAborted || isRefused ? undefined : knownIndex(replicas, partition, read);
     const result = isReadable(partition, index)
       ? positionOf(partition)
       : await waited<ReadResult>(read, (wait) => {
-          if (isRefused) throw notLeader(host, partition);
-          if (index !== undefined) submitReadAt(host, partition, wait, index);
-          else if (consistency === 'lease') submitLeaseRead(host, partition, wait);
-          else submitRead(host, partition, wait);
+          if (isRefused) throw notLeader(replicas, partition);
+          if (index !== undefined) submitReadAt(replicas, partition, wait, index);
+          else if (consistency === 'lease') submitLeaseRead(replicas, partition, wait);
+          else submitRead(replicas, partition, wait);
         });
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partition.id);
     probe.succeed(result);
@@ -99,15 +100,15 @@ export async function readHere(
 
 /** Reads, then calls `use`. @throws PARTITION_MOVED also if the range has changed while `use` ran */
 export async function readAndUse<Result>(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   read: RoutedRead,
   use: (position: ReadResult) => Result | Promise<Result>,
 ): Promise<Result> {
-  const position = await readHere(host, partition, read, read.rangeVersion);
+  const position = await readHere(replicas, partition, read, read.rangeVersion);
   const { applied } = partition.ranging;
   const check = (): void => {
-    const isSame = partition.ranging.applied === applied && host.partitions.has(partition.id);
+    const isSame = partition.ranging.applied === applied && replicas.partitions.has(partition.id);
     if (!isSame || !isAtVersion(partition, read.rangeVersion)) throw partitionMoved(partition.id);
   };
   try {
@@ -120,14 +121,14 @@ export async function readAndUse<Result>(
 
 /** @throws NOT_OFFERED, REQUEST_REFUSED, and as a read */
 export async function queryHere(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   read: RoutedRead,
   query: Uint8Array,
 ): Promise<ReadAnswer> {
   const { id, machine } = partition;
   if (machine?.query === undefined) throw notOffered(id, 'reads', 'query');
-  return readAndUse(host, partition, read, async ({ index, term }) => ({
+  return readAndUse(replicas, partition, read, async ({ index, term }) => ({
     index,
     term,
     answer: await answerOf(machine, query, read.signal),

@@ -3,19 +3,25 @@
 // comparison wakes no partition, needs no room on a disk, and is invisible to earlier releases.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
+import { choice, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
+import { memberCountMax } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { backOff } from '../../control/map/adoption.ts';
-import { type Host, nowMs } from '../../host.ts';
+import { narrowed, rootFocus } from '../../../typed/outline.ts';
+import type { Topic } from '../../peers/calls.ts';
 import { callPeer, isUnknownCall, takesCalls } from '../../peers/calls.ts';
-import { electionMsOf, hasContact } from '../../services/diagnosis/history.ts';
-import { narrowed, rootFocus } from '../../services/typed/outline.ts';
-import type { Comparison, Verdict } from '../../shared/api/comparison.ts';
+import { hasContact } from '../../peers/contact.ts';
+import { backOff } from '../../peers/retry.ts';
+import type { Comparison, ComparisonOutcome, Verdict } from '../../shared/api/comparison.ts';
+import { electionMsOf, nowMs } from '../../shared/context.ts';
+import { ledPartition } from '../leadership/leader-calls.ts';
 import { comparisonsOf, type Sample } from '../state/comparison.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { checkpointComparisonId, refused, type SampleRequest, sampleTopic } from './sampling.ts';
-import { areAlike, replicaNodes, verdictTopic } from './verdicts.ts';
+import { areAlike, replicaNodes, verdictFields, verdictTopic } from './verdicts.ts';
 
 /** Attempts at ever later indexes, while some replica is past the index. */
 const attemptsMax = 3;
@@ -29,7 +35,7 @@ export type Occasion =
   | { readonly kind: 'call' };
 
 interface Work {
-  readonly host: Host;
+  readonly replicas: Replicas;
   readonly partition: Partition;
   /** On the monotonic clock. */
   readonly deadlineMs: number;
@@ -44,14 +50,14 @@ interface Round {
 
 /** Compares the replicas of a partition that this node leads, and tells them the verdict. */
 export async function compareReplicas(work: Work, occasion: Occasion): Promise<Comparison> {
-  const { host, partition } = work;
-  const nodeIds = replicaNodes(host, partition);
+  const { replicas, partition } = work;
+  const nodeIds = replicaNodes(replicas, partition);
   const wanted = { isOnlyIfSmall: occasion.kind === 'write', focus: undefined };
   const round = await (occasion.kind === 'checkpoint'
     ? sampleAt(work, nodeIds, { ...wanted, ...occasion, comparisonId: checkpointComparisonId })
     : sampleSoon(work, nodeIds, wanted));
   const verdict = await verdictOf(work, round, occasion);
-  await Promise.all(verdict.groups.flat().map((nodeId) => tell(host, nodeId, verdict)));
+  await Promise.all(verdict.groups.flat().map((nodeId) => tell(replicas, nodeId, verdict)));
   const skipped = [...round.samples].flatMap(([nodeId, sample]) =>
     sample.kind === 'taken' ? [] : { nodeId, reason: reasonOf(sample) },
   );
@@ -72,7 +78,7 @@ async function verdictOf(work: Work, { index, samples }: Round, why: Occasion): 
   const verdict = { partitionId, index, groups, agreedIndex: undefined, path: undefined };
   if (one === undefined || other === undefined) return verdict;
   const agreed = taken.flatMap(({ agreedIndex }) => agreedIndex ?? []);
-  const { difference } = comparisonsOf(work.host.comparisons, partitionId);
+  const { difference } = comparisonsOf(work.replicas.comparisons, partitionId);
   // The search reads the state several times, which is too much for every checkpoint.
   const isKnown = why.kind !== 'call' && areAlike(verdict, difference);
   return {
@@ -104,10 +110,10 @@ async function differingPath(work: Work, pair: readonly NodeId[]): Promise<strin
 }
 
 async function sampleSoon(work: Work, nodeIds: readonly NodeId[], wanted: Wanted): Promise<Round> {
-  const { host, partition } = work;
+  const { replicas, partition } = work;
   for (let attempt = 1; ; attempt++) {
     const { lastIndex: index } = partition.raft.log;
-    const comparisonId = host.nextRequestId++;
+    const comparisonId = replicas.node.nextRequestId++;
     const round = await sampleAt(work, nodeIds, { ...wanted, index, comparisonId });
     const isMissed = [...round.samples.values()].some(({ kind }) => kind === 'missed');
     if (!isMissed || attempt === attemptsMax) return round;
@@ -127,21 +133,29 @@ async function sampleAt(
 }
 
 async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<Sample> {
-  const { host, deadlineMs } = work;
-  const isOwn = nodeId === host.settings.nodeId;
+  const { replicas, deadlineMs } = work;
+  const isOwn = nodeId === replicas.settings.nodeId;
   for (let attempt = 0; ; attempt++) {
-    if (!isOwn && !hasContact(host, nodeId)) return refused('there is no contact with it');
-    if (!isOwn && !takesCalls(host, nodeId)) return refused(earlierRelease);
+    if (!isOwn && !hasContact(replicas.peers, nodeId))
+      return refused('there is no contact with it');
+    if (!isOwn && !takesCalls(replicas.peers, nodeId)) return refused(earlierRelease);
     try {
-      const limits = { deadlineMs: Math.min(deadlineMs, callDeadlineMs(host)), signal: undefined };
-      const sample = await callPeer(host, nodeId, { topic: sampleTopic, request, limits });
-      if (sample.kind !== 'pending' || nowMs(host) >= deadlineMs) return sample;
+      const limits = {
+        deadlineMs: Math.min(deadlineMs, callDeadlineMs(replicas)),
+        signal: undefined,
+      };
+      const sample = await callPeer(replicas.peers, nodeId, {
+        topic: sampleTopic,
+        request,
+        limits,
+      });
+      if (sample.kind !== 'pending' || nowMs(replicas) >= deadlineMs) return sample;
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      if (nowMs(host) >= deadlineMs) return { kind: 'pending' };
+      if (nowMs(replicas) >= deadlineMs) return { kind: 'pending' };
       if (error.code !== 'QUEUE_FULL')
         return refused(isUnknownCall(error) ? earlierRelease : error.message);
-      await backOff(host, { deadlineMs, signal: undefined }, attempt);
+      await backOff(replicas.peers, { deadlineMs, signal: undefined }, attempt);
     }
   }
 }
@@ -149,14 +163,14 @@ async function ask(work: Work, nodeId: NodeId, request: SampleRequest): Promise<
 export const earlierRelease = 'it runs an earlier release, which does not compare replicas';
 
 /** A replica answers within an election timeout, if only that it is not ready. */
-function callDeadlineMs(host: Host): number {
-  return nowMs(host) + electionMsOf(host) + host.settings.proposalTimeoutMs;
+function callDeadlineMs(replicas: Replicas): number {
+  return nowMs(replicas) + electionMsOf(replicas) + replicas.settings.proposalTimeoutMs;
 }
 
-async function tell(host: Host, nodeId: NodeId, request: Verdict): Promise<void> {
-  const limits = { deadlineMs: callDeadlineMs(host), signal: undefined };
+async function tell(replicas: Replicas, nodeId: NodeId, request: Verdict): Promise<void> {
+  const limits = { deadlineMs: callDeadlineMs(replicas), signal: undefined };
   try {
-    await callPeer(host, nodeId, { topic: verdictTopic, request, limits });
+    await callPeer(replicas.peers, nodeId, { topic: verdictTopic, request, limits });
   } catch (error) {
     // A replica that has heard no verdict asks for another comparison.
     if (!isKommanderError(error)) throw error;
@@ -170,4 +184,45 @@ function reasonOf(sample: Exclude<Sample, { readonly kind: 'taken' }>): string {
     missed: 'it had applied later entries each time',
     large: 'its state is too large for a comparison between checkpoints',
   }[sample.kind];
+}
+
+export const outcomes: readonly ComparisonOutcome[] = [
+  'different',
+  'incomplete',
+  'equal',
+  'notOffered',
+];
+
+export const compareTopic: Topic<CompareRequest, Comparison, Replicas> = {
+  name: 'comparison.compare',
+  request: record<CompareRequest>({ partitionId: whole, timeoutMs: whole, isOnlyIfSmall: flag }),
+  response: record<Comparison>({
+    ...verdictFields,
+    outcome: choice(outcomes),
+    skipped: list(record({ nodeId: optional(text), reason: text }), memberCountMax),
+  }),
+  isReadOnly: true,
+  answer(replicas, { partitionId, timeoutMs, isOnlyIfSmall }) {
+    const partition = ledPartition(replicas, partitionId);
+    if (partition.machine?.stateDigest === undefined) return uncompared(partitionId);
+    const work = { replicas, partition, deadlineMs: nowMs(replicas) + leaderShare * timeoutMs };
+    return compareReplicas(work, { kind: isOnlyIfSmall ? 'write' : 'call' });
+  },
+};
+
+/** The default time for one partition: its replicas read their whole state. */
+export const verifyMsMax = 120_000;
+
+/** The leader has this share of the caller's time, so that its answer arrives although a replica is slow. */
+export const leaderShare = 0.9;
+
+export interface CompareRequest {
+  readonly partitionId: PartitionId;
+  readonly timeoutMs: number;
+  readonly isOnlyIfSmall: boolean;
+}
+
+export function uncompared(partitionId: PartitionId): Comparison {
+  const verdict = { partitionId, index: 0, groups: [], agreedIndex: undefined, path: undefined };
+  return { ...verdict, outcome: 'notOffered', skipped: [] };
 }

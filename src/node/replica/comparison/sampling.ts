@@ -4,12 +4,11 @@ import { createHash } from 'node:crypto';
 import { block, flag, optional, record, text, variant, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { type Host, nowMs } from '../../host.ts';
 import type { Topic } from '../../peers/calls.ts';
-import { electionMsOf } from '../../services/diagnosis/history.ts';
-import { observeMassEvent } from '../../shared/mass-events.ts';
+import { electionMsOf, nowMs } from '../../shared/context.ts';
 import { messageText } from '../../shared/wording.ts';
 import { addPause, cancelPause } from '../apply/pauses.ts';
+import { observeMassEvent } from '../mass-events.ts';
 import { stateBytesOf } from '../memory/state-sizes.ts';
 import { isHostStopped } from '../snapshots/snapshots.ts';
 import {
@@ -21,6 +20,7 @@ import {
 } from '../snapshots/stream.ts';
 import type { Pause } from '../state/apply.ts';
 import { comparisonsOf, type Sample, type Sampling } from '../state/comparison.ts';
+import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { takingTurns } from '../turns.ts';
 
@@ -52,7 +52,7 @@ export interface SampleRequest {
 }
 
 /** A release whose machines compute their digests in another way must give this topic another name. */
-export const sampleTopic: Topic<SampleRequest, Sample> = {
+export const sampleTopic: Topic<SampleRequest, Sample, Replicas> = {
   name: 'comparison.sample',
   request: record<SampleRequest>({
     partitionId: whole,
@@ -69,23 +69,23 @@ export const sampleTopic: Topic<SampleRequest, Sample> = {
     refused: { reason: text },
   }),
   isReadOnly: true,
-  answer(host, request) {
-    const partition = host.partitions.get(request.partitionId);
+  answer(replicas, request) {
+    const partition = replicas.partitions.get(request.partitionId);
     if (partition === undefined || !hasReplica(partition)) return refused('it has no replica yet');
     if (partition.stopped !== undefined) return refused('its replica has stopped');
     if (partition.machine?.stateDigest === undefined)
       return refused('its state machine has no stateDigest()');
-    return withinElection(host, sampleOf(host, partition, request));
+    return withinElection(replicas, sampleOf(replicas, partition, request));
   },
 };
 
 /** Begins the sample, unless that was done before. */
 export function sampleOf(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   request: SampleRequest,
 ): Promise<Sample> {
-  const { samplings } = comparisonsOf(host.comparisons, partition.id);
+  const { samplings } = comparisonsOf(replicas.comparisons, partition.id);
   const { index, comparisonId } = request;
   const isSame = (each: Sampling): boolean =>
     each.comparisonId === comparisonId && each.pause.index === index;
@@ -94,35 +94,39 @@ export function sampleOf(
   if (samplings.length === samplingsMax) samplings.shift()?.cancel();
   const { promise: sample, resolve } = Promise.withResolvers<Sample>();
   const miss = (): void => resolve({ kind: 'missed' });
-  const pause: Pause = { index, miss, run: () => take(host, partition, request).then(resolve) };
+  const pause: Pause = { index, miss, run: () => take(replicas, partition, request).then(resolve) };
   const cancel = (): void => {
     cancelPause(partition.applying, pause);
     miss();
   };
   samplings.push({ comparisonId, pause, sample, cancel });
-  addPause(host, partition, pause);
+  addPause(replicas, partition, pause);
   return sample;
 }
 
 /** The caller asks again. So a call that gets no answer in time always means a node that does not respond. */
-async function withinElection(host: Host, sample: Promise<Sample>): Promise<Sample> {
+async function withinElection(replicas: Replicas, sample: Promise<Sample>): Promise<Sample> {
   const { promise: pending, resolve } = Promise.withResolvers<Sample>();
-  const timer = host.settings.clock.setTimer(electionMsOf(host), () =>
+  const timer = replicas.settings.clock.setTimer(electionMsOf(replicas), () =>
     resolve({ kind: 'pending' }),
   );
   return await Promise.race([sample, pending]).finally(() => timer.cancel());
 }
 
 /** Never rejects: a state machine that cannot give a digest may still apply entries. */
-async function take(host: Host, partition: Partition, request: SampleRequest): Promise<Sample> {
-  const known = comparisonsOf(host.comparisons, partition.id);
-  host.comparisons.samplingCount += 1;
+async function take(
+  replicas: Replicas,
+  partition: Partition,
+  request: SampleRequest,
+): Promise<Sample> {
+  const known = comparisonsOf(replicas.comparisons, partition.id);
+  replicas.comparisons.samplingCount += 1;
   try {
     const { focus } = request;
     const bytes = await (focus === undefined
-      ? digestOf(host, partition, request)
-      : outlineOf(host, partition, focus));
-    if (isHostStopped(host)) return refused('it is closing');
+      ? digestOf(replicas, partition, request)
+      : outlineOf(replicas, partition, focus));
+    if (isHostStopped(replicas)) return refused('it is closing');
     if (!(bytes instanceof Uint8Array)) return bytes;
     if (focus === undefined) known.failure = undefined;
     return { kind: 'taken', bytes, agreedIndex: known.agreedIndex };
@@ -132,49 +136,49 @@ async function take(host: Host, partition: Partition, request: SampleRequest): P
     if (request.focus !== undefined) return refused(reason);
     const fields = { partitionId: partition.id, index: request.index, error };
     if (known.failure !== reason)
-      observeMassEvent(host, { level: 'error', name: 'digest-failed', fields });
+      observeMassEvent(replicas, { level: 'error', name: 'digest-failed', fields });
     known.failure = reason;
     return refused(`its state machine gave no digest: ${reason}`);
   } finally {
-    host.comparisons.samplingCount -= 1;
+    replicas.comparisons.samplingCount -= 1;
   }
 }
 
 /** @returns the digest, or what is answered instead */
 async function digestOf(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { isOnlyIfSmall }: SampleRequest,
 ): Promise<Uint8Array | Sample> {
-  const { comparisons } = host;
+  const { comparisons } = replicas;
   const source = await partition.machine?.stateDigest?.();
   if (source === undefined) return refused(noDigest);
   const hash = createHash('sha256');
   let workBytes = 0;
-  const isWhole = await readPieces(host, source, (piece) => {
+  const isWhole = await readPieces(replicas, source, (piece) => {
     hash.update(piece);
     workBytes += piece.byteLength || emptyPieceBytes;
     return !isOnlyIfSmall || workBytes <= smallBytesMax;
   });
   const known = comparisonsOf(comparisons, partition.id);
-  const stateBytes = stateBytesOf(host, partition);
+  const stateBytes = stateBytesOf(replicas, partition);
   // The digest that follows a snapshot may cost nothing, however large the state is.
   known.isLarge = workBytes > smallBytesMax || (known.isLarge && (stateBytes ?? 0) > smallBytesMax);
   if (isOnlyIfSmall)
     comparisons.spentUntilMs =
-      Math.max(comparisons.spentUntilMs, nowMs(host) - savedMsMax) +
+      Math.max(comparisons.spentUntilMs, nowMs(replicas) - savedMsMax) +
       Math.min(workBytes, smallBytesMax, stateBytes ?? workBytes) / automaticBytesPerMs;
   return isWhole ? new Uint8Array(hash.digest()) : { kind: 'large' };
 }
 
 async function outlineOf(
-  host: Host,
+  replicas: Replicas,
   { machine }: Partition,
   focus: Uint8Array,
 ): Promise<Uint8Array | Sample> {
   const pieces: Uint8Array[] = [];
   let byteLength = 0;
-  const isWhole = await readPieces(host, await machine?.stateOutline?.(focus), (piece) => {
+  const isWhole = await readPieces(replicas, await machine?.stateOutline?.(focus), (piece) => {
     if (piece.byteLength > 0) pieces.push(new Uint8Array(piece));
     byteLength += piece.byteLength;
     return byteLength <= outlineBytesMax;
@@ -184,7 +188,7 @@ async function outlineOf(
 
 /** @param use returns whether it wants more @returns whether it has always done so @throws StateStreamError */
 async function readPieces(
-  host: Host,
+  replicas: Replicas,
   source: unknown,
   use: (piece: Uint8Array) => boolean,
 ): Promise<boolean> {
@@ -193,9 +197,9 @@ async function readPieces(
   const append = async (piece: Uint8Array): Promise<void> => {
     isWanted &&= use(piece);
   };
-  const sink = slicingSink({ append }, takingTurns(host));
+  const sink = slicingSink({ append }, takingTurns(replicas));
   try {
-    await appendAll(sink, stream, () => !isWanted || isHostStopped(host));
+    await appendAll(sink, stream, () => !isWanted || isHostStopped(replicas));
   } finally {
     await closeStateStream(stream);
   }

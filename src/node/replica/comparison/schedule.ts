@@ -3,12 +3,13 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { type Host, isLeading, nowMs } from '../../host.ts';
-import { callLeader } from '../../peers/calls.ts';
-import { compareTopic, verifyMsMax } from '../../services/comparison/verifying.ts';
+import { nowMs } from '../../shared/context.ts';
+import { callLeader } from '../leadership/leader-calls.ts';
+import { isLeading } from '../replicas.ts';
 import { comparisonsOf, type Due } from '../state/comparison.ts';
+import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import { compareReplicas } from './comparing.ts';
+import { compareReplicas, compareTopic, verifyMsMax } from './comparing.ts';
 import { checkpointComparisonId, sampleOf } from './sampling.ts';
 
 /** From a write to its comparison. A follower waits as long again before it asks. */
@@ -19,67 +20,83 @@ const smallMsMax = 5_000;
 const runningMax = 64;
 
 /** Called when a replica has applied entries or restored a snapshot. */
-export function noteChanged(host: Host, { id, machine, applying }: Partition): void {
-  if (machine?.stateDigest === undefined || !host.settings.compareReplicas) return;
-  const { due } = host.comparisons;
+export function noteChanged(replicas: Replicas, { id, machine, applying }: Partition): void {
+  if (machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
+  const { due } = replicas.comparisons;
   // Thousands of partitions that were never written would otherwise be compared after each election.
   if (applying.machineIndex === 0) return;
   const index = applying.lastApplied;
   const known = due.get(id);
   if (known !== undefined) known.lastIndex = index;
-  else due.set(id, { lastIndex: index, atMs: nowMs(host) + comparisonDelayMs });
+  else due.set(id, { lastIndex: index, atMs: nowMs(replicas) + comparisonDelayMs });
 }
 
 /** Called when a replica has applied a checkpoint, before it applies another entry. */
-export function compareAtCheckpoint(host: Host, partition: Partition, index: LogIndex): void {
-  if (partition.machine?.stateDigest === undefined || !host.settings.compareReplicas) return;
+export function compareAtCheckpoint(
+  replicas: Replicas,
+  partition: Partition,
+  index: LogIndex,
+): void {
+  if (partition.machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
   // Nobody asks for the checkpoints that a start applies again.
-  if (host.isReplaying || partition.raft.progress.size < 2) return;
+  if (replicas.node.isReplaying || partition.raft.progress.size < 2) return;
   const wanted = { partitionId: partition.id, index, isOnlyIfSmall: false, focus: undefined };
-  void sampleOf(host, partition, { ...wanted, comparisonId: checkpointComparisonId });
-  if (!isLeading(host, partition)) return;
-  const work = { host, partition, deadlineMs: nowMs(host) + verifyMsMax };
-  run(host, partition, compareReplicas(work, { kind: 'checkpoint', index }));
+  void sampleOf(replicas, partition, { ...wanted, comparisonId: checkpointComparisonId });
+  if (!isLeading(replicas, partition)) return;
+  const work = { replicas, partition, deadlineMs: nowMs(replicas) + verifyMsMax };
+  run(replicas, partition, compareReplicas(work, { kind: 'checkpoint', index }));
 }
 
 /** Begins the comparisons that are due. Called at every tick. */
-export function tickComparisons(host: Host): void {
-  const { comparisons } = host;
-  if (comparisons.due.size === 0 || host.state !== 'running') return;
-  const now = nowMs(host);
+export function tickComparisons(replicas: Replicas): void {
+  const { comparisons } = replicas;
+  if (comparisons.due.size === 0 || replicas.node.state !== 'running') return;
+  const now = nowMs(replicas);
   for (const [id, due] of comparisons.due) {
     if (due.atMs > now || comparisons.spentUntilMs > now) return;
     if (comparisons.runningCount >= runningMax) return;
     comparisons.due.delete(id);
-    const partition = host.partitions.get(id);
+    const partition = replicas.partitions.get(id);
     if (partition !== undefined && hasReplica(partition) && partition.stopped === undefined)
-      begin(host, partition, due);
+      begin(replicas, partition, due);
   }
 }
 
-function begin(host: Host, partition: Partition, { lastIndex, awaitedIndex }: Due): void {
-  const { comparisons } = host;
+function begin(replicas: Replicas, partition: Partition, { lastIndex, awaitedIndex }: Due): void {
+  const { comparisons } = replicas;
   const { comparedIndex, isLarge } = comparisonsOf(comparisons, partition.id);
   if (comparedIndex >= lastIndex || isLarge) return;
-  const deadlineMs = nowMs(host) + smallMsMax;
-  if (isLeading(host, partition)) {
-    run(host, partition, compareReplicas({ host, partition, deadlineMs }, { kind: 'write' }));
+  const deadlineMs = nowMs(replicas) + smallMsMax;
+  if (isLeading(replicas, partition)) {
+    run(
+      replicas,
+      partition,
+      compareReplicas({ replicas, partition, deadlineMs }, { kind: 'write' }),
+    );
   } else if (comparedIndex < (awaitedIndex ?? 0)) {
     const request = { partitionId: partition.id, timeoutMs: smallMsMax, isOnlyIfSmall: true };
     const limits = { deadlineMs, signal: undefined };
-    run(host, partition, callLeader(host, partition, { topic: compareTopic, request, limits }));
+    run(
+      replicas,
+      partition,
+      callLeader(replicas, partition, { topic: compareTopic, request, limits }),
+    );
   } else {
-    const atMs = nowMs(host) + comparisonDelayMs;
+    const atMs = nowMs(replicas) + comparisonDelayMs;
     comparisons.due.set(partition.id, { lastIndex, atMs, awaitedIndex: lastIndex });
   }
 }
 
-function run(host: Host, { id: partitionId }: Partition, comparing: Promise<unknown>): void {
-  host.comparisons.runningCount += 1;
+function run(
+  replicas: Replicas,
+  { id: partitionId }: Partition,
+  comparing: Promise<unknown>,
+): void {
+  replicas.comparisons.runningCount += 1;
   comparing
-    .finally(() => host.comparisons.runningCount--)
+    .finally(() => replicas.comparisons.runningCount--)
     .catch((error: unknown) => {
       const level = isKommanderError(error) ? 'debug' : 'error';
-      host.observe({ level, name: 'comparison-failed', fields: { partitionId, error } });
+      replicas.observe({ level, name: 'comparison-failed', fields: { partitionId, error } });
     });
 }

@@ -4,11 +4,12 @@
 import { type Codec, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { type Host, nodesOf } from '../../host.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { nodesOf } from '../../peers/members.ts';
 import type { Verdict } from '../../shared/api/comparison.ts';
-import { observeMassEvent } from '../../shared/mass-events.ts';
+import { observeMassEvent } from '../mass-events.ts';
 import { comparisonsOf, type ReplicaComparisons } from '../state/comparison.ts';
+import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 
 export const verdictFields: { readonly [Name in keyof Verdict]: Codec<Verdict[Name]> } = {
@@ -19,7 +20,7 @@ export const verdictFields: { readonly [Name in keyof Verdict]: Codec<Verdict[Na
   path: optional(text),
 };
 
-export const verdictTopic: Topic<Verdict, void> = {
+export const verdictTopic: Topic<Verdict, void, Replicas> = {
   name: 'comparison.verdict',
   request: record<Verdict>(verdictFields),
   response: nothing,
@@ -28,8 +29,8 @@ export const verdictTopic: Topic<Verdict, void> = {
 };
 
 /** The nodes that have a replica, as far as this one knows. */
-export function replicaNodes(host: Host, { raft }: Partition): NodeId[] {
-  return nodesOf(host, [...raft.progress.keys()]);
+export function replicaNodes(replicas: Replicas, { raft }: Partition): NodeId[] {
+  return nodesOf(replicas.peers, [...raft.progress.keys()]);
 }
 
 /** Whether both have the same groups, in any order. */
@@ -40,53 +41,60 @@ export function areAlike(one: Pick<Verdict, 'groups'>, other: Verdict | undefine
 }
 
 /** The present differences and failed digests of this node's replicas. */
-export function troubledReplicas(host: Host): [Partition, ReplicaComparisons][] {
+export function troubledReplicas(replicas: Replicas): [Partition, ReplicaComparisons][] {
   const troubled: [Partition, ReplicaComparisons][] = [];
-  for (const [id, known] of host.comparisons.replicas) {
-    const partition = host.partitions.get(id);
+  for (const [id, known] of replicas.comparisons.replicas) {
+    const partition = replicas.partitions.get(id);
     if (partition === undefined || !hasReplica(partition)) continue;
     // A difference ends when the replicas of all groups but one have been removed.
-    if (known.difference !== undefined && groupsLeft(host, partition, known.difference).length < 2)
+    if (
+      known.difference !== undefined &&
+      groupsLeft(replicas, partition, known.difference).length < 2
+    )
       known.difference = undefined;
     if ((known.difference ?? known.failure) !== undefined) troubled.push([partition, known]);
   }
   return troubled;
 }
 
-function groupsLeft(host: Host, partition: Partition, { groups }: Verdict): NodeId[][] {
-  const members = replicaNodes(host, partition);
+function groupsLeft(replicas: Replicas, partition: Partition, { groups }: Verdict): NodeId[][] {
+  const members = replicaNodes(replicas, partition);
   return groups
     .map((group) => group.filter((nodeId) => members.includes(nodeId)))
     .filter((group) => group.length > 0);
 }
 
-function noteVerdict(host: Host, verdict: Verdict): void {
+function noteVerdict(replicas: Replicas, verdict: Verdict): void {
   const { partitionId, index, groups } = verdict;
-  const partition = host.partitions.get(partitionId);
+  const partition = replicas.partitions.get(partitionId);
   if (partition === undefined) return;
-  const known = comparisonsOf(host.comparisons, partitionId);
+  const known = comparisonsOf(replicas.comparisons, partitionId);
   // Two comparisons may end in another order than they began.
   if (index < known.comparedIndex) return;
   known.comparedIndex = index;
   const compared = groups.flat();
   if (compared.length < 2) return;
   const { difference } = known;
-  host.comparisons.counts[groups.length === 1 ? 'equal' : 'different'] += 1;
+  replicas.comparisons.counts[groups.length === 1 ? 'equal' : 'different'] += 1;
   if (groups.length > 1) {
     known.difference = verdict;
     if (!areAlike(verdict, difference))
-      observeMassEvent(host, { level: 'error', name: 'replicas-differ', fields: { ...verdict } });
+      observeMassEvent(replicas, {
+        level: 'error',
+        name: 'replicas-differ',
+        fields: { ...verdict },
+      });
     return;
   }
   // Those that are equal now may have been so before, while another one, which has not answered, differs.
   const isUnanswered = (group: readonly NodeId[]): boolean =>
     !group.some((nodeId) => compared.includes(nodeId));
-  if (difference !== undefined && groupsLeft(host, partition, difference).some(isUnanswered))
+  if (difference !== undefined && groupsLeft(replicas, partition, difference).some(isUnanswered))
     return;
   known.agreedIndex = index;
   known.difference = undefined;
   if (difference !== undefined)
-    observeMassEvent(host, {
+    observeMassEvent(replicas, {
       level: 'info',
       name: 'replicas-agree',
       fields: { partitionId, index },

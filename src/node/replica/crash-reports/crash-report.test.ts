@@ -161,7 +161,10 @@ test('a report can be made of a running replica', async () => {
     nodeOf,
   );
   await clock.run(3_000);
-  const report = crashReportOf(host, must(host.partitions.get(1), 'there is a partition'));
+  const report = crashReportOf(
+    host.replicas,
+    must(host.replicas.partitions.get(1), 'there is a partition'),
+  );
   assert.equal(report.failure, undefined);
   assert.deepEqual(
     parseCrashReport(encodeCrashReport(report)).record.end,

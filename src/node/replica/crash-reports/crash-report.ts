@@ -5,8 +5,8 @@
 import { must } from '../../../base/assert.ts';
 import { releaseVersion } from '../../../base/release.ts';
 import { recordOf } from '../../../raft/recording-reader.ts';
-import type { Host } from '../../host.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import {
   type CrashReport,
@@ -23,15 +23,19 @@ const filesPerStartMax = 16;
 /**
  * Makes a crash report from a replica's current state. @param failure the reason why it stops, if it does
  */
-export function crashReportOf(host: Host, partition: Partition, failure?: unknown): CrashReport {
+export function crashReportOf(
+  replicas: Replicas,
+  partition: Partition,
+  failure?: unknown,
+): CrashReport {
   return {
     libraryVersion: releaseVersion,
-    clusterId: clusterIdOf(host.genesis),
-    nodeId: host.settings.nodeId,
-    incarnation: host.incarnation,
+    clusterId: clusterIdOf(replicas.cluster.genesis),
+    nodeId: replicas.settings.nodeId,
+    incarnation: replicas.node.incarnation,
     partitionId: partition.id,
-    replicaIds: Object.fromEntries(host.replicaIds),
-    takenAtMs: host.settings.clock.wallMs(),
+    replicaIds: Object.fromEntries(replicas.peers.replicaIds),
+    takenAtMs: replicas.settings.clock.wallMs(),
     failure: failure === undefined ? undefined : failureOf(failure),
     record: must(recordOf(partition.raft), 'a node records the inputs of every core'),
   };
@@ -51,17 +55,17 @@ function failureOf(failure: unknown): CrashReportFailure {
  * @returns the path of the file; undefined if none was written
  */
 export function keepCrashReport(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   failure: unknown,
 ): string | undefined {
-  const { evidenceDirectory: directory } = host.settings;
+  const { evidenceDirectory: directory } = replicas.settings;
   if (directory === undefined) return undefined;
   const report = (error: unknown): void => {
     const fields = { partitionId: partition.id, directory, error };
-    host.observe({ level: 'error', name: 'evidence-not-written', fields });
+    replicas.observe({ level: 'error', name: 'evidence-not-written', fields });
   };
-  if (host.crashReportCount >= filesPerStartMax) {
+  if (replicas.crashReportCount >= filesPerStartMax) {
     report(
       new Error(
         `this node has already written ${filesPerStartMax} crash reports since its start, the maximum`,
@@ -69,9 +73,9 @@ export function keepCrashReport(
     );
     return undefined;
   }
-  host.crashReportCount += 1;
+  replicas.crashReportCount += 1;
   try {
-    return writeCrashReport(directory, crashReportOf(host, partition, failure));
+    return writeCrashReport(directory, crashReportOf(replicas, partition, failure));
   } catch (error) {
     report(error);
     return undefined;

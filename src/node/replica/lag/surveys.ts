@@ -7,10 +7,10 @@ import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { transferLeadership } from '../../../raft/raft.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
-import { followMap } from '../../control/map/upkeep.ts';
-import { type Host, nowMs } from '../../host.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
-import { observeMassEvent } from '../../shared/mass-events.ts';
+import { nowMs } from '../../shared/context.ts';
+import { observeMassEvent } from '../mass-events.ts';
+import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
@@ -36,7 +36,7 @@ interface Progress {
   readonly hasLastingLag: boolean;
 }
 
-export const progressTopic: Topic<readonly PartitionId[], Progress> = {
+export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = {
   name: 'progress',
   isUpkeep: true,
   request: list(whole, lagLimits.partitionsMax),
@@ -46,13 +46,13 @@ export const progressTopic: Topic<readonly PartitionId[], Progress> = {
     hasLastingLag: flag,
   }),
   isReadOnly: true,
-  answer: (host, partitionIds) => ({
+  answer: (replicas, partitionIds) => ({
     appliedIndexes: partitionIds.map((id) => {
-      const partition = host.partitions.get(id);
+      const partition = replicas.partitions.get(id);
       return partition !== undefined && isRunning(partition) ? partition.applying.lastApplied : 0;
     }),
-    canStore: !cannotStore(host),
-    hasLastingLag: host.lag.hasLastingLag,
+    canStore: !cannotStore(replicas),
+    hasLastingLag: replicas.lag.hasLastingLag,
   }),
 };
 
@@ -73,26 +73,26 @@ interface Survey {
 }
 
 /** Called at every tick. Time is counted in ticks, so that a node that stood still does not accuse itself. */
-export function tickSurveys(host: Host): void {
-  const { lag } = host;
-  if (host.tickCount < lag.dueTick) return;
+export function tickSurveys(replicas: Replicas): void {
+  const { lag } = replicas;
+  if (replicas.node.tickCount < lag.dueTick) return;
   lag.judge?.();
   lag.judge = undefined;
-  lag.dueTick = host.tickCount + host.settings.electionTicks;
-  const suspects = takeSuspects(host);
-  if (suspects.length > 0 || cannotStore(host)) void survey(host, suspects);
+  lag.dueTick = replicas.node.tickCount + replicas.settings.electionTicks;
+  const suspects = takeSuspects(replicas);
+  if (suspects.length > 0 || cannotStore(replicas)) void survey(replicas, suspects);
   else lag.hasLastingLag = lag.isOutdone = false;
 }
 
-function takeSuspects(host: Host): Partition[] {
+function takeSuspects(replicas: Replicas): Partition[] {
   const suspects: Partition[] = [];
-  for (const partition of host.watched) {
+  for (const partition of replicas.watched) {
     const { lag, applying } = partition;
     const isDelayed = applying.lastApplied < lag.expectedIndex || isLagging(partition);
     lag.expectedIndex = committedIndex(partition);
     lag.surveyedIndex = applying.lastApplied;
     if (isDelayed && isRunning(partition)) suspects.push(partition);
-    else acquit(host, partition);
+    else acquit(replicas, partition);
   }
   return suspects;
 }
@@ -102,25 +102,25 @@ function isRunning(partition: Partition): boolean {
 }
 
 /** Rejects only on a bug. */
-async function survey(host: Host, suspects: readonly Partition[]): Promise<void> {
-  const { lag, links, settings } = host;
+async function survey(replicas: Replicas, suspects: readonly Partition[]): Promise<void> {
+  const { lag, links, settings } = replicas;
   const found: Survey = {
     positions: new Map(suspects.map((partition) => [partition, []])),
-    wasTroubled: lag.hasLastingLag || cannotStore(host),
+    wasTroubled: lag.hasLastingLag || cannotStore(replicas),
     hasSoundPeer: false,
   };
   lag.dueTick = Number.POSITIVE_INFINITY;
   const heard = [...links.values()].filter(({ state }) => state !== 'down');
-  await Promise.all(heard.map((link) => ask(host, link, found)));
-  lag.dueTick = host.tickCount + settings.electionTicks;
-  lag.judge = () => judge(host, found);
+  await Promise.all(heard.map((link) => ask(replicas, link, found)));
+  lag.dueTick = replicas.node.tickCount + settings.electionTicks;
+  lag.judge = () => judge(replicas, found);
 }
 
-async function ask(host: Host, link: Link, found: Survey): Promise<void> {
+async function ask(replicas: Replicas, link: Link, found: Survey): Promise<void> {
   const { replicaId } = link;
   const shared = [...found.positions.keys()].filter(({ raft }) => raft.progress.has(replicaId));
-  if (shared.length === 0 && !cannotStore(host)) return;
-  const progress = await progressOf(host, link, shared);
+  if (shared.length === 0 && !cannotStore(replicas)) return;
+  const progress = await progressOf(replicas, link, shared);
   const canStore = progress?.canStore === true;
   found.hasSoundPeer ||= canStore && !progress.hasLastingLag;
   for (const [at, partition] of shared.entries()) {
@@ -130,16 +130,16 @@ async function ask(host: Host, link: Link, found: Survey): Promise<void> {
 }
 
 async function progressOf(
-  host: Host,
+  replicas: Replicas,
   { peer, state }: Link,
   partitions: readonly Partition[],
 ): Promise<Progress | undefined> {
-  const { tickMs, electionTicks } = host.settings;
-  const deadlineMs = nowMs(host) + lagLimits.answerElections * tickMs * electionTicks;
+  const { tickMs, electionTicks } = replicas.settings;
+  const deadlineMs = nowMs(replicas) + lagLimits.answerElections * tickMs * electionTicks;
   const request = partitions.map(({ id }) => id);
   const limits = { deadlineMs, signal: undefined };
   try {
-    return await callPeer(host, peer, { topic: progressTopic, request, limits });
+    return await callPeer(replicas.peers, peer, { topic: progressTopic, request, limits });
   } catch (error) {
     if (!isKommanderError(error)) throw error;
     if (!isUnknownCall(error) && state !== 'unsupported') return undefined;
@@ -148,7 +148,7 @@ async function progressOf(
   }
 }
 
-function judge(host: Host, { positions, wasTroubled, hasSoundPeer }: Survey): void {
+function judge(replicas: Replicas, { positions, wasTroubled, hasSoundPeer }: Survey): void {
   let hasLastingLag = false;
   for (const [partition, peers] of positions) {
     const { lag, applying } = partition;
@@ -156,41 +156,49 @@ function judge(host: Host, { positions, wasTroubled, hasSoundPeer }: Survey): vo
     const indexes = peers.map(({ appliedIndex }) => appliedIndex ?? lag.missedIndex ?? 0);
     const missedIndex = Math.max(0, ...indexes);
     if (missedIndex <= applying.lastApplied || !isRunning(partition)) {
-      acquit(host, partition);
+      acquit(replicas, partition);
       continue;
     }
-    convict(host, partition, missedIndex);
-    if (!host.lag.isApplicationSilent) offerLeadership(host, partition, peers);
+    convict(replicas, partition, missedIndex);
+    if (!replicas.lag.isApplicationSilent) offerLeadership(replicas, partition, peers);
     const isStuck = applying.lastApplied === lag.surveyedIndex;
     hasLastingLag ||= isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
   }
-  host.lag.hasLastingLag = hasLastingLag;
-  host.lag.isOutdone = wasTroubled && hasSoundPeer && (hasLastingLag || cannotStore(host));
+  replicas.lag.hasLastingLag = hasLastingLag;
+  replicas.lag.isOutdone = wasTroubled && hasSoundPeer && (hasLastingLag || cannotStore(replicas));
 }
 
-function convict(host: Host, partition: Partition, missedIndex: LogIndex): void {
+function convict(replicas: Replicas, partition: Partition, missedIndex: LogIndex): void {
   const { id: partitionId, lag, applying } = partition;
   lag.missedIndex = missedIndex;
   lag.verdictCount += 1;
-  if (partitionId === 0) followMap(host);
+  if (partitionId === 0) replicas.owner.onSystemLagging();
   if (lag.verdictCount > 1) return;
   const fields = { partitionId, lastApplied: applying.lastApplied, missedIndex };
-  observeMassEvent(host, { level: 'warn', name: 'replica-lagging', fields });
+  observeMassEvent(replicas, { level: 'warn', name: 'replica-lagging', fields });
   wakeFeeds(partition);
 }
 
-function acquit(host: Host, partition: Partition): void {
+function acquit(replicas: Replicas, partition: Partition): void {
   if (!isLagging(partition)) return;
   const { id: partitionId, lag, applying } = partition;
   const hasCaughtUp = applying.lastApplied >= (lag.missedIndex ?? 0);
   lag.missedIndex = undefined;
   lag.verdictCount = lag.ledCount = 0;
   if (hasCaughtUp)
-    observeMassEvent(host, { level: 'info', name: 'replica-caught-up', fields: { partitionId } });
+    observeMassEvent(replicas, {
+      level: 'info',
+      name: 'replica-caught-up',
+      fields: { partitionId },
+    });
 }
 
 /** A leader answers the nodes without a replica, and those that lag. So one that lags itself makes way for a voter that is ahead. */
-function offerLeadership(host: Host, partition: Partition, peers: readonly Position[]): void {
+function offerLeadership(
+  replicas: Replicas,
+  partition: Partition,
+  peers: readonly Position[],
+): void {
   const { id: partitionId, raft, lag, applying } = partition;
   lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
   const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;
@@ -202,7 +210,7 @@ function offerLeadership(host: Host, partition: Partition, peers: readonly Posit
   const successor = candidates[offerCount % candidates.length];
   if (successor === undefined) return;
   const fields = { partitionId, isLagging: true };
-  observeMassEvent(host, { level: 'warn', name: 'leadership-given-away', fields });
-  guard(host, partition, () => transferLeadership(raft, successor.replicaId));
-  markDirty(host, partition);
+  observeMassEvent(replicas, { level: 'warn', name: 'leadership-given-away', fields });
+  guard(replicas, partition, () => transferLeadership(raft, successor.replicaId));
+  markDirty(replicas, partition);
 }

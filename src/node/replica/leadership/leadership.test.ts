@@ -41,6 +41,6 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
     massEvents: new Map(),
     observe: () => {},
   } as unknown as Host;
-  handOverAll(host);
+  handOverAll(host.replicas);
   assert.deepEqual(asked, [{ peer: 'c', lane: Lane.bulk, to: 3 }]);
 });

@@ -6,10 +6,12 @@ import { Lane, type NodeId } from '../../../ports/transport.ts';
 import { transferLeadership as startTransfer, successors } from '../../../raft/raft.ts';
 import type { SoftState } from '../../../raft/ready.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
-import { type Host, isLeading, leaderNode, nowMs } from '../../host.ts';
-import { observeMassEvent } from '../../shared/mass-events.ts';
+import { nowMs } from '../../shared/context.ts';
 import type { Wait } from '../../shared/wait.ts';
+import { observeMassEvent } from '../mass-events.ts';
 import { noLeader } from '../proposals/errors.ts';
+import { isLeading, leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { heartbeatGapTicks } from '../ticks/pacing.ts';
 import { markDirty, sendMessage, watch } from '../turns.ts';
@@ -19,14 +21,17 @@ import { markDirty, sendMessage, watch } from '../turns.ts';
  * partitions would have no leader for an election timeout. The successor campaigns as after any transfer, so it can
  * win only with the entries that a quorum has.
  */
-export function handOverAll(host: Host): void {
-  for (const partition of host.partitions.values()) {
-    if (!isLeading(host, partition)) continue;
+export function handOverAll(replicas: Replicas): void {
+  for (const partition of replicas.partitions.values()) {
+    if (!isLeading(replicas, partition)) continue;
     const { raft } = partition;
     // During a readmission, the group also has the member's former replica id, which no node answers to.
-    const successor = successors(raft).find((id) => host.nodeIds.has(id));
+    const successor = successors(raft).find((id) => replicas.peers.nodeIds.has(id));
     if (successor === undefined) continue;
-    const peer = must(host.nodeIds.get(successor), 'the successor is the replica of a node');
+    const peer = must(
+      replicas.peers.nodeIds.get(successor),
+      'the successor is the replica of a node',
+    );
     const message = {
       type: 'timeoutNow',
       from: raft.id,
@@ -35,47 +40,51 @@ export function handOverAll(host: Host): void {
     } as const;
     // Send this behind the entries in the bulk lane: a successor without them could lose the election to a voter that
     // has more.
-    host.outbox.queue(peer, Lane.bulk, { kind: 'raft', partitionId: partition.id, message });
-    observeMassEvent(host, {
+    replicas.peers.outbox.queue(peer, Lane.bulk, {
+      kind: 'raft',
+      partitionId: partition.id,
+      message,
+    });
+    observeMassEvent(replicas, {
       level: 'warn',
       name: 'leadership-given-away',
       fields: { partitionId: partition.id, isDiskBroken: true },
     });
   }
-  host.outbox.flush();
+  replicas.peers.outbox.flush();
 }
 
 /**
  * Tells the successor again to campaign. It ignores that while it has a change of the members to apply, such as its own
  * promotion, and writes would wait until the transfer is given up. Called at every tick.
  */
-export function repeatHandOver(host: Host, partition: Partition): void {
+export function repeatHandOver(replicas: Replicas, partition: Partition): void {
   const { raft } = partition;
   const { id: from, transferee: to, currentTerm: term } = raft;
   if (to === undefined || raft.transferElapsed < 2) return;
   if (raft.progress.get(to)?.matchIndex !== raft.log.lastIndex) return;
-  sendMessage(host, partition, { type: 'timeoutNow', from, to, term });
-  markDirty(host, partition);
+  sendMessage(replicas, partition, { type: 'timeoutNow', from, to, term });
+  markDirty(replicas, partition);
 }
 
 /** Reports a change of the role or the leader. */
-export function noteSoftState(host: Host, partition: Partition, { role }: SoftState): void {
-  const leader = leaderNode(host, partition);
+export function noteSoftState(replicas: Replicas, partition: Partition, { role }: SoftState): void {
+  const leader = leaderNode(replicas, partition);
   const term = partition.raft.currentTerm;
   const fields = { partitionId: partition.id, leader, term, role };
   // A failed campaign changes the role, but the leader remains unknown.
   if (leader === partition.leadership.reported) {
-    host.observe({ level: 'debug', name: 'role-changed', fields });
+    replicas.observe({ level: 'debug', name: 'role-changed', fields });
   } else {
     partition.leadership.reported = leader;
-    if (leader !== undefined) host.meters.leaderChanges += 1;
-    if (leader === host.settings.nodeId) host.meters.electionsWon += 1;
-    observeMassEvent(host, { level: 'info', name: 'leader-changed', fields });
-    host.events.emit('leaderChanged', { partitionId: partition.id, leader, term });
+    if (leader !== undefined) replicas.meters.leaderChanges += 1;
+    if (leader === replicas.settings.nodeId) replicas.meters.electionsWon += 1;
+    observeMassEvent(replicas, { level: 'info', name: 'leader-changed', fields });
+    replicas.events.emit('leaderChanged', { partitionId: partition.id, leader, term });
   }
   if (leader === undefined) return;
   settleLeaderWaits(partition, leader);
-  if (partition.reads.queued.length > 0) markDirty(host, partition);
+  if (partition.reads.queued.length > 0) markDirty(replicas, partition);
 }
 
 function settleLeaderWaits({ leadership }: Partition, leader: NodeId): void {
@@ -89,17 +98,17 @@ function settleLeaderWaits({ leadership }: Partition, leader: NodeId): void {
  * @throws QUEUE_FULL
  */
 export function submitLeaderWait(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   wait: Wait<NodeId>,
   wanted?: NodeId,
 ): void {
-  const leader = leaderNode(host, partition);
+  const leader = leaderNode(replicas, partition);
   if (leader !== undefined && (wanted ?? leader) === leader) {
     wait.succeed(leader);
     return;
   }
-  const { queuedEntriesMax } = host.settings;
+  const { queuedEntriesMax } = replicas.settings;
   if (partition.leadership.waits.length >= queuedEntriesMax) {
     throw new KommanderError(
       `${queuedEntriesMax} callers are already waiting for a leader of partition ${partition.id}, the maximum; try again later`,
@@ -107,7 +116,7 @@ export function submitLeaderWait(
     );
   }
   partition.leadership.waits.add(wait, wanted);
-  watch(host, partition);
+  watch(replicas, partition);
 }
 
 /**
@@ -116,40 +125,40 @@ export function submitLeaderWait(
  * @throws NO_LEADER, UNKNOWN_NODE, TRANSFER_REFUSED
  */
 export function submitTransfer(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   to: NodeId,
   wait: Wait<NodeId>,
 ): void {
-  const replicaId = host.replicaIds.get(to);
+  const replicaId = replicas.peers.replicaIds.get(to);
   if (replicaId === undefined) {
     throw new KommanderError(
-      `"${to}" is not a member; the members are ${[...host.replicaIds.keys()].join(', ')}`,
+      `"${to}" is not a member; the members are ${[...replicas.peers.replicaIds.keys()].join(', ')}`,
       { code: 'UNKNOWN_NODE', details: { nodeId: to } },
     );
   }
-  if (leaderNode(host, partition) === undefined) throw noLeader(host, partition);
+  if (leaderNode(replicas, partition) === undefined) throw noLeader(replicas, partition);
   const { raft } = partition;
   if (!raft.confState.voters.includes(replicaId)) throw refused(partition, to, 'it is not a voter');
-  if (raft.role === Role.leader && to !== host.settings.nodeId) {
-    if (!host.reachable.has(to) || !isHeardOf(host, partition, replicaId)) {
+  if (raft.role === Role.leader && to !== replicas.settings.nodeId) {
+    if (!replicas.peers.reachable.has(to) || !isHeardOf(replicas, partition, replicaId)) {
       throw refused(partition, to, 'it is not reachable');
     }
   }
-  submitLeaderWait(host, partition, wait, to);
+  submitLeaderWait(replicas, partition, wait, to);
   if (wait.isSettled) return;
   startTransfer(raft, replicaId);
-  markDirty(host, partition);
+  markDirty(replicas, partition);
 }
 
 /**
  * Whether the leader has recently heard from the replica. A quorum check resets this, so it says nothing right
  * afterwards.
  */
-function isHeardOf(host: Host, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
+function isHeardOf(replicas: Replicas, { raft, quiet }: Partition, replicaId: ReplicaId): boolean {
   const isJustChecked =
     quiet.sleep === undefined &&
-    raft.electionElapsed <= heartbeatGapTicks(host) + host.settings.heartbeatTicks;
+    raft.electionElapsed <= heartbeatGapTicks(replicas) + replicas.settings.heartbeatTicks;
   return isJustChecked || raft.progress.get(replicaId)?.isRecentlyActive === true;
 }
 
@@ -161,14 +170,14 @@ function refused(partition: Partition, to: NodeId, reason: string): KommanderErr
 }
 
 /** Settles waits for a leader that is known by now, and fails those past their deadline. */
-export function expireLeaderWaits(host: Host, partition: Partition): void {
+export function expireLeaderWaits(replicas: Replicas, partition: Partition): void {
   const { waits } = partition.leadership;
   if (waits.length === 0) return;
   // If the same leader was lost and found again within one turn, no change was reported.
-  const leader = leaderNode(host, partition);
+  const leader = leaderNode(replicas, partition);
   if (leader !== undefined) settleLeaderWaits(partition, leader);
-  waits.expire(nowMs(host), (wanted) =>
-    wanted === undefined ? noLeader(host, partition) : transferTimeout(partition, wanted),
+  waits.expire(nowMs(replicas), (wanted) =>
+    wanted === undefined ? noLeader(replicas, partition) : transferTimeout(partition, wanted),
   );
 }
 

@@ -15,16 +15,18 @@ import {
   type ReplicaId,
   Role,
 } from '../../../raft/types.ts';
-import { hasCaughtUp, returningNodes } from '../../control/members/readmission.ts';
-import { type Host, nodesOf, nowMs } from '../../host.ts';
+import { nodesOf } from '../../peers/members.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
+import { nowMs } from '../../shared/context.ts';
 import { Wait, type WaitLimits } from '../../shared/wait.ts';
 import { notLeader } from '../proposals/errors.ts';
 import { submitRead } from '../reads/reads.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { PeerOrigin } from '../state/proposals.ts';
 import { guard, scheduleTurn } from '../turns.ts';
 import { formerReplicas } from './readmission-step.ts';
+import { hasCaughtUp, returningNodes } from './readmitting.ts';
 
 /** The members as their leader knows them. Node ids, ascending. */
 export interface LeaderAnswer {
@@ -67,7 +69,7 @@ export function decodeLeaderQuestion(bytes: Uint8Array): LeaderQuestion {
 
 /** @throws NOT_LEADER, QUEUE_FULL, READ_TIMEOUT, ABORTED and what stopped the replica or the node */
 export function answerAsLeader(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   question: LeaderQuestion,
   limits: WaitLimits,
@@ -75,28 +77,32 @@ export function answerAsLeader(
   return new Promise((resolve, reject) => {
     const read = new Wait<ReadResult>(
       () => {
-        if (partition.raft.role === Role.leader) resolve(membersOf(host, partition));
-        else reject(notLeader(host, partition));
+        if (partition.raft.role === Role.leader) resolve(membersOf(replicas, partition));
+        else reject(notLeader(replicas, partition));
       },
       reject,
       limits,
     );
     if (partition.raft.role !== Role.leader) {
-      read.fail(notLeader(host, partition));
+      read.fail(notLeader(replicas, partition));
       return;
     }
     try {
-      submitRead(host, partition, read);
-      guard(host, partition, () => follow(host, partition, question));
+      submitRead(replicas, partition, read);
+      guard(replicas, partition, () => follow(replicas, partition, question));
     } catch (error) {
       read.fail(error as Error);
     }
   });
 }
 
-function follow(host: Host, partition: Partition, { settles, successor }: LeaderQuestion): void {
+function follow(
+  replicas: Replicas,
+  partition: Partition,
+  { settles, successor }: LeaderQuestion,
+): void {
   const { raft, membership } = partition;
-  const transferee = successor === undefined ? undefined : host.replicaIds.get(successor);
+  const transferee = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
   if (transferee !== undefined) transferLeadership(raft, transferee);
   if (!settles || settlingIndex(partition) !== undefined) return;
   // A replica that acknowledges this entry has stored the commit index that came with it. Without that, the remaining
@@ -115,34 +121,34 @@ function settlingIndex({ raft, membership: { settling } }: Partition): LogIndex 
 }
 
 /** The members as this leader knows them, without asking a quorum. */
-export function membersOf(host: Host, partition: Partition): LeaderAnswer {
+export function membersOf(replicas: Replicas, partition: Partition): LeaderAnswer {
   const { confState, confIndex, pendingConfChangeIndex, log } = partition.raft;
   // A leader that is new, or has slept since, has not noted one.
   const committedBefore = partition.membership.readmissionCommitIndex ?? log.commitIndex;
   const isReady = (replica: ReplicaId): boolean =>
-    hasCaughtUp(host, partition, replica, committedBefore);
+    hasCaughtUp(replicas, partition, replica, committedBefore);
   const learners = [...confState.learners, ...confState.learnersNext];
   return {
-    voters: nodesOf(host, confState.voters),
-    learners: nodesOf(host, learners),
+    voters: nodesOf(replicas.peers, confState.voters),
+    learners: nodesOf(replicas.peers, learners),
     isJoint: isJoint(confState),
-    caughtUp: nodesOf(host, confState.learners.filter(isReady)),
+    caughtUp: nodesOf(replicas.peers, confState.learners.filter(isReady)),
     readmitting: nodesOf(
-      host,
-      [...host.replicaIds.values()].flatMap((id) => formerReplicas(confState, id)),
+      replicas.peers,
+      [...replicas.peers.replicaIds.values()].flatMap((id) => formerReplicas(confState, id)),
     ),
-    returning: returningNodes(host, { voters: confState.voters, learners }),
+    returning: returningNodes(replicas, { voters: confState.voters, learners }),
     index: Math.max(confIndex, log.appliedIndex),
     isSettled:
       pendingConfChangeIndex <= log.appliedIndex &&
       (settlingIndex(partition) ?? Infinity) <= log.commitIndex,
-    rosterVersion: host.roster.version,
+    rosterVersion: replicas.cluster.roster.version,
   };
 }
 
 /** Answers another node. */
 export function answerMembers(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { peer, requestId }: PeerOrigin,
   question: LeaderQuestion,
@@ -150,11 +156,11 @@ export function answerMembers(
   const respond = (refused: ProposeResponseItem['refused']): void => {
     const { id: partitionId } = partition;
     const item = { kind: 'proposeResponse', partitionId, requestId, appended: undefined } as const;
-    host.outbox.queue(peer, Lane.bulk, { ...item, refused });
-    scheduleTurn(host);
+    replicas.peers.outbox.queue(peer, Lane.bulk, { ...item, refused });
+    scheduleTurn(replicas);
   };
-  const deadlineMs = nowMs(host) + host.settings.proposalTimeoutMs;
-  answerAsLeader(host, partition, question, { deadlineMs, signal: undefined }).then(
+  const deadlineMs = nowMs(replicas) + replicas.settings.proposalTimeoutMs;
+  answerAsLeader(replicas, partition, question, { deadlineMs, signal: undefined }).then(
     (members) =>
       respond({ code: 'MEMBERSHIP_REFUSED', message: 'only asked', details: { ...members } }),
     (error: unknown) => {

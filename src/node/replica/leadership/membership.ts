@@ -23,10 +23,11 @@ import { isJoint, isMember } from '../../../raft/membership.ts';
 import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
 import type { ConfState, ReplicaId } from '../../../raft/types.ts';
-import { type Host, nodesOf } from '../../host.ts';
 import { releaseRefusal } from '../../peers/features.ts';
+import { nodesOf } from '../../peers/members.ts';
 import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { Proposal, type ProposalOrigin } from '../state/proposals.ts';
 import { formerReplicas } from './readmission-step.ts';
@@ -44,11 +45,11 @@ const kinds = {
  * @throws INVALID_ARGUMENT, UNKNOWN_NODE
  */
 export function membershipProposal(
-  host: Host,
+  replicas: Replicas,
   request: MembershipRequest,
   { origin, mayForward }: { readonly origin: ProposalOrigin; readonly mayForward: boolean },
 ): Proposal {
-  checkChanges(host, request.changes);
+  checkChanges(replicas, request.changes);
   const payload = new OutgoingPayload(
     typeBytes(systemTypes.membership),
     encodeMembershipChanges(request),
@@ -60,7 +61,7 @@ export function membershipProposal(
   });
 }
 
-function checkChanges(host: Host, changes: readonly (MembershipChange | null)[]): void {
+function checkChanges(replicas: Replicas, changes: readonly (MembershipChange | null)[]): void {
   if (!Array.isArray(changes) || changes.length === 0)
     throw invalidChanges('it is not a list, or it is empty');
   const seen = new Set<NodeId>();
@@ -70,18 +71,18 @@ function checkChanges(host: Host, changes: readonly (MembershipChange | null)[])
     if (!Object.hasOwn(kinds, kind)) {
       throw invalidChanges(`the kind "${kind}" is not one of ${Object.keys(kinds).join(', ')}`);
     }
-    replicaOf(host, nodeId);
+    replicaOf(replicas, nodeId);
     if (seen.has(nodeId)) throw invalidChanges(`"${nodeId}" appears twice`);
     seen.add(nodeId);
   }
 }
 
 /** @throws UNKNOWN_NODE */
-function replicaOf(host: Host, nodeId: NodeId): ReplicaId {
-  const replica = host.replicaIds.get(nodeId);
+function replicaOf(replicas: Replicas, nodeId: NodeId): ReplicaId {
+  const replica = replicas.peers.replicaIds.get(nodeId);
   if (replica !== undefined) return replica;
   throw new KommanderError(
-    `"${nodeId}" is not a member; the members are ${[...host.replicaIds.keys()].join(', ')}`,
+    `"${nodeId}" is not a member; the members are ${[...replicas.peers.replicaIds.keys()].join(', ')}`,
     { code: 'UNKNOWN_NODE', details: { nodeId } },
   );
 }
@@ -92,42 +93,42 @@ function replicaOf(host: Host, nodeId: NodeId): ReplicaId {
  * @throws INVALID_ARGUMENT, UNKNOWN_NODE, MEMBERSHIP_REFUSED; nothing was proposed
  */
 export function proposeMembershipChange(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   [payload]: readonly OutgoingPayload[],
 ): ProposeOutcome {
   const request = decodeMembershipChanges(must(payload, 'a request has a payload').data);
   const { changes } = request;
-  checkChanges(host, changes);
-  const change = confChangeOf(host, partition, changes);
+  checkChanges(replicas, changes);
+  const change = confChangeOf(replicas, partition, changes);
   const reason =
-    requestRefusal(host, partition, request) ?? confChangeRefusal(partition.raft, change);
+    requestRefusal(replicas, partition, request) ?? confChangeRefusal(partition.raft, change);
   if (reason !== undefined) throw membershipRefused(partition, reason);
   return proposeConfChange(partition.raft, change);
 }
 
 function requestRefusal(
-  host: Host,
+  replicas: Replicas,
   { raft }: Partition,
   { changes, plannedAtIndex }: MembershipRequest,
 ): string | undefined {
   if (plannedAtIndex !== undefined && raft.confIndex > plannedAtIndex)
     return 'another change came first';
   const readmitted =
-    plannedAtIndex === undefined ? undefined : mistakenForVoter(host, raft.confState, changes);
+    plannedAtIndex === undefined ? undefined : mistakenForVoter(replicas, raft.confState, changes);
   if (readmitted !== undefined) return `"${readmitted}" is being readmitted`;
-  const behind = plannedAtIndex === undefined ? [] : neededButBehind(host, raft, changes);
+  const behind = plannedAtIndex === undefined ? [] : neededButBehind(replicas, raft, changes);
   if (behind.length > 0) return `${behind.join(', ')} must catch up first`;
   for (const { kind, nodeId } of changes) {
     const gains =
       kind === 'addVoter' ||
-      (kind === 'addLearner' && !isMember(raft.confState, replicaOf(host, nodeId)));
-    const refusal = gains ? releaseRefusal(host, nodeId) : undefined;
+      (kind === 'addLearner' && !isMember(raft.confState, replicaOf(replicas, nodeId)));
+    const refusal = gains ? releaseRefusal(replicas.peers, nodeId) : undefined;
     if (refusal !== undefined) return refusal;
   }
   const leaving = changes.find(
     ({ kind, nodeId }) =>
-      kind !== 'remove' && memberNamed(host.roster, nodeId)?.phase === 'leaving',
+      kind !== 'remove' && memberNamed(replicas.cluster.roster, nodeId)?.phase === 'leaving',
   );
   return leaving && `"${leaving.nodeId}" is being removed from the cluster`;
 }
@@ -137,11 +138,11 @@ function requestRefusal(
  * caught up. @returns such a node
  */
 function mistakenForVoter(
-  host: Host,
+  replicas: Replicas,
   conf: ConfState,
   changes: readonly MembershipChange[],
 ): NodeId | undefined {
-  for (const [nodeId, replica] of host.replicaIds) {
+  for (const [nodeId, replica] of replicas.peers.replicaIds) {
     const kind = changes.find((change) => change.nodeId === nodeId)?.kind;
     if (kind === 'addVoter' && !isMember(conf, replica)) return nodeId;
     const hasLostVoter = formerReplicas(conf, replica).some((id) => conf.voters.includes(id));
@@ -155,29 +156,29 @@ function mistakenForVoter(
  * remain without them once others have lost their votes
  */
 function neededButBehind(
-  host: Host,
+  replicas: Replicas,
   raft: Partition['raft'],
   changes: readonly MembershipChange[],
 ): NodeId[] {
   const voters = new Set(raft.confState.voters);
   for (const { kind, nodeId } of changes) {
-    if (kind === 'addVoter') voters.add(replicaOf(host, nodeId));
-    else voters.delete(replicaOf(host, nodeId));
+    if (kind === 'addVoter') voters.add(replicaOf(replicas, nodeId));
+    else voters.delete(replicaOf(replicas, nodeId));
   }
   if (raft.confState.voters.every((id) => voters.has(id))) return [];
   const behind = [...voters].filter(
     (id) => (raft.progress.get(id)?.matchIndex ?? 0) < raft.confIndex,
   );
-  return 2 * behind.length < voters.size ? [] : nodesOf(host, behind);
+  return 2 * behind.length < voters.size ? [] : nodesOf(replicas.peers, behind);
 }
 
 function confChangeOf(
-  host: Host,
+  replicas: Replicas,
   { raft }: Partition,
   changes: readonly MembershipChange[],
 ): ConfChange {
   const singles = changes.flatMap(({ kind, nodeId }): SingleChange[] => {
-    const replica = replicaOf(host, nodeId);
+    const replica = replicaOf(replicas, nodeId);
     // An explicit change of a member also ends its unfinished readmission in this group.
     const removals = formerReplicas(raft.confState, replica).map((former) => ({
       kind: ConfChangeKind.remove,
@@ -189,10 +190,10 @@ function confChangeOf(
 }
 
 /** Answers the callers whose change is complete. Called after entries were applied. */
-export function settleMembershipWaits(host: Host, { raft, membership }: Partition): void {
+export function settleMembershipWaits(replicas: Replicas, { raft, membership }: Partition): void {
   if (membership.waits.length === 0 || isJoint(raft.confState)) return;
-  const voters = nodesOf(host, raft.confState.voters);
-  const learners = nodesOf(host, raft.confState.learners);
+  const voters = nodesOf(replicas.peers, raft.confState.voters);
+  const learners = nodesOf(replicas.peers, raft.confState.learners);
   membership.waits.settle(({ index, term }) => ({ index, term, voters, learners }));
 }
 

@@ -3,27 +3,28 @@
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
-import { type Host, nowMs } from '../../host.ts';
+import { nowMs } from '../../shared/context.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Ticket, TicketSighting } from '../state/ledger.ts';
 
 /** Leaves the decision to the deadline where monotonic clocks merely run at different rates. */
 const ageMargin = 1.25;
 
 /** When this node first saw the ticket; now, if it has not. */
-export function sightingOf(host: Host, ticket: Ticket): TicketSighting {
-  const { sightings } = host.ledgerWork;
+export function sightingOf(replicas: Replicas, ticket: Ticket): TicketSighting {
+  const { sightings } = replicas.ledgerWork;
   let sighting = sightings.get(ticket);
   if (sighting === undefined) {
-    sighting = { atMs: nowMs(host), stepCount: host.time.stepCount };
+    sighting = { atMs: nowMs(replicas), stepCount: replicas.time.stepCount };
     sightings.set(ticket, sighting);
   }
   return sighting;
 }
 
-export function isOverdue(host: Host, ticket: Ticket, now: Timestamp): boolean {
-  const { atMs, stepCount } = sightingOf(host, ticket);
+export function isOverdue(replicas: Replicas, ticket: Ticket, now: Timestamp): boolean {
+  const { atMs, stepCount } = sightingOf(replicas, ticket);
   const ageInLives =
-    ((nowMs(host) - atMs) * timestampsPerMs) / (ticket.deadline - ticket.timestamp);
-  if (stepCount !== host.time.stepCount) return ageInLives >= 1;
+    ((nowMs(replicas) - atMs) * timestampsPerMs) / (ticket.deadline - ticket.timestamp);
+  if (stepCount !== replicas.time.stepCount) return ageInLives >= 1;
   return ticket.deadline <= now || ageInLives >= ageMargin;
 }

@@ -15,9 +15,8 @@ import {
   whole,
 } from '../../../base/codec.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
-import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import type { CommittedEntry, ProposalInput } from '../../../ports/state-machine.ts';
 import { type Entry, EntryKind, type LogIndex } from '../../../raft/types.ts';
-import type { ProposalInput } from '../../shared/api/calls.ts';
 import {
   decodePayload,
   OutgoingPayload,

@@ -3,8 +3,8 @@
 
 import { crc32 } from 'node:zlib';
 import { encodeShared } from '../../../base/codec.ts';
-import type { Host } from '../../host.ts';
 import { isAvailable } from '../../peers/features.ts';
+import type { Replicas } from '../state/context.ts';
 import { keyPrefix, ownerOf } from '../state/ledger.ts';
 import { type Commands, commandsCodec, type WriteId } from './entries.ts';
 import { jsonTail } from './json-tail.ts';
@@ -14,10 +14,10 @@ type Content = Commands & { readonly kind: 'write' | 'prepare' };
 /** Checksums of bytes are below it, and those that disregard the order are not. */
 const unorderedMin = 2 ** 32;
 
-export function fingerprintOf(host: Host, session: string, content: Content): number {
+export function fingerprintOf(replicas: Replicas, session: string, content: Content): number {
   if (!session.startsWith(keyPrefix)) return 0;
   // The client repeats its own keys byte for byte.
-  const mayDiffer = ownerOf(session) === keyPrefix && isAvailable(host, 'fingerprints');
+  const mayDiffer = ownerOf(session) === keyPrefix && isAvailable(replicas.peers, 'fingerprints');
   return (mayDiffer ? unorderedChecksum(content) : undefined) ?? bytesChecksum(content);
 }
 

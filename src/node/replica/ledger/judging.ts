@@ -1,7 +1,7 @@
 // The leader decides what a request becomes in the log: itself, or an entry without effect. It judges by the applied
 // ledger, so a request waits while the log may hold an entry about its session or ticket that is not applied yet.
 
-import type { Host } from '../../host.ts';
+import type { Replicas } from '../state/context.ts';
 import {
   clientPrefix,
   countSession,
@@ -64,18 +64,18 @@ export function ledgerOf(partition: Partition): Ledger {
  * @throws TOO_MANY_SESSIONS, TOO_MANY_TICKETS, UPGRADE_NEEDED
  */
 export function judge(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   request: LedgerRequest | Expiry,
 ): LedgerEntry {
-  if (!isInUse(partition.ledger)) checkSessionsAvailable(host);
+  if (!isInUse(partition.ledger)) checkSessionsAvailable(replicas);
   const ledger = ledgerOf(partition);
   if (request.kind === 'expire') return request;
-  if (request.kind === 'decide') return judgeDecision(host, ledger, request);
+  if (request.kind === 'decide') return judgeDecision(replicas, ledger, request);
   const { id } = request;
   if (hasReceipt(ledger, id) || id.stamp <= ledger.horizon)
     return { kind: 'recallWrite', session: id.session };
-  if (!ledger.writes.has(id.session)) checkSessionRoom(host, partition, id);
+  if (!ledger.writes.has(id.session)) checkSessionRoom(replicas, partition, id);
   if (request.kind === 'prepare') checkTicketRoom(partition, bytesOfCommands(request));
   return request;
 }
@@ -90,26 +90,26 @@ export function hasReceipt(
 }
 
 function judgeDecision(
-  host: Host,
+  replicas: Replicas,
   ledger: Ledger,
   { kind, ticket, decision }: Extract<LedgerRequest, { readonly kind: 'decide' }>,
 ): LedgerEntry {
   const open = ledger.open.get(ticket);
   // Through the log, because a leader that was deposed may not have heard of the ticket.
   if (open === undefined) return { kind: 'recallDecision', ticket };
-  if (isOverdue(host, open, host.hybridClock.now()))
+  if (isOverdue(replicas, open, replicas.time.hybrid.now()))
     return { kind, ticket, decision: 'expired', ...noCommands };
   const { commands, isBatch } = decision === 'committed' ? open : noCommands;
   return { kind, ticket, decision, commands, isBatch };
 }
 
-function checkSessionRoom(host: Host, partition: Partition, { session }: WriteId): void {
-  if (!hasSessionRoom(host, ledgerOf(partition), ownerOf(session)))
-    throw tooManySessions(partition.id, host.settings.sessionsMax);
+function checkSessionRoom(replicas: Replicas, partition: Partition, { session }: WriteId): void {
+  if (!hasSessionRoom(replicas, ledgerOf(partition), ownerOf(session)))
+    throw tooManySessions(partition.id, replicas.settings.sessionsMax);
 }
 
 /** Neither clients, nor keys, nor one node can take the room that the others need. */
-function hasSessionRoom({ settings }: Host, ledger: Ledger, owner: string): boolean {
+function hasSessionRoom({ settings }: Replicas, ledger: Ledger, owner: string): boolean {
   const { sessionsMax, queuedEntriesMax } = settings;
   const countOf = (each: string): number => ledger.sessionCounts.get(each) ?? 0;
   if (owner === clientPrefix && countOf(owner) >= sessionsMax / 2) return false;

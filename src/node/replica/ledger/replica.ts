@@ -5,7 +5,6 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { payloadTimestamp } from '../../shared/formats/payload.ts';
 import { packResult } from '../../shared/formats/results.ts';
 import {
@@ -15,6 +14,7 @@ import {
 } from '../../shared/formats/snapshot-descriptor.ts';
 import { damagedBase, openStored } from '../snapshots/stored.ts';
 import { storedData } from '../snapshots/stream.ts';
+import type { Replicas } from '../state/context.ts';
 import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { nextTurn } from '../turns.ts';
@@ -33,7 +33,7 @@ interface AppliedEntry {
 
 /** Applies an entry whose commands the state machine has had. */
 export function applyToLedger(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { entry, content, ownResults }: AppliedEntry,
 ): Outcome {
@@ -43,9 +43,9 @@ export function applyToLedger(
   const receipt = enter(ledger, content, { place: placeOf(partition, entry), results });
   releaseClaim(ledger, content);
   const opened = content.kind === 'prepare' ? ledger.open.get(receipt?.ticket ?? '') : undefined;
-  if (opened !== undefined) sightingOf(host, opened);
-  host.releases.hasLedger = true;
-  host.ledgerWork.expiring.add(partition.id);
+  if (opened !== undefined) sightingOf(replicas, opened);
+  replicas.peers.releases.hasLedger = true;
+  replicas.ledgerWork.expiring.add(partition.id);
   const isRecalled = content.kind === 'recallWrite' || content.kind === 'recallDecision';
   return {
     receipt,
@@ -71,17 +71,17 @@ export function ledgerBytes(ledger: Ledger | undefined): Iterable<Uint8Array> | 
 
 /** Replaces the ledger by that of a snapshot. @throws WAL_CORRUPT */
 export async function restoreLedger(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<void> {
   // Both sets of receipts need not fit into memory. Nothing is judged or stored by them before the restore has ended.
   partition.ledger?.writes.clear();
   partition.ledger?.decided.clear();
-  partition.ledger = await storedLedger(host, partition, descriptor);
+  partition.ledger = await storedLedger(replicas, partition, descriptor);
   if (partition.ledger === undefined) return;
-  host.releases.hasLedger = true;
-  host.ledgerWork.expiring.add(partition.id);
+  replicas.peers.releases.hasLedger = true;
+  replicas.ledgerWork.expiring.add(partition.id);
 }
 
 /** The ledger that one half has after a split. */
@@ -96,17 +96,17 @@ export function ledgerAfterSplit(
 
 /** Adds the ledger of a merge's source to the target's. */
 export function mergeLedger(
-  host: Host,
+  replicas: Replicas,
   target: Partition,
   { ledger, index }: { readonly ledger: Ledger; readonly index: LogIndex },
 ): void {
   absorb(ledgerOf(target), ledger, index);
-  host.ledgerWork.expiring.add(target.id);
+  replicas.ledgerWork.expiring.add(target.id);
 }
 
 /** @throws WAL_CORRUPT */
 export async function storedLedger(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<Ledger | undefined> {
@@ -115,9 +115,9 @@ export async function storedLedger(
   const partitionId = partition.id;
   const index = partition.storage.baseIndex;
   try {
-    const reader = await openStored(host, partition, descriptor.stored);
+    const reader = await openStored(replicas, partition, descriptor.stored);
     try {
-      return await ledgerIn(host, storedData(reader, part));
+      return await ledgerIn(replicas, storedData(reader, part));
     } finally {
       await reader.close();
     }
@@ -131,14 +131,14 @@ export async function storedLedger(
 }
 
 /** @throws MalformedBytesError, errors of the store */
-async function ledgerIn(host: Host, data: SnapshotData): Promise<Ledger | undefined> {
+async function ledgerIn(replicas: Replicas, data: SnapshotData): Promise<Ledger | undefined> {
   const pieces = data[Symbol.asyncIterator]() as AsyncIterator<Uint8Array, undefined>;
   const { value: first = new Uint8Array() } = await pieces.next();
   // A copy, because the state machine will get views of it, and the store may still own it.
   const decoding = decodeLedger(new Uint8Array(first), data.byteLength);
   let ledger: Ledger | undefined;
   for (let step = decoding.next(); step.done !== true; ) {
-    if (ledger !== undefined) await nextTurn(host);
+    if (ledger !== undefined) await nextTurn(replicas);
     ledger = step.value;
     step = decoding.next((await pieces.next()).value);
   }

@@ -4,13 +4,13 @@
 
 import { hasReady, takeReady } from '../../../raft/raft.ts';
 import { Role } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { enqueueApply, runApplier } from '../apply/applier.ts';
 import { noteSoftState } from '../leadership/leadership.ts';
 import { drainProposals } from '../proposals/appending.ts';
 import { rerouteQueue } from '../proposals/proposals.ts';
 import { askForReads, noteReadState } from '../reads/reads.ts';
 import { startSnapshotSend } from '../snapshots/sending.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { isWriterBusy } from '../storage/queue.ts';
 import { enqueueAppend, startWrite } from '../storage/writer.ts';
@@ -30,60 +30,62 @@ const turnRoundsMax = 8;
 const postponedEntriesMin = 128;
 const postponedTurnsMax = 3;
 
-export function runTurn(host: Host): void {
-  host.turnCount += 1;
-  host.isTurnScheduled = false;
-  if (host.state === 'closed' || host.state === 'failed') return;
+export function runTurn(replicas: Replicas): void {
+  replicas.turnCount += 1;
+  replicas.isTurnScheduled = false;
+  if (replicas.node.state === 'closed' || replicas.node.state === 'failed') return;
   // Work that arises now is done in this turn.
-  host.isTurnScheduled = true;
+  replicas.isTurnScheduled = true;
   try {
-    runRounds(host);
+    runRounds(replicas);
   } finally {
-    host.isTurnScheduled = false;
+    replicas.isTurnScheduled = false;
   }
-  releaseIfIdle(host);
-  host.outbox.flush();
+  releaseIfIdle(replicas);
+  replicas.peers.outbox.flush();
   // Requests may still be queued, because the last write was for other partitions.
-  startWrite(host);
-  if (host.dirty.size > 0 || host.toApply.size > 0 || host.outbox.hasItems) scheduleTurn(host);
+  startWrite(replicas);
+  if (replicas.dirty.size > 0 || replicas.toApply.size > 0 || replicas.peers.outbox.hasItems)
+    scheduleTurn(replicas);
 }
 
-function runRounds(host: Host): void {
-  const { dirty, toApply, backlog } = host;
+function runRounds(replicas: Replicas): void {
+  const { dirty, toApply, backlog } = replicas;
   for (let round = 0; round < turnRoundsMax && dirty.size + toApply.size > 0; round++) {
-    for (const partition of dirty.take()) gather(host, partition);
-    const hasSent = host.outbox.hasItems;
-    host.outbox.flush();
-    startWrite(host);
+    for (const partition of dirty.take()) gather(replicas, partition);
+    const hasSent = replicas.peers.outbox.hasItems;
+    replicas.peers.outbox.flush();
+    startWrite(replicas);
     const isLarge = backlog.entryCount >= postponedEntriesMin;
-    if (isLarge && (hasSent || isWriterBusy(host)) && backlog.turnCount++ < postponedTurnsMax)
+    if (isLarge && (hasSent || isWriterBusy(replicas)) && backlog.turnCount++ < postponedTurnsMax)
       return;
     backlog.entryCount = backlog.turnCount = 0;
     for (const partition of toApply.take())
-      guard(host, partition, () => runApplier(host, partition));
+      guard(replicas, partition, () => runApplier(replicas, partition));
   }
 }
 
-function gather(host: Host, partition: Partition): void {
-  guard(host, partition, () => {
+function gather(replicas: Replicas, partition: Partition): void {
+  guard(replicas, partition, () => {
     // While the disk is busy, proposals are collected for the next batch.
-    if (!isWriterBusy(host) || partition.raft.role !== Role.leader) drainProposals(host, partition);
-    else if (partition.proposals.queue.length > 0) host.writer.proposers.add(partition);
-    askForReads(host, partition);
-    if (hasReady(partition.raft)) handOut(host, partition);
+    if (!isWriterBusy(replicas) || partition.raft.role !== Role.leader)
+      drainProposals(replicas, partition);
+    else if (partition.proposals.queue.length > 0) replicas.writer.proposers.add(partition);
+    askForReads(replicas, partition);
+    if (hasReady(partition.raft)) handOut(replicas, partition);
   });
 }
 
-function handOut(host: Host, partition: Partition): void {
+function handOut(replicas: Replicas, partition: Partition): void {
   const ready = takeReady(partition.raft);
   for (const message of ready.messages) {
-    if (message.type === 'installSnapshot') startSnapshotSend(host, partition, message);
-    else sendPaced(host, partition, message);
+    if (message.type === 'installSnapshot') startSnapshotSend(replicas, partition, message);
+    else sendPaced(replicas, partition, message);
   }
-  if (ready.storageAppend !== undefined) enqueueAppend(host, partition, ready.storageAppend);
-  if (ready.storageApply !== undefined) enqueueApply(host, partition, ready.storageApply);
-  for (const readState of ready.readStates) noteReadState(host, partition, readState);
+  if (ready.storageAppend !== undefined) enqueueAppend(replicas, partition, ready.storageAppend);
+  if (ready.storageApply !== undefined) enqueueApply(replicas, partition, ready.storageApply);
+  for (const readState of ready.readStates) noteReadState(replicas, partition, readState);
   if (ready.softState === undefined) return;
-  noteSoftState(host, partition, ready.softState);
-  rerouteQueue(host, partition);
+  noteSoftState(replicas, partition, ready.softState);
+  rerouteQueue(replicas, partition);
 }

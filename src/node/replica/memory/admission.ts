@@ -5,13 +5,13 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Host } from '../../host.ts';
 import type { MemoryLimit } from '../../shared/api/memory.ts';
 import { typeText } from '../../shared/formats/payload.ts';
 import { memoryShares } from '../../shared/memory/limits.ts';
 import { sizeText } from '../../shared/wording.ts';
 import type { Write } from '../calls/arguments.ts';
 import { hasReceipt } from '../ledger/judging.ts';
+import type { Replicas } from '../state/context.ts';
 import { keyPrefix } from '../state/ledger.ts';
 import type { Shortage } from '../state/memory.ts';
 import type { Partition } from '../state/partition.ts';
@@ -32,12 +32,12 @@ const limitTexts: Readonly<Record<MemoryLimit, string>> = {
 };
 
 /** @throws MEMORY_FULL */
-export function checkRoom(host: Host, partition: Partition, write: Write): void {
-  const { memory } = host;
+export function checkRoom(replicas: Replicas, partition: Partition, write: Write): void {
+  const { memory } = replicas;
   for (const { byteLength } of write.payloads) memory.admittedBytes += entryBytes + byteLength;
-  if (memory.admittedBytes >= measureAfterBytes) measureMemory(host);
+  if (memory.admittedBytes >= measureAfterBytes) measureMemory(replicas);
   if (write.isFreeing) return;
-  const refusal = refusalOf(host, partition);
+  const refusal = refusalOf(replicas, partition);
   if (refusal === undefined || isRepeated(partition, write)) return;
   if (!isFreeing(partition.machine, write)) throw refusal();
 }
@@ -49,8 +49,11 @@ function isRepeated({ ledger }: Partition, { once }: Write): boolean {
 }
 
 /** Makes the error for a write that adds data to the partition now; undefined if it may be written. */
-export function refusalOf(host: Host, partition: Partition): (() => KommanderError) | undefined {
-  const { shortages, status } = host.memory;
+export function refusalOf(
+  replicas: Replicas,
+  partition: Partition,
+): (() => KommanderError) | undefined {
+  const { shortages, status } = replicas.memory;
   if (shortages.size > 0)
     for (const [nodeId, shortage] of shortages)
       if (shortage.partitionIds.has(partition.id))
@@ -60,8 +63,8 @@ export function refusalOf(host: Host, partition: Partition): (() => KommanderErr
   if (process === undefined || waitingBytes < measureAfterBytes) return undefined;
   const roomBytes = memoryShares.lastSafe * process.heapLimitBytes - process.heapBytes;
   if (growthFactor * waitingBytes < roomBytes) return undefined;
-  if (!host.settings.memoryGuard || !holdsState(partition)) return undefined;
-  return () => tooManyWaiting(host.settings.nodeId, partition.id, process.heapLimitBytes);
+  if (!replicas.settings.memoryGuard || !holdsState(partition)) return undefined;
+  return () => tooManyWaiting(replicas.settings.nodeId, partition.id, process.heapLimitBytes);
 }
 
 function isFreeing(machine: StateMachine | undefined, { payloads }: Write): boolean {

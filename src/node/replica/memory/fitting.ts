@@ -2,11 +2,11 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
-import type { Host } from '../../host.ts';
 import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { exhaustedLimit, memoryShares } from '../../shared/memory/limits.ts';
 import type { NodeSettings } from '../../shared/options.ts';
 import { sizeText } from '../../shared/wording.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { takingTurns } from '../turns.ts';
 import { holdsState, usedBy } from './state-sizes.ts';
@@ -26,13 +26,13 @@ interface RestoreProgress {
 
 /** What is awaited before each piece that a state machine restores. The promise rejects with MEMORY_FULL. */
 export function restorePacing(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { byteLength }: { readonly byteLength: number },
 ): (readBytes: number) => Promise<void> {
-  const giveWay = takingTurns(host);
+  const giveWay = takingTurns(replicas);
   return async (readBytes) => {
-    if (partition.id !== 0) checkFits(host, partition, { partition, readBytes, byteLength });
+    if (partition.id !== 0) checkFits(replicas, partition, { partition, readBytes, byteLength });
     await giveWay();
   };
 }
@@ -43,8 +43,8 @@ export function restorePacing(
  *
  * @throws MEMORY_FULL
  */
-export function replayCountMax(host: Host, partition: Partition): number {
-  const reading = holdsState(partition) ? checkFits(host, partition) : undefined;
+export function replayCountMax(replicas: Replicas, partition: Partition): number {
+  const reading = holdsState(partition) ? checkFits(replicas, partition) : undefined;
   if (reading === undefined) return Number.POSITIVE_INFINITY;
   return Math.ceil((reading.heapLimitBytes - reading.heapBytes) / (2 * mib));
 }
@@ -69,18 +69,18 @@ function readingOf(settings: NodeSettings, imminentBytes: number): MemoryReading
 
 /** @returns undefined if the memory is not guarded @throws MEMORY_FULL the process has no room for more */
 function checkFits(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   restoring?: RestoreProgress,
 ): MemoryReading | undefined {
-  const { nodeId, memoryBytesMax } = host.settings;
+  const { nodeId, memoryBytesMax } = replicas.settings;
   const { imminentHeapBytes } = usedBy(partition.machine);
-  const reading = readingOf(host.settings, imminentHeapBytes);
+  const reading = readingOf(replicas.settings, imminentHeapBytes);
   if (reading === undefined) return undefined;
-  host.memory.firstReading ??= reading;
+  replicas.memory.firstReading ??= reading;
   const reason = exhaustedLimit(reading, imminentHeapBytes);
   if (reason === undefined) return reading;
-  const empty = host.memory.firstReading;
+  const empty = replicas.memory.firstReading;
   const [emptyBytes, usedBytes, bytesMax, share] =
     reason === 'heap'
       ? [empty.heapBytes, reading.heapBytes, reading.heapLimitBytes, memoryShares.heapFull]
@@ -90,7 +90,7 @@ function checkFits(
           reading.residentLimitBytes,
           memoryShares.residentFull,
         ];
-  const restBytes = Math.max(0, usedBytes - emptyBytes) * (1 / doneShare(host, restoring) - 1);
+  const restBytes = Math.max(0, usedBytes - emptyBytes) * (1 / doneShare(replicas, restoring) - 1);
   const neededMib = Math.ceil(
     (roomFactor * (usedBytes + restBytes + imminentHeapBytes)) / share / mib,
   );
@@ -106,7 +106,10 @@ function checkFits(
 }
 
 /** The share of the node's snapshots and committed entries that is in memory, by their bytes. */
-function doneShare({ partitions, isReplaying }: Host, restoring?: RestoreProgress): number {
+function doneShare(
+  { partitions, node: { isReplaying } }: Replicas,
+  restoring?: RestoreProgress,
+): number {
   const all = [...partitions.values()].filter(holdsState);
   const sum = (figure: (partition: Partition) => number): number =>
     all.reduce((total, partition) => total + figure(partition), 0);

@@ -6,10 +6,12 @@ import { isKommanderError } from '../../../base/errors.ts';
 import type { MemoryNeeds } from '../../../ports/memory-gauge.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, isCrowded, nowMs } from '../../host.ts';
 import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
+import { nowMs } from '../../shared/context.ts';
 import { fullnessMarks, fullnessOf, usesOf } from '../../shared/memory/limits.ts';
+import { isCrowded } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Shortage } from '../state/memory.ts';
 import { askForSizes } from './quota.ts';
 import { askMachines, holdsState, stateTotals } from './state-sizes.ts';
@@ -22,7 +24,7 @@ type Notice = Pick<Shortage, 'limit' | 'limitBytes'> & {
 };
 
 /** Without a notice: the caller is not short of memory any more. */
-export const shortageTopic: Topic<Notice | undefined, void> = {
+export const shortageTopic: Topic<Notice | undefined, void, Replicas> = {
   name: 'memory.shortage',
   request: optional(
     record<Notice>({
@@ -33,26 +35,27 @@ export const shortageTopic: Topic<Notice | undefined, void> = {
   ),
   response: nothing,
   isReadOnly: true,
-  answer: (host, notice, from) => noteShortage(host, from, notice),
+  answer: (replicas, notice, from) => noteShortage(replicas, from, notice),
 };
 
 /** Called at every tick. An idle node measures once per election timeout. */
-export function tickMemory(host: Host): void {
-  const { memory, settings, tickCount } = host;
+export function tickMemory(replicas: Replicas): void {
+  const { memory, settings } = replicas;
+  const { tickCount } = replicas.node;
   for (const [nodeId, { heardAtTick }] of memory.shortages) {
     const isStale = tickCount - heardAtTick > noticeElectionsMax * settings.electionTicks;
-    const isGone = nodeId !== settings.nodeId && !host.reachable.has(nodeId);
+    const isGone = nodeId !== settings.nodeId && !replicas.peers.reachable.has(nodeId);
     if (isStale || isGone) memory.shortages.delete(nodeId);
   }
   const isRound = tickCount % settings.electionTicks === 0;
   const isChanged =
-    memory.appliedEntries !== host.meters.appliedEntries || memory.phase !== phaseOf(host);
+    memory.appliedEntries !== replicas.meters.appliedEntries || memory.phase !== phaseOf(replicas);
   if (!isRound && !isChanged) return;
-  measureMemory(host, isRound);
-  askForSizes(host);
+  measureMemory(replicas, isRound);
+  askForSizes(replicas);
 }
 
-function phaseOf({ memory: { status }, snapshots, comparisons }: Host): MemoryNeeds['phase'] {
+function phaseOf({ memory: { status }, snapshots, comparisons }: Replicas): MemoryNeeds['phase'] {
   const isReading = snapshots.writes.count + comparisons.samplingCount > 0;
   if (isReading && status.spareHeapBytes > 0) return 'snapshotting';
   return isShort(status) ? 'refusing' : 'writing';
@@ -72,13 +75,14 @@ function isShort({ isRefusing, nearestLimit }: MemoryStatus): boolean {
 }
 
 /** @param isRound also does what is too much for every tick: sums up thousands of partitions, and repeats a notice */
-export function measureMemory(host: Host, isRound = false): void {
-  const { memory, settings } = host;
+export function measureMemory(replicas: Replicas, isRound = false): void {
+  const { memory, settings } = replicas;
   const before = memory.status;
-  askMachines(host, isRound ? 'all' : 'awake');
-  const { stateBytes, spareHeapBytes } = isRound || !isCrowded(host) ? stateTotals(host) : before;
+  askMachines(replicas, isRound ? 'all' : 'awake');
+  const { stateBytes, spareHeapBytes } =
+    isRound || !isCrowded(replicas) ? stateTotals(replicas) : before;
   const residentLimitBytes = settings.memoryBytesMax || undefined;
-  memory.phase = phaseOf(host);
+  memory.phase = phaseOf(replicas);
   const needs = { spareHeapBytes, residentLimitBytes, phase: memory.phase };
   const process = settings.memoryGauge?.read(settings.memoryGuard ? needs : undefined);
   const quotaBytes = settings.quotaBytes || undefined;
@@ -95,46 +99,48 @@ export function measureMemory(host: Host, isRound = false): void {
   const status = { ...figures, nearestLimit, fullness, isRefusing: refused !== undefined };
   memory.status = status;
   memory.admittedBytes = 0;
-  memory.appliedEntries = host.meters.appliedEntries;
-  if (status.isRefusing !== before.isRefusing) logChange(host);
-  if (status.isRefusing !== before.isRefusing || (status.isRefusing && isRound)) announce(host);
+  memory.appliedEntries = replicas.meters.appliedEntries;
+  if (status.isRefusing !== before.isRefusing) logChange(replicas);
+  if (status.isRefusing !== before.isRefusing || (status.isRefusing && isRound)) announce(replicas);
 }
 
-function logChange({ observe, memory: { status } }: Host): void {
+function logChange({ observe, memory: { status } }: Replicas): void {
   const { process, nearestLimit: limit, spareHeapBytes, stateBytes, quotaBytes } = status;
   const fields = { limit, ...process, spareHeapBytes, stateBytes, quotaBytes };
   if (status.isRefusing) observe({ level: 'error', name: 'memory-full', fields });
   else observe({ level: 'info', name: 'memory-freed', fields });
 }
 
-function announce(host: Host): void {
-  const { nodeId, proposalTimeoutMs } = host.settings;
-  const request = noticeOf(host);
-  noteShortage(host, nodeId, request);
-  const limits = { deadlineMs: nowMs(host) + proposalTimeoutMs, signal: undefined };
-  for (const peer of host.reachable) {
-    if (peer === nodeId || !takesCalls(host, peer)) continue;
-    callPeer(host, peer, { topic: shortageTopic, request, limits }).catch((error: unknown) => {
-      // The notice is repeated or expires. An earlier release does not know it.
-      if (!isKommanderError(error)) throw error;
-    });
+function announce(replicas: Replicas): void {
+  const { nodeId, proposalTimeoutMs } = replicas.settings;
+  const request = noticeOf(replicas);
+  noteShortage(replicas, nodeId, request);
+  const limits = { deadlineMs: nowMs(replicas) + proposalTimeoutMs, signal: undefined };
+  for (const peer of replicas.peers.reachable) {
+    if (peer === nodeId || !takesCalls(replicas.peers, peer)) continue;
+    callPeer(replicas.peers, peer, { topic: shortageTopic, request, limits }).catch(
+      (error: unknown) => {
+        // The notice is repeated or expires. An earlier release does not know it.
+        if (!isKommanderError(error)) throw error;
+      },
+    );
   }
 }
 
-function noticeOf({ memory: { status }, partitions }: Host): Notice | undefined {
+function noticeOf({ memory: { status }, partitions }: Replicas): Notice | undefined {
   const { nearestLimit: limit, isRefusing } = status;
   if (limit === undefined || !isRefusing) return undefined;
   const partitionIds = [...partitions.values()].filter(holdsState).map(({ id }) => id);
   return { limit, limitBytes: usesOf(status)[limit]?.[1] ?? 0, partitionIds };
 }
 
-function noteShortage(host: Host, nodeId: NodeId, notice: Notice | undefined): void {
-  const { shortages } = host.memory;
+function noteShortage(replicas: Replicas, nodeId: NodeId, notice: Notice | undefined): void {
+  const { shortages } = replicas.memory;
   if (notice === undefined) shortages.delete(nodeId);
   else
     shortages.set(nodeId, {
       ...notice,
       partitionIds: new Set(notice.partitionIds),
-      heardAtTick: host.tickCount,
+      heardAtTick: replicas.node.tickCount,
     });
 }

@@ -1,8 +1,8 @@
 // The size of a typed state is known only after a snapshot. So a node with a quota asks for a checkpoint when the size that it
 // knows may be wrong enough to matter.
 
-import type { Host } from '../../host.ts';
-import { instanceOf } from '../../services/typed/machine.ts';
+import { instanceOf } from '../../../typed/machine.ts';
+import type { Replicas } from '../state/context.ts';
 
 /** A state near its quota is measured after this share of the quota was written to its log. */
 const writtenShareMin = 0.1;
@@ -10,16 +10,20 @@ const writtenShareMin = 0.1;
 const refusingElections = 5;
 
 /** Called after a measurement at a tick. */
-export function askForSizes(host: Host): void {
-  const { quotaBytes, stateBytes } = host.memory.status;
+export function askForSizes(replicas: Replicas): void {
+  const { quotaBytes, stateBytes } = replicas.memory.status;
   if (quotaBytes === undefined) return;
   const isOver = stateBytes >= quotaBytes;
-  if (isOver && host.tickCount % (refusingElections * host.settings.electionTicks) !== 0) return;
+  if (
+    isOver &&
+    replicas.node.tickCount % (refusingElections * replicas.settings.electionTicks) !== 0
+  )
+    return;
   const bytesMin = isOver ? 1 : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
   // Deletes may have ended, and their partition may sleep.
-  for (const partition of isOver ? host.partitions.values() : host.watched) {
+  for (const partition of isOver ? replicas.partitions.values() : replicas.watched) {
     const { machine, applying, checkpoints } = partition;
     const isChanged = applying.machineIndex > checkpoints.index && checkpoints.bytes >= bytesMin;
-    if (isChanged && instanceOf(machine) !== undefined) host.checkpoints.due.add(partition);
+    if (isChanged && instanceOf(machine) !== undefined) replicas.checkpoints.due.add(partition);
   }
 }

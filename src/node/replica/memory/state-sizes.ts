@@ -1,9 +1,10 @@
 // How large the states of a node's replicas are, as their machines tell or their snapshots show.
 
 import type { MemoryUse, StateMachine } from '../../../ports/state-machine.ts';
-import { type Host, isCrowded } from '../../host.ts';
 import type { MemoryStatus, StateSize } from '../../shared/api/memory.ts';
 import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { isCrowded } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 
 /** Machines that are asked in one measurement. An answer of a typed machine may take a tenth of a millisecond. */
@@ -20,25 +21,28 @@ export function holdsState(partition: Partition): boolean {
 }
 
 /** About the bytes of a snapshot; undefined if that is not known, or there is no replica with a state machine. */
-export function stateBytesOf(host: Host, partition: Partition): number | undefined {
+export function stateBytesOf(replicas: Replicas, partition: Partition): number | undefined {
   const { machine, storage } = partition;
   if (machine === undefined || !hasReplica(partition)) return undefined;
-  const use = isCrowded(host) ? host.memory.uses.get(partition) : usedBy(machine);
+  const use = isCrowded(replicas) ? replicas.memory.uses.get(partition) : usedBy(machine);
   return use?.stateBytes ?? partOf(storage.durableBase, machinePart)?.byteLength;
 }
 
 /** The known sizes, largest first. */
-export function stateSizes(host: Host): StateSize[] {
+export function stateSizes(replicas: Replicas): StateSize[] {
   const sizes: StateSize[] = [];
-  for (const partition of host.partitions.values()) {
-    const stateBytes = partition.id === 0 ? undefined : stateBytesOf(host, partition);
+  for (const partition of replicas.partitions.values()) {
+    const stateBytes = partition.id === 0 ? undefined : stateBytesOf(replicas, partition);
     if (stateBytes !== undefined) sizes.push({ partitionId: partition.id, stateBytes });
   }
   return sizes.sort((a, b) => b.stateBytes - a.stateBytes);
 }
 
 /** Asks the next few machines for their sizes: of the partitions that are awake, or of all. */
-export function askMachines({ memory, watched, partitions }: Host, among: 'awake' | 'all'): void {
+export function askMachines(
+  { memory, watched, partitions }: Replicas,
+  among: 'awake' | 'all',
+): void {
   const group = among === 'awake' ? watched : partitions;
   for (let count = Math.min(group.size, askedMax[among]); count > 0; count--) {
     let partition = memory.turns[among]?.next().value;
@@ -51,12 +55,14 @@ export function askMachines({ memory, watched, partitions }: Host, among: 'awake
 }
 
 /** By what the machines have last said. */
-export function stateTotals(host: Host): Pick<MemoryStatus, 'stateBytes' | 'spareHeapBytes'> {
+export function stateTotals(
+  replicas: Replicas,
+): Pick<MemoryStatus, 'stateBytes' | 'spareHeapBytes'> {
   let stateBytes = 0;
   const spares = new Array<number>(sparesMax).fill(0);
-  for (const partition of host.partitions.values()) {
+  for (const partition of replicas.partitions.values()) {
     if (!holdsState(partition)) continue;
-    const { stateBytes: told, spareHeapBytes = 0 } = host.memory.uses.get(partition) ?? {};
+    const { stateBytes: told, spareHeapBytes = 0 } = replicas.memory.uses.get(partition) ?? {};
     stateBytes += told ?? partOf(partition.storage.durableBase, machinePart)?.byteLength ?? 0;
     if (spareHeapBytes <= (spares[0] ?? 0)) continue;
     spares[0] = spareHeapBytes;

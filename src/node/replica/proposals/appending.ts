@@ -6,15 +6,15 @@ import { entryOverheadBytes } from '../../../raft/log.ts';
 import { hasRoomFor, propose } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
 import { Role } from '../../../raft/types.ts';
-import { mayStamp } from '../../control/time/agreement.ts';
-import type { Host } from '../../host.ts';
 import { OutgoingPayload } from '../../shared/formats/payload.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
+import { mayStamp } from '../../shared/time/stamping.ts';
 import { proposeMembershipChange } from '../leadership/membership.ts';
 import { effectsOf, type LedgerEntry, ledgerPayload } from '../ledger/entries.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
 import { stampedCheckpoint } from '../snapshots/retention.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
@@ -34,29 +34,29 @@ interface Batch {
 }
 
 /** Appends what is queued, in runs of bounded size, as far as the uncommitted tail has room. */
-export function drainProposals(host: Host, partition: Partition): void {
+export function drainProposals(replicas: Replicas, partition: Partition): void {
   const { raft, proposals } = partition;
   if (proposals.queue.length === 0) return;
   // During a transfer of leadership writes wait for the new leader.
   if (raft.transferee !== undefined) return;
   if (raft.role !== Role.leader) {
-    rerouteQueue(host, partition);
+    rerouteQueue(replicas, partition);
     return;
   }
-  if (isDiskFull(host)) {
+  if (isDiskFull(replicas)) {
     for (const proposal of proposals.queue.splice(0))
-      refuse(host, partition, proposal, diskFull(host, partition));
+      refuse(replicas, partition, proposal, diskFull(replicas, partition));
     return;
   }
-  if (!mayStamp(host)) return;
+  if (!mayStamp(replicas)) return;
   while (proposals.queue.length > 0 && !isFenced(partition)) {
-    const batch = firstBatch(host, partition);
+    const batch = firstBatch(replicas, partition);
     if (batch.fates.length === 0) return;
-    appendBatch(host, partition, batch);
+    appendBatch(replicas, partition, batch);
   }
 }
 
-function firstBatch(host: Host, partition: Partition): Batch {
+function firstBatch(replicas: Replicas, partition: Partition): Batch {
   const batch: Batch = { payloads: [], bytes: 0, fates: [] };
   for (const proposal of partition.proposals.queue) {
     const { systemType } = proposal;
@@ -64,7 +64,7 @@ function firstBatch(host: Host, partition: Partition): Batch {
     if (isAlone && batch.fates.length > 0) break;
     try {
       if (isAbandoned(proposal)) batch.fates.push(undefined);
-      else if (!tryAdd(host, partition, proposal, batch)) break;
+      else if (!tryAdd(replicas, partition, proposal, batch)) break;
     } catch (error) {
       if (!(error instanceof KommanderError)) throw error;
       batch.fates.push(error);
@@ -75,17 +75,22 @@ function firstBatch(host: Host, partition: Partition): Batch {
 }
 
 /** @returns false if the proposal has to wait @throws why it is refused */
-function tryAdd(host: Host, partition: Partition, proposal: Proposal, batch: Batch): boolean {
+function tryAdd(
+  replicas: Replicas,
+  partition: Partition,
+  proposal: Proposal,
+  batch: Batch,
+): boolean {
   const { request } = proposal;
   if (request !== undefined && mustWait(partition, request)) return false;
-  checkAppendable(host, partition, proposal);
-  const judged = request && judge(host, partition, request);
+  checkAppendable(replicas, partition, proposal);
+  const judged = request && judge(replicas, partition, request);
   const payloads = payloadsOf(partition, proposal, judged);
   let { bytes } = batch;
   for (const { byteLength } of payloads) bytes += byteLength;
   // Counted as the core does: a message that ended inside a run would need a copy of it.
   const overheadBytes = (batch.payloads.length + payloads.length) * entryOverheadBytes;
-  if (batch.bytes > 0 && bytes + overheadBytes > host.settings.appendBytesMax) return false;
+  if (batch.bytes > 0 && bytes + overheadBytes > replicas.settings.appendBytesMax) return false;
   if (!hasRoomFor(partition.raft, bytes)) return false;
   if (judged !== undefined) claim(ledgerOf(partition), judged);
   for (const payload of payloads) batch.payloads.push(payload);
@@ -114,14 +119,14 @@ function payloadsOf(
   ];
 }
 
-function appendBatch(host: Host, partition: Partition, { payloads, fates }: Batch): void {
+function appendBatch(replicas: Replicas, partition: Partition, { payloads, fates }: Batch): void {
   const { raft, proposals } = partition;
   const { queue } = proposals;
   const term = raft.currentTerm;
   const firstIndex = raft.log.lastIndex + 1;
   let refusal: KommanderError | undefined;
   try {
-    if (payloads.length > 0 && append(host, partition, payloads) === 'dropped') {
+    if (payloads.length > 0 && append(replicas, partition, payloads) === 'dropped') {
       refusal = dropped(partition);
       dropClaims(partition);
     }
@@ -137,28 +142,29 @@ function appendBatch(host: Host, partition: Partition, { payloads, fates }: Batc
     isAwaited ||= proposal.origin.kind === 'peer' || proposal.systemType !== undefined;
     const fate = refusal ?? fates[at];
     if (fate === undefined) release(partition, proposal);
-    else if (typeof fate !== 'number') refuse(host, partition, proposal, fate);
+    else if (typeof fate !== 'number') refuse(replicas, partition, proposal, fate);
     else if (proposal.origin.kind !== 'peer')
       awaitApplied(partition, proposal, firstIndex + fate, term);
     else {
       release(partition, proposal);
-      answerAppended(host, partition, proposal.origin, { firstIndex: firstIndex + fate, term });
+      answerAppended(replicas, partition, proposal.origin, { firstIndex: firstIndex + fate, term });
     }
   }
-  if (raft.log.lastIndex >= firstIndex) noteAppended(host, partition, payloads.length, isAwaited);
+  if (raft.log.lastIndex >= firstIndex)
+    noteAppended(replicas, partition, payloads.length, isAwaited);
 }
 
 /** @throws MEMBERSHIP_REFUSED, INVALID_ARGUMENT, UNKNOWN_NODE, PARTITION_BUSY */
 function append(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   payloads: readonly OutgoingPayload[],
 ): ProposeOutcome {
   const systemType = partition.proposals.queue[0]?.systemType;
-  if (systemType === systemTypes.range) return proposeStep(host, partition, payloads);
+  if (systemType === systemTypes.range) return proposeStep(replicas, partition, payloads);
   if (systemType === systemTypes.membership)
-    return proposeMembershipChange(host, partition, payloads);
-  let timestamp = host.hybridClock.now(payloads.length);
+    return proposeMembershipChange(replicas, partition, payloads);
+  let timestamp = replicas.time.hybrid.now(payloads.length);
   for (const payload of payloads) payload.timestamp = timestamp++;
   return propose(partition.raft, layOutStaged(payloads));
 }

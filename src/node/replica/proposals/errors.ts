@@ -4,13 +4,15 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { formingReason } from '../../control/formation/waiting.ts';
-import { type Host, leaderNode, nodesOf } from '../../host.ts';
+import { nodesOf } from '../../peers/members.ts';
+import { formingReason } from '../../shared/forming-reason.ts';
+import { leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';
 import { missedRemovalOf, type Partition } from '../state/partition.ts';
 
-export function notLeader(host: Host, partition: Partition): KommanderError {
-  const leader = leaderNode(host, partition);
+export function notLeader(replicas: Replicas, partition: Partition): KommanderError {
+  const leader = leaderNode(replicas, partition);
   return new KommanderError(
     `this node does not lead partition ${partition.id}; ${leader === undefined ? 'no leader is known now' : `ask "${leader}"`}`,
     { code: 'NOT_LEADER', details: { partitionId: partition.id, leader } },
@@ -18,8 +20,12 @@ export function notLeader(host: Host, partition: Partition): KommanderError {
 }
 
 /** @param advice what follows the reason; the default suits every call */
-export function noLeader(host: Host, partition: Partition, advice = 'try again'): KommanderError {
-  const reason = formingReason(host) ?? `partition ${partition.id} has no known leader now`;
+export function noLeader(
+  replicas: Replicas,
+  partition: Partition,
+  advice = 'try again',
+): KommanderError {
+  const reason = formingReason(replicas) ?? `partition ${partition.id} has no known leader now`;
   return new KommanderError(`${reason}; ${advice}`, {
     code: 'NO_LEADER',
     details: { partitionId: partition.id },
@@ -27,14 +33,15 @@ export function noLeader(host: Host, partition: Partition, advice = 'try again')
 }
 
 /** The same for a write. */
-export function unledWrite(host: Host, partition: Partition): KommanderError {
-  return noLeader(host, partition, 'nothing was written, try again');
+export function unledWrite(replicas: Replicas, partition: Partition): KommanderError {
+  return noLeader(replicas, partition, 'nothing was written, try again');
 }
 
 /** This node has no replica: it was removed, or it is being added and does not know that yet. */
-export function noReplica(host: Host, partition: Partition): KommanderError {
+export function noReplica(replicas: Replicas, partition: Partition): KommanderError {
   const members =
-    missedRemovalOf(partition)?.members ?? nodesOf(host, membersOf(partition.raft.confState));
+    missedRemovalOf(partition)?.members ??
+    nodesOf(replicas.peers, membersOf(partition.raft.confState));
   return new KommanderError(
     `this node has no replica of partition ${partition.id}; ${members.length === 0 ? 'use route, or ask another node' : `ask ${members.join(', ')}, which had one when this node last heard of it`}`,
     { code: 'NO_REPLICA', details: { partitionId: partition.id, members } },
@@ -49,8 +56,8 @@ export function dropped(partition: Pick<Partition, 'id'>): KommanderError {
 }
 
 /** This node is the leader and cannot store the write. */
-export function diskFull(host: Host, partition: Partition): KommanderError {
-  const { nodeId } = host.settings;
+export function diskFull(replicas: Replicas, partition: Partition): KommanderError {
+  const { nodeId } = replicas.settings;
   return new KommanderError(
     `the disk of "${nodeId}", which leads partition ${partition.id}, is full; nothing was written, make room there, then try again`,
     { code: 'DISK_FULL', details: { partitionId: partition.id, nodeId } },
@@ -58,8 +65,8 @@ export function diskFull(host: Host, partition: Partition): KommanderError {
 }
 
 /** The write never left the queue, so it has not been written. */
-export function neverTaken(host: Host, partition: Partition): KommanderError {
-  if (leaderNode(host, partition) === undefined) return unledWrite(host, partition);
+export function neverTaken(replicas: Replicas, partition: Partition): KommanderError {
+  if (leaderNode(replicas, partition) === undefined) return unledWrite(replicas, partition);
   return new KommanderError(
     `the leader of partition ${partition.id} could not accept the write in time (its disk or a quorum is slow); nothing was written, try again`,
     { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
@@ -75,9 +82,9 @@ export function notEncoded(cause: unknown): KommanderError {
   );
 }
 
-export function queueFull(host: Host, partition: Partition): KommanderError {
+export function queueFull(replicas: Replicas, partition: Partition): KommanderError {
   const { entries, bytes } = partition.proposals;
-  const { queuedEntriesMax, queuedBytesMax } = host.settings;
+  const { queuedEntriesMax, queuedBytesMax } = replicas.settings;
   return new KommanderError(
     `partition ${partition.id} has ${entries} writes (${bytes} bytes) waiting; nothing was written, try again later`,
     {

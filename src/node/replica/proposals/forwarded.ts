@@ -8,7 +8,6 @@ import { decodeRoster } from '../../../cluster/roster.ts';
 import { decodeReadmission } from '../../../cluster/system-state.ts';
 import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Host } from '../../host.ts';
 import {
   type OutgoingPayload,
   outgoingPayloadFrom,
@@ -18,6 +17,7 @@ import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
 import { answerMembers, decodeLeaderQuestion } from '../leadership/members-answer.ts';
 import { decodeLedgerRequest, type LedgerRequest } from '../ledger/entries.ts';
 import { partitionMoved } from '../ranges/fence.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
@@ -28,7 +28,7 @@ import { awaitApplied, refuse, release, submitProposal } from './proposals.ts';
 
 /** Handles a proposal that another node has forwarded. */
 export function handlePropose(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   peer: NodeId,
   item: ProposeItem,
@@ -48,22 +48,22 @@ export function handlePropose(
   try {
     if (partition.stopped !== undefined) throw partition.stopped;
     if (partition.raft.transferee !== undefined) {
-      throw isDiskFull(host) ? diskFull(host, partition) : dropped(partition);
+      throw isDiskFull(replicas) ? diskFull(replicas, partition) : dropped(partition);
     }
-    if (request === undefined) checkForwarded(host, partition, proposal);
-    else checkForwardedSizes(host, request.commands);
+    if (request === undefined) checkForwarded(replicas, partition, proposal);
+    else checkForwardedSizes(replicas, request.commands);
     if (proposal.systemType === systemTypes.members)
       answerMembers(
-        host,
+        replicas,
         partition,
         origin,
         decodeLeaderQuestion(must(payloads[0], 'a question has a payload').data),
       );
-    else submitProposal(host, partition, proposal);
+    else submitProposal(replicas, partition, proposal);
   } catch (error) {
     if (!(error instanceof KommanderError)) throw error;
-    answerRefusal(host, partition, origin, error);
-    scheduleTurn(host);
+    answerRefusal(replicas, partition, origin, error);
+    scheduleTurn(replicas);
   }
 }
 
@@ -78,12 +78,12 @@ function ledgerRequestIn(payload: OutgoingPayload | undefined): LedgerRequest | 
 
 /** Refuses a proposal for a partition that this node does not have yet, or no longer has. */
 export function refuseStray(
-  host: Host,
+  replicas: Replicas,
   peer: NodeId,
   { partitionId: id, requestId }: ProposeItem,
 ): void {
-  answerRefusal(host, { id }, { kind: 'peer', peer, requestId }, partitionMoved(id));
-  scheduleTurn(host);
+  answerRefusal(replicas, { id }, { kind: 'peer', peer, requestId }, partitionMoved(id));
+  scheduleTurn(replicas);
 }
 
 /**
@@ -91,7 +91,7 @@ export function refuseStray(
  *
  * @throws MalformedBytesError
  */
-function checkForwarded(host: Host, partition: Partition, proposal: Proposal): void {
+function checkForwarded(replicas: Replicas, partition: Partition, proposal: Proposal): void {
   const { payloads } = proposal;
   for (const payload of payloads) {
     const type = isReserved(payload) ? utf8Text(payload.type) : undefined;
@@ -106,15 +106,15 @@ function checkForwarded(host: Host, partition: Partition, proposal: Proposal): v
       );
     }
   }
-  if (proposal.systemType === undefined) checkForwardedSizes(host, payloads);
+  if (proposal.systemType === undefined) checkForwardedSizes(replicas, payloads);
 }
 
 /** @throws ENTRY_TOO_LARGE */
 export function checkForwardedSizes(
-  host: Host,
+  replicas: Replicas,
   entries: readonly { readonly data: Uint8Array }[],
 ): void {
-  const { entryBytesMax } = host.settings;
+  const { entryBytesMax } = replicas.settings;
   const tooLong = entries.find(({ data }) => data.byteLength > entryBytesMax);
   if (tooLong === undefined) return;
   const bytes = tooLong.data.byteLength;
@@ -146,7 +146,7 @@ function isKnown({ id }: Partition, type: string, data: Uint8Array): boolean {
 
 /** Handles the leader's response to forwarded proposals. */
 export function handleProposeResponse(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   item: ProposeResponseItem,
 ): void {
@@ -159,11 +159,11 @@ export function handleProposeResponse(
       release(partition, proposal);
       proposal.origin.wait.succeed(item);
     } else if (appended === undefined) {
-      refuse(host, partition, proposal, refusalOf(host, partition, proposal, item));
+      refuse(replicas, partition, proposal, refusalOf(replicas, partition, proposal, item));
     } else if (firstIndex <= partition.applying.lastApplied) {
       // The entries arrived from another leader before this response. They are applied, but their results are gone.
       const error = outcomeUnknown(partition, 'its result is no longer available');
-      refuse(host, partition, proposal, error);
+      refuse(replicas, partition, proposal, error);
     } else awaitApplied(partition, proposal, firstIndex, appended.term);
   }
 }
@@ -175,14 +175,14 @@ function takeForwarded({ proposals }: Partition, requestId: number): readonly Pr
 }
 
 function refusalOf(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { systemType, request, payloads }: Proposal,
   { refused }: ProposeResponseItem,
 ): KommanderError {
   const { code, message, details } = must(refused, 'a response has a position or an error');
   // Leaders of earlier versions accept membership changes only from their own callers.
-  if (code === 'RESERVED_TYPE' && systemType !== undefined) return notLeader(host, partition);
+  if (code === 'RESERVED_TYPE' && systemType !== undefined) return notLeader(replicas, partition);
   const fits = ({ data }: OutgoingPayload): boolean => data.byteLength <= Number(details.bytesMax);
   if (code === 'ENTRY_TOO_LARGE' && request === undefined && payloads.every(fits)) {
     return new KommanderError(
@@ -194,14 +194,19 @@ function refusalOf(
 }
 
 /** Fails forwarded writes that were not sent. */
-export function failUnsent(host: Host, peer: NodeId, items: Frame['items']): void {
+export function failUnsent(replicas: Replicas, peer: NodeId, items: Frame['items']): void {
   for (const item of items) {
     if (item.kind !== 'propose') continue;
-    const partition = host.partitions.get(item.partitionId);
+    const partition = replicas.partitions.get(item.partitionId);
     if (partition === undefined) continue;
     // If the frame had several items, a part of it may have been sent anyway.
     for (const proposal of takeForwarded(partition, item.requestId))
-      refuse(host, partition, proposal, notForwarded(peer, item.partitionId, items.length === 1));
+      refuse(
+        replicas,
+        partition,
+        proposal,
+        notForwarded(peer, item.partitionId, items.length === 1),
+      );
   }
 }
 
@@ -219,11 +224,11 @@ function notForwarded(peer: NodeId, partitionId: PartitionId, isWhole: boolean):
 /**
  * Fails the writes that `peer` has not answered after its connection was lost. They may have been appended.
  */
-export function failForwardsTo(host: Host, partition: Partition, peer: NodeId): void {
+export function failForwardsTo(replicas: Replicas, partition: Partition, peer: NodeId): void {
   const why = `the connection to the leader "${peer}" was lost`;
   for (const [requestId, { leader }] of partition.proposals.forwarded) {
     if (leader !== peer) continue;
     for (const proposal of takeForwarded(partition, requestId))
-      refuse(host, partition, proposal, outcomeUnknown(partition, why));
+      refuse(replicas, partition, proposal, outcomeUnknown(partition, why));
   }
 }

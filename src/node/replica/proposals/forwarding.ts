@@ -4,8 +4,8 @@
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import { encodePayload } from '../../shared/formats/payload.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Forwarded, PeerOrigin, Position, Proposal } from '../state/proposals.ts';
 import { dropped } from './errors.ts';
@@ -15,12 +15,12 @@ export const sharedEntriesMax = 64;
 
 /** Forwards proposals in their order. Plain writes share messages, which the leader takes as it would take one list. */
 export function forwardAll(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   proposals: readonly Proposal[],
   leader: NodeId,
 ): void {
-  const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = host.settings;
+  const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = replicas.settings;
   const entriesMax = Math.min(sharedEntriesMax, queuedEntriesMax / 4);
   const bytesMax = Math.min(appendBytesMax, queuedBytesMax / 4);
   let [from, entryCount, bytes] = [0, 0, 0];
@@ -35,7 +35,7 @@ export function forwardAll(
       entryCount + next.entryCount <= entriesMax &&
       bytes + next.bytes <= bytesMax;
     if (isJoined) continue;
-    forward(host, partition, { leader, proposals: proposals.slice(from, at + 1) });
+    forward(replicas, partition, { leader, proposals: proposals.slice(from, at + 1) });
     [from, entryCount, bytes] = [at + 1, 0, 0];
   }
 }
@@ -49,10 +49,10 @@ function isPlain({ systemType, request }: Proposal): boolean {
 }
 
 /** Sends one message. Its callers wait for the leader's answer, then until their entries are applied. */
-export function forward(host: Host, partition: Partition, forwarded: Forwarded): void {
+export function forward(replicas: Replicas, partition: Partition, forwarded: Forwarded): void {
   const { leader, proposals } = forwarded;
-  const requestId = host.nextRequestId;
-  host.nextRequestId += 1;
+  const requestId = replicas.node.nextRequestId;
+  replicas.node.nextRequestId += 1;
   const payloads: Uint8Array[] = [];
   for (const { origin, payloads: own } of proposals) {
     for (const payload of own) payloads.push(encodePayload(payload));
@@ -61,7 +61,7 @@ export function forward(host: Host, partition: Partition, forwarded: Forwarded):
     origin.wait.trace?.forwarded(leader);
   }
   partition.proposals.forwarded.set(requestId, forwarded);
-  host.outbox.queue(leader, Lane.bulk, {
+  replicas.peers.outbox.queue(leader, Lane.bulk, {
     kind: 'propose',
     partitionId: partition.id,
     requestId,
@@ -90,12 +90,12 @@ const forwardedErrors: ReadonlySet<ErrorCode> = new Set([
  * Uses the bulk lane, ahead of the entries: the other node learns the index before it applies it.
  */
 export function answerAppended(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { peer, requestId }: PeerOrigin,
   appended: Position,
 ): void {
-  host.outbox.queue(peer, Lane.bulk, {
+  replicas.peers.outbox.queue(peer, Lane.bulk, {
     kind: 'proposeResponse',
     partitionId: partition.id,
     requestId,
@@ -105,14 +105,14 @@ export function answerAppended(
 }
 
 export function answerRefusal(
-  host: Host,
+  replicas: Replicas,
   partition: Pick<Partition, 'id'>,
   origin: PeerOrigin,
   error: KommanderError,
 ): void {
   // An error that stops this node does not concern the caller: its write was not accepted, and it may try again.
   const { code, message, details } = forwardedErrors.has(error.code) ? error : dropped(partition);
-  host.outbox.queue(origin.peer, Lane.bulk, {
+  replicas.peers.outbox.queue(origin.peer, Lane.bulk, {
     kind: 'proposeResponse',
     partitionId: partition.id,
     requestId: origin.requestId,

@@ -8,11 +8,13 @@ import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { type Entry, type LogIndex, Role, type Term } from '../../../raft/types.ts';
-import { type Host, leaderNode, nowMs } from '../../host.ts';
 import type { CommitResult } from '../../shared/api/node.ts';
+import { nowMs } from '../../shared/context.ts';
 import { type OutgoingPayload, payloadTimestamp } from '../../shared/formats/payload.ts';
 import { defersToLeader } from '../lag/lagging.ts';
 import { partitionMoved } from '../ranges/fence.ts';
+import { leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
@@ -38,13 +40,13 @@ const noPayloads: readonly OutgoingPayload[] = [];
  *
  * @throws NOT_LEADER, DISK_FULL, QUEUE_FULL; the proposal was not taken
  */
-export function submitProposal(host: Host, partition: Partition, proposal: Proposal): void {
+export function submitProposal(replicas: Replicas, partition: Partition, proposal: Proposal): void {
   const { proposals } = partition;
   const isLeader = partition.raft.role === Role.leader;
-  if (!isLeader && !proposal.mayForward) throw notLeader(host, partition);
+  if (!isLeader && !proposal.mayForward) throw notLeader(replicas, partition);
   // The disk of another leader may have room.
-  if (isLeader && isDiskFull(host)) throw diskFull(host, partition);
-  const { queuedEntriesMax, queuedBytesMax } = host.settings;
+  if (isLeader && isDiskFull(replicas)) throw diskFull(replicas, partition);
+  const { queuedEntriesMax, queuedBytesMax } = replicas.settings;
   const entries = proposals.entries + proposal.entryCount;
   const bytes = proposals.bytes + proposal.bytes;
   const isOwn = proposal.systemType !== undefined;
@@ -53,10 +55,10 @@ export function submitProposal(host: Host, partition: Partition, proposal: Propo
   const isExempt = isOwn && proposals.systemCount < systemProposalsMax;
   const isFull = entries > queuedEntriesMax || bytes > queuedBytesMax;
   // An empty queue takes a proposal of any size, since otherwise a valid batch could never be written.
-  if (isFull && !isExempt && proposals.entries > 0) throw queueFull(host, partition);
+  if (isFull && !isExempt && proposals.entries > 0) throw queueFull(replicas, partition);
   count(partition, proposal);
   proposals.queue.push(proposal);
-  markDirty(host, partition);
+  markDirty(replicas, partition);
 }
 
 /**
@@ -65,17 +67,17 @@ export function submitProposal(host: Host, partition: Partition, proposal: Propo
  * @throws QUEUE_FULL
  */
 export function sendProposal(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   proposal: Proposal,
   peer: NodeId,
 ): void {
   // No timer would end the wait.
-  if (!host.partitions.has(partition.id)) throw partitionMoved(partition.id);
-  if (partition.proposals.systemCount >= systemProposalsMax) throw queueFull(host, partition);
+  if (!replicas.partitions.has(partition.id)) throw partitionMoved(partition.id);
+  if (partition.proposals.systemCount >= systemProposalsMax) throw queueFull(replicas, partition);
   count(partition, proposal);
-  forward(host, partition, { leader: peer, proposals: [proposal] });
-  markDirty(host, partition);
+  forward(replicas, partition, { leader: peer, proposals: [proposal] });
+  markDirty(replicas, partition);
 }
 
 /** The counterpart of `release`. */
@@ -91,8 +93,8 @@ export function isAbandoned({ origin }: Proposal): boolean {
 }
 
 /** Forwards queued writes to the leader, once it is known. */
-export function rerouteQueue(host: Host, partition: Partition): void {
-  const leader = leaderNode(host, partition);
+export function rerouteQueue(replicas: Replicas, partition: Partition): void {
+  const leader = leaderNode(replicas, partition);
   if (leader === undefined || partition.raft.role === Role.leader) return;
   const { queue } = partition.proposals;
   partition.proposals.queue = [];
@@ -103,10 +105,10 @@ export function rerouteQueue(host: Host, partition: Partition): void {
     } else if (proposal.origin.kind !== 'peer' && proposal.mayForward) {
       leaving.push(proposal);
     } else {
-      refuse(host, partition, proposal, notLeader(host, partition));
+      refuse(replicas, partition, proposal, notLeader(replicas, partition));
     }
   }
-  forwardAll(host, partition, leaving, leader);
+  forwardAll(replicas, partition, leaving, leader);
 }
 
 /** Keeps the proposal until its index is applied. A new leader may assign lower indexes than the one before. */
@@ -198,11 +200,11 @@ export function settleSkipped(partition: Partition, index: LogIndex): void {
 }
 
 /** Fails writes whose time is over, and those that their callers had better repeat at the leader. */
-export function expireProposals(host: Host, partition: Partition): void {
+export function expireProposals(replicas: Replicas, partition: Partition): void {
   const { proposals } = partition;
   if (proposals.entries === 0) return;
-  const now = nowMs(host);
-  const isDeferring = defersToLeader(host, partition);
+  const now = nowMs(replicas);
+  const isDeferring = defersToLeader(replicas, partition);
   const isOver = ({ origin }: Proposal): boolean =>
     origin.kind !== 'peer' &&
     (origin.wait.isSettled ||
@@ -210,7 +212,7 @@ export function expireProposals(host: Host, partition: Partition): void {
       (isDeferring && origin.wait.mayMove));
   if (proposals.queue.some(isOver)) {
     for (const proposal of proposals.queue.filter(isOver))
-      fail(partition, proposal, neverTaken(host, partition));
+      fail(partition, proposal, neverTaken(replicas, partition));
     proposals.queue = proposals.queue.filter((proposal) => !isOver(proposal));
   }
   for (const [requestId, { proposals: sent }] of proposals.forwarded) {
@@ -231,21 +233,21 @@ export function expireProposals(host: Host, partition: Partition): void {
 
 /** Fails all writes, because nothing more is applied here. @param refusal for those that are only queued */
 export function failProposals(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   error: KommanderError,
   refusal: KommanderError = withoutEffect(error),
 ): void {
   const { forwarded } = partition.proposals;
   for (const { proposals } of forwarded.values())
-    for (const proposal of proposals) refuse(host, partition, proposal, error);
+    for (const proposal of proposals) refuse(replicas, partition, proposal, error);
   forwarded.clear();
-  failUnforwarded(host, partition, error, refusal);
+  failUnforwarded(replicas, partition, error, refusal);
 }
 
 /** As `failProposals`, except for those that wait for the leader's answer. */
 export function failUnforwarded(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   error: KommanderError,
   refusal: KommanderError,
@@ -254,19 +256,19 @@ export function failUnforwarded(
   const { queue, pending } = proposals;
   proposals.queue = [];
   proposals.pending = [];
-  for (const proposal of queue) refuse(host, partition, proposal, refusal);
-  for (const proposal of pending) refuse(host, partition, proposal, error);
-  host.outbox.flush();
+  for (const proposal of queue) refuse(replicas, partition, proposal, refusal);
+  for (const proposal of pending) refuse(replicas, partition, proposal, error);
+  replicas.peers.outbox.flush();
 }
 
 /** Fails a write for its caller, or for the node that forwarded it. */
 export function refuse(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   proposal: Proposal,
   error: KommanderError,
 ): void {
-  if (proposal.origin.kind === 'peer') answerRefusal(host, partition, proposal.origin, error);
+  if (proposal.origin.kind === 'peer') answerRefusal(replicas, partition, proposal.origin, error);
   fail(partition, proposal, error);
 }
 

@@ -4,21 +4,25 @@ import { KommanderError } from '../../../base/errors.ts';
 import { ConfChangeKind, decodeConfChange } from '../../../raft/conf-change.ts';
 import type { Raft } from '../../../raft/raft.ts';
 import { EntryKind, payloadOf, type ReplicaId } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { hasReceipt } from '../ledger/judging.ts';
 import { isAtVersion, partitionMoved } from '../ranges/fence.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 
 /** @throws PARTITION_MOVED, PROPOSAL_DROPPED */
-export function checkAppendable(host: Host, partition: Partition, proposal: Proposal): void {
+export function checkAppendable(
+  replicas: Replicas,
+  partition: Partition,
+  proposal: Proposal,
+): void {
   const { systemType, rangeVersion, origin, request } = proposal;
   if (systemType !== undefined && request === undefined) return;
   if (!isAtVersion(partition, rangeVersion) && !isRecallable(partition, proposal))
     throw partitionMoved(partition.id);
   if (origin.kind !== 'peer') return;
   // Its node would not get the entry, and so could never tell its caller the outcome.
-  const replica = host.replicaIds.get(origin.peer) ?? 0;
+  const replica = replicas.peers.replicaIds.get(origin.peer) ?? 0;
   if (!isStaying(partition.raft, replica) || isBeingRemoved(partition.raft, replica))
     throw senderLeaves(partition.id);
 }

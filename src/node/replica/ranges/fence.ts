@@ -13,17 +13,17 @@ import { isJoint } from '../../../raft/membership.ts';
 import { propose } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
 import { type Entry, EntryKind } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { isAvailable } from '../../peers/features.ts';
 import { decodePayload, OutgoingPayload } from '../../shared/formats/payload.ts';
 import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { durableSeal } from './loans.ts';
 
 /** The version of the partition's range in this node's map. */
-export function routedVersion(host: Host, partitionId: PartitionId): number {
-  return host.map.entries.get(partitionId)?.rangeVersion ?? 0;
+export function routedVersion(replicas: Replicas, partitionId: PartitionId): number {
+  return replicas.cluster.map.entries.get(partitionId)?.rangeVersion ?? 0;
 }
 
 /** Whether the replica's state is that of this version of its range. */
@@ -72,7 +72,7 @@ export function stepIn(entry: Entry): RangeStep | undefined {
  * @throws PARTITION_BUSY
  */
 export function proposeStep(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   [given]: readonly OutgoingPayload[],
 ): ProposeOutcome {
@@ -84,34 +84,37 @@ export function proposeStep(
     throw partitionBusy(id, 'its members are being changed');
   const payload = new OutgoingPayload(
     type,
-    encode(rangeStepCodec, completed(host, partition, step)),
+    encode(rangeStepCodec, completed(replicas, partition, step)),
   );
-  payload.timestamp = host.hybridClock.now();
+  payload.timestamp = replicas.time.hybrid.now();
   const outcome = propose(raft, layOutRun([payload]));
   ranging.fenceIndex = raft.log.lastIndex;
   return outcome;
 }
 
 /** Adds what only the leader knows. */
-function completed(host: Host, { id, raft }: Partition, step: RangeStep): RangeStep {
+function completed(replicas: Replicas, { id, raft }: Partition, step: RangeStep): RangeStep {
   const { voters, learners } = raft.confState;
   if (step.kind === 'split') return { ...step, voters, learners };
   if (step.kind === 'seal') return step;
-  const source = sealedSource(host, step);
+  const source = sealedSource(replicas, step);
   if (source !== undefined)
     return { ...step, sourceIndex: Math.max(source.storage.baseIndex, source.ranging.sinceIndex) };
   throw partitionBusy(id, `its leader lacks the state of partition ${step.sourceId}`);
 }
 
 /** The source of a merge, if its final state is on this node's disk. */
-export function sealedSource(host: Host, { sourceId, version }: RangeStep): Partition | undefined {
-  const source = host.partitions.get(sourceId);
-  return source !== undefined && securedVersion(host, source) === version ? source : undefined;
+export function sealedSource(
+  replicas: Replicas,
+  { sourceId, version }: RangeStep,
+): Partition | undefined {
+  const source = replicas.partitions.get(sourceId);
+  return source !== undefined && securedVersion(replicas, source) === version ? source : undefined;
 }
 
 /** The version of the range on which the driver of a split or merge may count. */
-export function securedVersion(host: Host, partition: Partition): number {
-  const seal = isAvailable(host, 'loans') ? durableSeal(host, partition) : undefined;
+export function securedVersion(replicas: Replicas, partition: Partition): number {
+  const seal = isAvailable(replicas.peers, 'loans') ? durableSeal(replicas, partition) : undefined;
   return seal?.version ?? storedVersion(partition);
 }
 

@@ -4,44 +4,46 @@
 
 import { campaign, inheritLeadership } from '../../../raft/raft.ts';
 import type { Term } from '../../../raft/types.ts';
-import { type Host, isLeading } from '../../host.ts';
+import { isLeading } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { guard, markDirty } from '../turns.ts';
 import type { Sides } from './range-machine.ts';
 
 /** Called once the target's base is durable. @param term of the split's entry */
-export function leadAfterSplit(host: Host, { source, target }: Sides, term: Term): void {
-  if (!isLeading(host, source) || !mayLead(host)) return;
+export function leadAfterSplit(replicas: Replicas, { source, target }: Sides, term: Term): void {
+  if (!isLeading(replicas, source) || !mayLead(replicas)) return;
   // Only one process ever leads the source in that term, and it applies the split once.
   const isHeir = source.raft.currentTerm === term && target.raft.currentTerm === term;
-  if (isHeir) guard(host, target, () => inheritLeadership(target.raft));
-  else campaignEagerly(host, target);
-  markDirty(host, target);
+  if (isHeir) guard(replicas, target, () => inheritLeadership(target.raft));
+  else campaignEagerly(replicas, target);
+  markDirty(replicas, target);
 }
 
-export function campaignEagerly(host: Host, partition: Partition): void {
-  if (!mayLead(host)) return;
-  host.mapWork.eager.set(partition, host.tickCount + host.settings.electionTicks);
-  tryCampaign(host, partition);
+export function campaignEagerly(replicas: Replicas, partition: Partition): void {
+  if (!mayLead(replicas)) return;
+  replicas.ranges.eager.set(partition, replicas.node.tickCount + replicas.settings.electionTicks);
+  tryCampaign(replicas, partition);
 }
 
 /** Called at every tick. */
-export function repeatCampaigns(host: Host): void {
-  for (const [partition, untilTick] of host.mapWork.eager) {
-    if (host.tickCount > untilTick || !tryCampaign(host, partition))
-      host.mapWork.eager.delete(partition);
+export function repeatCampaigns(replicas: Replicas): void {
+  for (const [partition, untilTick] of replicas.ranges.eager) {
+    if (replicas.node.tickCount > untilTick || !tryCampaign(replicas, partition))
+      replicas.ranges.eager.delete(partition);
   }
 }
 
-function mayLead({ state, settings }: Host): boolean {
+function mayLead({ settings, node: { state } }: Replicas): boolean {
   return state === 'running' && settings.electionPriority > 0;
 }
 
-function tryCampaign(host: Host, partition: Partition): boolean {
+function tryCampaign(replicas: Replicas, partition: Partition): boolean {
   const { raft } = partition;
-  if (raft.leader !== undefined || raft.votedFor !== undefined || isDiskFull(host)) return false;
-  guard(host, partition, () => campaign(raft));
-  markDirty(host, partition);
+  if (raft.leader !== undefined || raft.votedFor !== undefined || isDiskFull(replicas))
+    return false;
+  guard(replicas, partition, () => campaign(raft));
+  markDirty(replicas, partition);
   return true;
 }

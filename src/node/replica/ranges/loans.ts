@@ -1,10 +1,10 @@
 // A replica may take a range from the memory of another one, and serve it before it has stored that state. Until then it
 // depends on the other's log, from which a restart makes the state again (docs/internals/partitions.md, "In memory").
 
-import type { Host } from '../../host.ts';
+import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 import { isBorrowed } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { RangeState } from '../state/ranges.ts';
 
 /** Whether these replicas can hand a range over in memory. A store of a machine's own cannot be made again from a log. */
 export function canCopy(...partitions: readonly (Partition | undefined)[]): boolean {
@@ -14,24 +14,24 @@ export function canCopy(...partitions: readonly (Partition | undefined)[]): bool
 }
 
 /** Whether the new partition of a split depends on this replica's log, whose base must not pass the split. */
-export function isLending({ mapWork: { loans } }: Host, partition: Partition): boolean {
+export function isLending({ ranges: { loans } }: Replicas, partition: Partition): boolean {
   return loans.size > 0 && [...loans.values()].includes(partition);
 }
 
 /** A loan to a stopped replica never ends, so its source could neither compact its log nor catch up by a snapshot. */
-export function stopStrandedLenders(host: Host): void {
-  for (const [{ id, stopped }, source] of host.mapWork.loans) {
-    if (stopped !== undefined && source.stopped === undefined && host.partitions.has(id))
-      host.loop.stopPartition(source, stopped);
+export function stopStrandedLenders(replicas: Replicas): void {
+  for (const [{ id, stopped }, source] of replicas.ranges.loans) {
+    if (stopped !== undefined && source.stopped === undefined && replicas.partitions.has(id))
+      replicas.loop.stopPartition(source, stopped);
   }
 }
 
 /** The final state of a merge's source, if a restart would find it: as a snapshot, or by applying the log up to the seal. */
-export function durableSeal(host: Host, source: Partition): RangeState | undefined {
+export function durableSeal(replicas: Replicas, source: Partition): RangeState | undefined {
   const { durableBase } = source.storage;
   if (durableBase?.range?.sealedFor !== undefined) return durableBase.range;
   const { applied } = source.ranging;
   // A restart applies this log ahead of its turn, which it cannot if that needs a third one.
   if (applied.sealedFor === undefined || isBorrowed(durableBase)) return undefined;
-  return canCopy(source, host.partitions.get(applied.sealedFor)) ? applied : undefined;
+  return canCopy(source, replicas.partitions.get(applied.sealedFor)) ? applied : undefined;
 }

@@ -4,11 +4,11 @@
 import { assert, must } from '../../../base/assert.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { mergeLedger, storedLedger } from '../ledger/replica.ts';
 import { damagedBase, holdSnapshot, openStored, releaseSnapshot } from '../snapshots/stored.ts';
 import { storedData } from '../snapshots/stream.ts';
+import type { Replicas } from '../state/context.ts';
 import { isInUse } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { takingTurns } from '../turns.ts';
@@ -24,31 +24,35 @@ interface Merge {
 const sourceRule = 'Invariant: a log has a merge only beside its source';
 
 /** @throws APPLY_FAILED, WAL_CORRUPT */
-export async function takeSource(host: Host, target: Partition, merge: Merge): Promise<void> {
+export async function takeSource(
+  replicas: Replicas,
+  target: Partition,
+  merge: Merge,
+): Promise<void> {
   const { sourceId, version } = merge.step;
-  const source = must(host.partitions.get(sourceId), sourceRule);
+  const source = must(replicas.partitions.get(sourceId), sourceRule);
   const isInMemory = (): boolean =>
     source.ranging.applied.version === version && !source.applying.isRestoring;
-  if (storedVersion(source) !== version) await host.mapWork.restoreNow?.(source);
-  else if (host.isReplaying || !canCopy(source, target) || !isInMemory())
-    return readSource(host, { source, target }, merge);
+  if (storedVersion(source) !== version) await replicas.ranges.restoreNow?.(source);
+  else if (replicas.node.isReplaying || !canCopy(source, target) || !isInMemory())
+    return readSource(replicas, { source, target }, merge);
   assert(isInMemory(), sourceRule);
-  await copySource(host, { source, target }, merge);
+  await copySource(replicas, { source, target }, merge);
 }
 
 async function copySource(
-  host: Host,
+  replicas: Replicas,
   { source, target }: Sides,
   { step, index }: Merge,
 ): Promise<void> {
-  if (isInUse(source.ledger)) mergeLedger(host, target, { ledger: source.ledger, index });
-  const copying = copyRange(host, { source, target }, step);
+  if (isInUse(source.ledger)) mergeLedger(replicas, target, { ledger: source.ledger, index });
+  const copying = copyRange(replicas, { source, target }, step);
   source.ranging.copying = Promise.allSettled([copying]);
   await copying;
 }
 
 async function readSource(
-  host: Host,
+  replicas: Replicas,
   { source, target }: Sides,
   { step, index }: Merge,
 ): Promise<void> {
@@ -60,12 +64,12 @@ async function readSource(
   // The hold spans the reads of the ledger and of the state.
   holdSnapshot(source, stored.name);
   try {
-    const ledger = await storedLedger(host, source, source.storage.durableBase);
-    if (ledger !== undefined) mergeLedger(host, target, { ledger, index });
+    const ledger = await storedLedger(replicas, source, source.storage.durableBase);
+    if (ledger !== undefined) mergeLedger(replicas, target, { ledger, index });
     if (target.applying.machineIndex >= index) return;
-    const reader = await openStored(host, source, stored);
-    const data = storedData(reader, part, takingTurns(host));
-    const [outcome] = await Promise.allSettled([replaceRange(host, target, { ...step, data })]);
+    const reader = await openStored(replicas, source, stored);
+    const data = storedData(reader, part, takingTurns(replicas));
+    const [outcome] = await Promise.allSettled([replaceRange(replicas, target, { ...step, data })]);
     await reader.close();
     // The machine may have wrapped or swallowed an error of the disk.
     if (data.failure !== undefined) throw data.failure;
@@ -73,14 +77,14 @@ async function readSource(
   } catch (error) {
     throw damagedBase(source.id, source.storage.baseIndex, error);
   } finally {
-    releaseSnapshot(host, source, stored.name);
+    releaseSnapshot(replicas, source, stored.name);
   }
 }
 
 /** The target on this node that may still read this source's state, now or after a restart. */
-export function dependentTarget(host: Host, source: Partition): Partition | undefined {
-  const { sealedFor, version } = durableSeal(host, source) ?? source.ranging.applied;
-  const target = sealedFor === undefined ? undefined : host.partitions.get(sealedFor);
+export function dependentTarget(replicas: Replicas, source: Partition): Partition | undefined {
+  const { sealedFor, version } = durableSeal(replicas, source) ?? source.ranging.applied;
+  const target = sealedFor === undefined ? undefined : replicas.partitions.get(sealedFor);
   if (target === undefined || target.raft.log.lastIndex === 0) return undefined;
   if (target.storage.durableBase?.range?.isReleased === true) return undefined;
   const reached = Math.min(storedVersion(target), target.ranging.applied.version);

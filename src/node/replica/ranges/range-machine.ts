@@ -3,7 +3,7 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { type Hashes, hashEnd, keyRange } from '../../../cluster/hash-ranges.ts';
 import type { SnapshotData, StateMachine } from '../../../ports/state-machine.ts';
-import type { Host } from '../../host.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
 /** The replicas of this node that give and take a range. */
@@ -22,7 +22,7 @@ export function missingMethods(machine: StateMachine | undefined): string {
 
 /** Replaces the machine's state within `range`. @throws APPLY_FAILED */
 export async function replaceRange(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   {
     range,
@@ -32,7 +32,7 @@ export async function replaceRange(
 ): Promise<void> {
   try {
     await partition.machine?.restoreRange?.(
-      keyRange(range, host.map.keyRouting),
+      keyRange(range, replicas.cluster.map.keyRouting),
       data,
       sourceIndex,
     );
@@ -43,7 +43,7 @@ export async function replaceRange(
 
 /** Gives the target's machine the state that the source's has within `range`. @throws APPLY_FAILED */
 export async function copyRange(
-  host: Host,
+  replicas: Replicas,
   { source, target }: Sides,
   { range, sourceIndex }: { readonly range: Hashes; readonly sourceIndex?: number },
 ): Promise<void> {
@@ -51,7 +51,7 @@ export async function copyRange(
     throw machineFailed(target, 'lacks copyRange(), with which its merge was begun');
   try {
     await target.machine.copyRange(
-      keyRange(range, host.map.keyRouting),
+      keyRange(range, replicas.cluster.map.keyRouting),
       source.machine,
       sourceIndex,
     );
@@ -72,10 +72,10 @@ export function machineFailed(
 }
 
 /** Empties the machine of a replica that this node has given up, and tells the application. @throws APPLY_FAILED */
-export async function emptyMachine(host: Host, partition: Partition): Promise<void> {
+export async function emptyMachine(replicas: Replicas, partition: Partition): Promise<void> {
   partition.ledger = undefined;
-  await replaceRange(host, partition, { range: { fromHash: 0, endHash: hashEnd } });
-  const fields = { partitionId: partition.id, isFinal: !host.partitions.has(partition.id) };
-  host.observe({ level: 'info', name: 'replica-released', fields });
-  host.events.emit('replicaReleased', fields);
+  await replaceRange(replicas, partition, { range: { fromHash: 0, endHash: hashEnd } });
+  const fields = { partitionId: partition.id, isFinal: !replicas.partitions.has(partition.id) };
+  replicas.observe({ level: 'info', name: 'replica-released', fields });
+  replicas.events.emit('replicaReleased', fields);
 }

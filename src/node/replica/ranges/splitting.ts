@@ -8,9 +8,9 @@ import { isRetired } from '../../../cluster/partition-map.ts';
 import { isMember } from '../../../raft/membership.ts';
 import { seedLog } from '../../../raft/raft.ts';
 import { type ConfState, type Entry, emptyConfState, type Snapshot } from '../../../raft/types.ts';
-import { addPartition, backOff } from '../../control/map/adoption.ts';
-import { type Host, nowMs, retryAtMs } from '../../host.ts';
 import { isAvailable } from '../../peers/features.ts';
+import { backOff } from '../../peers/retry.ts';
+import { nowMs, retryAtMs } from '../../shared/context.ts';
 import {
   borrowedPart,
   encodeDescriptor,
@@ -27,10 +27,12 @@ import {
   StateStreamError,
 } from '../snapshots/stream.ts';
 import { type WrittenSnapshot, writeState } from '../snapshots/writing.ts';
+import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { enqueueBase, enqueueCommit } from '../storage/queue.ts';
 import { guard, markDirty, resumeApplying } from '../turns.ts';
+import { addPartition } from './adding.ts';
 import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './loans.ts';
 import { copyRange, machineFailed, type Sides } from './range-machine.ts';
@@ -41,98 +43,115 @@ interface Split {
 }
 
 /** Resolves when the source may forget the range: the target's state is safe here, or is not needed here. */
-export async function seedTarget(host: Host, source: Partition, split: Split): Promise<void> {
+export async function seedTarget(
+  replicas: Replicas,
+  source: Partition,
+  split: Split,
+): Promise<void> {
   const { targetId } = split.step;
-  if (isHostStopped(host)) return;
-  const known = host.partitions.get(targetId);
+  if (isHostStopped(replicas)) return;
+  const known = replicas.partitions.get(targetId);
   if (known !== undefined && isBorrowed(known.storage.durableBase))
-    return seedAgain(host, { source, target: known }, split);
+    return seedAgain(replicas, { source, target: known }, split);
   // A replica that was added later passes the splits of the past.
-  if (!isMember(membersOf(split), source.raft.id) || isRetired(host.map, targetId)) return;
-  const target = known ?? addPartition(host, targetId);
+  if (!isMember(membersOf(split), source.raft.id) || isRetired(replicas.cluster.map, targetId))
+    return;
+  const target = known ?? addPartition(replicas, targetId);
   if (target.storage.durableBase !== undefined) return;
-  const seed = canLend(host, { source, target }, split) ? seedInMemory : seedFromDisk;
-  await seed(host, { source, target }, split);
+  const seed = canLend(replicas, { source, target }, split) ? seedInMemory : seedFromDisk;
+  await seed(replicas, { source, target }, split);
 }
 
-function canLend(host: Host, { source, target }: Sides, { entry }: Split): boolean {
+function canLend(replicas: Replicas, { source, target }: Sides, { entry }: Split): boolean {
   // A snapshot from the leader may be replacing the source's log.
   if (source.raft.log.compactedIndex >= entry.index || !source.applying.isRestored) return false;
   if (source.stopped !== undefined || target.stopped !== undefined) return false;
-  if (host.state !== 'running' || !isAvailable(host, 'loans')) return false;
+  if (replicas.node.state !== 'running' || !isAvailable(replicas.peers, 'loans')) return false;
   return canCopy(source, target) && isBlank(target);
 }
 
 /** The target begins with a borrowed base, and stores its state while it serves. */
-async function seedInMemory(host: Host, { source, target }: Sides, split: Split): Promise<void> {
+async function seedInMemory(
+  replicas: Replicas,
+  { source, target }: Sides,
+  split: Split,
+): Promise<void> {
   target.applying.isBusy = true;
   // In one batch with the target's base: a restart that finds this base must apply the split again.
-  void enqueueCommit(host, source).then(() =>
-    leadAfterSplit(host, { source, target }, split.entry.term),
+  void enqueueCommit(replicas, source).then(() =>
+    leadAfterSplit(replicas, { source, target }, split.entry.term),
   );
   const parts = [{ name: borrowedPart, byteLength: 0 }];
-  guard(host, target, () =>
-    seedLog(target.raft, baseOf(host, split, { stored: undefined, parts })),
+  guard(replicas, target, () =>
+    seedLog(target.raft, baseOf(replicas, split, { stored: undefined, parts })),
   );
-  markDirty(host, target);
-  host.loop.runTurn();
-  await lend(host, { source, target }, split).catch((error: unknown) =>
-    host.loop.stopPartition(target, error),
+  markDirty(replicas, target);
+  replicas.loop.runTurn();
+  await lend(replicas, { source, target }, split).catch((error: unknown) =>
+    replicas.loop.stopPartition(target, error),
   );
-  resumeApplying(host, target);
+  resumeApplying(replicas, target);
 }
 
 /** @throws APPLY_FAILED */
-function lend(host: Host, { source, target }: Sides, split: Split): Promise<void> {
-  host.mapWork.loans.set(target, source);
+function lend(replicas: Replicas, { source, target }: Sides, split: Split): Promise<void> {
+  replicas.ranges.loans.set(target, source);
   target.ledger = ledgerAfterSplit(source, 'target', split);
-  if (target.ledger !== undefined) host.ledgerWork.expiring.add(target.id);
-  return copyRange(host, { source, target }, split.step);
+  if (target.ledger !== undefined) replicas.ledgerWork.expiring.add(target.id);
+  return copyRange(replicas, { source, target }, split.step);
 }
 
-async function seedFromDisk(host: Host, { source, target }: Sides, split: Split): Promise<void> {
-  const written = await storeRange(host, { source, target }, split);
-  if (isHostStopped(host)) return;
+async function seedFromDisk(
+  replicas: Replicas,
+  { source, target }: Sides,
+  split: Split,
+): Promise<void> {
+  const written = await storeRange(replicas, { source, target }, split);
+  if (isHostStopped(replicas)) return;
   if (written !== undefined) {
     target.snapshots.names.add(written.stored.name);
     // The target's leader may have sent a snapshot in the meantime: this one is then ignored, and removed.
-    guard(host, target, () => seedLog(target.raft, baseOf(host, split, written)));
-    sweepSnapshots(host, target);
+    guard(replicas, target, () => seedLog(target.raft, baseOf(replicas, split, written)));
+    sweepSnapshots(replicas, target);
   }
-  if (isRetired(host.map, target.id)) return;
+  if (isRetired(replicas.cluster.map, target.id)) return;
   // The turn queues the target's base, so the write below is not durable before it.
-  markDirty(host, target);
-  host.loop.runTurn();
+  markDirty(replicas, target);
+  replicas.loop.runTurn();
   if (target.stopped !== undefined && target.storage.baseIndex === 0) throw target.stopped;
-  await enqueueCommit(host, source);
-  leadAfterSplit(host, { source, target }, split.entry.term);
+  await enqueueCommit(replicas, source);
+  leadAfterSplit(replicas, { source, target }, split.entry.term);
 }
 
 /** At a start: the target had not stored its state yet. It keeps its log. */
-async function seedAgain(host: Host, { source, target }: Sides, split: Split): Promise<void> {
+async function seedAgain(
+  replicas: Replicas,
+  { source, target }: Sides,
+  split: Split,
+): Promise<void> {
   // This needs no room on the disk.
-  if (canCopy(source, target)) return lend(host, { source, target }, split);
-  const written = await storeRange(host, { source, target }, split);
+  if (canCopy(source, target)) return lend(replicas, { source, target }, split);
+  const written = await storeRange(replicas, { source, target }, split);
   if (target.stopped !== undefined) throw target.stopped;
   if (written === undefined) return;
-  const base = baseOf(host, split, written);
+  const base = baseOf(replicas, split, written);
   target.snapshots.names.add(written.stored.name);
   target.snapshots.latest = base;
-  enqueueBase(host, target, { base });
-  await enqueueCommit(host, source);
+  enqueueBase(replicas, target, { base });
+  await enqueueCommit(replicas, source);
 }
 
 /** Ends the loan of a replica that has stored a base of its own. Called when any base is durable. */
-export function endLoan(host: Host, target: Partition): void {
-  const source = host.mapWork.loans.get(target);
+export function endLoan(replicas: Replicas, target: Partition): void {
+  const source = replicas.ranges.loans.get(target);
   const { durableBase } = target.storage;
   if (source === undefined || durableBase === undefined || isBorrowed(durableBase)) return;
-  host.mapWork.loans.delete(target);
-  takePostponedSnapshot(host, source);
+  replicas.ranges.loans.delete(target);
+  takePostponedSnapshot(replicas, source);
 }
 
 function baseOf(
-  host: Host,
+  replicas: Replicas,
   split: Split,
   state: Pick<SnapshotDescriptor, 'stored' | 'parts'>,
 ): Snapshot {
@@ -140,7 +159,7 @@ function baseOf(
   const range = { ...firstRangeState, version: split.step.version };
   const data = encodeDescriptor({
     ...state,
-    clock: host.hybridClock.now(),
+    clock: replicas.time.hybrid.now(),
     machineIndex: index,
     range,
   });
@@ -156,46 +175,48 @@ function isBlank({ raft }: Partition): boolean {
 }
 
 /** The replica on this node that has yet to make `partition` by a split, if there is one. */
-export function awaitedParent(host: Host, partition: Partition): Partition | undefined {
-  const origin = isBlank(partition) ? host.map.entries.get(partition.id)?.origin : undefined;
+export function awaitedParent(replicas: Replicas, partition: Partition): Partition | undefined {
+  const origin = isBlank(partition)
+    ? replicas.cluster.map.entries.get(partition.id)?.origin
+    : undefined;
   if (origin?.kind !== 'split') return undefined;
-  const parent = host.partitions.get(origin.parentId);
+  const parent = replicas.partitions.get(origin.parentId);
   if (parent === undefined || parent.stopped !== undefined || !hasReplica(parent)) return undefined;
   return parent.ranging.applied.version < origin.version ? parent : undefined;
 }
 
 /** Tries until the disk takes it, because the log cannot continue before. @returns undefined if it is no longer needed */
 async function storeRange(
-  host: Host,
+  replicas: Replicas,
   { source, target }: Sides,
   { entry, step }: Split,
 ): Promise<WrittenSnapshot | undefined> {
   const name = `p${target.id}-i${entry.index}-t${entry.term}-split`;
   const isOver = (): boolean =>
-    isHostStopped(host) ||
+    isHostStopped(replicas) ||
     target.stopped !== undefined ||
     !(isBlank(target) || isBorrowed(target.storage.durableBase));
   const ledger = ledgerBytes(ledgerAfterSplit(source, 'target', { entry, step }));
   while (!isOver()) {
     let stream: StateStream | undefined;
     try {
-      const range = keyRange(step.range, host.map.keyRouting);
+      const range = keyRange(step.range, replicas.cluster.map.keyRouting);
       stream = await openStateStream(await source.machine?.snapshotRange?.(range));
-      return await writeState(host, { ledger, stream }, { name, isOver });
+      return await writeState(replicas, { ledger, stream }, { name, isOver });
     } catch (error) {
       const cause = error instanceof StateStreamError ? error.cause : error;
       if (stream === undefined || cause !== error)
         throw machineFailed(source, 'failed in snapshotRange()', cause);
       // A node that is being opened tells its caller.
-      if (!isStoreFailure(error) || host.state === 'forming') throw error;
+      if (!isStoreFailure(error) || replicas.node.state === 'forming') throw error;
       const fields = { partitionId: target.id, index: entry.index, error };
-      host.observe({ level: 'error', name: 'snapshot-not-stored', fields });
+      replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
     } finally {
       if (stream !== undefined) await closeStateStream(stream);
     }
-    const limits = { deadlineMs: retryAtMs(host), signal: undefined };
-    while (!isOver() && nowMs(host) < limits.deadlineMs)
-      await backOff(host, limits, Number.POSITIVE_INFINITY);
+    const limits = { deadlineMs: retryAtMs(replicas), signal: undefined };
+    while (!isOver() && nowMs(replicas) < limits.deadlineMs)
+      await backOff(replicas.peers, limits, Number.POSITIVE_INFINITY);
   }
   return undefined;
 }

@@ -4,18 +4,18 @@
 import { must } from '../../../base/assert.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { Entry } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { originalEntry } from '../../shared/formats/gaps.ts';
+import { moveOf } from '../feed/moves.ts';
 import { ledgerAfterSplit } from '../ledger/replica.ts';
 import { settleApplied } from '../proposals/proposals.ts';
 import { isHostStopped } from '../snapshots/snapshots.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueCommit } from '../storage/queue.ts';
 import { nextTurn } from '../turns.ts';
 import { sealedSource, stepIn } from './fence.ts';
 import { canCopy } from './loans.ts';
 import { takeSource } from './merging.ts';
-import { moveOf } from './moves.ts';
 import { machineFailed, missingMethods, replaceRange } from './range-machine.ts';
 import { noteRangeStored } from './screening.ts';
 import { seedTarget } from './splitting.ts';
@@ -26,7 +26,7 @@ import { storeSoon } from './storing.ts';
  * @throws APPLY_FAILED, WAL_CORRUPT, WAL_FAILED
  */
 export async function tryApplyStep(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   stored: Entry,
 ): Promise<boolean> {
@@ -39,25 +39,25 @@ export async function tryApplyStep(
   // The step is committed, so its driver may continue while the replicas apply it. The fence holds writes until they have.
   settleApplied(partition, [stored], undefined);
   // Readers that were just answered go first, and so does a snapshot that still reads the state.
-  await nextTurn(host);
+  await nextTurn(replicas);
   await partition.snapshots.taking;
   // Listeners hear of it before the new owner serves the keys.
-  if (step.kind !== 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
+  if (step.kind !== 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // A machine with its own store may have this step already.
   if (step.kind !== 'seal' && applying.machineIndex < entry.index) {
     // Its index does not show the step, so a restart must get here again before anybody sees its state.
-    if (machine?.appliedIndex !== undefined) await enqueueCommit(host, partition);
-    if (step.kind === 'split') await seedTarget(host, partition, { entry, step });
-    if (isHostStopped(host) || partition.stopped !== undefined) return false;
-    if (step.kind === 'split') await replaceRange(host, partition, step);
-    else await takeSource(host, partition, { step, index: entry.index });
+    if (machine?.appliedIndex !== undefined) await enqueueCommit(replicas, partition);
+    if (step.kind === 'split') await seedTarget(replicas, partition, { entry, step });
+    if (isHostStopped(replicas) || partition.stopped !== undefined) return false;
+    if (step.kind === 'split') await replaceRange(replicas, partition, step);
+    else await takeSource(replicas, partition, { step, index: entry.index });
     applying.machineIndex = entry.index;
   } else if (step.kind === 'merge') {
     // The ledger is not in that store.
-    await takeSource(host, partition, { step, index: entry.index });
+    await takeSource(replicas, partition, { step, index: entry.index });
   } else if (step.kind === 'seal' && canCopy(partition) && applying.isRestored) {
     // From then on, the log stands in for a snapshot of the final state.
-    await enqueueCommit(host, partition);
+    await enqueueCommit(replicas, partition);
   }
   if (step.kind === 'split')
     partition.ledger = ledgerAfterSplit(partition, 'source', { entry, step });
@@ -65,17 +65,17 @@ export async function tryApplyStep(
   ranging.applied = { version: step.version, sealedFor, isReleased: false };
   ranging.sinceIndex = stored.index;
   ranging.isChanging = false;
-  if (step.kind === 'merge') host.events.emit('keysMoved', moveOf(step, entry.index));
+  if (step.kind === 'merge') replicas.events.emit('keysMoved', moveOf(step, entry.index));
   // During a restart, a machine with its own store may already lack the keys of a later split: `storeRanges` does it then.
-  if (applying.isRestored) storeStep(host, partition, step);
-  return !isHostStopped(host);
+  if (applying.isRestored) storeStep(replicas, partition, step);
+  return !isHostStopped(replicas);
 }
 
 /** A merge waits for the stored state of its source, and a source is kept until its target has stored its own. */
-function storeStep(host: Host, partition: Partition, step: RangeStep): void {
-  if (step.kind === 'seal' && sealedSource(host, step) !== undefined)
-    noteRangeStored(host, partition);
-  else if (step.kind !== 'seal' && canCopy(partition)) storeSoon(host);
+function storeStep(replicas: Replicas, partition: Partition, step: RangeStep): void {
+  if (step.kind === 'seal' && sealedSource(replicas, step) !== undefined)
+    noteRangeStored(replicas, partition);
+  else if (step.kind !== 'seal' && canCopy(partition)) storeSoon(replicas);
   else if (step.kind !== 'split')
     partition.applying.units.unshift({ kind: 'snapshot', why: 'checkpoint' });
 }

@@ -4,10 +4,11 @@
 import { unreachable } from '../../../base/assert.ts';
 import { type Consistency, consistencies } from '../../../ports/calls.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { type Host, nowMs } from '../../host.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { nowMs } from '../../shared/context.ts';
 import { Wait } from '../../shared/wait.ts';
 import { readFloor } from '../lag/lagging.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { tryLease } from './lease.ts';
 import { ageMs } from './moments.ts';
@@ -43,7 +44,7 @@ export function checkFreshness(consistency: Consistency, maxStalenessMs: number 
 
 /** The index that a read which begins now must see; undefined if other nodes must be asked. */
 export function knownIndex(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { consistency, maxStalenessMs = 0, mayForward }: Freshness & { readonly mayForward: boolean },
 ): LogIndex | undefined {
@@ -51,9 +52,9 @@ export function knownIndex(
     case 'linearizable':
       return undefined;
     case 'lease':
-      return tryLease(host, partition) ? partition.raft.log.commitIndex : undefined;
+      return tryLease(replicas, partition) ? partition.raft.log.commitIndex : undefined;
     case 'bounded':
-      return tryWithin(host, partition, maxStalenessMs) ? readFloor(partition) : undefined;
+      return tryWithin(replicas, partition, maxStalenessMs) ? readFloor(partition) : undefined;
     case 'local':
       // It may be old, but not older than what a peer has shown to a caller of this node.
       return Math.max(partition.applying.lastApplied, mayForward ? partition.lag.shownIndex : 0);
@@ -63,22 +64,25 @@ export function knownIndex(
 }
 
 /** Whether the state is known to be that recent. In the second half of the time, the next proof is fetched ahead. */
-function tryWithin(host: Host, partition: Partition, maxStalenessMs: number): boolean {
+function tryWithin(replicas: Replicas, partition: Partition, maxStalenessMs: number): boolean {
   const { currentAt } = partition.reads;
   if (currentAt === undefined) return false;
-  const stalenessMs = ageMs(host.settings.clock, currentAt);
+  const stalenessMs = ageMs(replicas.settings.clock, currentAt);
   if (stalenessMs >= maxStalenessMs) return false;
-  if (2 * stalenessMs >= maxStalenessMs) refresh(host, partition);
+  if (2 * stalenessMs >= maxStalenessMs) refresh(replicas, partition);
   return true;
 }
 
 /** Makes a linearizable read without a caller, one at a time. If it fails, a later caller's own read reports why. */
-function refresh(host: Host, partition: Partition): void {
+function refresh(replicas: Replicas, partition: Partition): void {
   const { reads } = partition;
-  if (reads.refresh?.isSettled === false || !hasRoom(host, partition)) return;
-  const limits = { deadlineMs: nowMs(host) + host.settings.proposalTimeoutMs, signal: undefined };
+  if (reads.refresh?.isSettled === false || !hasRoom(replicas, partition)) return;
+  const limits = {
+    deadlineMs: nowMs(replicas) + replicas.settings.proposalTimeoutMs,
+    signal: undefined,
+  };
   reads.refresh = new Wait(ignore, ignore, limits);
-  submitRead(host, partition, reads.refresh);
+  submitRead(replicas, partition, reads.refresh);
 }
 
 function ignore(): void {}

@@ -7,8 +7,9 @@ import { quorumIndex } from '../../../raft/quorum.ts';
 import type { Raft } from '../../../raft/raft.ts';
 import { hasCommittedInTerm } from '../../../raft/read-index.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
-import { type Host, nowMs } from '../../host.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
+import { nowMs } from '../../shared/context.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Lease } from '../state/reads.ts';
 import { ageMs, momentOf } from './moments.ts';
@@ -18,11 +19,11 @@ import { promiseMs, promiseMsMax, promiseTopic } from './promises.ts';
 const renewalsPerLease = 3;
 
 /** Whether this replica holds a lease now. A leader without one, or with an aging one, asks for the next. */
-export function tryLease(host: Host, partition: Partition): boolean {
+export function tryLease(replicas: Replicas, partition: Partition): boolean {
   if (!mayHoldLease(partition.raft)) return false;
-  const lease = presentLease(host, partition);
-  const usedMs = ageMs(host.settings.clock, lease.since);
-  if (usedMs * renewalsPerLease >= lease.durationMs) renew(host, partition, lease);
+  const lease = presentLease(replicas, partition);
+  const usedMs = ageMs(replicas.settings.clock, lease.since);
+  if (usedMs * renewalsPerLease >= lease.durationMs) renew(replicas, partition, lease);
   return usedMs < lease.durationMs;
 }
 
@@ -32,13 +33,13 @@ function mayHoldLease(raft: Raft): boolean {
   return hasCommittedInTerm(raft) && raft.pendingConfChangeIndex <= raft.log.appliedIndex;
 }
 
-function presentLease(host: Host, { raft, reads }: Partition): Lease {
+function presentLease(replicas: Replicas, { raft, reads }: Partition): Lease {
   const { currentTerm: term, confState } = raft;
   if (reads.lease?.term === term && reads.lease.confState === confState) return reads.lease;
   reads.lease = {
     term,
     confState,
-    since: momentOf(host.settings.clock),
+    since: momentOf(replicas.settings.clock),
     // A sole voter needs no promise.
     durationMs: quorumIndex(confState, (id) => (id === raft.id ? Infinity : 0)),
     askedAtMs: -Infinity,
@@ -46,10 +47,10 @@ function presentLease(host: Host, { raft, reads }: Partition): Lease {
   return reads.lease;
 }
 
-function renew(host: Host, partition: Partition, lease: Lease): void {
-  const pauseMs = (lease.durationMs || promiseMs(host)) / renewalsPerLease;
-  if (nowMs(host) < lease.askedAtMs + pauseMs) return;
-  const since = momentOf(host.settings.clock);
+function renew(replicas: Replicas, partition: Partition, lease: Lease): void {
+  const pauseMs = (lease.durationMs || promiseMs(replicas)) / renewalsPerLease;
+  if (nowMs(replicas) < lease.askedAtMs + pauseMs) return;
+  const since = momentOf(replicas.settings.clock);
   lease.askedAtMs = since.monotonicMs;
   // The leader itself votes for nobody before it steps down.
   const promised = new Map([[partition.raft.id, Infinity]]);
@@ -61,16 +62,17 @@ function renew(host: Host, partition: Partition, lease: Lease): void {
     lease.since = since;
     lease.durationMs = durationMs;
   };
-  const limits = { deadlineMs: since.monotonicMs + promiseMs(host), signal: undefined };
+  const limits = { deadlineMs: since.monotonicMs + promiseMs(replicas), signal: undefined };
   for (const voter of votersOf(lease.confState)) {
-    const peer = host.nodeIds.get(voter);
-    if (voter === partition.raft.id || peer === undefined || !takesCalls(host, peer)) continue;
+    const peer = replicas.peers.nodeIds.get(voter);
+    if (voter === partition.raft.id || peer === undefined || !takesCalls(replicas.peers, peer))
+      continue;
     const request = { partitionId: partition.id, term: lease.term, voter };
-    callPeer(host, peer, { topic: promiseTopic, request, limits }).then(
+    callPeer(replicas.peers, peer, { topic: promiseTopic, request, limits }).then(
       (promisedMs) => count(voter, promisedMs),
       (error: unknown) => {
         // A voter that does not answer has promised nothing.
-        if (!isKommanderError(error)) host.loop.stopPartition(partition, error);
+        if (!isKommanderError(error)) replicas.loop.stopPartition(partition, error);
       },
     );
   }

@@ -4,9 +4,11 @@
 import { record, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { PeerMessage, ReplicaId, Term } from '../../../raft/types.ts';
-import { type Host, leaderNode, nowMs } from '../../host.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { nowMs } from '../../shared/context.ts';
 import { encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
+import { leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueCommit } from '../storage/queue.ts';
 
@@ -20,27 +22,27 @@ interface PromiseRequest {
 export const promiseMsMax = 2_000;
 
 /** The length of this node's promises. They end well before a silent leader is missed. */
-export function promiseMs({ settings: { tickMs, electionTicks } }: Host): number {
+export function promiseMs({ settings: { tickMs, electionTicks } }: Replicas): number {
   return Math.min(promiseMsMax, Math.floor((tickMs * electionTicks) / 2));
 }
 
 /** The response is the length of the promise in milliseconds; 0 refuses it. */
-export const promiseTopic: Topic<PromiseRequest, number> = {
+export const promiseTopic: Topic<PromiseRequest, number, Replicas> = {
   name: 'lease-promise',
   request: record<PromiseRequest>({ partitionId: whole, term: whole, voter: whole }),
   response: whole,
   // A promise that nobody hears of just runs out.
   isReadOnly: true,
-  answer(host, { partitionId, term, voter }, from) {
-    const partition = host.partitions.get(partitionId);
+  answer(replicas, { partitionId, term, voter }, from) {
+    const partition = replicas.partitions.get(partitionId);
     if (partition?.raft.id !== voter) return 0;
-    if (partition.raft.currentTerm !== term || leaderNode(host, partition) !== from) return 0;
-    const durationMs = promiseMs(host);
-    if (host.promises.storedMs < durationMs) {
-      void storeLength(host, partition, durationMs);
+    if (partition.raft.currentTerm !== term || leaderNode(replicas, partition) !== from) return 0;
+    const durationMs = promiseMs(replicas);
+    if (replicas.promises.storedMs < durationMs) {
+      void storeLength(replicas, partition, durationMs);
       return 0;
     }
-    partition.reads.promisedUntilMs = nowMs(host) + durationMs;
+    partition.reads.promisedUntilMs = nowMs(replicas) + durationMs;
     return durationMs;
   },
 };
@@ -49,31 +51,41 @@ export const promiseTopic: Topic<PromiseRequest, number> = {
  * Whether a message must be dropped, because it could make this replica vote for another one or for itself. The election
  * of a transfer passes: its leader has given up the lease, and it has no pre-vote.
  */
-export function breaksPromise(host: Host, partition: Partition, message: PeerMessage): boolean {
+export function breaksPromise(
+  replicas: Replicas,
+  partition: Partition,
+  message: PeerMessage,
+): boolean {
   const isForOther = message.type === 'requestVote' && !message.leadershipTransfer;
   const isForSelf = message.type === 'requestVoteResponse' && message.preVote;
-  return (isForOther || isForSelf) && isPromised(host, partition);
+  return (isForOther || isForSelf) && isPromised(replicas, partition);
 }
 
 /** Whether the election timer waits. A campaign would fail now, and the next one would be a whole timeout later. */
-export function awaitsPromise(host: Host, partition: Partition): boolean {
-  return partition.raft.leader === undefined && isPromised(host, partition);
+export function awaitsPromise(replicas: Replicas, partition: Partition): boolean {
+  return partition.raft.leader === undefined && isPromised(replicas, partition);
 }
 
-function isPromised(host: Host, { reads: { promisedUntilMs } }: Partition): boolean {
-  return isBefore(host, promisedUntilMs) || isBefore(host, host.promises.inheritedUntilMs);
+function isPromised(replicas: Replicas, { reads: { promisedUntilMs } }: Partition): boolean {
+  return (
+    isBefore(replicas, promisedUntilMs) || isBefore(replicas, replicas.promises.inheritedUntilMs)
+  );
 }
 
-function isBefore(host: Host, untilMs: number | undefined): boolean {
-  return untilMs !== undefined && nowMs(host) < untilMs;
+function isBefore(replicas: Replicas, untilMs: number | undefined): boolean {
+  return untilMs !== undefined && nowMs(replicas) < untilMs;
 }
 
 /** Tells later starts how long to wait. One write serves all promises of all partitions. Never rejects. */
-async function storeLength(host: Host, partition: Partition, durationMs: number): Promise<void> {
-  if (host.promises.isStoring) return;
-  host.promises.isStoring = true;
-  host.writer.meta.set(metaKeys.promiseMs, encodeNumber(durationMs));
-  await enqueueCommit(host, partition);
-  host.promises.storedMs = durationMs;
-  host.promises.isStoring = false;
+async function storeLength(
+  replicas: Replicas,
+  partition: Partition,
+  durationMs: number,
+): Promise<void> {
+  if (replicas.promises.isStoring) return;
+  replicas.promises.isStoring = true;
+  replicas.writer.meta.set(metaKeys.promiseMs, encodeNumber(durationMs));
+  await enqueueCommit(replicas, partition);
+  replicas.promises.storedMs = durationMs;
+  replicas.promises.isStoring = false;
 }

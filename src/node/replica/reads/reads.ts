@@ -8,13 +8,17 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { readIndex } from '../../../raft/raft.ts';
 import type { ReadState } from '../../../raft/ready.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
-import { type Host, leaderNode, nowMs } from '../../host.ts';
-import { callPeer, ledPartition, type Topic } from '../../peers/calls.ts';
+import type { Topic } from '../../peers/calls.ts';
+import { callPeer } from '../../peers/calls.ts';
 import { peerHas } from '../../peers/features.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
+import { nowMs } from '../../shared/context.ts';
 import { type Wait, type WaitLimits, Waits, waited } from '../../shared/wait.ts';
 import { defersToLeader } from '../lag/lagging.ts';
+import { ledPartition } from '../leadership/leader-calls.ts';
 import { noLeader, notLeader } from '../proposals/errors.ts';
+import { leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import { deliveredIndex } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import type { ReadRound, Reads } from '../state/reads.ts';
@@ -29,16 +33,20 @@ import { momentOf } from './moments.ts';
 const requestsMax = 4;
 
 /** Queues a linearizable read; it waits while no leader is known. @throws QUEUE_FULL */
-export function submitRead(host: Host, partition: Partition, read: Wait<ReadResult>): void {
-  submitLeaseRead(host, partition, read);
+export function submitRead(replicas: Replicas, partition: Partition, read: Wait<ReadResult>): void {
+  submitLeaseRead(replicas, partition, read);
   partition.reads.needsQuorum = true;
 }
 
 /** Queues a read for which the leader's lease is enough. @throws QUEUE_FULL */
-export function submitLeaseRead(host: Host, partition: Partition, read: Wait<ReadResult>): void {
-  checkRoom(host, partition);
+export function submitLeaseRead(
+  replicas: Replicas,
+  partition: Partition,
+  read: Wait<ReadResult>,
+): void {
+  checkRoom(replicas, partition);
   partition.reads.queued.add(read, undefined);
-  markDirty(host, partition);
+  markDirty(replicas, partition);
 }
 
 /** Whether the state includes `index`. While a snapshot is being restored, the machine may have only a part of it. */
@@ -48,39 +56,39 @@ export function isReadable({ applying }: Partition, index: LogIndex | undefined)
 
 /** Queues a read whose index is known, but not readable yet. @throws QUEUE_FULL */
 export function submitReadAt(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   read: Wait<ReadResult>,
   index: LogIndex,
 ): void {
-  checkRoom(host, partition);
+  checkRoom(replicas, partition);
   const { rounds } = partition.reads;
   let round = rounds.findLast((each) => each.index === index);
   if (round === undefined) {
     round = {
       reads: new Waits(),
       context: undefined,
-      askedAtTick: host.tickCount,
+      askedAtTick: replicas.node.tickCount,
       askedAt: undefined,
       index,
     };
     rounds.push(round);
   }
   round.reads.add(read, undefined);
-  watch(host, partition);
+  watch(replicas, partition);
 }
 
 /** Whether one more read may wait. */
-export function hasRoom(host: Host, { reads: { queued, rounds } }: Partition): boolean {
+export function hasRoom(replicas: Replicas, { reads: { queued, rounds } }: Partition): boolean {
   let count = queued.length;
   for (const { reads } of rounds) count += reads.length;
-  return count < host.settings.queuedEntriesMax;
+  return count < replicas.settings.queuedEntriesMax;
 }
 
 /** @throws QUEUE_FULL */
-function checkRoom(host: Host, partition: Partition): void {
-  if (hasRoom(host, partition)) return;
-  const { queuedEntriesMax } = host.settings;
+function checkRoom(replicas: Replicas, partition: Partition): void {
+  if (hasRoom(replicas, partition)) return;
+  const { queuedEntriesMax } = replicas.settings;
   throw new KommanderError(
     `partition ${partition.id} has ${queuedEntriesMax} waiting reads, the maximum; try again later`,
     { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
@@ -88,15 +96,15 @@ function checkRoom(host: Host, partition: Partition): void {
 }
 
 /** Requests a read index for all queued reads. */
-export function askForReads(host: Host, partition: Partition): void {
+export function askForReads(replicas: Replicas, partition: Partition): void {
   const { raft, reads } = partition;
   if (reads.queued.length === 0 || countRequests(reads) >= requestsMax) return;
   const context = reads.nextContext;
   const leader =
-    reads.needsQuorum || raft.role === Role.leader ? undefined : leaderNode(host, partition);
-  const isByLease = leader !== undefined && peerHas(host, leader, 'leases');
-  const askedAt = isByLease ? undefined : momentOf(host.settings.clock);
-  if (isByLease) askLeaseHolder(host, partition, leader, context);
+    reads.needsQuorum || raft.role === Role.leader ? undefined : leaderNode(replicas, partition);
+  const isByLease = leader !== undefined && peerHas(replicas.peers, leader, 'leases');
+  const askedAt = isByLease ? undefined : momentOf(replicas.settings.clock);
+  if (isByLease) askLeaseHolder(replicas, partition, leader, context);
   // There is no leader, or it has too many requests. The next leader or the next tick leads to another attempt.
   else if (readIndex(raft, context) === 'dropped') return;
   reads.nextContext += 1;
@@ -104,7 +112,7 @@ export function askForReads(host: Host, partition: Partition): void {
   const round: ReadRound = {
     reads: new Waits(),
     context,
-    askedAtTick: host.tickCount,
+    askedAtTick: replicas.node.tickCount,
     askedAt,
     index: undefined,
   };
@@ -113,39 +121,46 @@ export function askForReads(host: Host, partition: Partition): void {
 }
 
 /** A follower's request for a read index that the leader may take from its lease. */
-export const leaseIndexTopic: Topic<PartitionId, LogIndex> = {
+export const leaseIndexTopic: Topic<PartitionId, LogIndex, Replicas> = {
   name: 'lease-index',
   request: whole,
   response: whole,
   isReadOnly: true,
-  async answer(host, partitionId) {
-    const partition = ledPartition(host, partitionId);
-    const { index } = tryLease(host, partition)
+  async answer(replicas, partitionId) {
+    const partition = ledPartition(replicas, partitionId);
+    const { index } = tryLease(replicas, partition)
       ? { index: partition.raft.log.commitIndex }
-      : await waited<ReadResult>(requestLimits(host), (wait) => submitRead(host, partition, wait));
-    releaseNotices(host, partition);
+      : await waited<ReadResult>(requestLimits(replicas), (wait) =>
+          submitRead(replicas, partition, wait),
+        );
+    releaseNotices(replicas, partition);
     return index;
   },
 };
 
 /** If the call fails, the core makes the request. */
-function askLeaseHolder(host: Host, partition: Partition, leader: NodeId, context: number): void {
-  const call = { topic: leaseIndexTopic, request: partition.id, limits: requestLimits(host) };
-  callPeer(host, leader, call).then(
-    (index) => noteReadState(host, partition, { context, index }),
+function askLeaseHolder(
+  replicas: Replicas,
+  partition: Partition,
+  leader: NodeId,
+  context: number,
+): void {
+  const call = { topic: leaseIndexTopic, request: partition.id, limits: requestLimits(replicas) };
+  callPeer(replicas.peers, leader, call).then(
+    (index) => noteReadState(replicas, partition, { context, index }),
     (error: unknown) =>
-      guard(host, partition, () => {
+      guard(replicas, partition, () => {
         if (!isKommanderError(error)) throw error;
         if (!partition.reads.rounds.some((round) => round.context === context)) return;
         readIndex(partition.raft, context);
-        markDirty(host, partition);
+        markDirty(replicas, partition);
       }),
   );
 }
 
-function requestLimits(host: Host): WaitLimits {
-  const { tickMs, electionTicks } = host.settings;
-  return { deadlineMs: nowMs(host) + tickMs * electionTicks, signal: undefined };
+function requestLimits(replicas: Replicas): WaitLimits {
+  const { tickMs, electionTicks } = replicas.settings;
+  return { deadlineMs: nowMs(replicas) + tickMs * electionTicks, signal: undefined };
 }
 
 function countRequests({ rounds }: Reads): number {
@@ -155,13 +170,13 @@ function countRequests({ rounds }: Reads): number {
 }
 
 /** Handles the leader's response. */
-export function noteReadState(host: Host, partition: Partition, state: ReadState): void {
+export function noteReadState(replicas: Replicas, partition: Partition, state: ReadState): void {
   const { reads } = partition;
   const round = reads.rounds.find(({ context }) => context === state.context);
   if (round === undefined) return;
   round.index = state.index;
   releaseReads(partition);
-  if (reads.queued.length > 0) markDirty(host, partition);
+  if (reads.queued.length > 0) markDirty(replicas, partition);
 }
 
 /** Answers the reads whose index is applied, unless a snapshot is being restored. */
@@ -185,33 +200,33 @@ export function positionOf(partition: Partition): ReadResult {
 }
 
 /** Fails reads past their deadline, and repeats overdue requests. */
-export function sweepReads(host: Host, partition: Partition): void {
+export function sweepReads(replicas: Replicas, partition: Partition): void {
   const { reads } = partition;
   const { queued, rounds } = reads;
   if (queued.length + rounds.length === 0) return;
-  const retryTicks = Math.ceil(host.settings.electionTicks / 2);
+  const retryTicks = Math.ceil(replicas.settings.electionTicks / 2);
   const isOverdue = ({ index, askedAtTick }: ReadRound): boolean =>
-    index === undefined && host.tickCount - askedAtTick >= retryTicks;
+    index === undefined && replicas.node.tickCount - askedAtTick >= retryTicks;
   for (const round of rounds.filter(isOverdue)) {
     queued.adopt(round.reads);
     reads.needsQuorum = true;
   }
   reads.rounds = rounds.filter((round) => !isOverdue(round));
-  if (defersToLeader(host, partition)) {
+  if (defersToLeader(replicas, partition)) {
     for (const waits of [queued, ...reads.rounds.map((round) => round.reads)])
-      waits.failMovable(() => notLeader(host, partition));
+      waits.failMovable(() => notLeader(replicas, partition));
   }
-  const now = nowMs(host);
-  const isLed = leaderNode(host, partition) !== undefined;
+  const now = nowMs(replicas);
+  const isLed = leaderNode(replicas, partition) !== undefined;
   const unanswered = (): KommanderError =>
-    isLed ? readTimeout(partition) : noLeader(host, partition);
+    isLed ? readTimeout(partition) : noLeader(replicas, partition);
   queued.expire(now, unanswered);
   for (const round of reads.rounds) {
     round.reads.expire(now, round.index === undefined ? unanswered : () => notApplied(partition));
   }
   // Otherwise, rounds without callers would accumulate behind a blocked state machine.
   reads.rounds = reads.rounds.filter((round) => round.reads.length > 0);
-  if (queued.length > 0) markDirty(host, partition);
+  if (queued.length > 0) markDirty(replicas, partition);
 }
 
 export function failReads({ reads }: Partition, error: KommanderError): void {

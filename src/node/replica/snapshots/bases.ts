@@ -6,10 +6,10 @@ import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { Entry, LogIndex, Term } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { originalIndex, storedIndex } from '../../shared/formats/gaps.ts';
 import { encodeDescriptor, ownName } from '../../shared/formats/snapshot-descriptor.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
+import type { Replicas } from '../state/context.ts';
 import { isInUse } from '../state/ledger.ts';
 import { type Partition, snapshotOf } from '../state/partition.ts';
 import { membersIndex } from './retention.ts';
@@ -22,43 +22,47 @@ import { sweepSnapshots } from './stored.ts';
  * @returns a promise if the next entries have to wait for it
  */
 export function takeCheckpoint(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   entry: Entry,
 ): Promise<void> | undefined {
   const { machine } = partition;
   const position = { index: entry.index, term: entry.term };
-  if (machine === undefined) return markLogOnly(host, partition, entry);
+  if (machine === undefined) return markLogOnly(replicas, partition, entry);
   // The base of a sealed partition must remain a snapshot: the target of its merge reads it.
   if (machine.appliedIndex !== undefined && partition.ranging.applied.sealedFor === undefined)
-    return markDurable(host, partition, position, machine);
+    return markDurable(replicas, partition, position, machine);
   // Without `snapshot()`, a restart needs the whole log.
   if (machine.snapshot === undefined) return undefined;
-  return takeSnapshot(host, partition, position);
+  return takeSnapshot(replicas, partition, position);
 }
 
 /** There is no state machine: a restart begins at the checkpoint. */
-function markLogOnly(host: Host, partition: Partition, entry: Entry): Promise<void> | undefined {
+function markLogOnly(
+  replicas: Replicas,
+  partition: Partition,
+  entry: Entry,
+): Promise<void> | undefined {
   const { index, term } = entry;
   const { confState } = partition.raft;
   const use = (base: LogBase): void => {
     if (base.index >= partition.storage.baseIndex) partition.snapshots.latest = snapshotOf(base);
-    storeBase(host, partition, base, membersIndex(host, entry));
+    storeBase(replicas, partition, base, membersIndex(replicas, entry));
   };
   if (!isInUse(partition.ledger)) {
     use({ index, term, confState, data: undefined });
     return undefined;
   }
   const descriptor = {
-    clock: host.hybridClock.now(),
+    clock: replicas.time.hybrid.now(),
     machineIndex: originalIndex(partition.gaps, index),
   };
-  return storeLedger(host, partition, { index, term, confState, descriptor }, use);
+  return storeLedger(replicas, partition, { index, term, confState, descriptor }, use);
 }
 
 /** Stores a snapshot that has only the ledger. The ledger knows its own index, so it may be ahead of the place. */
 async function storeLedger(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   place: Omit<Place, 'name'>,
   use: (base: LogBase) => void,
@@ -67,10 +71,10 @@ async function storeLedger(
   if (place.index <= partition.storage.baseIndex) return;
   const name = `${ownName(partition.id, place)}-ledger`;
   const source = { ledger: ledgerBytes(partition.ledger), stream: undefined, use };
-  const work = store(host, partition, { ...place, name }, source).then(() =>
-    sweepSnapshots(host, partition),
+  const work = store(replicas, partition, { ...place, name }, source).then(() =>
+    sweepSnapshots(replicas, partition),
   );
-  trackWork(host, work);
+  trackWork(replicas, work);
   await work;
 }
 
@@ -78,14 +82,14 @@ async function storeLedger(
  * For a state machine with its own store: moves the log's base up to what that store has made durable.
  */
 async function markDurable(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   position: { readonly index: LogIndex; readonly term: Term },
   machine: StateMachine,
 ): Promise<void> {
   const { confState, confIndex, log } = partition.raft;
   const givenIndex = Math.min(partition.applying.machineIndex, position.index);
-  const clock = host.hybridClock.now();
+  const clock = replicas.time.hybrid.now();
   const durableIndex = await durableIndexOf(partition, machine);
   if (durableIndex === undefined) return;
   // If the store has every entry given to the machine, the rest up to `position` does not concern the machine.
@@ -97,9 +101,9 @@ async function markDurable(
   if (index < Math.max(confIndex, sinceIndex) || term === undefined) return;
   const machineIndex = Math.min(givenIndex, durableIndex);
   const descriptor = { clock, machineIndex, range };
-  const use = (base: LogBase): void => storeBase(host, partition, base);
+  const use = (base: LogBase): void => storeBase(replicas, partition, base);
   if (isInUse(partition.ledger))
-    return storeLedger(host, partition, { index, term, confState, descriptor }, use);
+    return storeLedger(replicas, partition, { index, term, confState, descriptor }, use);
   use({
     index,
     term,

@@ -3,9 +3,9 @@
 
 import type { Progress } from '../../../raft/progress.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
-import { hasContact } from '../../services/diagnosis/history.ts';
+import { hasContact } from '../../peers/contact.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { CatchUp } from '../state/snapshots.ts';
 
@@ -34,14 +34,14 @@ export function markCheckpoint({ retention, raft }: Partition, index: LogIndex):
 }
 
 /** Decides anew for which followers the log is kept below `allowedIndex`. */
-export function reviewCatchUps(host: Host, partition: Partition): void {
+export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
   const { raft, retention } = partition;
   const former = retention.catchUps;
   const next = new Map<ReplicaId, CatchUp>();
   for (const [replicaId, progress] of raft.role === Role.leader ? raft.progress : []) {
     if (replicaId === raft.id) continue;
     const heardAtTick = heardTickOf(
-      host,
+      replicas,
       partition,
       replicaId,
       former?.get(replicaId)?.heardAtTick,
@@ -53,18 +53,18 @@ export function reviewCatchUps(host: Host, partition: Partition): void {
     const isReceiving = progress.snapshotIndex !== undefined;
     const backlogBytes = isReceiving ? keptBytes : (former?.get(replicaId)?.backlogBytes ?? 0);
     // No more than is still free: a follower is no reason to fill the leader's disk.
-    const freeBytes = host.wal.space?.()?.freeBytes ?? Infinity;
-    const bytesMax = Math.min(backlogBytes + growthBytesMax(host, partition), freeBytes);
+    const freeBytes = replicas.wal.space?.()?.freeBytes ?? Infinity;
+    const bytesMax = Math.min(backlogBytes + growthBytesMax(replicas, partition), freeBytes);
     if (isReceiving || keptBytes <= bytesMax) next.set(replicaId, { heardAtTick, backlogBytes });
     else if (former?.has(replicaId)) {
-      const peer = host.nodeIds.get(replicaId);
+      const peer = replicas.peers.nodeIds.get(replicaId);
       const fields = { partitionId: partition.id, peer, keptBytes, bytesMax };
-      host.observe({ level: 'warn', name: 'catch-up-abandoned', fields });
+      replicas.observe({ level: 'warn', name: 'catch-up-abandoned', fields });
     }
   }
   retention.catchUps = next.size > 0 ? next : undefined;
-  if (next.size > 0) host.checkpoints.catchingUp.add(partition);
-  else host.checkpoints.catchingUp.delete(partition);
+  if (next.size > 0) replicas.checkpoints.catchingUp.add(partition);
+  else replicas.checkpoints.catchingUp.delete(partition);
 }
 
 /** The follower for which the most is kept. */
@@ -80,7 +80,7 @@ export function lowestCatchUp({ raft, retention }: Partition): Need | undefined 
 
 /** The last tick of contact with a follower that is catching up; undefined for any other. */
 function heardTickOf(
-  host: Host,
+  replicas: Replicas,
   { raft, retention }: Partition,
   replicaId: ReplicaId,
   formerTick: number | undefined,
@@ -89,9 +89,11 @@ function heardTickOf(
   // Entries that are on their way need not be kept; `trailingEntries` is for those that get lost.
   const isBehind = snapshotIndex !== undefined || nextIndex <= retention.allowedIndex;
   if (formerTick === undefined && !isBehind) return undefined;
-  if (hasContact(host, host.nodeIds.get(replicaId) ?? '')) return host.tickCount;
-  const tick = formerTick ?? (snapshotIndex === undefined ? -Infinity : host.tickCount);
-  const isRecent = host.tickCount - tick < silentElectionsMax * host.settings.electionTicks;
+  if (hasContact(replicas.peers, replicas.peers.nodeIds.get(replicaId) ?? ''))
+    return replicas.node.tickCount;
+  const tick = formerTick ?? (snapshotIndex === undefined ? -Infinity : replicas.node.tickCount);
+  const isRecent =
+    replicas.node.tickCount - tick < silentElectionsMax * replicas.settings.electionTicks;
   return isRecent ? tick : undefined;
 }
 
@@ -105,7 +107,7 @@ function bytesAfter({ retention }: Partition, index: LogIndex): number {
   return retention.appliedBytes - (mark?.bytes ?? 0);
 }
 
-function growthBytesMax({ settings }: Host, { snapshots, storage }: Partition): number {
+function growthBytesMax({ settings }: Replicas, { snapshots, storage }: Partition): number {
   const last = descriptorOf(snapshots.latest?.data) ?? storage.durableBase;
   const snapshotBytes = last?.stored?.byteLength ?? 0;
   const intervalBytes = Math.max(settings.checkpointBytes || defaultIntervalBytes, snapshotBytes);

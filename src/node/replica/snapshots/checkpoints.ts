@@ -5,11 +5,12 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { entryBytesOf } from '../../../raft/log.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
-import { type Host, nowMs, retryAtMs } from '../../host.ts';
 import type { CommitResult } from '../../shared/api/node.ts';
+import { nowMs, retryAtMs } from '../../shared/context.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { Wait } from '../../shared/wait.ts';
 import { submitProposal } from '../proposals/proposals.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { checkpointProposal } from '../state/proposals.ts';
 import { weighApplied } from './retention.ts';
@@ -22,17 +23,21 @@ const underWayMax = 2;
 const outcomeElectionTimeoutsMax = 60;
 
 /** Counts applied entries. A restart applies them again, which restores the counts. */
-export function countApplied(host: Host, partition: Partition, entries: readonly Entry[]): void {
+export function countApplied(
+  replicas: Replicas,
+  partition: Partition,
+  entries: readonly Entry[],
+): void {
   const { checkpoints } = partition;
   const bytes = entryBytesOf(entries);
   checkpoints.entries += entries.length;
   checkpoints.bytes += bytes;
-  weighApplied(host, partition, { index: entries.at(-1)?.index ?? 0, bytes });
-  if (isDue(host, partition)) host.checkpoints.due.add(partition);
+  weighApplied(replicas, partition, { index: entries.at(-1)?.index ?? 0, bytes });
+  if (isDue(replicas, partition)) replicas.checkpoints.due.add(partition);
 }
 
-function isDue(host: Host, partition: Partition): boolean {
-  const { checkpointBytes, checkpointEntries } = host.settings;
+function isDue(replicas: Replicas, partition: Partition): boolean {
+  const { checkpointBytes, checkpointEntries } = replicas.settings;
   const { entries, bytes } = partition.checkpoints;
   // Without `snapshot()`, the log is never compacted, so a checkpoint would only make it longer.
   if (partition.machine !== undefined && partition.machine.snapshot === undefined) return false;
@@ -48,22 +53,22 @@ function isDue(host: Host, partition: Partition): boolean {
 /**
  * Marks the checkpoint as running when the state machine starts to produce its state, on leaders and followers.
  */
-export function beginCheckpoint(host: Host, partition: Partition): void {
+export function beginCheckpoint(replicas: Replicas, partition: Partition): void {
   partition.checkpoints.isTaking = true;
-  host.checkpoints.underWay.add(partition);
+  replicas.checkpoints.underWay.add(partition);
 }
 
 /**
  * Resets the counts after a checkpoint was applied, or a snapshot replaced the log up to `index`.
  */
-export function noteCheckpoint(host: Host, partition: Partition, index: LogIndex): void {
+export function noteCheckpoint(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { checkpoints } = partition;
   checkpoints.index = Math.max(checkpoints.index, index);
   checkpoints.entries = 0;
   checkpoints.bytes = 0;
   checkpoints.isTaking = false;
-  host.checkpoints.due.delete(partition);
-  if (!isSnapshotting(partition)) host.checkpoints.underWay.delete(partition);
+  replicas.checkpoints.due.delete(partition);
+  if (!isSnapshotting(partition)) replicas.checkpoints.underWay.delete(partition);
 }
 
 /** Whether the state is being produced or written. */
@@ -72,8 +77,8 @@ function isSnapshotting({ checkpoints, snapshots }: Partition): boolean {
 }
 
 /** Proposes the checkpoints that are due. Called at every tick. */
-export function proposeDueCheckpoints(host: Host): void {
-  const { due, underWay } = host.checkpoints;
+export function proposeDueCheckpoints(replicas: Replicas): void {
+  const { due, underWay } = replicas.checkpoints;
   for (const partition of underWay) {
     // After this replica stopped or lost the leadership, the outcome may never arrive. Do not let it block others.
     const isLost = partition.raft.role !== Role.leader || !partition.checkpoints.isProposed;
@@ -81,47 +86,49 @@ export function proposeDueCheckpoints(host: Host): void {
       underWay.delete(partition);
     }
   }
-  if (host.state !== 'running') return;
+  if (replicas.node.state !== 'running') return;
   // A failed attempt moves to the end of the queue. The copy keeps this loop from trying it twice.
   for (const partition of [...due]) {
     if (underWay.size >= underWayMax) return;
     if (partition.stopped !== undefined) due.delete(partition);
-    else if (mayPropose(host, partition)) proposeCheckpoint(host, partition);
+    else if (mayPropose(replicas, partition)) proposeCheckpoint(replicas, partition);
   }
 }
 
-function mayPropose(host: Host, partition: Partition): boolean {
+function mayPropose(replicas: Replicas, partition: Partition): boolean {
   const { raft, checkpoints } = partition;
   if (raft.role !== Role.leader || raft.transferee !== undefined) return false;
   if (isSnapshotting(partition)) return false;
-  return !host.checkpoints.underWay.has(partition) && nowMs(host) >= checkpoints.notBeforeMs;
+  return (
+    !replicas.checkpoints.underWay.has(partition) && nowMs(replicas) >= checkpoints.notBeforeMs
+  );
 }
 
-function proposeCheckpoint(host: Host, partition: Partition): void {
-  const { underWay } = host.checkpoints;
-  const { tickMs, electionTicks } = host.settings;
+function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
+  const { underWay } = replicas.checkpoints;
+  const { tickMs, electionTicks } = replicas.settings;
   const { entries, bytes } = partition.checkpoints;
   const partitionId = partition.id;
   const made = ({ index }: CommitResult): void => {
     partition.checkpoints.isProposed = false;
     const fields = { partitionId, index, entries, bytes };
-    host.observe({ level: 'info', name: 'checkpoint-made', fields });
+    replicas.observe({ level: 'info', name: 'checkpoint-made', fields });
   };
   const failed = (error: Error): void => {
     partition.checkpoints.isProposed = false;
     // The entry was applied; only producing the state takes longer than the deadline.
     if (partition.checkpoints.isTaking) return;
     underWay.delete(partition);
-    postpone(host, partition);
+    postpone(replicas, partition);
     const fields = { partitionId, reason: error.message };
-    host.observe({ level: 'warn', name: 'checkpoint-failed', fields });
+    replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });
   };
-  const deadlineMs = nowMs(host) + outcomeElectionTimeoutsMax * tickMs * electionTicks;
+  const deadlineMs = nowMs(replicas) + outcomeElectionTimeoutsMax * tickMs * electionTicks;
   const wait = new Wait(made, failed, { deadlineMs, signal: undefined });
   underWay.add(partition);
   partition.checkpoints.isProposed = true;
   try {
-    submitProposal(host, partition, checkpointProposal(wait));
+    submitProposal(replicas, partition, checkpointProposal(wait));
   } catch (error) {
     if (!(error instanceof KommanderError)) throw error;
     wait.fail(error);
@@ -129,8 +136,8 @@ function proposeCheckpoint(host: Host, partition: Partition): void {
 }
 
 /** Moves the partition to the end of the queue. */
-function postpone(host: Host, partition: Partition): void {
-  const { due } = host.checkpoints;
-  partition.checkpoints.notBeforeMs = retryAtMs(host);
+function postpone(replicas: Replicas, partition: Partition): void {
+  const { due } = replicas.checkpoints;
+  partition.checkpoints.notBeforeMs = retryAtMs(replicas);
   if (due.delete(partition)) due.add(partition);
 }

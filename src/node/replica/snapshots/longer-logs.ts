@@ -4,12 +4,13 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { type Host, isLeading } from '../../host.ts';
 import { callPeer } from '../../peers/calls.ts';
-import { pageTopic } from '../../services/feed/serving.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
 import { limitsOf } from '../calls/arguments.ts';
+import { pageTopic } from '../feed/serving.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
+import { isLeading } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { LogSearch } from '../state/snapshots.ts';
 
@@ -17,17 +18,17 @@ import type { LogSearch } from '../state/snapshots.ts';
 const waitElections = 2;
 
 /** Whether the leader must send no snapshot yet. It searches once for each term and missing entry. */
-export function seeksLongerLog(host: Host, partition: Partition): boolean {
+export function seeksLongerLog(replicas: Replicas, partition: Partition): boolean {
   const { raft, machine, snapshots } = partition;
-  if (machine !== undefined || host.settings.logOnlyCompaction !== 'slowest') return false;
+  if (machine !== undefined || replicas.settings.logOnlyCompaction !== 'slowest') return false;
   const fromIndex = highestMissingIndex(partition);
   // A member with an empty log is new, and has no claim to earlier entries.
   if (fromIndex <= 1) return false;
   if (snapshots.search?.term !== raft.currentTerm || snapshots.search.fromIndex !== fromIndex) {
     const search = { term: raft.currentTerm, fromIndex, isOver: false };
     snapshots.search = search;
-    handOver(host, partition, search)
-      .catch((error: unknown) => host.loop.stopPartition(partition, error))
+    handOver(replicas, partition, search)
+      .catch((error: unknown) => replicas.loop.stopPartition(partition, error))
       .finally(() => {
         search.isOver = true;
       });
@@ -44,25 +45,35 @@ function highestMissingIndex({ raft: { progress, log } }: Partition): LogIndex {
 }
 
 /** Tries each voter that has the entry once. */
-async function handOver(host: Host, partition: Partition, search: LogSearch): Promise<void> {
+async function handOver(
+  replicas: Replicas,
+  partition: Partition,
+  search: LogSearch,
+): Promise<void> {
   const { fromIndex: missingIndex, term } = search;
-  for (const to of await votersWith(host, partition, missingIndex)) {
-    const isCurrent = isLeading(host, partition) && partition.raft.currentTerm === term;
-    if (!isCurrent || host.state !== 'running') return;
+  for (const to of await votersWith(replicas, partition, missingIndex)) {
+    const isCurrent = isLeading(replicas, partition) && partition.raft.currentTerm === term;
+    if (!isCurrent || replicas.node.state !== 'running') return;
     const fields = { partitionId: partition.id, to, missingIndex };
     try {
-      await waited<NodeId>(limits(host), (wait) => submitTransfer(host, partition, to, wait));
-      host.observe({ level: 'info', name: 'longer-log-leads', fields });
+      await waited<NodeId>(limits(replicas), (wait) =>
+        submitTransfer(replicas, partition, to, wait),
+      );
+      replicas.observe({ level: 'info', name: 'longer-log-leads', fields });
       return;
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      host.observe({ level: 'warn', name: 'longer-log-not-leading', fields: { ...fields, error } });
+      replicas.observe({
+        level: 'warn',
+        name: 'longer-log-not-leading',
+        fields: { ...fields, error },
+      });
     }
   }
 }
 
 async function votersWith(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   fromIndex: LogIndex,
 ): Promise<NodeId[]> {
@@ -70,16 +81,20 @@ async function votersWith(
   const request = { partitionId: partition.id, fromIndex, waitMs: 0 };
   const answers = await Promise.allSettled(
     confState.voters.map(async (id) => {
-      const peer = host.nodeIds.get(id);
+      const peer = replicas.peers.nodeIds.get(id);
       if (peer === undefined || id === ownId) return [];
-      const page = await callPeer(host, peer, { topic: pageTopic, request, limits: limits(host) });
+      const page = await callPeer(replicas.peers, peer, {
+        topic: pageTopic,
+        request,
+        limits: limits(replicas),
+      });
       return page.kind === 'page' && page.entries.length > 0 ? [peer] : [];
     }),
   );
   return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
 }
 
-function limits(host: Host): WaitLimits {
-  const { tickMs, electionTicks } = host.settings;
-  return limitsOf(host, { timeoutMs: waitElections * tickMs * electionTicks });
+function limits(replicas: Replicas): WaitLimits {
+  const { tickMs, electionTicks } = replicas.settings;
+  return limitsOf(replicas, { timeoutMs: waitElections * tickMs * electionTicks });
 }

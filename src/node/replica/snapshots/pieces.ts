@@ -1,6 +1,10 @@
 // What sending a stored snapshot needs on either node, the leader (`snapshot-sending.ts`) or a member that sends on
 // its behalf (`snapshot-serving.ts`): the rate limit, the piece message, and the handling of unreadable snapshots.
 
+import { nowMs } from '../../shared/context.ts';
+import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
+import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import { crc32 } from 'node:zlib';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
@@ -11,8 +15,6 @@ import {
   type SnapshotIdentity,
   type SnapshotPieceItem,
 } from '../../../ports/transport.ts';
-import { type Host, nowMs } from '../../host.ts';
-import { type NamedSnapshot, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import type { Partition } from '../state/partition.ts';
 import { giveBack, pieceBytesMax, type ReadPiece } from './piece-buffers.ts';
 import { discarded, isStoreFailure } from './stored.ts';
@@ -34,13 +36,13 @@ export function isSame(a: SnapshotIdentity, b: SnapshotIdentity): boolean {
 }
 
 /** Milliseconds, rounded up, until the rate limit allows another piece; 0 if it does now. */
-export function rateWaitMs(host: Host): number {
+export function rateWaitMs(replicas: Replicas): number {
   const {
     snapshots: { allowance },
     settings,
-  } = host;
+  } = replicas;
   const perMs = settings.snapshotBytesPerSecond / 1_000;
-  const now = nowMs(host);
+  const now = nowMs(replicas);
   const bytesMax = Math.max(2 * pieceBytesMax, burstMsMax * perMs);
   allowance.bytes = Math.min(bytesMax, allowance.bytes + (now - allowance.atMs) * perMs);
   allowance.atMs = now;
@@ -51,7 +53,7 @@ export function rateWaitMs(host: Host): number {
  * @returns whether the piece was queued; if not, the outbox is full or the connection lost, and the next tick retries
  */
 export function sendPiece(
-  host: Host,
+  replicas: Replicas,
   peer: NodeId,
   { bytes, buffer }: ReadPiece,
   place: Pick<SnapshotPieceItem, 'partitionId' | 'snapshot' | 'offset'>,
@@ -62,16 +64,16 @@ export function sendPiece(
     bytes,
     checksum: crc32(bytes),
   };
-  const frame = { timestamp: host.hybridClock.now(), items: [item] };
+  const frame = { timestamp: replicas.time.hybrid.now(), items: [item] };
   if (
-    !host.transport.send(peer, Lane.snapshot, frame, () =>
-      giveBack(host.snapshots.idleBuffers, buffer),
+    !replicas.peers.transport.send(peer, Lane.snapshot, frame, () =>
+      giveBack(replicas.snapshots.idleBuffers, buffer),
     )
   ) {
-    giveBack(host.snapshots.idleBuffers, buffer);
+    giveBack(replicas.snapshots.idleBuffers, buffer);
     return false;
   }
-  host.snapshots.allowance.bytes -= bytes.byteLength;
+  replicas.snapshots.allowance.bytes -= bytes.byteLength;
   return true;
 }
 
@@ -82,29 +84,32 @@ export function sendPiece(
  * @throws `error` if it is not a read error
  */
 export function noteUnreadable(
-  host: Host,
+  replicas: Replicas,
   of: { readonly partition: Partition; readonly stored: NamedSnapshot | undefined },
   error: unknown,
 ): void {
   const { partition, stored } = of;
   if (!isKommanderError(error, 'SNAPSHOT_CORRUPT') && !isStoreFailure(error)) throw error;
   const fields = { partitionId: partition.id, snapshot: stored?.name, error };
-  host.observe({ level: 'error', name: 'snapshot-not-read', fields });
+  replicas.observe({ level: 'error', name: 'snapshot-not-read', fields });
   const isNewest = storedName(partition.snapshots.latest?.data) === stored?.name;
   if (isNewest) partition.snapshots.latest = undefined;
 }
 
 /** Closes the file if it is open. */
 export async function closeReader(
-  host: Host,
+  replicas: Replicas,
   of: { reader: SnapshotReader | undefined },
 ): Promise<void> {
   const { reader } = of;
   of.reader = undefined;
-  if (reader !== undefined) await discarded(host, reader.close());
+  if (reader !== undefined) await discarded(replicas, reader.close());
 }
 
 /** @returns whether the item was queued */
-export function transmit(host: Host, peer: NodeId, lane: Lane, item: FrameItem): boolean {
-  return host.transport.send(peer, lane, { timestamp: host.hybridClock.now(), items: [item] });
+export function transmit(replicas: Replicas, peer: NodeId, lane: Lane, item: FrameItem): boolean {
+  return replicas.peers.transport.send(peer, lane, {
+    timestamp: replicas.time.hybrid.now(),
+    items: [item],
+  });
 }

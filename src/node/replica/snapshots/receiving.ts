@@ -14,8 +14,7 @@ import type {
 import { Lane, type NodeId, type SnapshotPieceItem } from '../../../ports/transport.ts';
 import { refuseSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
-import { mergeTimestamp } from '../../control/time/frames.ts';
-import { type Host, nowMs, retryAtMs } from '../../host.ts';
+import { nowMs, retryAtMs } from '../../shared/context.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
@@ -23,7 +22,9 @@ import {
   receivedPlace,
   type SnapshotDescriptor,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { mergeTimestamp } from '../../shared/time/stamping.ts';
 import { isLending } from '../ranges/loans.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
@@ -49,7 +50,7 @@ const silentElectionsMax = 10;
  * @throws MalformedBytesError the announcement cannot be decoded
  */
 export function beginSnapshotReceive(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   from: NodeId,
   message: InstallSnapshot,
@@ -63,22 +64,23 @@ export function beginSnapshotReceive(
   const { index, data } = message.snapshot;
   if (index <= partition.raft.log.commitIndex || data.byteLength === 0) {
     // Either the core already has these entries and says so, or the snapshot has no state and so no pieces follow.
-    stepPartition(host, partition, message);
-    markDirty(host, partition);
+    stepPartition(replicas, partition, message);
+    markDirty(replicas, partition);
     return;
   }
-  const announced = readAnnouncement(host, partition, message);
-  if (announced === undefined || isTooEarly(host, partition, announced.descriptor)) return;
+  const announced = readAnnouncement(replicas, partition, message);
+  if (announced === undefined || isTooEarly(replicas, partition, announced.descriptor)) return;
   if (present !== undefined && !present.isOver && isSame(present.identity, announced.identity)) {
     present.from = from;
     present.message = message;
     present.silentTicks = 0;
-    answer(host, partition, present, true);
+    answer(replicas, partition, present, true);
     return;
   }
   endSnapshotReceive(partition);
-  if (nowMs(host) < partition.snapshots.receiveNotBeforeMs || isLending(host, partition)) return;
-  if (host.snapshots.receives.size >= receivesMax) return;
+  if (nowMs(replicas) < partition.snapshots.receiveNotBeforeMs || isLending(replicas, partition))
+    return;
+  if (replicas.snapshots.receives.size >= receivesMax) return;
   const receive: SnapshotReceive = {
     ...announced,
     name: receivedName(partition.id, announced.identity),
@@ -94,10 +96,10 @@ export function beginSnapshotReceive(
     wake: () => {},
   };
   partition.snapshots.receive = receive;
-  host.snapshots.receives.set(receive, partition);
+  replicas.snapshots.receives.set(receive, partition);
   // One file at a time: an earlier transfer may still be writing to the same file.
   partition.snapshots.receiving = partition.snapshots.receiving.then(() =>
-    receiveAll(host, partition, receive),
+    receiveAll(replicas, partition, receive),
   );
 }
 
@@ -106,7 +108,7 @@ export function beginSnapshotReceive(
  * its source are the copies of that range, and no snapshot may replace them.
  */
 function isTooEarly(
-  { map }: Host,
+  { cluster: { map } }: Replicas,
   { id, raft }: Partition,
   { range }: SnapshotDescriptor,
 ): boolean {
@@ -117,7 +119,7 @@ function isTooEarly(
 
 /** @returns undefined when the announcement was refused */
 function readAnnouncement(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   message: InstallSnapshot,
 ): Pick<SnapshotReceive, 'descriptor' | 'identity'> | undefined {
@@ -134,21 +136,26 @@ function readAnnouncement(
     if (!isKommanderError(error, 'WAL_VERSION')) throw error;
     reason = error;
   }
-  refuse(host, partition, message, reason);
+  refuse(replicas, partition, message, reason);
   return undefined;
 }
 
 /** Reports the transfer as failed. The leader retries when it next hears from this replica. */
-function refuse(host: Host, partition: Partition, message: InstallSnapshot, error: unknown): void {
+function refuse(
+  replicas: Replicas,
+  partition: Partition,
+  message: InstallSnapshot,
+  error: unknown,
+): void {
   const fields = { partitionId: partition.id, index: message.snapshot.index, error };
-  host.observe({ level: 'warn', name: 'snapshot-refused', fields });
-  guard(host, partition, () => refuseSnapshot(partition.raft, message));
-  markDirty(host, partition);
+  replicas.observe({ level: 'warn', name: 'snapshot-refused', fields });
+  guard(replicas, partition, () => refuseSnapshot(partition.raft, message));
+  markDirty(replicas, partition);
 }
 
 /** Tells the sender how many bytes have been received. */
 function answer(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   receive: SnapshotReceive,
   isBroken: boolean,
@@ -157,7 +164,7 @@ function answer(
   // The number is unknown until the file is open; `openFile` answers then.
   if (writer === undefined) return;
   if (isBroken) receive.isGapReported = true;
-  transmit(host, from, Lane.control, {
+  transmit(replicas, from, Lane.control, {
     kind: 'snapshotProgress',
     partitionId: partition.id,
     snapshot: identity,
@@ -170,7 +177,7 @@ function answer(
  * Handles a piece, which comes from the leader or from the member that the leader asked to send it.
  */
 export function handleSnapshotPiece(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   item: SnapshotPieceItem,
 ): void {
@@ -183,7 +190,7 @@ export function handleSnapshotPiece(
   if (offset < receive.receivedBytes) return;
   if (offset > receive.receivedBytes || !fits(receive, item)) {
     // Report each gap once: the pieces already in flight would trigger the same answer.
-    if (!receive.isGapReported) answer(host, partition, receive, true);
+    if (!receive.isGapReported) answer(replicas, partition, receive, true);
     return;
   }
   receive.isGapReported = false;
@@ -205,32 +212,32 @@ function fits(receive: SnapshotReceive, { bytes, offset, checksum }: SnapshotPie
 
 /** Writes the pieces until the snapshot is complete or the transfer ends. Never rejects. */
 async function receiveAll(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   receive: SnapshotReceive,
 ): Promise<void> {
   try {
     if (receive.isOver) return;
-    if (await isAlreadyReceived(host, partition, receive)) {
-      if (!receive.isOver) install(host, partition, receive, receive.identity);
+    if (await isAlreadyReceived(replicas, partition, receive)) {
+      if (!receive.isOver) install(replicas, partition, receive, receive.identity);
       return;
     }
-    const writer = await openFile(host, partition, receive);
-    if (await tryWrite(host, partition, receive, writer))
-      install(host, partition, receive, await writer.finish());
+    const writer = await openFile(replicas, partition, receive);
+    if (await tryWrite(replicas, partition, receive, writer))
+      install(replicas, partition, receive, await writer.finish());
     else await writer.suspend();
   } catch (error) {
-    if (!isStoreFailure(error)) return host.loop.stopPartition(partition, error);
+    if (!isStoreFailure(error)) return replicas.loop.stopPartition(partition, error);
     // The leader announces the snapshot again when it has had no answer for a while.
     const { name } = receive;
     const fields = { partitionId: partition.id, snapshot: name, error };
-    host.observe({ level: 'error', name: 'snapshot-not-stored', fields });
+    replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
     // Each attempt resends the whole snapshot, so give a full or failing disk time before the next one.
-    if (receive.writer !== undefined) partition.snapshots.receiveNotBeforeMs = retryAtMs(host);
+    if (receive.writer !== undefined) partition.snapshots.receiveNotBeforeMs = retryAtMs(replicas);
     // A file that cannot be resumed would block every later attempt.
-    await discarded(host, receive.writer?.discard() ?? host.wal.snapshots.remove(name));
+    await discarded(replicas, receive.writer?.discard() ?? replicas.wal.snapshots.remove(name));
   } finally {
-    host.snapshots.receives.delete(receive);
+    replicas.snapshots.receives.delete(receive);
     if (partition.snapshots.receive === receive) partition.snapshots.receive = undefined;
   }
 }
@@ -240,11 +247,11 @@ async function receiveAll(
  * leader was deposed. Reads the whole file to verify it; a damaged one is removed and received again.
  */
 async function isAlreadyReceived(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { name, identity }: SnapshotReceive,
 ): Promise<boolean> {
-  const { snapshots } = host.wal;
+  const { snapshots } = replicas.wal;
   const { draft } = partition.snapshots;
   if (draft !== undefined && draft !== name) await snapshots.remove(draft);
   partition.snapshots.draft = name;
@@ -272,31 +279,31 @@ async function readThrough(reader: SnapshotReader, byteLength: number): Promise<
 }
 
 async function openFile(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   receive: SnapshotReceive,
 ): Promise<SnapshotWriter> {
   const { name } = receive;
-  const { snapshots } = host.wal;
+  const { snapshots } = replicas.wal;
   const writer = (await snapshots.resume(name)) ?? (await snapshots.create(name));
   receive.writer = writer;
   receive.receivedBytes = writer.byteLength;
   if (writer.byteLength > 0) {
     const fields = { partitionId: partition.id, snapshot: name, bytes: writer.byteLength };
-    host.observe({ level: 'info', name: 'snapshot-resumed', fields });
+    replicas.observe({ level: 'info', name: 'snapshot-resumed', fields });
   }
-  answer(host, partition, receive, true);
+  answer(replicas, partition, receive, true);
   return writer;
 }
 
 /** @returns whether the file is complete */
 async function tryWrite(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   receive: SnapshotReceive,
   writer: SnapshotWriter,
 ): Promise<boolean> {
-  while (!receive.isOver && !isHostStopped(host)) {
+  while (!receive.isOver && !isHostStopped(replicas)) {
     if (writer.byteLength === receive.identity.byteLength) return true;
     const bytes = receive.queue.shift();
     if (bytes === undefined) {
@@ -307,14 +314,14 @@ async function tryWrite(
     }
     await writer.append(bytes);
     receive.queuedBytes -= bytes.byteLength;
-    answer(host, partition, receive, false);
+    answer(replicas, partition, receive, false);
   }
   return false;
 }
 
 /** Passes the complete snapshot to the core, which decides whether to install it. */
 function install(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   receive: SnapshotReceive,
   { byteLength, checksum }: SnapshotFacts,
@@ -323,29 +330,29 @@ function install(
   // Another leader may have announced the same bytes in the meantime.
   const { message, from } = receive;
   // The file stays on disk for the next start.
-  if (isHostStopped(host) || partition.stopped !== undefined) return;
+  if (isHostStopped(replicas) || partition.stopped !== undefined) return;
   partition.snapshots.draft = undefined;
   partition.snapshots.names.add(name);
   if (!isSame(identity, { index: identity.index, byteLength, checksum })) {
-    sweepSnapshots(host, partition);
+    sweepSnapshots(replicas, partition);
     refuse(
-      host,
+      replicas,
       partition,
       message,
       `the snapshot's checksum is ${checksum}, expected ${identity.checksum}`,
     );
     return;
   }
-  mergeTimestamp(host, from, descriptor.clock);
+  mergeTimestamp(replicas, from, descriptor.clock);
   const data = encodeDescriptor({ ...descriptor, stored: { name, byteLength, checksum } });
-  if (!isLending(host, partition))
-    stepPartition(host, partition, { ...message, snapshot: { ...message.snapshot, data } });
-  markDirty(host, partition);
+  if (!isLending(replicas, partition))
+    stepPartition(replicas, partition, { ...message, snapshot: { ...message.snapshot, data } });
+  markDirty(replicas, partition);
   if (isNeeded(partition, name)) return;
   // Its leader was deposed, or a loan needs the log. Keep the file: the same bytes may be announced again.
   partition.snapshots.names.delete(name);
   partition.snapshots.draft = name;
-  dropPassedDraft(host, partition);
+  dropPassedDraft(replicas, partition);
 }
 
 /** Ends the current transfer. Its file stays, so that a later transfer can resume it. */
@@ -360,7 +367,7 @@ export function endSnapshotReceive(partition: Partition): void {
 /**
  * Removes the unfinished snapshot once the log starts at or after its index: no leader will send it again.
  */
-export function dropPassedDraft(host: Host, partition: Partition): void {
+export function dropPassedDraft(replicas: Replicas, partition: Partition): void {
   const { draft: name, receive } = partition.snapshots;
   const { baseIndex } = partition.storage;
   const place = name === undefined ? undefined : receivedPlace(name);
@@ -368,14 +375,14 @@ export function dropPassedDraft(host: Host, partition: Partition): void {
   if (receive !== undefined && receive.identity.index <= baseIndex) endSnapshotReceive(partition);
   partition.snapshots.draft = undefined;
   partition.snapshots.receiving = partition.snapshots.receiving
-    .then(() => discarded(host, host.wal.snapshots.remove(name)))
-    .catch((error: unknown) => host.loop.stopPartition(partition, error));
+    .then(() => discarded(replicas, replicas.wal.snapshots.remove(name)))
+    .catch((error: unknown) => replicas.loop.stopPartition(partition, error));
 }
 
 /** Closes the files of transfers that have gone silent. Called at every tick. */
-export function tickSnapshotReceives(host: Host): void {
-  const ticksMax = silentElectionsMax * host.settings.electionTicks;
-  for (const [receive, partition] of host.snapshots.receives) {
+export function tickSnapshotReceives(replicas: Replicas): void {
+  const ticksMax = silentElectionsMax * replicas.settings.electionTicks;
+  for (const [receive, partition] of replicas.snapshots.receives) {
     receive.silentTicks += 1;
     if (receive.silentTicks < ticksMax || receive.writer === undefined) continue;
     if (partition.snapshots.receive === receive) endSnapshotReceive(partition);
@@ -383,8 +390,8 @@ export function tickSnapshotReceives(host: Host): void {
 }
 
 /** Ends the transfers from `peer`, or all of them, after the connection was lost. */
-export function endSnapshotReceives(host: Host, peer?: NodeId): void {
-  for (const [{ from }, partition] of host.snapshots.receives) {
+export function endSnapshotReceives(replicas: Replicas, peer?: NodeId): void {
+  for (const [{ from }, partition] of replicas.snapshots.receives) {
     if (peer === undefined || from === peer) endSnapshotReceive(partition);
   }
 }

@@ -2,7 +2,6 @@
 
 import { KommanderError } from '../../../base/errors.ts';
 import type { Snapshot } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { originalIndex } from '../../shared/formats/gaps.ts';
 import {
   descriptorOf,
@@ -17,6 +16,7 @@ import {
 import { restoreLedger } from '../ledger/replica.ts';
 import { restorePacing } from '../memory/fitting.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { durableIndexOf } from './bases.ts';
 import { settleSnapshotWait } from './snapshots.ts';
@@ -28,25 +28,25 @@ import { storedData } from './stream.ts';
  * already waiting to be applied. Restoring it earlier would be unsafe: a machine with its own store discards its old
  * state, and after a crash the old log could not be replayed without it.
  */
-export function enqueueRestore(host: Host, partition: Partition, snapshot: Snapshot): void {
+export function enqueueRestore(replicas: Replicas, partition: Partition, snapshot: Snapshot): void {
   holdSnapshot(partition, storedName(snapshot.data));
   partition.applying.units.push({ kind: 'restore', snapshot });
   if (!isBorrowed(descriptorOf(snapshot.data))) partition.snapshots.latest = snapshot;
-  settleSnapshotWait(host, partition);
-  host.toApply.add(partition);
+  settleSnapshotWait(replicas, partition);
+  replicas.toApply.add(partition);
 }
 
 /** Brings the ledger and the state machine to a snapshot that has replaced the log. @throws WAL_CORRUPT, APPLY_FAILED */
 export async function restoreState(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   snapshot: Snapshot,
 ): Promise<void> {
   const descriptor = descriptorOf(snapshot.data);
   // The split has copied both.
-  if (isBorrowed(descriptor)) return noteRestored(host, partition, descriptor);
-  await restoreLedger(host, partition, descriptor);
-  await restoreMachine(host, partition, snapshot);
+  if (isBorrowed(descriptor)) return noteRestored(replicas, partition, descriptor);
+  await restoreLedger(replicas, partition, descriptor);
+  await restoreMachine(replicas, partition, snapshot);
 }
 
 /**
@@ -55,7 +55,11 @@ export async function restoreState(
  * @throws WAL_CORRUPT the stored snapshot is damaged or missing
  * @throws APPLY_FAILED the state machine failed in `restore()`
  */
-async function restoreMachine(host: Host, partition: Partition, snapshot: Snapshot): Promise<void> {
+async function restoreMachine(
+  replicas: Replicas,
+  partition: Partition,
+  snapshot: Snapshot,
+): Promise<void> {
   const { machine } = partition;
   if (machine === undefined) return;
   const descriptor = descriptorOf(snapshot.data);
@@ -68,11 +72,13 @@ async function restoreMachine(host: Host, partition: Partition, snapshot: Snapsh
     const part = partOf(descriptor, machinePart);
     if (descriptor?.stored === undefined || part === undefined)
       throw new Error('the log was written without a state machine');
-    const reader = await openStored(host, partition, descriptor.stored).catch((error: unknown) => {
-      failure = error;
-      throw error;
-    });
-    const data = storedData(reader, part, restorePacing(host, partition, part));
+    const reader = await openStored(replicas, partition, descriptor.stored).catch(
+      (error: unknown) => {
+        failure = error;
+        throw error;
+      },
+    );
+    const data = storedData(reader, part, restorePacing(replicas, partition, part));
     try {
       await machine.restore(data);
       // The machine may have swallowed the read error and restored only a part of the state.
@@ -88,16 +94,16 @@ async function restoreMachine(host: Host, partition: Partition, snapshot: Snapsh
       { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause: error },
     );
   }
-  noteRestored(host, partition, descriptor);
+  noteRestored(replicas, partition, descriptor);
 }
 
 function noteRestored(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): void {
   partition.applying.machineIndex = descriptor?.machineIndex ?? 0;
-  host.events.emit('snapshotRestored', {
+  replicas.events.emit('snapshotRestored', {
     partitionId: partition.id,
     index: partition.applying.machineIndex,
   });
@@ -109,7 +115,7 @@ function noteRestored(
  * @throws WAL_CORRUPT, APPLY_FAILED
  */
 export async function restoreBase(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
 ): Promise<void> {
@@ -119,12 +125,12 @@ export async function restoreBase(
   } = partition;
   if (partition.ranging.applied.isReleased) {
     // A crash may have come before its own store was emptied.
-    if (machine?.appliedIndex !== undefined) await emptyMachine(host, partition);
+    if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
     return;
   }
-  if (host.mapWork.loans.has(partition)) return noteRestored(host, partition, descriptor);
+  if (replicas.ranges.loans.has(partition)) return noteRestored(replicas, partition, descriptor);
   if (isBorrowed(descriptor)) throw splitMissing(partition);
-  if (descriptor !== undefined) await restoreLedger(host, partition, descriptor);
+  if (descriptor !== undefined) await restoreLedger(replicas, partition, descriptor);
   const isBlank = partition.raft.log.lastIndex === 0;
   const durableIndex = machine === undefined ? undefined : await durableIndexOf(partition, machine);
   // Its index does not show the ranges that it has given or taken; only the lost log did.
@@ -140,7 +146,7 @@ export async function restoreBase(
     partition.applying.machineIndex = durableIndex;
     return;
   }
-  if (snapshot !== undefined) return restoreMachine(host, partition, snapshot);
+  if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
   if (descriptor === undefined) return;
   throw new KommanderError(
     `the log of partition ${partition.id} starts after entry ${neededIndex}, but ${durableIndex === undefined ? 'its state machine has no store of its own' : `the state machine's store ends at entry ${durableIndex}`}: the store was lost or replaced; restore it, or replace the node`,

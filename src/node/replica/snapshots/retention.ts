@@ -9,12 +9,12 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { compactLog } from '../../../raft/raft.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
-import { isFarAhead, otherHistory, storedFrom } from '../../services/feed/positions.ts';
 import type { LogHold, LogKeeper } from '../../shared/api/node.ts';
 import { originalIndex } from '../../shared/formats/gaps.ts';
 import { encodeNumber } from '../../shared/formats/meta.ts';
 import { decodePayload, OutgoingPayload } from '../../shared/formats/payload.ts';
+import { isFarAhead, otherHistory, storedFrom } from '../feed/positions.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Hold, Mark } from '../state/snapshots.ts';
 import { enqueueBase, isQueueFull } from '../storage/queue.ts';
@@ -31,7 +31,7 @@ const marksMax = 16;
 
 /** Records that entries up to `index`, `bytes` in total, were applied. */
 export function weighApplied(
-  { settings: { trailingBytes } }: Host,
+  { settings: { trailingBytes } }: Replicas,
   { retention }: Partition,
   { index, bytes }: Mark,
 ): void {
@@ -44,9 +44,10 @@ export function weighApplied(
 }
 
 /** The lowest marked index such that the applied entries after it take at most `trailingBytes`. */
-function trailingBytesIndex(host: Host, { retention }: Partition): LogIndex {
+function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIndex {
   const { marks, appliedBytes } = retention;
-  const isLight = ({ bytes }: Mark): boolean => appliedBytes - bytes <= host.settings.trailingBytes;
+  const isLight = ({ bytes }: Mark): boolean =>
+    appliedBytes - bytes <= replicas.settings.trailingBytes;
   return (marks.find(isLight) ?? must(marks.at(-1), 'there is always one mark')).index;
 }
 
@@ -68,8 +69,8 @@ export function stampedCheckpoint({ raft }: Partition, type: Uint8Array): Outgoi
  *
  * @throws MalformedBytesError
  */
-export function membersIndex(host: Host, entry: Entry): LogIndex {
-  return host.settings.logOnlyCompaction === 'slowest' ? storedByAllIndex(entry) : entry.index;
+export function membersIndex(replicas: Replicas, entry: Entry): LogIndex {
+  return replicas.settings.logOnlyCompaction === 'slowest' ? storedByAllIndex(entry) : entry.index;
 }
 
 function storedByAllIndex(entry: Entry): LogIndex {
@@ -82,17 +83,17 @@ function storedByAllIndex(entry: Entry): LogIndex {
  * log below it.
  */
 export function allowCompaction(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   checkpoint: { readonly index: LogIndex; readonly membersIndex: LogIndex },
 ): void {
   const { retention } = partition;
-  const { trailingEntries } = host.settings;
+  const { trailingEntries } = replicas.settings;
   const { membersIndex: storedIndex } = checkpoint;
   // The stricter of the two limits applies: a thousand entries can be a few bytes, or more than the disk holds.
   const trailingIndex = Math.min(
     checkpoint.index,
-    Math.max(checkpoint.index - trailingEntries, trailingBytesIndex(host, partition)),
+    Math.max(checkpoint.index - trailingEntries, trailingBytesIndex(replicas, partition)),
   );
   retention.allowedIndex = Math.max(retention.allowedIndex, Math.min(trailingIndex, storedIndex));
   if (storedIndex < Math.min(trailingIndex, checkpoint.index - 1)) {
@@ -101,25 +102,25 @@ export function allowCompaction(
     retention.limitedBy = trailingEntries > 0 ? 'trailingEntries' : undefined;
   }
   markCheckpoint(partition, checkpoint.index);
-  reviewCatchUps(host, partition);
-  compactAsAllowed(host, partition);
+  reviewCatchUps(replicas, partition);
+  compactAsAllowed(replicas, partition);
 }
 
 /** Removes what the followers that catch up no longer need. Called once per election timeout. */
-export function compactBehindFollowers(host: Host): void {
-  const { catchingUp } = host.checkpoints;
+export function compactBehindFollowers(replicas: Replicas): void {
+  const { catchingUp } = replicas.checkpoints;
   for (const partition of catchingUp) {
-    if (partition.stopped !== undefined || host.partitions.get(partition.id) !== partition) {
+    if (partition.stopped !== undefined || replicas.partitions.get(partition.id) !== partition) {
       catchingUp.delete(partition);
-    } else if (!isQueueFull(host, partition)) {
-      reviewCatchUps(host, partition);
-      compactBetweenTurns(host, partition);
+    } else if (!isQueueFull(replicas, partition)) {
+      reviewCatchUps(replicas, partition);
+      compactBetweenTurns(replicas, partition);
     }
   }
 }
 
 /** Removes the entries that are retained neither by the last checkpoint, nor by a hold, nor for a follower. */
-function compactAsAllowed(host: Host, partition: Partition): void {
+function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   const { retention, raft } = partition;
   const allowedIndex = Math.min(
     retention.allowedIndex,
@@ -135,10 +136,10 @@ function compactAsAllowed(host: Host, partition: Partition): void {
   if (hold !== undefined && throughIndex < allowedIndex) {
     const { owner, fromIndex } = hold;
     const fields = { partitionId: partition.id, owner, fromIndex, allowedIndex };
-    host.observe({ level: 'debug', name: 'compaction-held', fields });
+    replicas.observe({ level: 'debug', name: 'compaction-held', fields });
   }
   if (throughIndex <= raft.log.compactedIndex) return;
-  enqueueBase(host, partition, { compactThroughIndex: throughIndex });
+  enqueueBase(replicas, partition, { compactThroughIndex: throughIndex });
   // The core drops the entries before the store does, so nothing reads an entry that is being removed.
   compactLog(raft, throughIndex);
   partition.pages.clear();
@@ -171,7 +172,7 @@ export function lowestHold({ retention }: Partition): Hold | undefined {
 
 /** @throws INVALID_ARGUMENT, TOO_MANY_HOLDS */
 export function holdLog(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   wanted: { readonly fromIndex: LogIndex; readonly owner: string },
 ): LogHold {
@@ -193,7 +194,7 @@ export function holdLog(
   }
   holds.add(hold);
   const release = (): void => {
-    if (holds.delete(hold)) compactBetweenTurns(host, partition);
+    if (holds.delete(hold)) compactBetweenTurns(replicas, partition);
   };
   return {
     partitionId: partition.id,
@@ -210,7 +211,7 @@ export function holdLog(
       }
       hold.fromIndex = heldIndex(partition, fromIndex);
       given = fromIndex;
-      compactBetweenTurns(host, partition);
+      compactBetweenTurns(replicas, partition);
     },
     release,
     [Symbol.dispose]: release,
@@ -245,15 +246,15 @@ function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
  * Compacts after a hold was moved or released. Its owner may do that at any time, even after the node has stopped
  * writing.
  */
-function compactBetweenTurns(host: Host, partition: Partition): void {
-  if (host.state !== 'forming' && host.state !== 'running') return;
+function compactBetweenTurns(replicas: Replicas, partition: Partition): void {
+  if (replicas.node.state !== 'forming' && replicas.node.state !== 'running') return;
   // Add nothing to a full disk queue: the next checkpoint or the next move of a hold compacts these entries too.
-  if (isQueueFull(host, partition)) return;
-  guard(host, partition, () => compactAsAllowed(host, partition));
+  if (isQueueFull(replicas, partition)) return;
+  guard(replicas, partition, () => compactAsAllowed(replicas, partition));
 }
 
 /** The reason why this replica's log is not shorter. */
-export function logKeeper(host: Host, partition: Partition): LogKeeper {
+export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
   const { retention, machine, checkpoints } = partition;
   if (machine !== undefined && machine.snapshot === undefined) return { reason: 'noSnapshot' };
   const hold = lowestHold(partition);
@@ -264,10 +265,10 @@ export function logKeeper(host: Host, partition: Partition): LogKeeper {
   if (transferIndex(partition) < retention.allowedIndex) return { reason: 'snapshotTransfer' };
   const catchUp = lowestCatchUp(partition);
   if (catchUp !== undefined && catchUp.index < retention.allowedIndex)
-    return { reason: 'catchUp', nodeId: host.nodeIds.get(catchUp.replicaId) };
+    return { reason: 'catchUp', nodeId: replicas.peers.nodeIds.get(catchUp.replicaId) };
   switch (retention.limitedBy) {
     case 'slowestReplica':
-      return { reason: 'slowestReplica', nodeId: slowestReplica(host, partition) };
+      return { reason: 'slowestReplica', nodeId: slowestReplica(replicas, partition) };
     case 'trailingEntries':
       return { reason: 'trailingEntries' };
     default:
@@ -276,10 +277,10 @@ export function logKeeper(host: Host, partition: Partition): LogKeeper {
 }
 
 /** Only the leader knows; other replicas return undefined. */
-function slowestReplica(host: Host, { raft }: Partition): NodeId | undefined {
+function slowestReplica(replicas: Replicas, { raft }: Partition): NodeId | undefined {
   if (raft.role !== Role.leader) return undefined;
   const [slowest] = [...raft.progress].sort(([, a], [, b]) => a.matchIndex - b.matchIndex);
-  return slowest === undefined ? undefined : host.nodeIds.get(slowest[0]);
+  return slowest === undefined ? undefined : replicas.peers.nodeIds.get(slowest[0]);
 }
 
 export function holdsOf({ retention }: Partition): Hold[] {

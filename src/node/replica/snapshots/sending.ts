@@ -13,8 +13,8 @@ import {
 } from '../../../ports/transport.ts';
 import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotSend } from '../state/transfers.ts';
 import { guard, markDirty } from '../turns.ts';
@@ -32,25 +32,25 @@ import { holdSnapshot, openStored, releaseSnapshot } from './stored.ts';
 
 /** Starts a transfer that the core has requested. */
 export function startSnapshotSend(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   message: InstallSnapshot,
 ): void {
-  const peer = host.nodeIds.get(message.to);
+  const peer = replicas.peers.nodeIds.get(message.to);
   if (peer === undefined) return;
   const key = keyOf(partition, peer);
-  const present = host.snapshots.sends.get(key);
+  const present = replicas.snapshots.sends.get(key);
   const stored = descriptorOf(message.snapshot.data)?.stored;
   // The hold comes first, because the end of the present transfer removes all snapshots that nothing holds.
   holdSnapshot(partition, stored?.name);
-  if (present !== undefined) endSend(host, present);
+  if (present !== undefined) endSend(replicas, present);
   const send: SnapshotSend = {
     partition,
     peer,
     message,
     stored,
     reader: undefined,
-    source: stored === undefined ? undefined : sourceFor(host, partition, message),
+    source: stored === undefined ? undefined : sourceFor(replicas, partition, message),
     isAnswered: false,
     sentBytes: 0,
     receivedBytes: 0,
@@ -59,7 +59,7 @@ export function startSnapshotSend(
     isPumping: false,
     timer: undefined,
   };
-  host.snapshots.sends.set(key, send);
+  replicas.snapshots.sends.set(key, send);
 }
 
 /**
@@ -67,17 +67,17 @@ export function startSnapshotSend(
  * bytes, with the fewest transfers. Undefined when this node sends them.
  */
 function sourceFor(
-  host: Host,
+  replicas: Replicas,
   { raft }: Partition,
   { to, snapshot }: InstallSnapshot,
 ): NodeId | undefined {
-  if (host.settings.snapshotsFrom === 'leader') return undefined;
-  const busy = [...host.snapshots.sends.values()].map(({ source }) => source);
+  if (replicas.settings.snapshotsFrom === 'leader') return undefined;
+  const busy = [...replicas.snapshots.sends.values()].map(({ source }) => source);
   let best: NodeId | undefined;
   let fewest = Number.POSITIVE_INFINITY;
   for (const [replicaId, progress] of raft.progress) {
-    const nodeId = host.nodeIds.get(replicaId);
-    if (nodeId === undefined || !host.reachable.has(nodeId) || replicaId === to) continue;
+    const nodeId = replicas.peers.nodeIds.get(replicaId);
+    if (nodeId === undefined || !replicas.peers.reachable.has(nodeId) || replicaId === to) continue;
     if (progress.state !== 'replicate' || progress.matchIndex < snapshot.index) continue;
     const count = busy.filter((source) => source === nodeId).length;
     if (count >= fewest) continue;
@@ -88,17 +88,17 @@ function sourceFor(
 }
 
 /** Drives all transfers. Called at every tick. */
-export function tickSnapshotSends(host: Host): void {
+export function tickSnapshotSends(replicas: Replicas): void {
   let position = 0;
-  for (const send of host.snapshots.sends.values()) {
+  for (const send of replicas.snapshots.sends.values()) {
     if (!isWanted(send)) {
-      failSend(host, send);
+      failSend(replicas, send);
       continue;
     }
     position += 1;
     // The others are queued. Reporting progress keeps the core from timing them out before they start.
-    if (position > host.settings.snapshotSendsMax) noteProgress(host, send);
-    else tickSend(host, send);
+    if (position > replicas.settings.snapshotSendsMax) noteProgress(replicas, send);
+    else tickSend(replicas, send);
   }
 }
 
@@ -113,17 +113,17 @@ function isWanted({ partition, message }: SnapshotSend): boolean {
   return progress?.state === 'snapshot' && raft.currentTerm === message.term;
 }
 
-function tickSend(host: Host, send: SnapshotSend): void {
+function tickSend(replicas: Replicas, send: SnapshotSend): void {
   // Everything sent was acknowledged: the rate limit or the disk delays the next piece, not the receiver.
   const isWaiting = send.isAnswered && send.sentBytes === send.receivedBytes;
-  if (isWaiting) noteProgress(host, send);
-  if (send.silentTicks < host.settings.electionTicks) {
+  if (isWaiting) noteProgress(replicas, send);
+  if (send.silentTicks < replicas.settings.electionTicks) {
     send.silentTicks += 1;
   } else {
     if (!isWaiting) assumeLost(send);
-    announce(host, send);
+    announce(replicas, send);
   }
-  pump(host, send);
+  pump(replicas, send);
 }
 
 /** Treats the unacknowledged pieces, or the announcement, as lost. */
@@ -138,33 +138,35 @@ function assumeLost(send: SnapshotSend): void {
 /**
  * Sends the announcement: it asks the receiver for its position, or keeps a slow transfer alive.
  */
-function announce(host: Host, send: SnapshotSend): void {
+function announce(replicas: Replicas, send: SnapshotSend): void {
   const { partition, message } = send;
-  if (transmit(host, send.peer, Lane.bulk, { kind: 'raft', partitionId: partition.id, message })) {
+  if (
+    transmit(replicas, send.peer, Lane.bulk, { kind: 'raft', partitionId: partition.id, message })
+  ) {
     send.silentTicks = 0;
   }
 }
 
-function noteProgress(host: Host, { partition, message }: SnapshotSend): void {
-  guard(host, partition, () => noteSnapshotProgress(partition.raft, message.to));
+function noteProgress(replicas: Replicas, { partition, message }: SnapshotSend): void {
+  guard(replicas, partition, () => noteSnapshotProgress(partition.raft, message.to));
 }
 
 /** Handles the receiver's report of how many bytes it has. */
 export function handleSnapshotProgress(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   from: NodeId,
   item: SnapshotProgressItem,
 ): void {
-  const send = host.snapshots.sends.get(keyOf(partition, from));
+  const send = replicas.snapshots.sends.get(keyOf(partition, from));
   if (send === undefined || !isSame(identityOf(send), item.snapshot)) {
-    if (item.receivedBytes === 0) sendInsteadOf(host, partition, from, item.snapshot);
+    if (item.receivedBytes === 0) sendInsteadOf(replicas, partition, from, item.snapshot);
     return;
   }
   const { byteLength } = identityOf(send);
   if (item.receivedBytes > byteLength) return;
   send.silentTicks = 0;
-  if (item.receivedBytes > send.receivedBytes || !send.isAnswered) noteProgress(host, send);
+  if (item.receivedBytes > send.receivedBytes || !send.isAnswered) noteProgress(replicas, send);
   if (item.isBroken || !send.isAnswered) {
     send.isAnswered = true;
     send.sentBytes = item.receivedBytes;
@@ -175,24 +177,24 @@ export function handleSnapshotProgress(
     send.sentBytes = Math.max(send.sentBytes, send.receivedBytes);
   }
   // The receiver installs it now. For the core, the transfer ends with the replica's append response or a time-out.
-  if (item.receivedBytes === byteLength) endSend(host, send);
-  else pump(host, send);
+  if (item.receivedBytes === byteLength) endSend(replicas, send);
+  else pump(replicas, send);
 }
 
 /** Switches transfers to this node as the source, because `source` does not have the snapshot. */
 function sendInsteadOf(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   source: NodeId,
   identity: SnapshotIdentity,
 ): void {
-  for (const send of host.snapshots.sends.values()) {
+  for (const send of replicas.snapshots.sends.values()) {
     if (send.partition !== partition || send.source !== source) continue;
     if (!isSame(identityOf(send), identity)) continue;
     send.source = undefined;
-    host.snapshots.allowance.bytes += send.sentBytes - send.receivedBytes;
+    replicas.snapshots.allowance.bytes += send.sentBytes - send.receivedBytes;
     send.sentBytes = send.receivedBytes;
-    pump(host, send);
+    pump(replicas, send);
   }
 }
 
@@ -202,52 +204,52 @@ function identityOf({ message, stored }: SnapshotSend): SnapshotIdentity {
 }
 
 /** Sends as many pieces as the window and the rate allow. */
-function pump(host: Host, send: SnapshotSend): void {
+function pump(replicas: Replicas, send: SnapshotSend): void {
   if (send.isPumping || !send.isAnswered || send.stored === undefined) return;
   send.isPumping = true;
-  sendPieces(host, send)
-    .catch((error: unknown) => failReading(host, send, error))
-    .catch((error: unknown) => host.loop.stopPartition(send.partition, error));
+  sendPieces(replicas, send)
+    .catch((error: unknown) => failReading(replicas, send, error))
+    .catch((error: unknown) => replicas.loop.stopPartition(send.partition, error));
 }
 
-async function sendPieces(host: Host, send: SnapshotSend): Promise<void> {
+async function sendPieces(replicas: Replicas, send: SnapshotSend): Promise<void> {
   const { partition } = send;
   const stored = must(send.stored, 'only a stored snapshot has pieces');
   try {
-    while (isPresent(host, send) && hasRoom(host, send)) {
-      const waitMs = rateWaitMs(host);
+    while (isPresent(replicas, send) && hasRoom(replicas, send)) {
+      const waitMs = rateWaitMs(replicas);
       if (waitMs > 0) {
-        pumpLater(host, send, waitMs);
+        pumpLater(replicas, send, waitMs);
         break;
       }
       if (send.source !== undefined) {
-        askForPiece(host, send, send.source);
+        askForPiece(replicas, send, send.source);
         continue;
       }
-      send.reader ??= await openStored(host, partition, stored);
+      send.reader ??= await openStored(replicas, partition, stored);
       const offset = send.sentBytes;
-      const piece = await readPiece(host.snapshots.idleBuffers, send.reader, offset);
+      const piece = await readPiece(replicas.snapshots.idleBuffers, send.reader, offset);
       // The receiver may have reported another position during the read.
-      if (!isPresent(host, send) || !send.isAnswered) break;
+      if (!isPresent(replicas, send) || !send.isAnswered) break;
       if (send.sentBytes !== offset) continue;
       const place = { partitionId: partition.id, snapshot: identityOf(send), offset };
-      if (!sendPiece(host, send.peer, piece, place)) break;
+      if (!sendPiece(replicas, send.peer, piece, place)) break;
       if (send.sentBytes === send.receivedBytes) send.silentTicks = 0;
       send.sentBytes += piece.bytes.byteLength;
     }
   } finally {
     send.isPumping = false;
-    if (!isPresent(host, send)) await closeReader(host, send);
+    if (!isPresent(replicas, send)) await closeReader(replicas, send);
   }
 }
 
 /**
  * Requests the next piece from `source`. If the request cannot be sent, this node becomes the source.
  */
-function askForPiece(host: Host, send: SnapshotSend, source: NodeId): void {
+function askForPiece(replicas: Replicas, send: SnapshotSend, source: NodeId): void {
   const snapshot = identityOf(send);
   const offset = send.sentBytes;
-  const isAsked = transmit(host, source, Lane.control, {
+  const isAsked = transmit(replicas, source, Lane.control, {
     kind: 'snapshotPieceRequest',
     partitionId: send.partition.id,
     snapshot,
@@ -260,25 +262,25 @@ function askForPiece(host: Host, send: SnapshotSend, source: NodeId): void {
   }
   if (send.sentBytes === send.receivedBytes) send.silentTicks = 0;
   send.sentBytes = Math.min(offset + pieceBytesMax, snapshot.byteLength);
-  host.snapshots.allowance.bytes -= send.sentBytes - offset;
+  replicas.snapshots.allowance.bytes -= send.sentBytes - offset;
 }
 
-function isPresent(host: Host, send: SnapshotSend): boolean {
-  return host.snapshots.sends.get(keyOf(send.partition, send.peer)) === send;
+function isPresent(replicas: Replicas, send: SnapshotSend): boolean {
+  return replicas.snapshots.sends.get(keyOf(send.partition, send.peer)) === send;
 }
 
-function pumpLater(host: Host, send: SnapshotSend, delayMs: number): void {
+function pumpLater(replicas: Replicas, send: SnapshotSend, delayMs: number): void {
   send.timer?.cancel();
-  send.timer = host.settings.clock.setTimer(delayMs, () => {
-    if (isWanted(send)) pump(host, send);
+  send.timer = replicas.settings.clock.setTimer(delayMs, () => {
+    if (isWanted(send)) pump(replicas, send);
   });
 }
 
 /** Whether bytes are left to send and the peer's window has room for another piece. */
-function hasRoom(host: Host, send: SnapshotSend): boolean {
+function hasRoom(replicas: Replicas, send: SnapshotSend): boolean {
   if (send.sentBytes >= identityOf(send).byteLength) return false;
   let windowBytes = 0;
-  for (const other of host.snapshots.sends.values()) {
+  for (const other of replicas.snapshots.sends.values()) {
     if (other.peer === send.peer) windowBytes += other.sentBytes - other.receivedBytes;
   }
   return windowBytes + pieceBytesMax <= peerWindowBytes;
@@ -288,35 +290,35 @@ function hasRoom(host: Host, send: SnapshotSend): boolean {
  * The stored snapshot cannot be read. Fails the transfer; `noteUnreadable` has made sure that a new snapshot is
  * taken.
  */
-function failReading(host: Host, send: SnapshotSend, error: unknown): void {
-  noteUnreadable(host, send, error);
-  failSend(host, send);
+function failReading(replicas: Replicas, send: SnapshotSend, error: unknown): void {
+  noteUnreadable(replicas, send, error);
+  failSend(replicas, send);
 }
 
 /** Reports a failed transfer to the core, which retries when it next hears from the peer. */
-function failSend(host: Host, send: SnapshotSend): void {
+function failSend(replicas: Replicas, send: SnapshotSend): void {
   const { partition, message } = send;
-  if (!isPresent(host, send)) return;
-  endSend(host, send);
+  if (!isPresent(replicas, send)) return;
+  endSend(replicas, send);
   if (!isWanted(send)) return;
-  guard(host, partition, () => reportSnapshot(partition.raft, message.to, false));
-  markDirty(host, partition);
+  guard(replicas, partition, () => reportSnapshot(partition.raft, message.to, false));
+  markDirty(replicas, partition);
 }
 
-function endSend(host: Host, send: SnapshotSend): void {
+function endSend(replicas: Replicas, send: SnapshotSend): void {
   const { partition, peer, stored } = send;
-  host.snapshots.sends.delete(keyOf(partition, peer));
+  replicas.snapshots.sends.delete(keyOf(partition, peer));
   send.timer?.cancel();
-  releaseSnapshot(host, partition, stored?.name);
-  if (!send.isPumping) void closeReader(host, send);
+  releaseSnapshot(replicas, partition, stored?.name);
+  if (!send.isPumping) void closeReader(replicas, send);
 }
 
 /**
  * Ends the transfers to `peer`, or all of them, after the connection was lost. The core starts new ones after a
  * reconnect.
  */
-export function endSnapshotSends(host: Host, peer?: NodeId): void {
-  for (const send of host.snapshots.sends.values()) {
-    if (peer === undefined || send.peer === peer) endSend(host, send);
+export function endSnapshotSends(replicas: Replicas, peer?: NodeId): void {
+  for (const send of replicas.snapshots.sends.values()) {
+    if (peer === undefined || send.peer === peer) endSend(replicas, send);
   }
 }

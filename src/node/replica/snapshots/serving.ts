@@ -4,8 +4,8 @@
 // against the leader's announcement.
 
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotServe } from '../state/transfers.ts';
 import { peerWindowBytes, pieceBytesMax, readPiece } from './piece-buffers.ts';
@@ -28,14 +28,14 @@ const waitingMax = peerWindowBytes / pieceBytesMax;
  * itself.
  */
 export function handleSnapshotPieceRequest(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   from: NodeId,
   item: SnapshotPieceRequestItem,
 ): void {
-  const serve = serveFor(host, partition, from, item);
+  const serve = serveFor(replicas, partition, from, item);
   if (serve === undefined) {
-    refuseServing(host, { partition, leader: from, identity: item.snapshot });
+    refuseServing(replicas, { partition, leader: from, identity: item.snapshot });
     return;
   }
   serve.leader = from;
@@ -43,15 +43,15 @@ export function handleSnapshotPieceRequest(
   serve.silentTicks = 0;
   if (serve.offsets.length >= waitingMax) return;
   serve.offsets.push(item.offset);
-  pump(host, serve);
+  pump(replicas, serve);
 }
 
 /** Tells the leader that this node does not have the requested snapshot. */
 function refuseServing(
-  host: Host,
+  replicas: Replicas,
   { partition, leader, identity }: Pick<SnapshotServe, 'partition' | 'leader' | 'identity'>,
 ): void {
-  transmit(host, leader, Lane.control, {
+  transmit(replicas, leader, Lane.control, {
     kind: 'snapshotProgress',
     partitionId: partition.id,
     snapshot: identity,
@@ -61,21 +61,21 @@ function refuseServing(
 }
 
 function serveFor(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   from: NodeId,
   { to, snapshot: identity }: SnapshotPieceRequestItem,
 ): SnapshotServe | undefined {
-  const { nodeId, snapshotSendsMax } = host.settings;
-  const present = host.snapshots.serves.get(keyOf(partition, to));
+  const { nodeId, snapshotSendsMax } = replicas.settings;
+  const present = replicas.snapshots.serves.get(keyOf(partition, to));
   if (present !== undefined && isSame(present.identity, identity)) return present;
   const index = partition.snapshots.latest?.index ?? 0;
   const stored = descriptorOf(partition.snapshots.latest?.data)?.stored;
   if (to === nodeId || stored === undefined || !isSame(identity, { index, ...stored })) {
     return undefined;
   }
-  if (present !== undefined) endServe(host, present);
-  if (host.snapshots.serves.size >= snapshotSendsMax) return undefined;
+  if (present !== undefined) endServe(replicas, present);
+  if (replicas.snapshots.serves.size >= snapshotSendsMax) return undefined;
   const serve: SnapshotServe = {
     partition,
     leader: from,
@@ -89,9 +89,9 @@ function serveFor(
     silentTicks: 0,
   };
   holdSnapshot(partition, stored.name);
-  host.snapshots.serves.set(keyOf(partition, to), serve);
+  replicas.snapshots.serves.set(keyOf(partition, to), serve);
   const fields = { partitionId: partition.id, snapshot: stored.name, peer: to };
-  host.observe({ level: 'info', name: 'snapshot-served', fields });
+  replicas.observe({ level: 'info', name: 'snapshot-served', fields });
   return serve;
 }
 
@@ -99,75 +99,75 @@ function serveFor(
  * Ends transfers whose leader has stopped requesting pieces, and resumes those that a full outbox held up. Called at
  * every tick.
  */
-export function tickSnapshotServes(host: Host): void {
-  for (const serve of host.snapshots.serves.values()) {
+export function tickSnapshotServes(replicas: Replicas): void {
+  for (const serve of replicas.snapshots.serves.values()) {
     serve.silentTicks += 1;
-    const isOver = serve.silentTicks > host.settings.electionTicks;
-    if (isOver || serve.partition.stopped !== undefined) endServe(host, serve);
-    else pump(host, serve);
+    const isOver = serve.silentTicks > replicas.settings.electionTicks;
+    if (isOver || serve.partition.stopped !== undefined) endServe(replicas, serve);
+    else pump(replicas, serve);
   }
 }
 
-function pump(host: Host, serve: SnapshotServe): void {
+function pump(replicas: Replicas, serve: SnapshotServe): void {
   if (serve.isPumping) return;
   serve.isPumping = true;
-  sendRequested(host, serve)
-    .catch((error: unknown) => failReading(host, serve, error))
-    .catch((error: unknown) => host.loop.stopPartition(serve.partition, error));
+  sendRequested(replicas, serve)
+    .catch((error: unknown) => failReading(replicas, serve, error))
+    .catch((error: unknown) => replicas.loop.stopPartition(serve.partition, error));
 }
 
-async function sendRequested(host: Host, serve: SnapshotServe): Promise<void> {
+async function sendRequested(replicas: Replicas, serve: SnapshotServe): Promise<void> {
   const { partition, to, identity, offsets } = serve;
   try {
-    while (isPresent(host, serve) && offsets.length > 0) {
-      const waitMs = rateWaitMs(host);
+    while (isPresent(replicas, serve) && offsets.length > 0) {
+      const waitMs = rateWaitMs(replicas);
       if (waitMs > 0) {
-        pumpLater(host, serve, waitMs);
+        pumpLater(replicas, serve, waitMs);
         break;
       }
-      serve.reader ??= await openStored(host, partition, serve.stored);
+      serve.reader ??= await openStored(replicas, partition, serve.stored);
       const offset = offsets[0] as number;
-      const piece = await readPiece(host.snapshots.idleBuffers, serve.reader, offset);
-      if (!isPresent(host, serve)) break;
+      const piece = await readPiece(replicas.snapshots.idleBuffers, serve.reader, offset);
+      if (!isPresent(replicas, serve)) break;
       const place = { partitionId: partition.id, snapshot: identity, offset };
-      if (!sendPiece(host, to, piece, place)) break;
+      if (!sendPiece(replicas, to, piece, place)) break;
       offsets.shift();
     }
   } finally {
     serve.isPumping = false;
-    if (!isPresent(host, serve)) await closeReader(host, serve);
+    if (!isPresent(replicas, serve)) await closeReader(replicas, serve);
   }
 }
 
-function pumpLater(host: Host, serve: SnapshotServe, delayMs: number): void {
+function pumpLater(replicas: Replicas, serve: SnapshotServe, delayMs: number): void {
   serve.timer?.cancel();
-  serve.timer = host.settings.clock.setTimer(delayMs, () => {
-    if (serve.partition.stopped === undefined) pump(host, serve);
+  serve.timer = replicas.settings.clock.setTimer(delayMs, () => {
+    if (serve.partition.stopped === undefined) pump(replicas, serve);
   });
 }
 
-function isPresent(host: Host, serve: SnapshotServe): boolean {
-  return host.snapshots.serves.get(keyOf(serve.partition, serve.to)) === serve;
+function isPresent(replicas: Replicas, serve: SnapshotServe): boolean {
+  return replicas.snapshots.serves.get(keyOf(serve.partition, serve.to)) === serve;
 }
 
 /** The stored snapshot is damaged: stop sending it and tell the leader. */
-function failReading(host: Host, serve: SnapshotServe, error: unknown): void {
-  noteUnreadable(host, serve, error);
-  if (!isPresent(host, serve)) return;
-  endServe(host, serve);
-  refuseServing(host, serve);
+function failReading(replicas: Replicas, serve: SnapshotServe, error: unknown): void {
+  noteUnreadable(replicas, serve, error);
+  if (!isPresent(replicas, serve)) return;
+  endServe(replicas, serve);
+  refuseServing(replicas, serve);
 }
 
-function endServe(host: Host, serve: SnapshotServe): void {
-  host.snapshots.serves.delete(keyOf(serve.partition, serve.to));
+function endServe(replicas: Replicas, serve: SnapshotServe): void {
+  replicas.snapshots.serves.delete(keyOf(serve.partition, serve.to));
   serve.timer?.cancel();
-  releaseSnapshot(host, serve.partition, serve.stored.name);
-  if (!serve.isPumping) void closeReader(host, serve);
+  releaseSnapshot(replicas, serve.partition, serve.stored.name);
+  if (!serve.isPumping) void closeReader(replicas, serve);
 }
 
 /** Ends the transfers to `peer`, or all of them, after the connection was lost. */
-export function endSnapshotServes(host: Host, peer?: NodeId): void {
-  for (const serve of host.snapshots.serves.values()) {
-    if (peer === undefined || serve.to === peer) endServe(host, serve);
+export function endSnapshotServes(replicas: Replicas, peer?: NodeId): void {
+  for (const serve of replicas.snapshots.serves.values()) {
+    if (peer === undefined || serve.to === peer) endServe(replicas, serve);
   }
 }

@@ -9,7 +9,7 @@ import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { ConfState, LogIndex, Snapshot, Term } from '../../../raft/types.ts';
-import { type Host, nowMs, retryAtMs } from '../../host.ts';
+import { nowMs, retryAtMs } from '../../shared/context.ts';
 import {
   encodeDescriptor,
   ownName,
@@ -18,6 +18,7 @@ import {
 } from '../../shared/formats/snapshot-descriptor.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import { isLending } from '../ranges/loans.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotWait } from '../state/snapshots.ts';
 import { enqueueBase } from '../storage/queue.ts';
@@ -43,7 +44,7 @@ export interface Place {
  * @returns a promise if the next entries have to wait for it
  */
 export function takeDueSnapshot(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   why: 'peer' | 'checkpoint',
 ): Promise<void> | undefined {
@@ -55,23 +56,23 @@ export function takeDueSnapshot(
   const term = termAt(raft.log, index);
   // A snapshot from the leader has replaced the log in the meantime. It also serves those that wait for this one.
   if (term === undefined) return undefined;
-  return takeSnapshot(host, partition, { index, term });
+  return takeSnapshot(replicas, partition, { index, term });
 }
 
 /** @returns a promise if the next entries have to wait for it */
 export function takeSnapshot(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   position: { readonly index: LogIndex; readonly term: Term },
 ): Promise<void> | undefined {
-  if (partition.snapshots.taking !== undefined || isLending(host, partition)) {
+  if (partition.snapshots.taking !== undefined || isLending(replicas, partition)) {
     // One snapshot at a time, and none that a loan forbids. The next one covers everything applied by then.
     partition.snapshots.isCheckpointDue = true;
     return undefined;
   }
   const { raft } = partition;
   const { machineIndex } = partition.applying;
-  const clock = host.hybridClock.now();
+  const clock = replicas.time.hybrid.now();
   // After a restart, a machine with its own store can be ahead of the log. `machineIndex` says which entry its state
   // has reached.
   const place = {
@@ -82,28 +83,28 @@ export function takeSnapshot(
   };
   const { promise, resolve } = Promise.withResolvers<void>();
   partition.snapshots.taking = promise;
-  return produceState(host, partition, place, (failure) => {
+  return produceState(replicas, partition, place, (failure) => {
     partition.snapshots.taking = undefined;
     resolve();
-    if (failure !== undefined) noteNotStored(host, partition, failure);
-    settleSnapshotWait(host, partition);
-    takePostponedSnapshot(host, partition);
+    if (failure !== undefined) noteNotStored(replicas, partition, failure);
+    settleSnapshotWait(replicas, partition);
+    takePostponedSnapshot(replicas, partition);
   });
 }
 
-export function takePostponedSnapshot(host: Host, partition: Partition): void {
+export function takePostponedSnapshot(replicas: Replicas, partition: Partition): void {
   if (!partition.snapshots.isCheckpointDue) return;
   partition.snapshots.isCheckpointDue = false;
-  if (partition.stopped === undefined) wantSnapshot(host, partition, 'checkpoint');
+  if (partition.stopped === undefined) wantSnapshot(replicas, partition, 'checkpoint');
 }
 
 /**
  * Fails the backup that waits for the snapshot. Peers ask again with every message, so their next attempt is delayed.
  */
-function noteNotStored(host: Host, partition: Partition, failure: KommanderError): void {
-  partition.snapshots.forPeerNotBeforeMs = retryAtMs(host);
+function noteNotStored(replicas: Replicas, partition: Partition, failure: KommanderError): void {
+  partition.snapshots.forPeerNotBeforeMs = retryAtMs(replicas);
   // Those that it borrows from cannot take a snapshot before it has.
-  for (let each: Partition | undefined = partition; each; each = host.mapWork.loans.get(each))
+  for (let each: Partition | undefined = partition; each; each = replicas.ranges.loans.get(each))
     each.snapshots.wait?.wait.fail(withoutEffect(failure));
 }
 
@@ -111,7 +112,7 @@ function noteNotStored(host: Host, partition: Partition, failure: KommanderError
  * Resolves when entries may be applied again. Calls `done` when the snapshot is stored or has failed.
  */
 async function produceState(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   place: Place,
   done: (failure: KommanderError | undefined) => void,
@@ -133,22 +134,22 @@ async function produceState(
     );
   }
   let failure: KommanderError | undefined;
-  const work = store(host, partition, place, {
+  const work = store(replicas, partition, place, {
     ledger,
     stream,
-    use: (snapshot) => useSnapshot(host, partition, snapshot),
+    use: (snapshot) => useSnapshot(replicas, partition, snapshot),
   })
     .then((reason) => {
       failure = reason;
     })
     .finally(() => done(failure));
-  trackWork(host, work);
+  trackWork(replicas, work);
   if (!isFixed) return work;
-  work.catch((error: unknown) => host.loop.stopPartition(partition, error));
+  work.catch((error: unknown) => replicas.loop.stopPartition(partition, error));
 }
 
 /** Makes `close` wait for it. */
-export function trackWork({ snapshots }: Host, work: Promise<void>): void {
+export function trackWork({ snapshots }: Replicas, work: Promise<void>): void {
   const forget = (): boolean => snapshots.work.delete(work);
   snapshots.work.add(work);
   work.then(forget, forget);
@@ -167,15 +168,15 @@ function snapshotFailed(partition: Partition, index: LogIndex, cause: unknown): 
  * @returns the disk error if it could not be stored; the log is unchanged then
  */
 export async function store(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   place: Place,
   source: SnapshotSource & { readonly use: (snapshot: Snapshot) => void },
 ): Promise<KommanderError | undefined> {
   // A ledger alone is small, and entries wait for it: it does not queue behind large states.
-  if (source.stream !== undefined) await takeSlot(host);
+  if (source.stream !== undefined) await takeSlot(replicas);
   try {
-    const data = await write(host, partition, place, source);
+    const data = await write(replicas, partition, place, source);
     if (data === undefined) return undefined;
     const { index, term, confState } = place;
     source.use({ index, term, confState, data });
@@ -185,11 +186,11 @@ export async function store(
       throw snapshotFailed(partition, place.index, error.cause);
     if (!isStoreFailure(error)) throw error;
     const fields = { partitionId: partition.id, index: place.index, error };
-    host.observe({ level: 'error', name: 'snapshot-not-stored', fields });
+    replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
     return error;
   } finally {
     if (source.stream !== undefined) {
-      leaveSlot(host);
+      leaveSlot(replicas);
       await closeStateStream(source.stream);
     }
   }
@@ -197,7 +198,7 @@ export async function store(
 
 /** @returns the snapshot's descriptor; undefined if the snapshot is no longer needed */
 async function write(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   place: Place,
   source: SnapshotSource,
@@ -206,35 +207,37 @@ async function write(
   const { log } = partition.raft;
   // A snapshot from the leader may replace the log before this one is complete.
   const isOver = (): boolean =>
-    isHostStopped(host) || partition.stopped !== undefined || place.index < log.compactedIndex;
+    isHostStopped(replicas) || partition.stopped !== undefined || place.index < log.compactedIndex;
   const isInBackground = partition.machine?.concurrentSnapshots === true;
-  const written = await writeState(host, source, { name, isOver, isInBackground });
+  const written = await writeState(replicas, source, { name, isOver, isInBackground });
   if (written === undefined) return undefined;
   partition.snapshots.names.add(name);
   return encodeDescriptor({ ...written, ...place.descriptor });
 }
 
 /** Whether the node has stopped or is past its last write. */
-export function isHostStopped(host: Host): boolean {
-  return host.isDrained || host.state === 'failed' || host.state === 'closed';
+export function isHostStopped(replicas: Replicas): boolean {
+  return (
+    replicas.node.isDrained || replicas.node.state === 'failed' || replicas.node.state === 'closed'
+  );
 }
 
 /** Makes a stored snapshot the log's base, and the one that peers get. */
-export function useSnapshot(host: Host, partition: Partition, snapshot: Snapshot): void {
+export function useSnapshot(replicas: Replicas, partition: Partition, snapshot: Snapshot): void {
   if (partition.stopped !== undefined) return;
   // A snapshot from the leader may have replaced the log beyond this index in the meantime.
   if (snapshot.index < partition.raft.log.compactedIndex) {
-    sweepSnapshots(host, partition);
+    sweepSnapshots(replicas, partition);
     return;
   }
   partition.snapshots.latest = snapshot;
-  storeBase(host, partition, snapshot);
-  sweepSnapshots(host, partition);
+  storeBase(replicas, partition, snapshot);
+  sweepSnapshots(replicas, partition);
 }
 
 /** Makes `base` the beginning of the stored log, unless that is further already. */
 export function storeBase(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   base: LogBase,
   membersIndex: LogIndex = base.index,
@@ -244,8 +247,8 @@ export function storeBase(
   const { log } = partition.raft;
   // A newer base was stored in the meantime.
   if (base.index < Math.max(log.compactedIndex, partition.storage.baseIndex)) return;
-  enqueueBase(host, partition, { base });
-  allowCompaction(host, partition, { index: base.index, membersIndex });
+  enqueueBase(replicas, partition, { base });
+  allowCompaction(replicas, partition, { index: base.index, membersIndex });
 }
 
 /**
@@ -253,37 +256,45 @@ export function storeBase(
  *
  * @param why a peer needs one, or a checkpoint was applied while another snapshot was in progress
  */
-export function wantSnapshot(host: Host, partition: Partition, why: 'peer' | 'checkpoint'): void {
+export function wantSnapshot(
+  replicas: Replicas,
+  partition: Partition,
+  why: 'peer' | 'checkpoint',
+): void {
   const { machine } = partition;
   if (machine?.snapshot === undefined || partition.snapshots.taking !== undefined) return;
-  if (why === 'peer' && nowMs(host) < partition.snapshots.forPeerNotBeforeMs) return;
+  if (why === 'peer' && nowMs(replicas) < partition.snapshots.forPeerNotBeforeMs) return;
   if (partition.applying.units.some((unit) => unit.kind === 'snapshot')) return;
   partition.applying.units.push({ kind: 'snapshot', why });
-  host.toApply.add(partition);
-  markDirty(host, partition);
+  replicas.toApply.add(partition);
+  markDirty(replicas, partition);
 }
 
 /** Queues a snapshot unless one at `index` or later is stored, or the disk has just refused one. */
-export function wantSnapshotFrom(host: Host, partition: Partition, index: LogIndex): void {
+export function wantSnapshotFrom(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { latest, forPeerNotBeforeMs } = partition.snapshots;
-  if ((latest?.index ?? 0) < index && nowMs(host) >= forPeerNotBeforeMs)
-    wantSnapshot(host, partition, 'checkpoint');
+  if ((latest?.index ?? 0) < index && nowMs(replicas) >= forPeerNotBeforeMs)
+    wantSnapshot(replicas, partition, 'checkpoint');
 }
 
 /**
  * Waits for a snapshot on behalf of a backup, one at a time. The snapshot is held; the backup must release it.
  */
-export function submitSnapshotWait(host: Host, partition: Partition, wanted: SnapshotWait): void {
+export function submitSnapshotWait(
+  replicas: Replicas,
+  partition: Partition,
+  wanted: SnapshotWait,
+): void {
   partition.snapshots.wait = wanted;
-  settleSnapshotWait(host, partition);
+  settleSnapshotWait(replicas, partition);
 }
 
-export function settleSnapshotWait(host: Host, partition: Partition): void {
+export function settleSnapshotWait(replicas: Replicas, partition: Partition): void {
   const { wait: wanted, latest: snapshot } = partition.snapshots;
   if (wanted === undefined) return;
   const isStored = snapshot !== undefined && snapshot.index >= wanted.index;
   if (!isStored && !wanted.wait.isSettled) {
-    if (partition.stopped === undefined) wantSnapshot(host, partition, 'checkpoint');
+    if (partition.stopped === undefined) wantSnapshot(replicas, partition, 'checkpoint');
     return;
   }
   partition.snapshots.wait = undefined;

@@ -6,7 +6,6 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
 import type { LogBase, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import {
   descriptorOf,
   type NamedSnapshot,
@@ -14,6 +13,7 @@ import {
   type SnapshotDescriptor,
   storedName,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
 /** Snapshots that are checked at a time. */
@@ -24,10 +24,14 @@ export function holdSnapshot({ snapshots }: Partition, name: string | undefined)
   if (name !== undefined) snapshots.holds.push(name);
 }
 
-export function releaseSnapshot(host: Host, partition: Partition, name: string | undefined): void {
+export function releaseSnapshot(
+  replicas: Replicas,
+  partition: Partition,
+  name: string | undefined,
+): void {
   const at = name === undefined ? -1 : partition.snapshots.holds.indexOf(name);
   if (at >= 0) partition.snapshots.holds.splice(at, 1);
-  sweepSnapshots(host, partition);
+  sweepSnapshots(replicas, partition);
 }
 
 /**
@@ -37,19 +41,19 @@ export function releaseSnapshot(host: Host, partition: Partition, name: string |
  * @throws SNAPSHOT_CORRUPT, WAL_FAILED
  */
 export async function openStored(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   { name, ...facts }: NamedSnapshot,
 ): Promise<SnapshotReader> {
   let isHeld = true;
   const endHold = (): void => {
     // The store of a closed node removes nothing; the next start does.
-    if (isHeld && !host.isDrained) releaseSnapshot(host, partition, name);
+    if (isHeld && !replicas.node.isDrained) releaseSnapshot(replicas, partition, name);
     isHeld = false;
   };
   holdSnapshot(partition, name);
   try {
-    const reader = await host.wal.snapshots.open(name, facts);
+    const reader = await replicas.wal.snapshots.open(name, facts);
     return {
       read: (...range) => reader.read(...range),
       close: () => reader.close().finally(endHold),
@@ -61,23 +65,23 @@ export async function openStored(
 }
 
 /** The oldest queued base is durable now, so snapshots that only earlier bases refer to can go. */
-export function noteBaseStored(host: Host, partition: Partition, base: LogBase): void {
+export function noteBaseStored(replicas: Replicas, partition: Partition, base: LogBase): void {
   const { storage } = partition;
   storage.baseNames.shift();
   storage.durableBase = descriptorOf(base.data);
-  sweepSnapshots(host, partition);
+  sweepSnapshots(replicas, partition);
   if (storage.durableBase?.range?.isReleased !== true) return;
   partition.applying.units.push({ kind: 'release' });
-  host.toApply.add(partition);
+  replicas.toApply.add(partition);
 }
 
 /** Removes the snapshots that are no longer needed. */
-export function sweepSnapshots(host: Host, partition: Partition): void {
+export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
   for (const name of partition.snapshots.names) {
     if (isNeeded(partition, name)) continue;
     partition.snapshots.names.delete(name);
-    discarded(host, host.wal.snapshots.remove(name)).catch((error: unknown) => {
-      host.loop.stopPartition(partition, error);
+    discarded(replicas, replicas.wal.snapshots.remove(name)).catch((error: unknown) => {
+      replicas.loop.stopPartition(partition, error);
     });
   }
 }
@@ -105,20 +109,20 @@ export function isNeeded(partition: Partition, name: string): boolean {
  *
  * @throws WAL_CORRUPT a snapshot that a base refers to is missing or damaged
  */
-export async function openSnapshots(host: Host): Promise<void> {
-  const { snapshots } = host.wal;
-  const all = [...host.partitions.values()];
+export async function openSnapshots(replicas: Replicas): Promise<void> {
+  const { snapshots } = replicas.wal;
+  const all = [...replicas.partitions.values()];
   for (const { storage, snapshots: own } of all) {
     if (storage.durableBase?.stored !== undefined) own.names.add(storage.durableBase.stored.name);
   }
   const needed = new Set(all.flatMap((each) => [...each.snapshots.names]));
   const unneeded = (await snapshots.list()).filter(
-    ({ name }) => !needed.has(name) && !canResume(host, name),
+    ({ name }) => !needed.has(name) && !canResume(replicas, name),
   );
   // Restoring finds the same damage, but nothing may be removed from a damaged store.
   const partitions = unneeded.length > 0 ? all : all.filter((each) => !isRestoredAtStart(each));
   for (let at = 0; at < partitions.length; at += checksMax) {
-    const checks = partitions.slice(at, at + checksMax).map((each) => checkBase(host, each));
+    const checks = partitions.slice(at, at + checksMax).map((each) => checkBase(replicas, each));
     // No file stays open after a failure, and the first partition's failure is reported.
     await Promise.allSettled(checks);
     await Promise.all(checks);
@@ -130,21 +134,21 @@ function isRestoredAtStart({ machine }: Partition): boolean {
   return machine !== undefined && machine.appliedIndex === undefined;
 }
 
-async function checkBase(host: Host, partition: Partition): Promise<void> {
+async function checkBase(replicas: Replicas, partition: Partition): Promise<void> {
   const { durableBase, baseIndex } = partition.storage;
   const stored = durableBase?.stored;
   if (stored === undefined) return;
   const { name, ...metadata } = stored;
   try {
-    await (await host.wal.snapshots.open(name, metadata)).close();
+    await (await replicas.wal.snapshots.open(name, metadata)).close();
   } catch (error) {
     throw damagedBase(partition.id, baseIndex, error);
   }
 }
 
-function canResume(host: Host, name: string): boolean {
+function canResume(replicas: Replicas, name: string): boolean {
   const place = receivedPlace(name);
-  const partition = place === undefined ? undefined : host.partitions.get(place.partitionId);
+  const partition = place === undefined ? undefined : replicas.partitions.get(place.partitionId);
   if (place === undefined || partition === undefined) return false;
   // One unfinished transfer per partition can be resumed.
   const isResumable =
@@ -182,12 +186,12 @@ export function damagedBase(partitionId: PartitionId, index: LogIndex, cause: un
 }
 
 /** Awaits the removal of a file. If it fails, the next start removes the file. */
-export async function discarded(host: Host, removal: Promise<void>): Promise<void> {
+export async function discarded(replicas: Replicas, removal: Promise<void>): Promise<void> {
   try {
     await removal;
   } catch (error) {
     if (!isStoreFailure(error)) throw error;
-    host.observe({ level: 'warn', name: 'snapshot-not-removed', fields: { error } });
+    replicas.observe({ level: 'warn', name: 'snapshot-not-removed', fields: { error } });
   }
 }
 

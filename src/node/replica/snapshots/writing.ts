@@ -1,12 +1,12 @@
 // Writes the parts of a snapshot to the store, and limits how many snapshots a node writes at a time.
 
-import type { Host } from '../../host.ts';
 import {
   ledgerPart,
   machinePart,
   type NamedSnapshot,
   type SnapshotPart,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import { nextTurn, takingTurns } from '../turns.ts';
 import { discarded } from './stored.ts';
 import { appendAll, type StateStream, slicingSink } from './stream.ts';
@@ -40,45 +40,45 @@ interface Writing {
  * @throws StateStreamError, DISK_FULL, WAL_FAILED
  */
 export async function writeState(
-  host: Host,
+  replicas: Replicas,
   { ledger, stream }: SnapshotSource,
   { name, isOver, isInBackground }: Writing,
 ): Promise<WrittenSnapshot | undefined> {
-  const writer = await host.wal.snapshots.create(name);
+  const writer = await replicas.wal.snapshots.create(name);
   try {
     const parts: SnapshotPart[] = [];
     if (ledger !== undefined) {
       for (const piece of ledger) {
-        if (writer.byteLength > 0) await nextTurn(host);
+        if (writer.byteLength > 0) await nextTurn(replicas);
         await writer.append(piece);
       }
       parts.push({ name: ledgerPart, byteLength: writer.byteLength });
     }
-    const sink = slicingSink(writer, takingTurns(host, isInBackground ? turnMsMax : undefined));
+    const sink = slicingSink(writer, takingTurns(replicas, isInBackground ? turnMsMax : undefined));
     const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);
     if (byteLength !== undefined) {
       if (stream !== undefined) parts.push({ name: machinePart, byteLength });
       return { stored: { name, ...(await writer.finish()) }, parts };
     }
   } catch (error) {
-    await discarded(host, writer.discard());
+    await discarded(replicas, writer.discard());
     throw error;
   }
-  await discarded(host, writer.discard());
+  await discarded(replicas, writer.discard());
   return undefined;
 }
 
 /** Waits for one of the `writesMax` slots. */
-export async function takeSlot(host: Host): Promise<void> {
-  if (host.snapshots.writes.count < writesMax) {
-    host.snapshots.writes.count += 1;
+export async function takeSlot(replicas: Replicas): Promise<void> {
+  if (replicas.snapshots.writes.count < writesMax) {
+    replicas.snapshots.writes.count += 1;
     return;
   }
   // `leaveSlot` passes its slot on to the first in the queue.
-  await new Promise<void>((resolve) => host.snapshots.writes.waiting.push(resolve));
+  await new Promise<void>((resolve) => replicas.snapshots.writes.waiting.push(resolve));
 }
 
-export function leaveSlot({ snapshots: { writes } }: Host): void {
+export function leaveSlot({ snapshots: { writes } }: Replicas): void {
   const next = writes.waiting.shift();
   if (next === undefined) writes.count -= 1;
   else next();

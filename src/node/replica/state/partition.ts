@@ -249,3 +249,7 @@ const noData: Uint8Array = new Uint8Array(0);
 export function snapshotOf({ index, term, confState, data = noData }: LogBase): Snapshot {
   return { index, term, confState, data };
 }
+
+export function isLogDropped({ storage, raft }: Partition): boolean {
+  return storage.baseIndex > raft.log.lastIndex;
+}

@@ -10,9 +10,9 @@ import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 export interface Quiet {
   /** Present while its core gets no ticks. */
   sleep: Sleep | undefined;
-  /** Whether it is in `host.watched`. Every message asks, and this is cheaper than the set. */
+  /** Whether it is in `replicas.watched`. Every message asks, and this is cheaper than the set. */
   isWatched: boolean;
-  /** Whether it is in `host.campaigners`. */
+  /** Whether it is in `replicas.campaigners`. */
   isQueued: boolean;
   /** As a leader: the ticks for which it has been awake with a log that ends at `idleIndex`. */
   idleTicks: number;

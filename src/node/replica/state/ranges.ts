@@ -1,18 +1,8 @@
 // The state that a partition keeps about its range of keys.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
 import type { AppendEntries, LogIndex, Term } from '../../../raft/types.ts';
-
-/** What splits and merges have made of a replica's state. Snapshots carry it. */
-export interface RangeState {
-  /** The version of the last change that it has applied; 0 if there was none. */
-  readonly version: number;
-  /** The target of its merge. It takes no more writes or reads. */
-  readonly sealedFor: PartitionId | undefined;
-  /** The replica was removed, and this node has given up its state. Only a snapshot brings it back. */
-  readonly isReleased: boolean;
-}
+import type { RangeState } from '../../shared/formats/snapshot-descriptor.ts';
 
 export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, isReleased: false };
 
@@ -53,5 +43,29 @@ export function newRanging(applied: RangeState, sinceIndex: LogIndex): Ranging {
     held: undefined,
     askAtTick: 0,
     strayRounds: 0,
+  };
+}
+
+/** What a node keeps for the splits and merges of all its partitions. */
+export interface NodeRanges<Partition> {
+  /** New partitions in which this node campaigns without waiting, and until which tick. */
+  readonly eager: Map<Partition, number>;
+  /** Partitions that have left the map, until their data is gone. */
+  readonly retired: Set<Partition>;
+  /** The replicas with a borrowed base, each with the source of its split (`ranges/loans.ts`). */
+  readonly loans: Map<Partition, Partition>;
+  /** When the snapshots of steps in memory are due. */
+  storeAtTick: number | undefined;
+  /** While the node starts: restores a partition ahead of its turn, because a merge needs its state. */
+  restoreNow: ((partition: Partition) => Promise<void>) | undefined;
+}
+
+export function newNodeRanges<Partition>(): NodeRanges<Partition> {
+  return {
+    eager: new Map(),
+    retired: new Set(),
+    loans: new Map(),
+    storeAtTick: undefined,
+    restoreNow: undefined,
   };
 }

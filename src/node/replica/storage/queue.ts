@@ -2,8 +2,8 @@
 
 import type { LogBase, PartitionId, PartitionWrite } from '../../../ports/wal.ts';
 import { payloadBytesOf } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { StorageRequest } from '../state/writer.ts';
 import { markDirty } from '../turns.ts';
@@ -14,12 +14,12 @@ import { markDirty } from '../turns.ts';
  */
 const queuedWindowsMax = 16;
 
-export function isWriterBusy(host: Host): boolean {
-  return host.writer.busySinceMs !== undefined;
+export function isWriterBusy(replicas: Replicas): boolean {
+  return replicas.writer.busySinceMs !== undefined;
 }
 
-export function isDiskFull(host: Host): boolean {
-  return host.writer.full !== undefined;
+export function isDiskFull(replicas: Replicas): boolean {
+  return replicas.writer.full !== undefined;
 }
 
 /**
@@ -27,19 +27,19 @@ export function isDiskFull(host: Host): boolean {
  * dropped rather than queued, and Raft repeats them later.
  */
 export function isQueueFull(
-  { settings: { inflightMessagesMax, inflightBytesMax } }: Host,
+  { settings: { inflightMessagesMax, inflightBytesMax } }: Replicas,
   { storage: { requests, requestBytes } }: Partition,
 ): boolean {
   const isLong = requests >= queuedWindowsMax * inflightMessagesMax;
   return isLong || requestBytes >= queuedWindowsMax * inflightBytesMax;
 }
 
-export function enqueue(host: Host, parts: Omit<StorageRequest, 'bytes'>): void {
+export function enqueue(replicas: Replicas, parts: Omit<StorageRequest, 'bytes'>): void {
   const { partition, write, mustSync, responses, snapshot, onDurable } = parts;
   const bytes = payloadBytesOf(write.entries);
   partition.storage.requests += 1;
   partition.storage.requestBytes += bytes;
-  host.writer.queue.push({ bytes, partition, write, mustSync, responses, snapshot, onDurable });
+  replicas.writer.queue.push({ bytes, partition, write, mustSync, responses, snapshot, onDurable });
 }
 
 export function noteBase(partition: Partition, base: LogBase): void {
@@ -49,30 +49,30 @@ export function noteBase(partition: Partition, base: LogBase): void {
 
 /** Stores a new base after a checkpoint, or compacts the log below the current one. */
 export function enqueueBase(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   parts: Partial<Omit<PartitionWrite, 'partitionId' | 'entries'>>,
 ): void {
   if (parts.base !== undefined) noteBase(partition, parts.base);
-  enqueue(host, {
+  enqueue(replicas, {
     partition,
     write: partitionWrite(partition.id, parts),
     mustSync: true,
     responses: [],
     snapshot: undefined,
   });
-  markDirty(host, partition);
+  markDirty(replicas, partition);
 }
 
 /**
  * Stores the commit index, which usually waits for an idle disk. Resolves when that and all requests before it are durable;
  * never, if the node fails first.
  */
-export function enqueueCommit(host: Host, partition: Partition): Promise<void> {
+export function enqueueCommit(replicas: Replicas, partition: Partition): Promise<void> {
   const { prevHardState: hardState } = partition.raft;
   const write = partitionWrite(partition.id, { hardState });
   return new Promise((onDurable) => {
-    enqueue(host, {
+    enqueue(replicas, {
       partition,
       write,
       mustSync: true,
@@ -80,7 +80,7 @@ export function enqueueCommit(host: Host, partition: Partition): Promise<void> {
       snapshot: undefined,
       onDurable,
     });
-    markDirty(host, partition);
+    markDirty(replicas, partition);
   });
 }
 

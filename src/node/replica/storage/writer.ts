@@ -8,7 +8,7 @@ import type { PartitionWrite } from '../../../ports/wal.ts';
 import { restartElectionTimer } from '../../../raft/raft.ts';
 import type { StorageAppend } from '../../../raft/ready.ts';
 import type { HardState, Message } from '../../../raft/types.ts';
-import { type Host, nowMs } from '../../host.ts';
+import { nowMs } from '../../shared/context.ts';
 import { noteDuration } from '../../shared/telemetry/probes.ts';
 import { noteMarkStored, writeMark } from '../../shared/time/marks.ts';
 import { trimCache } from '../apply/tail-cache.ts';
@@ -18,6 +18,7 @@ import { endLoan } from '../ranges/splitting.ts';
 import { dropPassedDraft } from '../snapshots/receiving.ts';
 import { enqueueRestore } from '../snapshots/restoring.ts';
 import { noteBaseStored } from '../snapshots/stored.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { StorageRequest, StorageWriter } from '../state/writer.ts';
 import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
@@ -27,13 +28,17 @@ import { enqueue, isDiskFull, isWriterBusy, noteBase, partitionWrite } from './q
 const fullRetryTicks = 10;
 
 /** Queues the storage work of a `Ready`. */
-export function enqueueAppend(host: Host, partition: Partition, request: StorageAppend): void {
+export function enqueueAppend(
+  replicas: Replicas,
+  partition: Partition,
+  request: StorageAppend,
+): void {
   const { hardState, snapshot, entries } = request;
   // Cached pages may contain entries of a superseded term from here on.
   if (entries[0] !== undefined) partition.pages.replaced(entries[0].index);
   const wasLazy = partition.storage.lazyHardState !== undefined;
   const promise = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
-  if (promise !== hardState && !wasLazy) host.writer.lazy.add(partition);
+  if (promise !== hardState && !wasLazy) replicas.writer.lazy.add(partition);
   if (promise === undefined && !request.mustSync && request.responses.length === 0) return;
   const write = partitionWrite(partition.id, {
     hardState: promise,
@@ -45,7 +50,7 @@ export function enqueueAppend(host: Host, partition: Partition, request: Storage
     noteBase(partition, snapshot);
     partition.pages.clear();
   }
-  enqueue(host, {
+  enqueue(replicas, {
     partition,
     write,
     // Later acknowledgements depend on this configuration, so it must survive a crash.
@@ -77,27 +82,27 @@ function promiseOf(
 }
 
 /** Starts the next write if the disk is idle and something must become durable. */
-export function startWrite(host: Host): void {
-  const { writer } = host;
-  if (isDiskFull(host) && host.isReplaying) failReplay(host);
-  if (isWriterBusy(host) || isDiskFull(host) || host.state === 'failed') return;
+export function startWrite(replicas: Replicas): void {
+  const { writer } = replicas;
+  if (isDiskFull(replicas) && replicas.node.isReplaying) failReplay(replicas);
+  if (isWriterBusy(replicas) || isDiskFull(replicas) || replicas.node.state === 'failed') return;
   if (writer.queue.length === 0 && writer.meta.size === 0) return;
   const requests = takeRequests(writer);
   if (writer.meta.size === 0 && !requests.some((request) => request.mustSync)) {
     // Everything queued earlier is durable, and a commit index alone needs no write of its own.
-    complete(host, requests);
+    complete(replicas, requests);
     wakeIdleWaits(writer);
     return;
   }
-  store(host, requests);
+  store(replicas, requests);
 }
 
 /** No timer retries a write while the node starts, so a step that waits for one would never end. */
-function failReplay(host: Host): void {
-  for (const { partition, onDurable } of host.writer.queue) {
+function failReplay(replicas: Replicas): void {
+  for (const { partition, onDurable } of replicas.writer.queue) {
     if (onDurable === undefined || partition.applying.isRestored) continue;
     const message = `the disk is full, and partition ${partition.id} must store a split or merge; make room, then start the node again`;
-    host.loop.stopPartition(partition, new KommanderError(message, { code: 'DISK_FULL' }));
+    replicas.loop.stopPartition(partition, new KommanderError(message, { code: 'DISK_FULL' }));
   }
 }
 
@@ -105,11 +110,11 @@ function failReplay(host: Host): void {
  * Retries a write that a full disk rejected. Called at every tick. Without requests, it writes only metadata, to find
  * out whether there is room again.
  */
-export function retryWrite(host: Host): void {
-  const { full } = host.writer;
-  if (full === undefined || isWriterBusy(host) || host.state === 'failed') return;
-  if (host.tickCount < full.retryAtTick) return;
-  store(host, takeRequests(host.writer));
+export function retryWrite(replicas: Replicas): void {
+  const { full } = replicas.writer;
+  if (full === undefined || isWriterBusy(replicas) || replicas.node.state === 'failed') return;
+  if (replicas.node.tickCount < full.retryAtTick) return;
+  store(replicas, takeRequests(replicas.writer));
 }
 
 function takeRequests(writer: StorageWriter): readonly StorageRequest[] {
@@ -118,62 +123,62 @@ function takeRequests(writer: StorageWriter): readonly StorageRequest[] {
   return requests;
 }
 
-function store(host: Host, requests: readonly StorageRequest[]): void {
-  const { writer } = host;
-  const startMs = nowMs(host);
+function store(replicas: Replicas, requests: readonly StorageRequest[]): void {
+  const { writer } = replicas;
+  const startMs = nowMs(replicas);
   writer.busySinceMs = startMs;
   const writes = requests.map((request) => request.write);
-  write(host, writes, true).then(
+  write(replicas, writes, true).then(
     () => {
       writer.busySinceMs = undefined;
-      const syncMs = nowMs(host) - startMs;
+      const syncMs = nowMs(replicas) - startMs;
       writer.syncCount += 1;
       writer.syncMs += syncMs;
-      noteDuration(host, 'sync', syncMs);
-      noteRoom(host);
+      noteDuration(replicas, 'sync', syncMs);
+      noteRoom(replicas);
       // `resumeAfterWrite` runs it.
-      host.isTurnScheduled = true;
-      if (host.state !== 'failed') complete(host, requests);
-      resumeAfterWrite(host);
+      replicas.isTurnScheduled = true;
+      if (replicas.node.state !== 'failed') complete(replicas, requests);
+      resumeAfterWrite(replicas);
     },
     (error: unknown) => {
       writer.busySinceMs = undefined;
       if (isKommanderError(error, 'DISK_FULL')) {
         // Nothing was written, so keep the order of the requests.
         writer.queue = [...requests, ...writer.queue];
-        noteFull(host, error);
-        resumeAfterWrite(host);
+        noteFull(replicas, error);
+        resumeAfterWrite(replicas);
         return;
       }
-      failWriter(host, error);
+      failWriter(replicas, error);
       wakeIdleWaits(writer);
     },
   );
 }
 
-function noteFull(host: Host, error: KommanderError): void {
-  const { writer } = host;
-  const retryAtTick = host.tickCount + fullRetryTicks;
+function noteFull(replicas: Replicas, error: KommanderError): void {
+  const { writer } = replicas;
+  const retryAtTick = replicas.node.tickCount + fullRetryTicks;
   if (writer.full !== undefined) {
     writer.full.retryAtTick = retryAtTick;
     return;
   }
-  writer.full = { sinceMs: nowMs(host), retryAtTick };
-  host.observe({ level: 'error', name: 'disk-full', fields: { error } });
+  writer.full = { sinceMs: nowMs(replicas), retryAtTick };
+  replicas.observe({ level: 'error', name: 'disk-full', fields: { error } });
 }
 
-function noteRoom(host: Host): void {
-  const { writer } = host;
+function noteRoom(replicas: Replicas): void {
+  const { writer } = replicas;
   if (writer.full === undefined) return;
-  const fullMs = nowMs(host) - writer.full.sinceMs;
+  const fullMs = nowMs(replicas) - writer.full.sinceMs;
   writer.full = undefined;
-  host.observe({ level: 'info', name: 'disk-has-room', fields: { fullMs } });
+  replicas.observe({ level: 'info', name: 'disk-has-room', fields: { fullMs } });
 }
 
 /** Writes the waiting commit indexes, which only shorten a restart, and `lazyMeta`, without a sync. */
-export async function flushLazyHardStates(host: Host): Promise<void> {
-  const { writer } = host;
-  if (isWriterBusy(host) || isDiskFull(host) || host.state === 'failed') return;
+export async function flushLazyHardStates(replicas: Replicas): Promise<void> {
+  const { writer } = replicas;
+  if (isWriterBusy(replicas) || isDiskFull(replicas) || replicas.node.state === 'failed') return;
   if (writer.queue.length > 0) return;
   const flushed = [...writer.lazy].flatMap((partition) => {
     const {
@@ -185,47 +190,54 @@ export async function flushLazyHardStates(host: Host): Promise<void> {
     return [];
   });
   if (flushed.length === 0 && writer.lazyMeta.size === 0) return;
-  writer.busySinceMs = nowMs(host);
+  writer.busySinceMs = nowMs(replicas);
   const writes = flushed.map(({ partition, hardState }) =>
     partitionWrite(partition.id, { hardState }),
   );
   try {
-    await write(host, writes, false);
+    await write(replicas, writes, false);
     for (const { partition, hardState } of flushed) {
       // A newer hard state, set during the write, waits for the next flush.
       if (partition.storage.lazyHardState === hardState)
         partition.storage.lazyHardState = undefined;
     }
   } catch (error) {
-    if (isKommanderError(error, 'DISK_FULL')) noteFull(host, error);
-    else failWriter(host, error);
+    if (isKommanderError(error, 'DISK_FULL')) noteFull(replicas, error);
+    else failWriter(replicas, error);
   } finally {
     writer.busySinceMs = undefined;
   }
-  resumeAfterWrite(host);
+  resumeAfterWrite(replicas);
 }
 
 /** Continues the work that waited for an idle disk. */
-function resumeAfterWrite(host: Host): void {
-  const { writer } = host;
-  for (const partition of writer.proposers) host.dirty.add(partition);
+function resumeAfterWrite(replicas: Replicas): void {
+  const { writer } = replicas;
+  for (const partition of writer.proposers) replicas.dirty.add(partition);
   if (writer.proposers.size > 0) writer.proposers.clear();
   wakeIdleWaits(writer);
-  host.loop.runTurn();
+  replicas.loop.runTurn();
 }
 
 /** Resolves when no write is running or queued. */
-export async function writerIdle(host: Host): Promise<void> {
-  while ((isWriterBusy(host) || host.writer.queue.length > 0) && host.state !== 'failed') {
+export async function writerIdle(replicas: Replicas): Promise<void> {
+  while (
+    (isWriterBusy(replicas) || replicas.writer.queue.length > 0) &&
+    replicas.node.state !== 'failed'
+  ) {
     await new Promise<void>((resolve) => {
-      host.writer.idleWaits.push(resolve);
-      startWrite(host);
+      replicas.writer.idleWaits.push(resolve);
+      startWrite(replicas);
     });
   }
 }
 
-async function write(host: Host, writes: readonly PartitionWrite[], sync: boolean): Promise<void> {
-  const { writer } = host;
+async function write(
+  replicas: Replicas,
+  writes: readonly PartitionWrite[],
+  sync: boolean,
+): Promise<void> {
+  const { writer } = replicas;
   const meta = new Map<string, Uint8Array | undefined>();
   const required = writer.meta.size > 0 ? [...writer.meta] : [];
   if (required.length > 0 || writer.lazyMeta.size > 0) {
@@ -233,57 +245,57 @@ async function write(host: Host, writes: readonly PartitionWrite[], sync: boolea
     writer.lazyMeta.clear();
     writer.meta.clear();
   }
-  const mark = writeMark(host.time, meta);
+  const mark = writeMark(replicas.time, meta);
   try {
-    await host.wal.write({ writes, meta, sync });
+    await replicas.wal.write({ writes, meta, sync });
   } catch (error) {
     writer.meta = new Map([...required, ...writer.meta]);
     throw error;
   }
-  noteMarkStored(host.time, meta);
+  noteMarkStored(replicas.time, meta);
   // Metadata alone does not count: peers would store each other's times for ever.
   if (!sync || writes.length === 0) return;
   writer.syncedAt = mark;
   writer.isSyncTold = false;
 }
 
-function complete(host: Host, requests: readonly StorageRequest[]): void {
+function complete(replicas: Replicas, requests: readonly StorageRequest[]): void {
   for (const request of requests) {
     try {
-      completeOne(host, request);
+      completeOne(replicas, request);
     } catch (error) {
       // The responses of the other requests are durable all the same.
-      host.loop.stopPartition(request.partition, error);
+      replicas.loop.stopPartition(request.partition, error);
     }
   }
 }
 
-function completeOne(host: Host, request: StorageRequest): void {
+function completeOne(replicas: Replicas, request: StorageRequest): void {
   const { partition, write, responses, snapshot } = request;
   partition.storage.requests -= 1;
   partition.storage.requestBytes -= request.bytes;
   if (write.base !== undefined) {
-    noteBaseStored(host, partition, write.base);
-    dropPassedDraft(host, partition);
-    endLoan(host, partition);
+    noteBaseStored(replicas, partition, write.base);
+    dropPassedDraft(replicas, partition);
+    endLoan(replicas, partition);
   }
   request.onDurable?.();
   if (partition.stopped !== undefined) return;
-  if (snapshot !== undefined) enqueueRestore(host, partition, snapshot);
-  for (const response of responses) deliver(host, partition, response);
-  if (write.base !== undefined) noteRangeStored(host, partition);
-  trimCache(host, partition);
-  markIfWorking(host, partition);
+  if (snapshot !== undefined) enqueueRestore(replicas, partition, snapshot);
+  for (const response of responses) deliver(replicas, partition, response);
+  if (write.base !== undefined) noteRangeStored(replicas, partition);
+  trimCache(replicas, partition);
+  markIfWorking(replicas, partition);
 }
 
-function deliver(host: Host, partition: Partition, response: Message): void {
+function deliver(replicas: Replicas, partition: Partition, response: Message): void {
   // The election timer starts when the vote is durable, so that a slow disk does not shorten the campaign.
   const isVote = response.type === 'requestVoteResponse' && !response.preVote && !response.rejected;
   if (isVote) restartElectionTimer(partition.raft);
   if (!('to' in response) || response.to === partition.raft.id) {
-    stepPartition(host, partition, response);
+    stepPartition(replicas, partition, response);
   } else {
-    sendMessage(host, partition, response);
+    sendMessage(replicas, partition, response);
   }
 }
 
@@ -293,11 +305,11 @@ function wakeIdleWaits(writer: StorageWriter): void {
   for (const wake of waits) wake();
 }
 
-function failWriter(host: Host, cause: unknown): void {
-  handOverAll(host);
+function failWriter(replicas: Replicas, cause: unknown): void {
+  handOverAll(replicas);
   const error = new KommanderError(
     'the log could not be written, and the node stopped taking part in the cluster; check the disk, then restart the node',
     { code: 'WAL_FAILED', cause },
   );
-  host.loop.failNode(error);
+  replicas.failNode(error);
 }

@@ -4,7 +4,8 @@
 import { lastTerm } from '../../../raft/log.ts';
 import { campaign, isCampaignDue } from '../../../raft/raft.ts';
 import { type RequestVote, Role } from '../../../raft/types.ts';
-import { type Host, isCrowded } from '../../host.ts';
+import { isCrowded } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard, markDirty } from '../turns.ts';
 
@@ -14,22 +15,22 @@ export const campaignsMax = 128;
 export const lonelyCampaignsMax = 8;
 
 /** Lets a partition whose election timeout is over wait for its turn. It needs no timer until then. */
-export function queueCampaign(host: Host, partition: Partition): void {
+export function queueCampaign(replicas: Replicas, partition: Partition): void {
   if (partition.quiet.isQueued) return;
   partition.quiet.isQueued = true;
-  host.campaigners.push(partition);
+  replicas.campaigners.push(partition);
 }
 
 /** The partitions that campaign in this tick: first of `wanted`, in which callers wait, then of the queue. */
-export function nextCampaigns(host: Host, wanted: Partition[]): Set<Partition> {
-  const links = [...host.links.values()];
+export function nextCampaigns(replicas: Replicas, wanted: Partition[]): Set<Partition> {
+  const links = [...replicas.links.values()];
   const isLonely = links.length > 0 && links.every(({ state }) => state === 'down');
-  const countMax = isLonely && isCrowded(host) ? lonelyCampaignsMax : campaignsMax;
+  const countMax = isLonely && isCrowded(replicas) ? lonelyCampaignsMax : campaignsMax;
   const next = new Set<Partition>();
-  for (const waiting of [wanted, host.campaigners]) {
+  for (const waiting of [wanted, replicas.campaigners]) {
     while (waiting.length > 0 && next.size < countMax) {
       const isRoom = next.size + waiting.length <= countMax;
-      for (const partition of isRoom ? waiting.splice(0) : [draw(host, waiting)]) {
+      for (const partition of isRoom ? waiting.splice(0) : [draw(replicas, waiting)]) {
         if (waiting !== wanted) partition.quiet.isQueued = false;
         // Another replica may have campaigned meanwhile.
         if (isCampaignDue(partition.raft)) next.add(partition);
@@ -43,17 +44,17 @@ export function nextCampaigns(host: Host, wanted: Partition[]): Set<Partition> {
  * Answers a request for a pre-vote that has crossed this replica's own by repeating the own one. Of two with equal logs, only
  * one does, and wins. @returns whether it did, and the request is to be dropped
  */
-export function tryOutbid(host: Host, partition: Partition, request: RequestVote): boolean {
-  if (!outranks(host, partition, request)) return false;
-  guard(host, partition, () => campaign(partition.raft));
-  markDirty(host, partition);
+export function tryOutbid(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
+  if (!outranks(replicas, partition, request)) return false;
+  guard(replicas, partition, () => campaign(partition.raft));
+  markDirty(replicas, partition);
   return true;
 }
 
-function outranks(host: Host, { id, raft }: Partition, request: RequestVote): boolean {
-  if (!isCrowded(host) || !request.preVote || raft.role !== Role.preCandidate) return false;
+function outranks(replicas: Replicas, { id, raft }: Partition, request: RequestVote): boolean {
+  if (!isCrowded(replicas) || !request.preVote || raft.role !== Role.preCandidate) return false;
   // A replica that cannot win must not block the other for ever.
-  if (2 * raft.electionElapsed >= host.settings.electionTicks) return false;
+  if (2 * raft.electionElapsed >= replicas.settings.electionTicks) return false;
   const { term, lastLogIndex, lastLogTerm, from } = request;
   const isEqual = lastLogIndex === raft.log.lastIndex && lastLogTerm === lastTerm(raft.log);
   return (
@@ -62,7 +63,7 @@ function outranks(host: Host, { id, raft }: Partition, request: RequestVote): bo
 }
 
 /** Takes one out. At random, or all nodes would campaign in the same partitions. */
-function draw({ random }: Host, partitions: Partition[]): Partition {
+function draw({ random }: Replicas, partitions: Partition[]): Partition {
   const at = random.below(partitions.length);
   const drawn = partitions[at] as Partition;
   partitions[at] = partitions.at(-1) as Partition;

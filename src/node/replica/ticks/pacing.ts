@@ -3,7 +3,7 @@
 // Raft these messages are late or lost, so safety does not depend on anything here.
 
 import type { AppendEntries, Heartbeat, PeerMessage } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
+import type { Replicas } from '../state/context.ts';
 import { newPace, type Pace } from '../state/pacing.ts';
 import type { Partition } from '../state/partition.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
@@ -20,46 +20,46 @@ const sparseHeartbeats = 5;
 
 /** Notes that the leader has appended proposals. @param isAwaited another node waits for one of them */
 export function noteAppended(
-  host: Host,
+  replicas: Replicas,
   partition: Partition,
   entryCount: number,
   isAwaited: boolean,
 ): void {
   partition.pace ??= newPace();
   const { pace } = partition;
-  const isClose = host.tickCount - pace.appendedAtTick <= streakGapTicks;
+  const isClose = replicas.node.tickCount - pace.appendedAtTick <= streakGapTicks;
   pace.streak =
     isClose && entryCount <= streakEntriesMax ? Math.min(pace.streak + 1, streakMin) : 1;
-  pace.appendedAtTick = host.tickCount;
+  pace.appendedAtTick = replicas.node.tickCount;
   if (isAwaited) pace.awaitedIndex = partition.raft.log.lastIndex;
   else if (pace.streak === streakMin) {
-    host.pacing.appendedInTurn = host.turnCount;
-    host.pacing.lastWriter = partition;
+    replicas.pacing.appendedInTurn = replicas.turnCount;
+    replicas.pacing.lastWriter = partition;
   }
 }
 
 /** Sends a message of a core now, later, or not at all. */
-export function sendPaced(host: Host, partition: Partition, message: PeerMessage): void {
+export function sendPaced(replicas: Replicas, partition: Partition, message: PeerMessage): void {
   if (message.type === 'appendEntries') {
-    if (tryHold(host, partition, message)) return;
+    if (tryHold(replicas, partition, message)) return;
   } else if (message.type === 'heartbeat') {
-    if (isSpared(host, partition, message)) return;
-  } else releaseNotices(host, partition);
-  sendMessage(host, partition, message);
+    if (isSpared(replicas, partition, message)) return;
+  } else releaseNotices(replicas, partition);
+  sendMessage(replicas, partition, message);
 }
 
-function tryHold(host: Host, partition: Partition, message: AppendEntries): boolean {
+function tryHold(replicas: Replicas, partition: Partition, message: AppendEntries): boolean {
   const { pace, raft } = partition;
   if (pace === undefined) return false;
-  if (pace.held.length === 0) pace.heldAtTick = host.tickCount;
+  if (pace.held.length === 0) pace.heldAtTick = replicas.node.tickCount;
   dropSuperseded(pace, message);
-  if (message.entries.length > 0 || pace.streak < streakMin || host.state !== 'running')
+  if (message.entries.length > 0 || pace.streak < streakMin || replicas.node.state !== 'running')
     return false;
   if (raft.log.appliedIndex < pace.awaitedIndex || !isFollowing(partition, message)) return false;
   pace.held.push(message);
-  if (!pace.isListed) host.pacing.holders.push(partition);
+  if (!pace.isListed) replicas.pacing.holders.push(partition);
   pace.isListed = true;
-  host.pacing.heldInTurn = host.turnCount;
+  replicas.pacing.heldInTurn = replicas.turnCount;
   return true;
 }
 
@@ -72,26 +72,27 @@ function dropSuperseded({ held }: Pace, { to }: AppendEntries): void {
 }
 
 /** The most ticks until a leader next asks a follower that it has not heard since its quorum check. */
-export function heartbeatGapTicks(host: Host): number {
-  return Math.max(1, sparsePeriod(host)) * host.settings.heartbeatTicks;
+export function heartbeatGapTicks(replicas: Replicas): number {
+  return Math.max(1, sparsePeriod(replicas)) * replicas.settings.heartbeatTicks;
 }
 
 /** Of so many heartbeats, a partition with writes sends one at most. 0: it sends all. */
-function sparsePeriod({ watched, settings }: Host): number {
+function sparsePeriod({ watched, settings }: Replicas): number {
   if (watched.size <= denseAwakeMax) return 0;
   return Math.floor(settings.electionTicks / sparseHeartbeats / settings.heartbeatTicks);
 }
 
-function isSpared(host: Host, partition: Partition, message: Heartbeat): boolean {
-  const period = sparsePeriod(host);
+function isSpared(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
+  const period = sparsePeriod(replicas);
   if (period === 0 || message.readRound !== undefined) return false;
   const { pace, raft } = partition;
   if (pace === undefined || !isFollowing(partition, message)) return false;
   // Partitions take turns, so that every tick has the same work.
-  const beat = Math.floor(host.tickCount / host.settings.heartbeatTicks) + partition.id;
+  const beat =
+    Math.floor(replicas.node.tickCount / replicas.settings.heartbeatTicks) + partition.id;
   if (beat % period !== 0) return true;
-  if (pace.beatAtTick !== host.tickCount) {
-    pace.beatAtTick = host.tickCount;
+  if (pace.beatAtTick !== replicas.node.tickCount) {
+    pace.beatAtTick = replicas.node.tickCount;
     pace.formerBeatIndex = pace.beatIndex;
     pace.beatIndex = raft.log.lastIndex;
   }
@@ -106,37 +107,37 @@ function isFollowing({ raft }: Partition, { to }: PeerMessage): boolean {
 }
 
 /** Sends the notices of a partition, for example because a follower reads. */
-export function releaseNotices(host: Host, partition: Partition): void {
+export function releaseNotices(replicas: Replicas, partition: Partition): void {
   const held = partition.pace?.held;
   if (held === undefined || held.length === 0) return;
-  for (const message of held.splice(0)) sendMessage(host, partition, message);
+  for (const message of held.splice(0)) sendMessage(replicas, partition, message);
 }
 
 /** Called at the end of a turn. Callers get one turn to write again; if none does, the node is idle. */
-export function releaseIfIdle(host: Host): void {
-  const { pacing } = host;
+export function releaseIfIdle(replicas: Replicas): void {
+  const { pacing } = replicas;
   if (pacing.holders.length === 0 || pacing.appendedInTurn > pacing.heldInTurn) return;
   // The callers of these entries are answered only in the next turn.
-  if (host.toApply.size > 0) pacing.heldInTurn = host.turnCount + 1;
-  if (pacing.heldInTurn >= host.turnCount) scheduleTurn(host);
-  else if (!isWriting(host)) releaseOlder(host, 0);
+  if (replicas.toApply.size > 0) pacing.heldInTurn = replicas.turnCount + 1;
+  if (pacing.heldInTurn >= replicas.turnCount) scheduleTurn(replicas);
+  else if (!isWriting(replicas)) releaseOlder(replicas, 0);
 }
 
-function isWriting({ writer, pacing: { lastWriter } }: Host): boolean {
+function isWriting({ writer, pacing: { lastWriter } }: Replicas): boolean {
   return writer.busySinceMs !== undefined || (lastWriter?.proposals.entries ?? 0) > 0;
 }
 
 /** Called at every tick. */
-export function releaseOverdue(host: Host): void {
-  if (host.pacing.holders.length === 0) return;
-  releaseOlder(host, heldTicksMax);
-  scheduleTurn(host);
+export function releaseOverdue(replicas: Replicas): void {
+  if (replicas.pacing.holders.length === 0) return;
+  releaseOlder(replicas, heldTicksMax);
+  scheduleTurn(replicas);
 }
 
-function releaseOlder(host: Host, ticks: number): void {
-  host.pacing.holders = host.pacing.holders.filter((partition) => {
+function releaseOlder(replicas: Replicas, ticks: number): void {
+  replicas.pacing.holders = replicas.pacing.holders.filter((partition) => {
     const pace = partition.pace as Pace;
-    if (host.tickCount - pace.heldAtTick >= ticks) releaseNotices(host, partition);
+    if (replicas.node.tickCount - pace.heldAtTick >= ticks) releaseNotices(replicas, partition);
     pace.isListed = pace.held.length > 0;
     return pace.isListed;
   });

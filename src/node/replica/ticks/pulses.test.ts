@@ -16,7 +16,7 @@ function follower() {
   const raft = stateOf(ledCluster(), 2);
   const partition = { id: 1, raft, quiet: newQuiet(), membership: {} } as Partition;
   const sent: PulseItem[] = [];
-  const parts: Partial<Record<keyof Host, unknown>> = {
+  const parts: object = {
     ...{ startedAt: 50, tickCount: 0, isTurnScheduled: true, watched: new Set(), links: new Map() },
     settings: { nodeId: 'b', electionTicks: 10, heartbeatTicks: 1 },
     partitions: new Map([[1, partition]]),
@@ -28,7 +28,7 @@ function follower() {
     outbox: { queue: (_peer: string, _lane: string, item: PulseItem) => sent.push(item) },
   };
   const host = parts as Host;
-  reviewLinks(host);
+  reviewLinks(host.replicas);
   return {
     host,
     partition,
@@ -40,10 +40,14 @@ function follower() {
     }),
     hear: (notices: readonly Notice[], fields: Partial<PulseItem> = {}) => {
       const pulse = { startedAt: 20, heardStartedAt: 50, receivedNumber: 0, ...fields };
-      handlePulse(host, 'a', { kind: 'pulse', bytes: encode(noticesCodec, notices), ...pulse });
+      handlePulse(host.replicas, 'a', {
+        kind: 'pulse',
+        bytes: encode(noticesCodec, notices),
+        ...pulse,
+      });
     },
     told: () => {
-      sendPulses(host);
+      sendPulses(host.replicas);
       return sent.splice(0).flatMap(({ bytes }) => decode(noticesCodec, bytes));
     },
   };
@@ -83,7 +87,7 @@ test('a replica that stops in its sleep says so, until that is confirmed', () =>
   const { host, partition, hear, asleep, told } = follower();
   hear([asleep(1)]);
   Object.assign(partition, { stopped: new Error('its log is damaged') });
-  reviewSleep(host, partition);
+  reviewSleep(host.replicas, partition);
   assert.deepEqual([...told(), ...told()], [awake(1), awake(1)]);
   hear([], { receivedNumber: 1 });
   assert.deepEqual(told(), []);

@@ -6,26 +6,27 @@ import type { LogPosition } from '../../../raft/log.ts';
 import { voteResult } from '../../../raft/quorum.ts';
 import { hasReady, type Raft, restartElectionTimer } from '../../../raft/raft.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
-import { type Host, isCrowded } from '../../host.ts';
+import { isCrowded } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import type { Link, Notice, Sleep } from '../state/quiet.ts';
 import { guard, watch } from '../turns.ts';
 
 /** Wakes a replica whose state has changed, or lets an idle leader fall asleep. Called before each tick of a watched one. */
-export function reviewSleep(host: Host, partition: Partition): void {
+export function reviewSleep(replicas: Replicas, partition: Partition): void {
   const { quiet, raft } = partition;
   if (quiet.sleep !== undefined) {
-    if (!canSleepOn(host, partition, quiet.sleep)) wake(host, partition);
+    if (!canSleepOn(replicas, partition, quiet.sleep)) wake(replicas, partition);
     return;
   }
-  if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(host))) return;
+  if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(replicas))) return;
   quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
   quiet.idleIndex = raft.log.lastIndex;
-  const { heartbeatTicks, electionTicks } = host.settings;
+  const { heartbeatTicks, electionTicks } = replicas.settings;
   const idleTicksMin =
-    isCrowded(host) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
+    isCrowded(replicas) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
   if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return;
-  const partners = sleepingFollowers(host, raft);
+  const partners = sleepingFollowers(replicas, raft);
   if (partners === undefined) return;
   const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };
   if (!isAt(partition, sleep)) return;
@@ -41,13 +42,13 @@ function isSteady({ pace }: Partition): boolean {
 }
 
 /** Gives a replica its ticks again. */
-export function wake(host: Host, partition: Partition): void {
+export function wake(replicas: Replicas, partition: Partition): void {
   const { quiet } = partition;
   if (quiet.sleep === undefined) return;
   for (const link of quiet.sleep.partners) notify(link, partition.id, undefined);
   quiet.sleep = undefined;
   quiet.idleTicks = 0;
-  watch(host, partition);
+  watch(replicas, partition);
 }
 
 /** Ends the sleep of one follower. The leader's next review lets it sleep on if the others are a quorum. */
@@ -58,19 +59,27 @@ export function dismissFollower({ id, quiet }: Partition, link: Link): void {
 }
 
 /** A partner that campaigns is awake, even if its notice has not arrived. Other candidates wake nobody. */
-export function noteCandidate(host: Host, partition: Partition, candidate: ReplicaId): void {
+export function noteCandidate(
+  replicas: Replicas,
+  partition: Partition,
+  candidate: ReplicaId,
+): void {
   const partners = partition.quiet.sleep?.partners ?? [];
-  if (partners.some(({ replicaId }) => replicaId === candidate)) wake(host, partition);
+  if (partners.some(({ replicaId }) => replicaId === candidate)) wake(replicas, partition);
 }
 
 /** Every notice ends the present sleep. A follower that cannot join the new one says so, which wakes its leader. */
-export function handleNotice(host: Host, link: Link, { partitionId, asleepAt }: Notice): void {
-  const partition = host.partitions.get(partitionId);
+export function handleNotice(
+  replicas: Replicas,
+  link: Link,
+  { partitionId, asleepAt }: Notice,
+): void {
+  const partition = replicas.partitions.get(partitionId);
   if (partition !== undefined) {
     // Its leader needs no answer, and would take one for the end of its next sleep.
     if (partition.quiet.sleep?.leader === link.replicaId) partition.quiet.sleep = undefined;
-    wake(host, partition);
-    watch(host, partition);
+    wake(replicas, partition);
+    watch(replicas, partition);
   }
   if (asleepAt === undefined) return;
   const { term, index } = asleepAt;
@@ -80,14 +89,14 @@ export function handleNotice(host: Host, link: Link, { partitionId, asleepAt }: 
     return;
   }
   // With its timer stopped at 0, it helps nobody to depose the leader.
-  guard(host, partition, () => restartElectionTimer(partition.raft));
+  guard(replicas, partition, () => restartElectionTimer(partition.raft));
   partition.quiet.sleep = sleep;
 }
 
-function canSleepOn(host: Host, partition: Partition, sleep: Sleep): boolean {
+function canSleepOn(replicas: Replicas, partition: Partition, sleep: Sleep): boolean {
   const { raft } = partition;
   if (!isAt(partition, sleep)) return false;
-  return raft.role !== Role.leader || sleepingFollowers(host, raft) !== undefined;
+  return raft.role !== Role.leader || sleepingFollowers(replicas, raft) !== undefined;
 }
 
 /** Whether the replica runs with this leader and term, and has committed a log that ends at this index. */
@@ -99,7 +108,7 @@ function isAt(partition: Partition, { leader, term, index }: Sleep): boolean {
 }
 
 /** The followers that a leader can sleep with: all but those that are down. Undefined while it needs its ticks. */
-function sleepingFollowers(host: Host, raft: Raft): Link[] | undefined {
+function sleepingFollowers(replicas: Replicas, raft: Raft): Link[] | undefined {
   const { log, confState } = raft;
   if (log.appliedIndex < log.lastIndex || confState.votersOutgoing.length > 0) return undefined;
   if (raft.transferee !== undefined || raft.reads.rounds.length > 0) return undefined;
@@ -108,7 +117,7 @@ function sleepingFollowers(host: Host, raft: Raft): Link[] | undefined {
   for (const [id, { state, matchIndex, isRecentlyActive }] of raft.progress) {
     if (id === raft.id) continue;
     // A replica without a link is that of a removed or readmitted node, which the leader has yet to replace.
-    const link = host.links.get(id);
+    const link = replicas.links.get(id);
     if (link?.state === 'down' && !isRecentlyActive && state !== 'snapshot') continue;
     if (link?.state !== 'up' || !isRecentlyActive) return undefined;
     if (state !== 'replicate' || matchIndex < log.lastIndex) return undefined;

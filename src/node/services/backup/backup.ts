@@ -6,13 +6,13 @@ import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { encodeSystemState } from '../../../cluster/system-state.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Host } from '../../host.ts';
 import { isHostStopped } from '../../replica/snapshots/snapshots.ts';
 import { nextTurn } from '../../replica/turns.ts';
 import { gapsOf } from '../../shared/formats/gaps.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
 import { machinePart } from '../../shared/formats/snapshot-descriptor.ts';
 import type { HeldCopy } from '../state/backup.ts';
+import type { Services } from '../state/context.ts';
 import { beginCut, type Cut, copyIn, dropSource, holdStates } from './cut.ts';
 import {
   type BackupPartition,
@@ -35,30 +35,30 @@ export const turnBytesMax = 1_048_576;
  * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, DISK_FULL, WAL_FAILED, WAL_CORRUPT, ABORTED
  */
 export async function* backUp(
-  host: Host,
+  services: Services,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Uint8Array, undefined> {
-  if (host.backups.isRunning) {
+  if (services.backups.isRunning) {
     throw new KommanderError(
       'a backup of this node is already running; try again when it has finished',
       {
         code: 'QUEUE_FULL',
-        details: { nodeId: host.settings.nodeId },
+        details: { nodeId: services.settings.nodeId },
       },
     );
   }
-  host.backups.isRunning = true;
+  services.backups.isRunning = true;
   try {
-    yield* streamOf(await beginCut({ host, signal }));
+    yield* streamOf(await beginCut({ services, signal }));
   } finally {
-    host.backups.isRunning = false;
+    services.backups.isRunning = false;
   }
 }
 
 async function* streamOf(cut: Cut): AsyncGenerator<Uint8Array, undefined> {
-  const { host } = cut;
+  const { services } = cut;
   // Every leader has answered, so this is not below the timestamp of any acknowledged entry.
-  const timestamp = host.hybridClock.now();
+  const timestamp = services.time.hybrid.now();
   try {
     // The receiver learns that the backup has begun before the snapshots are taken, which may take long.
     yield* frameOf(FrameKind.file, utf8Bytes(backupFileName(0, 'state')));
@@ -70,8 +70,8 @@ async function* streamOf(cut: Cut): AsyncGenerator<Uint8Array, undefined> {
       partitions.push(yield* contentOf(cut, partitionId, copy));
       dropSource(cut, partitionId);
     }
-    const clusterId = clusterIdOf(host.genesis);
-    const manifest = { clusterId, nodeId: host.settings.nodeId, timestamp, partitions };
+    const clusterId = clusterIdOf(services.cluster.genesis);
+    const manifest = { clusterId, nodeId: services.settings.nodeId, timestamp, partitions };
     yield* frameOf(FrameKind.manifest, encodeManifest(manifest));
   } finally {
     for (const partitionId of cut.sources.keys()) dropSource(cut, partitionId);
@@ -79,10 +79,10 @@ async function* streamOf(cut: Cut): AsyncGenerator<Uint8Array, undefined> {
 }
 
 /** A snapshot of partition 0 could have a later map than the one that the copies fit. */
-function systemCopy({ host, map, system: { index, term } }: Cut): Copy {
-  const bytes = encodeSystemState({ ...host.roster, map });
+function systemCopy({ services, map, system: { index, term } }: Cut): Copy {
+  const bytes = encodeSystemState({ ...services.cluster.roster, map });
   const parts = [{ name: machinePart, byteLength: bytes.byteLength }];
-  const timestamp = host.hybridClock.now();
+  const timestamp = services.time.hybrid.now();
   return {
     facts: { kind: 'state', index, term, timestamp, machineIndex: 0, parts },
     async *pieces() {
@@ -92,14 +92,14 @@ function systemCopy({ host, map, system: { index, term } }: Cut): Copy {
 }
 
 async function* contentOf(
-  { host, signal }: Cut,
+  { services, signal }: Cut,
   partition: PartitionId,
   copy: Copy,
 ): AsyncGenerator<Uint8Array, BackupPartition> {
   const hash = createHash('sha256');
   let byteLength = 0;
   let turnBytes = 0;
-  checkNotEnded(host, signal);
+  checkNotEnded(services, signal);
   for await (const { bytes } of copy.pieces(0)) {
     hash.update(bytes);
     byteLength += bytes.byteLength;
@@ -107,23 +107,23 @@ async function* contentOf(
     turnBytes += bytes.byteLength;
     if (turnBytes >= turnBytesMax) {
       turnBytes = 0;
-      await nextTurn(host);
+      await nextTurn(services.replicas);
     }
-    checkNotEnded(host, signal);
+    checkNotEnded(services, signal);
   }
   const { kind } = copy.facts;
   const file = backupFileName(partition, kind);
   const head = { kind, partition, file, byteLength, sha256: hash.digest('hex') };
-  const gaps = gapsOf(host.genesis.gaps, partition);
+  const gaps = gapsOf(services.cluster.genesis.gaps, partition);
   return { ...head, ...copy.facts, ...(gaps.length > 0 && { gaps }) };
 }
 
-function checkNotEnded(host: Host, signal: AbortSignal | undefined): void {
-  if (host.failure !== undefined) throw withoutEffect(host.failure);
-  if (isHostStopped(host)) {
+function checkNotEnded(services: Services, signal: AbortSignal | undefined): void {
+  if (services.node.failure !== undefined) throw withoutEffect(services.node.failure);
+  if (isHostStopped(services.replicas)) {
     throw new KommanderError('the node was closed during the backup', {
       code: 'NODE_CLOSED',
-      details: { nodeId: host.settings.nodeId },
+      details: { nodeId: services.settings.nodeId },
       mayHaveCommitted: false,
     });
   }

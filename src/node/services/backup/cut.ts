@@ -5,9 +5,10 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { backOff } from '../../control/map/adoption.ts';
-import { earlierMember, persistently, refreshMap } from '../../control/map/committing.ts';
-import { partitionOf } from '../../host.ts';
+import { persistently, refreshMap } from '../../control/map/committing.ts';
+import { earlierMember } from '../../peers/features.ts';
+import { backOff } from '../../peers/retry.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import type { HeldCopy } from '../state/backup.ts';
 import {
@@ -54,7 +55,8 @@ export function holdStates(cut: Cut): Promise<void> {
     await findSources(cut);
     const unheld = [...cut.sources.values()].filter(({ copy }) => copy === undefined);
     await forEach(cut, { ranges: unheld, countMax: snapshotsMax }, async (source) => {
-      if (!isCopiedAsLog(partitionOf(cut.host, source.partitionId))) await hold(cut, source);
+      if (!isCopiedAsLog(partitionOf(cut.services.replicas, source.partitionId)))
+        await hold(cut, source);
     });
   });
 }
@@ -85,7 +87,8 @@ async function complete(cut: Cut, round: () => Promise<void>): Promise<void> {
     const missingId = [...cut.map.entries.keys()].find((id) => !cut.sources.has(id));
     if (missingId === undefined) return;
     if (count === roundsMax) throw notCopied(missingId, 'it is still being split, merged or moved');
-    if (cut.host.map.version === version) await backOff(cut.host, stepLimits(cut), count);
+    if (cut.services.cluster.map.version === version)
+      await backOff(cut.services.peers, stepLimits(cut), count);
     Object.assign(cut, await readMap(cut));
     for (const [id, { rangeVersion }] of cut.sources) {
       if (cut.map.entries.get(id)?.rangeVersion !== rangeVersion) dropSource(cut, id);
@@ -94,15 +97,16 @@ async function complete(cut: Cut, round: () => Promise<void>): Promise<void> {
 }
 
 async function readMap(work: BackupWork): Promise<Pick<Cut, 'map' | 'system'>> {
-  const { host } = work;
+  const { services } = work;
   const system = await catchUp(work, { partitionId: 0, rangeVersion: 0 });
-  if (system.nodeId !== host.settings.nodeId) await refreshMap(host, stepLimits(work));
+  if (system.nodeId !== services.settings.nodeId)
+    await refreshMap(services.control, stepLimits(work));
   // Left out: the target of a split that has no keys yet, and the source of a merge that has none any more.
-  const entries = [...host.map.entries.values()].filter(
+  const entries = [...services.cluster.map.entries.values()].filter(
     ({ partitionId, range }) =>
-      range !== undefined || changeOf(host.map, partitionId) === undefined,
+      range !== undefined || changeOf(services.cluster.map, partitionId) === undefined,
   );
-  return { system, map: { ...host.map, ...indexed(entries), changes: [] } };
+  return { system, map: { ...services.cluster.map, ...indexed(entries), changes: [] } };
 }
 
 function findSources(cut: Cut): Promise<void> {
@@ -118,18 +122,19 @@ function findSources(cut: Cut): Promise<void> {
 const leaderMisses: ReadonlySet<string> = new Set(['NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE']);
 
 function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
-  const { host } = work;
+  const { services } = work;
   const attempt = async (): Promise<CaughtUp> => {
-    const mayBorrow = host.map.version > 0 || earlierMember(host) === undefined;
-    if (mayBorrow && !hasReplica(partitionOf(host, range.partitionId)))
+    const mayBorrow =
+      services.cluster.map.version > 0 || earlierMember(services.peers) === undefined;
+    if (mayBorrow && !hasReplica(partitionOf(services.replicas, range.partitionId)))
       return catchUpThere(work, range);
-    return { ...(await catchUpHere(work, range)), nodeId: host.settings.nodeId };
+    return { ...(await catchUpHere(work, range)), nodeId: services.settings.nodeId };
   };
-  return persistently(host, stepLimits(work), attempt, leaderMisses);
+  return persistently(services.control, stepLimits(work), attempt, leaderMisses);
 }
 
 async function hold(cut: Cut, source: Source): Promise<HeldCopy> {
-  const isHere = source.nodeId === cut.host.settings.nodeId;
+  const isHere = source.nodeId === cut.services.settings.nodeId;
   source.copy = await (isHere ? holdHere(cut, source) : holdThere(cut, source.nodeId, source));
   return source.copy;
 }

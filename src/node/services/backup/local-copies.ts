@@ -7,11 +7,11 @@ import { encodeRuns } from '../../../ports/run.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { LogIndex, Snapshot } from '../../../raft/types.ts';
-import { backOff } from '../../control/map/adoption.ts';
-import { type Host, partitionOf } from '../../host.ts';
+import { backOff } from '../../peers/retry.ts';
 import { checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
 import { readHere } from '../../replica/calls/requests.ts';
 import { isAtVersion, partitionMoved } from '../../replica/ranges/fence.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { pieceBytesMax } from '../../replica/snapshots/piece-buffers.ts';
 import { holdLog } from '../../replica/snapshots/retention.ts';
 import { submitSnapshotWait } from '../../replica/snapshots/snapshots.ts';
@@ -23,10 +23,11 @@ import type { ReadResult } from '../../shared/api/node.ts';
 import { decodeDescriptor, type NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
 import type { CopyPiece, HeldCopy } from '../state/backup.ts';
+import type { Services } from '../state/context.ts';
 
 /** On whose behalf something waits. */
 export interface BackupWork {
-  readonly host: Host;
+  readonly services: Services;
   readonly signal: AbortSignal | undefined;
 }
 
@@ -42,8 +43,8 @@ export interface WantedCopy extends VersionedRange {
 }
 
 /** The limits of one read or call. */
-export function stepLimits({ host, signal }: BackupWork): WaitLimits {
-  return { ...limitsOf(host, {}), signal };
+export function stepLimits({ services, signal }: BackupWork): WaitLimits {
+  return { ...limitsOf(services.replicas, {}), signal };
 }
 
 /** Waits until this node's replica has applied everything acknowledged so far. @throws as a read */
@@ -51,10 +52,15 @@ export function catchUpHere(
   work: BackupWork,
   { partitionId, rangeVersion }: VersionedRange,
 ): Promise<ReadResult> {
-  const { host } = work;
-  checkOpen(host);
+  const { services } = work;
+  checkOpen(services.replicas);
   const read = { ...stepLimits(work), consistency: 'linearizable', mayForward: true } as const;
-  return readHere(host, partitionOf(host, partitionId), read, rangeVersion);
+  return readHere(
+    services.replicas,
+    partitionOf(services.replicas, partitionId),
+    read,
+    rangeVersion,
+  );
 }
 
 export function isCopiedAsLog({ machine }: Partition): boolean {
@@ -63,20 +69,24 @@ export function isCopiedAsLog({ machine }: Partition): boolean {
 
 /** @throws PARTITION_MOVED, UNKNOWN_PARTITION the replica does not have what is wanted any more */
 export async function holdHere(work: BackupWork, wanted: WantedCopy): Promise<HeldCopy> {
-  const partition = partitionOf(work.host, wanted.partitionId);
+  const partition = partitionOf(work.services.replicas, wanted.partitionId);
   return (isCopiedAsLog(partition) ? holdEntries : holdState)(work, partition, wanted);
 }
 
-function checkHas(host: Host, partition: Partition, { rangeVersion, index }: WantedCopy): void {
+function checkHas(
+  services: Services,
+  partition: Partition,
+  { rangeVersion, index }: WantedCopy,
+): void {
   if (partition.stopped !== undefined) throw withoutEffect(partition.stopped);
-  checkOpen(host);
+  checkOpen(services.replicas);
   // After a restart, it may have applied less than it has told a peer.
   if (!isAtVersion(partition, rangeVersion) || partition.applying.lastApplied < index)
     throw partitionMoved(partition.id);
 }
 
 async function holdState(
-  { host, signal }: BackupWork,
+  { services, signal }: BackupWork,
   partition: Partition,
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
@@ -84,16 +94,20 @@ async function holdState(
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
   // The backup of another node goes first.
   for (let attempt = 0; partition.snapshots.wait?.wait.isSettled === false; attempt++)
-    await backOff(host, limits, attempt);
-  checkHas(host, partition, wanted);
+    await backOff(services.peers, limits, attempt);
+  checkHas(services, partition, wanted);
   const { index, term, data } = await waited<Snapshot>(limits, (wait) =>
-    submitSnapshotWait(host, partition, { wait, index: partition.applying.lastApplied }),
+    submitSnapshotWait(services.replicas, partition, {
+      wait,
+      index: partition.applying.lastApplied,
+    }),
   );
   const { stored, clock, machineIndex, parts, range = firstRangeState } = decodeDescriptor(data);
   const snapshot = must(stored, 'the snapshot of a state machine is stored');
   const release = (): void => {
     // The next start removes it.
-    if (host.state !== 'closed') releaseSnapshot(host, partition, snapshot.name);
+    if (services.node.state !== 'closed')
+      releaseSnapshot(services.replicas, partition, snapshot.name);
   };
   if (range.version !== wanted.rangeVersion) {
     release();
@@ -101,18 +115,18 @@ async function holdState(
   }
   return {
     facts: { kind: 'state', index, term, timestamp: clock, machineIndex, parts },
-    pieces: (start) => statePieces(host, partition, snapshot, start),
+    pieces: (start) => statePieces(services, partition, snapshot, start),
     release,
   };
 }
 
 async function* statePieces(
-  host: Host,
+  services: Services,
   partition: Partition,
   stored: NamedSnapshot,
   offset: number,
 ): AsyncGenerator<CopyPiece> {
-  const reader = await openStored(host, partition, stored);
+  const reader = await openStored(services.replicas, partition, stored);
   try {
     let end = offset;
     for await (const bytes of storedData(reader, {
@@ -132,23 +146,23 @@ async function holdEntries(
   partition: Partition,
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
-  const { host } = work;
+  const { services } = work;
   const { id: partitionId, raft, applying } = partition;
   // A snapshot from the leader has replaced the log but is not restored yet: wait for the state machine.
   while (applying.lastApplied < raft.log.compactedIndex) await catchUpHere(work, wanted);
-  checkHas(host, partition, wanted);
+  checkHas(services, partition, wanted);
   const { lastApplied: index } = applying;
   const { compactedIndex: baseIndex, compactedTerm: baseTerm } = raft.log;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
-  const hold = holdLog(host, partition, { fromIndex: baseIndex + 1, owner: 'backup' });
+  const hold = holdLog(services.replicas, partition, { fromIndex: baseIndex + 1, owner: 'backup' });
   return {
-    facts: { kind: 'log', index, term, timestamp: host.hybridClock.now(), baseIndex, baseTerm },
+    facts: { kind: 'log', index, term, timestamp: services.time.hybrid.now(), baseIndex, baseTerm },
     async *pieces(start) {
       for (let end = start; baseIndex + end < index; ) {
-        if (!host.partitions.has(partitionId) || raft.log.compactedIndex > baseIndex)
+        if (!services.replicas.partitions.has(partitionId) || raft.log.compactedIndex > baseIndex)
           throw notCopied(partitionId, 'its log was removed or replaced meanwhile');
         const range = { partitionId, fromIndex: baseIndex + end + 1, endIndex: index + 1 };
-        const entries = await host.wal.read({ ...range, bytesMax: pieceBytesMax });
+        const entries = await services.replicas.wal.read({ ...range, bytesMax: pieceBytesMax });
         end += entries.length;
         yield { bytes: Buffer.concat([...encodeRuns(entries)]), end };
       }

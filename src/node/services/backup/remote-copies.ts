@@ -14,21 +14,18 @@ import {
 import { FreeKommanderError, isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { backOff } from '../../control/map/adoption.ts';
 import { persistently } from '../../control/map/committing.ts';
 import { roundTripLimits } from '../../control/members/leader-calls.ts';
-import { type Host, partitionOf } from '../../host.ts';
-import {
-  callLeader,
-  callPeer,
-  ledPartition,
-  type PeerCall,
-  type Topic,
-} from '../../peers/calls.ts';
+import type { PeerCall, Topic } from '../../peers/calls.ts';
+import { callPeer } from '../../peers/calls.ts';
+import { backOff } from '../../peers/retry.ts';
 import { limitsOf } from '../../replica/calls/arguments.ts';
+import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
 import type { SnapshotPart } from '../../shared/formats/snapshot-descriptor.ts';
 import type { CopyFacts, CopyPiece, HeldCopy, Loan } from '../state/backup.ts';
+import type { Services } from '../state/context.ts';
 import {
   type BackupWork,
   catchUpHere,
@@ -55,10 +52,14 @@ interface LoanName {
 
 /** Finds the leader. @throws NO_LEADER, PEER_UNAVAILABLE, and as a read */
 export function catchUpThere(work: BackupWork, request: VersionedRange): Promise<CaughtUp> {
-  const { host } = work;
-  const limits = roundTripLimits({ host, limits: stepLimits(work) });
+  const { services } = work;
+  const limits = roundTripLimits({ control: services.control, limits: stepLimits(work) });
   const call = { topic: catchUpTopic, request, limits };
-  return callLeader(host, partitionOf(host, request.partitionId), call).catch(throwWithoutEffect);
+  return callLeader(
+    services.replicas,
+    partitionOf(services.replicas, request.partitionId),
+    call,
+  ).catch(throwWithoutEffect);
 }
 
 /** Waits for the copy as long as `peer` answers. @throws PEER_UNAVAILABLE, and as `holdHere` */
@@ -67,9 +68,9 @@ export async function holdThere(
   peer: NodeId,
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
-  const { host } = work;
-  const name = { partitionId: wanted.partitionId, loanId: host.nextRequestId++ };
-  const release = keepRenewing(host, peer, name);
+  const { services } = work;
+  const name = { partitionId: wanted.partitionId, loanId: services.node.nextRequestId++ };
+  const release = keepRenewing(services, peer, name);
   async function* pieces(first: number): AsyncGenerator<CopyPiece> {
     for (let start = first; ; ) {
       const piece = await ask(work, peer, { topic: pieceTopic, request: { ...name, start } });
@@ -82,7 +83,7 @@ export async function holdThere(
     for (let attempt = 0; ; attempt++) {
       const facts = await ask(work, peer, { topic: holdTopic, request: { ...wanted, ...name } });
       if (facts !== undefined) return { facts, pieces, release };
-      await backOff(host, stepLimits(work), attempt);
+      await backOff(services.peers, stepLimits(work), attempt);
     }
   } catch (error) {
     release();
@@ -91,16 +92,20 @@ export async function holdThere(
 }
 
 /** @returns the function that ends the loan */
-function keepRenewing(host: Host, peer: NodeId, request: LoanName): () => void {
-  const { clock, tickMs, electionTicks } = host.settings;
+function keepRenewing(services: Services, peer: NodeId, request: LoanName): () => void {
+  const { clock, tickMs, electionTicks } = services.settings;
   const tell = (topic: Topic<LoanName, void>): void => {
-    callPeer(host, peer, { topic, request, limits: limitsOf(host, {}) }).catch((error: unknown) => {
-      host.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
+    callPeer(services.peers, peer, {
+      topic,
+      request,
+      limits: limitsOf(services.replicas, {}),
+    }).catch((error: unknown) => {
+      services.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
     });
   };
   const pauseMs = renewalRounds * electionTicks * tickMs;
   const renew = (): void => {
-    if (host.state !== 'running') return;
+    if (services.node.state !== 'running') return;
     tell(renewTopic);
     timer = clock.setTimer(pauseMs, renew);
   };
@@ -119,13 +124,14 @@ function ask<Request, Response>(
   peer: NodeId,
   call: Omit<PeerCall<Request, Response>, 'limits'>,
 ): Promise<Response> {
-  const { host } = work;
+  const { services } = work;
   const limits = stepLimits(work);
   const attempt = (): Promise<Response> =>
-    callPeer(host, peer, { ...call, limits: roundTripLimits({ host, limits }) }).catch(
-      throwWithoutEffect,
-    );
-  return persistently(host, limits, attempt, unanswered).catch((error: unknown) => {
+    callPeer(services.peers, peer, {
+      ...call,
+      limits: roundTripLimits({ control: services.control, limits }),
+    }).catch(throwWithoutEffect);
+  return persistently(services.control, limits, attempt, unanswered).catch((error: unknown) => {
     if (!isKommanderError(error) || !diskErrors.has(error.code)) throw error;
     const { code, details, message } = error;
     throw new FreeKommanderError(`on node "${peer}": ${message}`, {
@@ -144,19 +150,19 @@ const loanName = { partitionId: whole, loanId: whole };
 const place = { index: whole, term: whole, timestamp: whole };
 const parts = list(record<SnapshotPart>({ name: text, byteLength: whole }), 64);
 
-const catchUpTopic: Topic<VersionedRange, CaughtUp> = {
+const catchUpTopic: Topic<VersionedRange, CaughtUp, Services> = {
   name: 'backup-catch-up',
   request: record<VersionedRange>({ partitionId: whole, rangeVersion: whole }),
   response: record<CaughtUp>({ nodeId: text, index: whole, term: whole }),
-  async answer(host, range) {
-    ledPartition(host, range.partitionId);
-    const position = await catchUpHere({ host, signal: undefined }, range);
-    return { ...position, nodeId: host.settings.nodeId };
+  async answer(services, range) {
+    ledPartition(services.replicas, range.partitionId);
+    const position = await catchUpHere({ services, signal: undefined }, range);
+    return { ...position, nodeId: services.settings.nodeId };
   },
 };
 
 /** The response is undefined until the copy is held. */
-const holdTopic: Topic<LoanName & WantedCopy, CopyFacts | undefined> = {
+const holdTopic: Topic<LoanName & WantedCopy, CopyFacts | undefined, Services> = {
   name: 'backup-hold',
   request: record<LoanName & WantedCopy>({ ...loanName, rangeVersion: whole, index: whole }),
   response: optional(
@@ -165,45 +171,45 @@ const holdTopic: Topic<LoanName & WantedCopy, CopyFacts | undefined> = {
       log: { ...place, baseIndex: whole, baseTerm: whole },
     }),
   ),
-  answer(host, request, from) {
-    const { id } = partitionOf(host, request.partitionId);
-    const formerId = host.backups.loans.get(`${id} ${from}`)?.loanId ?? 0;
-    if (formerId < request.loanId) void lend(host, from, request);
-    const { outcome } = renewedLoan(host, from, request);
+  answer(services, request, from) {
+    const { id } = partitionOf(services.replicas, request.partitionId);
+    const formerId = services.backups.loans.get(`${id} ${from}`)?.loanId ?? 0;
+    if (formerId < request.loanId) void lend(services, from, request);
+    const { outcome } = renewedLoan(services, from, request);
     if (outcome?.status === 'rejected') throw outcome.reason;
     return outcome?.value.facts;
   },
 };
 
 /** The response is undefined after the last piece. */
-const pieceTopic: Topic<LoanName & { readonly start: number }, CopyPiece | undefined> = {
+const pieceTopic: Topic<LoanName & { readonly start: number }, CopyPiece | undefined, Services> = {
   name: 'backup-piece',
   request: record({ ...loanName, start: whole }),
   response: optional(record<CopyPiece>({ end: whole, bytes: block })),
-  async answer(host, request, from) {
-    const { outcome } = renewedLoan(host, from, request);
-    if (outcome?.status !== 'fulfilled') throw notHeld(host, request);
+  async answer(services, request, from) {
+    const { outcome } = renewedLoan(services, from, request);
+    if (outcome?.status !== 'fulfilled') throw notHeld(services, request);
     for await (const piece of outcome.value.pieces(request.start)) return piece;
     return undefined;
   },
 };
 
-const renewTopic: Topic<LoanName, void> = {
+const renewTopic: Topic<LoanName, void, Services> = {
   name: 'backup-renew',
   request: record<LoanName>(loanName),
   response: nothing,
-  answer(host, name, from) {
-    renewedLoan(host, from, name);
+  answer(services, name, from) {
+    renewedLoan(services, from, name);
   },
 };
 
-const releaseTopic: Topic<LoanName, void> = {
+const releaseTopic: Topic<LoanName, void, Services> = {
   ...renewTopic,
   name: 'backup-release',
-  answer: (host, name, from) => endLoan(host, from, name),
+  answer: (services, name, from) => endLoan(services, from, name),
 };
 
-export const backupTopics: readonly Topic<unknown, unknown>[] = [
+export const backupTopics: readonly Topic<unknown, unknown, Services>[] = [
   catchUpTopic,
   holdTopic,
   pieceTopic,
@@ -212,9 +218,13 @@ export const backupTopics: readonly Topic<unknown, unknown>[] = [
 ];
 
 /** Never rejects: the loan keeps the error for its borrower. */
-async function lend(host: Host, peer: NodeId, request: LoanName & WantedCopy): Promise<void> {
+async function lend(
+  services: Services,
+  peer: NodeId,
+  request: LoanName & WantedCopy,
+): Promise<void> {
   const { partitionId, loanId } = request;
-  endLoan(host, peer, request);
+  endLoan(services, peer, request);
   const loan: Loan = {
     loanId,
     ended: new AbortController(),
@@ -222,24 +232,24 @@ async function lend(host: Host, peer: NodeId, request: LoanName & WantedCopy): P
     outcome: undefined,
   };
   const { signal } = loan.ended;
-  host.backups.loans.set(`${partitionId} ${peer}`, loan);
-  [loan.outcome] = await Promise.allSettled([holdHere({ host, signal }, request)]);
+  services.backups.loans.set(`${partitionId} ${peer}`, loan);
+  [loan.outcome] = await Promise.allSettled([holdHere({ services, signal }, request)]);
   if (signal.aborted && loan.outcome.status === 'fulfilled') loan.outcome.value.release();
 }
 
-function renewedLoan(host: Host, peer: NodeId, name: LoanName): Loan {
-  const { clock, tickMs, electionTicks } = host.settings;
-  const loan = host.backups.loans.get(`${name.partitionId} ${peer}`);
-  if (loan?.loanId !== name.loanId) throw notHeld(host, name);
+function renewedLoan(services: Services, peer: NodeId, name: LoanName): Loan {
+  const { clock, tickMs, electionTicks } = services.settings;
+  const loan = services.backups.loans.get(`${name.partitionId} ${peer}`);
+  if (loan?.loanId !== name.loanId) throw notHeld(services, name);
   loan.expiry?.cancel();
   loan.expiry = clock.setTimer(loanRounds * electionTicks * tickMs, () =>
-    endLoan(host, peer, name),
+    endLoan(services, peer, name),
   );
   return loan;
 }
 
 /** Ends this loan, or an earlier one of the same partition. */
-function endLoan({ backups: { loans } }: Host, peer: NodeId, name: LoanName): void {
+function endLoan({ backups: { loans } }: Services, peer: NodeId, name: LoanName): void {
   const key = `${name.partitionId} ${peer}` as const;
   const loan = loans.get(key);
   if (loan === undefined || loan.loanId > name.loanId) return;
@@ -249,7 +259,7 @@ function endLoan({ backups: { loans } }: Host, peer: NodeId, name: LoanName): vo
   if (loan.outcome?.status === 'fulfilled') loan.outcome.value.release();
 }
 
-function notHeld({ settings }: Host, { partitionId }: LoanName): Error {
+function notHeld({ settings }: Services, { partitionId }: LoanName): Error {
   return notCopied(
     partitionId,
     `"${settings.nodeId}" has dropped its copy, after a restart or a long silence`,

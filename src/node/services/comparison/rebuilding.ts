@@ -8,17 +8,18 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { handLeadershipOver } from '../../closing.ts';
 import { persistently } from '../../control/map/committing.ts';
-import { type Host, isLeading, partitionOf } from '../../host.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
 import { restoreApplied } from '../../replica/apply/applier.ts';
 import { addPause, cancelPause } from '../../replica/apply/pauses.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import { restMs } from '../../replica/calls/remote.ts';
 import { checkServing, notOffered } from '../../replica/calls/requests.ts';
 import { replicaNodes } from '../../replica/comparison/verdicts.ts';
+import { handLeadershipOver } from '../../replica/leadership/handing-over.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { isLending } from '../../replica/ranges/loans.ts';
+import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { useSnapshot } from '../../replica/snapshots/snapshots.ts';
 import { discarded, holdSnapshot, releaseSnapshot } from '../../replica/snapshots/stored.ts';
 import { comparisonsOf } from '../../replica/state/comparison.ts';
@@ -35,7 +36,7 @@ import {
 } from '../../shared/formats/snapshot-descriptor.ts';
 import { waited } from '../../shared/wait.ts';
 import { holdThere } from '../backup/remote-copies.ts';
-import { restMs } from '../routing/remote.ts';
+import type { Services } from '../state/context.ts';
 import { verifyOne } from './verifying.ts';
 
 /** The default time: the state may have many gigabytes. */
@@ -52,7 +53,7 @@ interface RebuildRequest {
 }
 
 interface Work {
-  readonly host: Host;
+  readonly services: Services;
   readonly partition: Partition;
   readonly from: NodeId;
   /** Aborts when the time is over. */
@@ -67,24 +68,29 @@ interface Copy extends SnapshotDescriptor {
 
 /** `rebuild` of a node. */
 export async function rebuild(
-  host: Host,
+  services: Services,
   partitionId: PartitionId,
   given: RebuildOptions,
 ): Promise<Comparison> {
   const { nodeId, from, ...options } = checkedOptions(given);
-  checkOpen(host);
-  if (partitionOf(host, partitionId).id === 0)
+  checkOpen(services.replicas);
+  if (partitionOf(services.replicas, partitionId).id === 0)
     throw badArgument('partitionId', 'partition 0 has no state of the application');
-  const [target, source] = [memberIn(host, 'nodeId', nodeId), memberIn(host, 'from', from)];
+  const [target, source] = [memberIn(services, 'nodeId', nodeId), memberIn(services, 'from', from)];
   if (target === source) throw badArgument('from', 'it is the node that is to be rebuilt');
-  const limits = limitsOf(host, options, rebuildMsMax);
+  const limits = limitsOf(services.replicas, options, rebuildMsMax);
   for (let isRenewing = false; ; isRenewing = true) {
-    const request = { partitionId, from: source, timeoutMs: restMs(host, limits), isRenewing };
-    const copying = callPeer(host, target, { topic: rebuildTopic, request, limits });
+    const request = {
+      partitionId,
+      from: source,
+      timeoutMs: restMs(services.replicas, limits),
+      isRenewing,
+    };
+    const copying = callPeer(services.peers, target, { topic: rebuildTopic, request, limits });
     const copiedIndex = await copying.catch((error: unknown) => {
       throw isUnknownCall(error) ? upgradeNeeded(target) : error;
     });
-    const comparison = await verifyOne(host, partitionId, options);
+    const comparison = await verifyOne(services, partitionId, options);
     const { index, groups } = comparison;
     const isApart =
       groups.filter((group) => group.includes(target) || group.includes(source)).length > 1;
@@ -100,7 +106,7 @@ function upgradeNeeded(peer: NodeId): KommanderError {
   );
 }
 
-function memberIn({ replicaIds }: Host, argument: string, nodeId: unknown): NodeId {
+function memberIn({ peers: { replicaIds } }: Services, argument: string, nodeId: unknown): NodeId {
   if (typeof nodeId !== 'string') throw badArgument(argument, nodeId);
   if (replicaIds.has(nodeId)) return nodeId;
   throw new KommanderError(
@@ -110,7 +116,7 @@ function memberIn({ replicaIds }: Host, argument: string, nodeId: unknown): Node
 }
 
 /** The response is the index of the copy. */
-export const rebuildTopic: Topic<RebuildRequest, LogIndex> = {
+export const rebuildTopic: Topic<RebuildRequest, LogIndex, Services> = {
   name: 'comparison.rebuild',
   request: record<RebuildRequest>({
     partitionId: whole,
@@ -119,16 +125,16 @@ export const rebuildTopic: Topic<RebuildRequest, LogIndex> = {
     isRenewing: flag,
   }),
   response: whole,
-  async answer(host, { partitionId, from, timeoutMs, isRenewing }) {
-    const partition = partitionOf(host, partitionId);
-    const known = comparisonsOf(host.comparisons, partitionId);
+  async answer(services, { partitionId, from, timeoutMs, isRenewing }) {
+    const partition = partitionOf(services.replicas, partitionId);
+    const known = comparisonsOf(services.replicas.comparisons, partitionId);
     if (known.isRebuilding) throw busy(partition, 'it is being rebuilt already');
-    checkRebuildable(host, partition, from);
+    checkRebuildable(services, partition, from);
     const ending = new AbortController();
-    const timer = host.settings.clock.setTimer(timeoutMs, () => ending.abort());
+    const timer = services.settings.clock.setTimer(timeoutMs, () => ending.abort());
     known.isRebuilding = true;
     try {
-      const work = { host, partition, from, signal: ending.signal };
+      const work = { services, partition, from, signal: ending.signal };
       if (isRenewing) await writeCheckpoint(work);
       return await rebuildHere(work);
     } finally {
@@ -138,24 +144,27 @@ export const rebuildTopic: Topic<RebuildRequest, LogIndex> = {
   },
 };
 
-function checkRebuildable(host: Host, partition: Partition, from: NodeId): void {
+function checkRebuildable(services: Services, partition: Partition, from: NodeId): void {
   const { id: partitionId, machine } = partition;
-  checkOpen(host);
-  checkServing(host, partition);
+  checkOpen(services.replicas);
+  checkServing(services.replicas, partition);
   if (machine?.snapshot === undefined) throw notOffered(partitionId, 'rebuilds', 'snapshot');
-  const members = replicaNodes(host, partition);
+  const members = replicaNodes(services.replicas, partition);
   if (!members.includes(from))
     throw new KommanderError(
       `"${from}" has no replica of partition ${partitionId}; its replicas are on ${members.join(', ')}`,
       { code: 'NO_REPLICA', details: { partitionId, members } },
     );
-  if (changeOf(host.map, partitionId) !== undefined || isLending(host, partition))
+  if (
+    changeOf(services.cluster.map, partitionId) !== undefined ||
+    isLending(services.replicas, partition)
+  )
     throw busy(partition, 'it is being split or merged');
 }
 
-async function writeCheckpoint({ host, partition, signal }: Work): Promise<void> {
-  await waited<CommitResult>(limitsOf(host, { signal }), (wait) =>
-    submitProposal(host, partition, checkpointProposal(wait, true)),
+async function writeCheckpoint({ services, partition, signal }: Work): Promise<void> {
+  await waited<CommitResult>(limitsOf(services.replicas, { signal }), (wait) =>
+    submitProposal(services.replicas, partition, checkpointProposal(wait, true)),
   ).catch((error: unknown) => {
     if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
     throw busy(partition, `no checkpoint was written (${error.message})`);
@@ -164,8 +173,8 @@ async function writeCheckpoint({ host, partition, signal }: Work): Promise<void>
 
 /** @returns the index of the copy */
 async function rebuildHere(work: Work): Promise<LogIndex> {
-  const { host, partition, from } = work;
-  await handLeadershipOver(host, [partition]);
+  const { services, partition, from } = work;
+  await handLeadershipOver(services.replicas, [partition]);
   checkFollowing(work);
   let replacing: Promise<void> | undefined;
   let copiedIndex = 0;
@@ -175,18 +184,18 @@ async function rebuildHere(work: Work): Promise<LogIndex> {
     copiedIndex = copy.index;
     // The second pause is in place before the first one ends.
     replacing = pausedAt(work, copy.index, () => replaceState(work, copy)).finally(() =>
-      releaseSnapshot(host, partition, copy.stored?.name),
+      releaseSnapshot(services.replicas, partition, copy.stored?.name),
     );
   });
   await replacing;
   const fields = { partitionId: partition.id, from };
-  host.observe({ level: 'warn', name: 'replica-rebuilt', fields });
+  services.observe({ level: 'warn', name: 'replica-rebuilt', fields });
   return copiedIndex;
 }
 
 /** A leader has judged writes that are not applied yet by its ledger, which the snapshot replaces too. */
-function checkFollowing({ host, partition }: Work): void {
-  if (!isLeading(host, partition)) return;
+function checkFollowing({ services, partition }: Work): void {
+  if (!isLeading(services.replicas, partition)) return;
   const reason =
     partition.raft.confState.voters.length === 1
       ? 'the replica leads as the only voter, so another one must become a voter first'
@@ -196,7 +205,7 @@ function checkFollowing({ host, partition }: Work): void {
 
 /** Calls `use` while the replica stands at `index`. Once that has begun, it is awaited whatever the time. */
 function pausedAt(work: Work, index: LogIndex, use: () => Promise<void>): Promise<void> {
-  const { host, partition, signal } = work;
+  const { services, partition, signal } = work;
   let using: Promise<void> | undefined;
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal };
   const pause = { index, run: async () => {}, miss: () => {} };
@@ -207,26 +216,31 @@ function pausedAt(work: Work, index: LogIndex, use: () => Promise<void>): Promis
       wait.succeed();
       await Promise.allSettled([using]);
     };
-    addPause(host, partition, pause);
+    addPause(services.replicas, partition, pause);
   })
     .finally(() => cancelPause(partition.applying, pause))
     .then(() => using);
 }
 
-async function copyState({ host, partition, from, signal }: Work): Promise<Copy> {
+async function copyState({ services, partition, from, signal }: Work): Promise<Copy> {
   const { id: partitionId, applying, ranging } = partition;
   const wanted = {
     partitionId,
     rangeVersion: ranging.applied.version,
     index: applying.lastApplied,
   };
-  const hold = (): ReturnType<typeof holdThere> => holdThere({ host, signal }, from, wanted);
-  const held = await persistently(host, limitsOf(host, { signal }), hold, behind);
+  const hold = (): ReturnType<typeof holdThere> => holdThere({ services, signal }, from, wanted);
+  const held = await persistently(
+    services.control,
+    limitsOf(services.replicas, { signal }),
+    hold,
+    behind,
+  );
   try {
     const { facts } = held;
     if (facts.kind !== 'state') throw notOffered(partitionId, 'rebuilds', 'snapshot');
-    const name = rebuiltName(partitionId, facts, host.nextRequestId++);
-    const writer = await host.wal.snapshots.create(name);
+    const name = rebuiltName(partitionId, facts, services.node.nextRequestId++);
+    const writer = await services.replicas.wal.snapshots.create(name);
     try {
       for await (const { bytes } of held.pieces(0)) await writer.append(bytes);
       const stored = { name, ...(await writer.finish()) };
@@ -234,7 +248,7 @@ async function copyState({ host, partition, from, signal }: Work): Promise<Copy>
       holdSnapshot(partition, name);
       return { ...facts, stored, clock: facts.timestamp, range: ranging.applied };
     } catch (error) {
-      await discarded(host, writer.discard());
+      await discarded(services.replicas, writer.discard());
       throw error;
     }
   } finally {
@@ -244,10 +258,10 @@ async function copyState({ host, partition, from, signal }: Work): Promise<Copy>
 
 /** The base is durable before the old state is dropped, so a crash leaves one of the two states whole. */
 async function replaceState(work: Work, copy: Copy): Promise<void> {
-  const { host, partition, from } = work;
+  const { services, partition, from } = work;
   const { index, term } = copy;
   await partition.snapshots.taking;
-  checkRebuildable(host, partition, from);
+  checkRebuildable(services, partition, from);
   checkFollowing(work);
   if (partition.ranging.applied.version !== copy.range?.version)
     throw busy(partition, 'it was split or merged meanwhile');
@@ -255,11 +269,11 @@ async function replaceState(work: Work, copy: Copy): Promise<void> {
     throw busy(partition, 'a snapshot has replaced its log meanwhile');
   const { confState } = partition.raft;
   const snapshot = { index, term, confState, data: encodeDescriptor(copy) };
-  useSnapshot(host, partition, snapshot);
-  await enqueueCommit(host, partition);
+  useSnapshot(services.replicas, partition, snapshot);
+  await enqueueCommit(services.replicas, partition);
   holdSnapshot(partition, copy.stored?.name);
-  await restoreApplied(host, partition, snapshot).catch((error: unknown) => {
-    host.loop.stopPartition(partition, error);
+  await restoreApplied(services.replicas, partition, snapshot).catch((error: unknown) => {
+    services.replicas.loop.stopPartition(partition, error);
     throw error;
   });
 }

@@ -1,25 +1,26 @@
 // Logs and counts the bugs that a typed machine's `apply` has shown, and remembers the last one of each partition.
 
-import { type Host, nowMs } from '../../host.ts';
-import { observeMassEvent } from '../../shared/mass-events.ts';
+import type { ApplyBug } from '../../../typed/instance.ts';
+import { observeMassEvent } from '../../replica/mass-events.ts';
+import { nowMs } from '../../shared/context.ts';
 import { messageText } from '../../shared/wording.ts';
-import type { ApplyBug } from '../typed/instance.ts';
+import type { Services } from '../state/context.ts';
 
 /** Every command may meet the same bug. In this time, a partition logs so many different ones, each once. */
 export const bugLogLimits = { periodMs: 10_000, messagesMax: 8 } as const;
 
-export function noteBug(host: Host, { partitionId, index, error }: ApplyBug): void {
-  const { bugs } = host.history;
-  const atMs = nowMs(host);
+export function noteBug(services: Services, { partitionId, index, error }: ApplyBug): void {
+  const { bugs } = services.history;
+  const atMs = nowMs(services);
   const message = messageText(`${error.name}: ${error.message}`);
   const before = bugs.get(partitionId);
   const count = (before?.count ?? 0) + 1;
   const isInPeriod = before !== undefined && atMs - before.logged.sinceMs < bugLogLimits.periodMs;
   const logged = isInPeriod ? before.logged : { sinceMs: atMs, messages: new Set<string>() };
   bugs.set(partitionId, { count, index, message, atMs, logged });
-  host.meters.applyBugs += 1;
+  services.meters.applyBugs += 1;
   if (logged.messages.has(message) || logged.messages.size >= bugLogLimits.messagesMax) return;
   logged.messages.add(message);
   const fields = { partitionId, index, count, error, stack: error.stack };
-  observeMassEvent(host, { level: 'error', name: 'apply-bug', fields });
+  observeMassEvent(services.replicas, { level: 'error', name: 'apply-bug', fields });
 }

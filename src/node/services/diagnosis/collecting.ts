@@ -5,17 +5,19 @@ import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { readPeerClocks } from '../../control/time/peer-clocks.ts';
-import type { Host } from '../../host.ts';
 import { inquiryObstacle, tryInquire } from '../../peers/inquiries.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/api/diagnosis.ts';
+import type { Services } from '../state/context.ts';
 import type { Facts } from './facts.ts';
 import { nodeReport } from './node-report.ts';
 import { reportedPartitionsMax, stateReport, stateTopic } from './state-report.ts';
 import { nodeTopic, pagePartitionsMax, replicaReports, replicasTopic } from './topics.ts';
 
 /** @param partitionId undefined: all partitions */
-export async function collectFacts(host: Host, partitionId?: PartitionId): Promise<Facts> {
-  const peers = [...host.replicaIds.keys()].filter((peer) => peer !== host.settings.nodeId);
+export async function collectFacts(services: Services, partitionId?: PartitionId): Promise<Facts> {
+  const peers = [...services.peers.replicaIds.keys()].filter(
+    (peer) => peer !== services.settings.nodeId,
+  );
   const reports = new Map<NodeId, NodeReport>();
   const stateSizes = new Map<PartitionId, number>();
   /** @returns the report with only the largest states */
@@ -26,46 +28,55 @@ export async function collectFacts(host: Host, partitionId?: PartitionId): Promi
   };
   const askReport = async (peer: NodeId): Promise<void> => {
     const [report, states] = await Promise.all([
-      tryInquire(host, peer, { topic: nodeTopic, request: undefined }),
-      tryInquire(host, peer, { topic: stateTopic, request: undefined }),
+      tryInquire(services.peers, peer, { topic: nodeTopic, request: undefined }),
+      tryInquire(services.peers, peer, { topic: stateTopic, request: undefined }),
     ]);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
-  await Promise.all([readPeerClocks(host), ...peers.map(askReport)]);
-  const ids = partitionId === undefined ? partitionIdsOf(host.map) : [partitionId];
+  await Promise.all([readPeerClocks(services.control), ...peers.map(askReport)]);
+  const ids = partitionId === undefined ? partitionIdsOf(services.cluster.map) : [partitionId];
   const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
   const add = (replicas: readonly ReplicaReport[]): void => {
     for (const replica of replicas) partitions.get(replica.partitionId)?.push(replica);
   };
   for (let at = 0; at < ids.length; at += pagePartitionsMax) {
     const partitionIds = ids.slice(at, at + pagePartitionsMax);
-    const reporters = partitionId === undefined ? [host.settings.nodeId, ...reports.keys()] : [];
+    const reporters =
+      partitionId === undefined ? [services.settings.nodeId, ...reports.keys()] : [];
     const askPage = async (peer: NodeId): Promise<void> => {
       const request = { partitionIds, leaders: reporters.filter((other) => other !== peer) };
-      const replicas = await tryInquire(host, peer, { topic: replicasTopic, request });
+      const replicas = await tryInquire(services.peers, peer, { topic: replicasTopic, request });
       if (replicas === undefined) reports.delete(peer);
       else add(replicas);
     };
-    add(replicaReports(host, { partitionIds, leaders: [] }));
-    const turn = new Promise<void>((resolve) => host.settings.clock.defer(resolve));
+    add(replicaReports(services, { partitionIds, leaders: [] }));
+    const turn = new Promise<void>((resolve) => services.settings.clock.defer(resolve));
     await Promise.all([turn, ...[...reports.keys()].map(askPage)]);
   }
-  const own = { ...nodeReport(host), ...noteSizes(stateReport(host, Number.POSITIVE_INFINITY)) };
+  const own = {
+    ...nodeReport(services),
+    ...noteSizes(stateReport(services, Number.POSITIVE_INFINITY)),
+  };
   const absent = peers.filter((peer) => !reports.has(peer));
   return {
     own,
     reports: [own, ...peers.flatMap((peer) => reports.get(peer) ?? [])],
-    absences: new Map(absent.map((peer) => [peer, inquiryObstacle(host, peer) ?? 'no-answer'])),
+    absences: new Map(
+      absent.map((peer) => [peer, inquiryObstacle(services.peers, peer) ?? 'no-answer']),
+    ),
     partitions,
     stateSizes,
   };
 }
 
 /** The facts of this node alone, with only those replicas that are remarkable. */
-export function ownFacts(host: Host): Facts {
-  const own = { ...nodeReport(host), ...stateReport(host) };
-  const leaders = [...host.replicaIds.keys()];
-  const replicas = replicaReports(host, { partitionIds: partitionIdsOf(host.map), leaders });
+export function ownFacts(services: Services): Facts {
+  const own = { ...nodeReport(services), ...stateReport(services) };
+  const leaders = [...services.peers.replicaIds.keys()];
+  const replicas = replicaReports(services, {
+    partitionIds: partitionIdsOf(services.cluster.map),
+    leaders,
+  });
   const partitions = new Map(replicas.map((replica) => [replica.partitionId, [replica]]));
   return { own, reports: [own], absences: new Map(), partitions };
 }

@@ -3,9 +3,10 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { shownMember } from '../../control/roster/adoption.ts';
 import { readPeerClocks } from '../../control/time/peer-clocks.ts';
-import { type Host, partitionOf } from '../../host.ts';
 import { checkedKey, checkOpen } from '../../replica/calls/arguments.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type {
   DiagnosisMethods,
   ExplainOptions,
@@ -16,27 +17,27 @@ import type {
 } from '../../shared/api/diagnosis.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
-import { shownMember } from '../../status.ts';
+import type { Services } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
 import { collectFacts, ownFacts } from './collecting.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
 import { findingsAbout, findingsOf } from './rules.ts';
 
-export function diagnosisMethods(host: Host): DiagnosisMethods {
-  const { nodeId } = host.settings;
+export function diagnosisMethods(services: Services): DiagnosisMethods {
+  const { nodeId } = services.settings;
   let collecting: Promise<Facts> | undefined;
   /** Those who ask about the whole cluster at the same time share the work. */
   const collect = (partitionId?: PartitionId): Promise<Facts> => {
-    if (host.failure === undefined) checkOpen(host);
-    if (partitionId !== undefined) return collectFacts(host, partitionId);
-    collecting ??= collectFacts(host).finally(() => {
+    if (services.node.failure === undefined) checkOpen(services.replicas);
+    if (partitionId !== undefined) return collectFacts(services, partitionId);
+    collecting ??= collectFacts(services).finally(() => {
       collecting = undefined;
     });
     return collecting;
   };
   return {
     async explain(options = {}) {
-      const partitionId = askedPartition(host, options);
+      const partitionId = askedPartition(services, options);
       const facts = await collect(partitionId);
       const reportedBy = facts.reports.map((report) => report.nodeId).sort();
       if (partitionId === undefined)
@@ -50,32 +51,36 @@ export function diagnosisMethods(host: Host): DiagnosisMethods {
       const partitions = facts.own.state === 'refused' ? [] : [...facts.partitions];
       return {
         nodeId,
-        clusterId: clusterIdOf(host.genesis),
+        clusterId: clusterIdOf(services.cluster.genesis),
         findings: findingsOf(facts),
-        nodes: nodeRows(host, facts),
+        nodes: nodeRows(services, facts),
         partitions: partitions.map(([id, replicas]) => ({
           ...partitionRow(id, replicas),
           stateBytes: facts.stateSizes?.get(id),
         })),
       };
     },
-    report: () => ownReport(host),
+    report: () => ownReport(services),
   };
 }
 
-export function ownReport(host: Host): ReturnType<DiagnosisMethods['report']> {
-  void readPeerClocks(host);
-  const facts = ownFacts(host);
+export function ownReport(services: Services): ReturnType<DiagnosisMethods['report']> {
+  void readPeerClocks(services.control);
+  const facts = ownFacts(services);
   return { ...facts.own, findings: findingsOf(facts) };
 }
 
-function askedPartition(host: Host, options: ExplainOptions): PartitionId | undefined {
+function askedPartition(services: Services, options: ExplainOptions): PartitionId | undefined {
   if (typeof options !== 'object' || options === null) throw badArgument('options', options);
   const { partitionId, key } = options;
   if (key === undefined)
-    return partitionId === undefined ? undefined : partitionOf(host, partitionId).id;
+    return partitionId === undefined ? undefined : partitionOf(services.replicas, partitionId).id;
   if (partitionId === undefined)
-    return partitionOfKey(host.map.ranges, checkedKey(key), host.map.keyRouting);
+    return partitionOfKey(
+      services.cluster.map.ranges,
+      checkedKey(key),
+      services.cluster.map.keyRouting,
+    );
   throw new KommanderError('name a partition or a key, not both', {
     code: 'INVALID_ARGUMENT',
     details: { argument: 'key' },
@@ -88,14 +93,15 @@ function leadersOf({ own, partitions }: Facts): Pick<Explanation, 'leaders'> {
   return { leaders: { knownCount, partitionCount: partitions.size } };
 }
 
-function nodeRows(host: Host, { own, reports, absences }: Facts): NodeOverview[] {
-  return host.roster.members.map(shownMember).map(({ nodeId, endpoint, phase }) => {
+function nodeRows(services: Services, { own, reports, absences }: Facts): NodeOverview[] {
+  return services.cluster.roster.members.map(shownMember).map(({ nodeId, endpoint, phase }) => {
     const connection = own.connections.find(({ peer }) => peer === nodeId);
     const report = reports.find((each) => each.nodeId === nodeId);
     return {
       nodeId,
-      endpoint: nodeId === own.nodeId ? host.endpoint : (connection?.endpoint ?? endpoint),
-      zone: host.map.sites.find((site) => site.nodeId === nodeId)?.zone,
+      endpoint:
+        nodeId === own.nodeId ? services.control.endpoint : (connection?.endpoint ?? endpoint),
+      zone: services.cluster.map.sites.find((site) => site.nodeId === nodeId)?.zone,
       phase,
       report,
       absence: report === undefined ? (absences.get(nodeId) ?? 'not-connected') : undefined,

@@ -3,11 +3,13 @@
 import type { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
-import { type Host, isLeading, leaderNode, nodesOf } from '../../host.ts';
+import { nodesOf } from '../../peers/members.ts';
+import { isLeading, leaderNode } from '../../replica/replicas.ts';
 import { logKeeper } from '../../replica/snapshots/retention.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { ReplicaReport } from '../../shared/api/diagnosis.ts';
 import { messageText } from '../../shared/wording.ts';
+import type { Services } from '../state/context.ts';
 import type { Awaited } from '../state/diagnosis.ts';
 
 /** A log is long when it holds as much as should have led to this many checkpoints. */
@@ -15,38 +17,38 @@ const longCheckpoints = 4;
 /** Stand in for the options where automatic checkpoints are off. */
 const usualCheckpoint = { entries: 250_000, bytes: 67_108_864 } as const;
 
-export function replicaReport(host: Host, partition: Partition): ReplicaReport {
+export function replicaReport(services: Services, partition: Partition): ReplicaReport {
   const { raft, applying, stopped } = partition;
   const { commitIndex, lastIndex } = raft.log;
-  const leader = leaderNode(host, partition);
-  const isLeader = isLeading(host, partition);
+  const leader = leaderNode(services.replicas, partition);
+  const isLeader = isLeading(services.replicas, partition);
   return {
     partitionId: partition.id,
-    nodeId: host.settings.nodeId,
+    nodeId: services.settings.nodeId,
     role: raft.role,
     term: raft.currentTerm,
     leader,
-    voters: namesOf(host, raft.confState.voters),
-    votersOutgoing: namesOf(host, raft.confState.votersOutgoing),
-    learners: namesOf(host, raft.confState.learners),
+    voters: namesOf(services, raft.confState.voters),
+    votersOutgoing: namesOf(services, raft.confState.votersOutgoing),
+    learners: namesOf(services, raft.confState.learners),
     lastIndex,
     commitIndex,
     lastApplied: applying.lastApplied,
     isAsleep: partition.quiet.sleep !== undefined,
     queuedProposals: partition.proposals.entries,
-    leaderlessMs: leader === undefined ? delayMs(host, partition, 'leader') : 0,
-    commitDelayMs: isLeader && commitIndex < lastIndex ? delayMs(host, partition, 'commit') : 0,
-    applyDelayMs: applying.lastApplied < commitIndex ? delayMs(host, partition, 'apply') : 0,
-    behind: isLeader ? replicasBehind(host, partition) : [],
-    log: logReport(host, partition),
+    leaderlessMs: leader === undefined ? delayMs(services, partition, 'leader') : 0,
+    commitDelayMs: isLeader && commitIndex < lastIndex ? delayMs(services, partition, 'commit') : 0,
+    applyDelayMs: applying.lastApplied < commitIndex ? delayMs(services, partition, 'apply') : 0,
+    behind: isLeader ? replicasBehind(services, partition) : [],
+    log: logReport(services, partition),
     stopped: stopped && errorReport(stopped),
   };
 }
 
 /** Whether a rule might find something in the replica's report. Cheap enough to ask of all. */
-export function isRemarkable(host: Host, partition: Partition): boolean {
-  if (leaderNode(host, partition) === undefined) return true;
-  return host.history.delays.has(partition.id) || isLogLong(host, partition);
+export function isRemarkable(services: Services, partition: Partition): boolean {
+  if (leaderNode(services.replicas, partition) === undefined) return true;
+  return services.history.delays.has(partition.id) || isLogLong(services, partition);
 }
 
 export function errorReport({ code, message, cause }: KommanderError): {
@@ -58,54 +60,58 @@ export function errorReport({ code, message, cause }: KommanderError): {
   return { code, message: messageText(text) };
 }
 
-function namesOf(host: Host, replicas: readonly ReplicaId[]): NodeId[] {
-  const names = replicas.map((replica) => host.nodeIds.get(replica));
-  return names.every((name) => name !== undefined) ? names.sort() : nodesOf(host, replicas);
+function namesOf(services: Services, replicas: readonly ReplicaId[]): NodeId[] {
+  const names = replicas.map((replica) => services.peers.nodeIds.get(replica));
+  return names.every((name) => name !== undefined)
+    ? names.sort()
+    : nodesOf(services.peers, replicas);
 }
 
-function delayMs(host: Host, partition: Partition, awaited: Awaited): number {
-  const delay = host.history.delays.get(partition.id)?.get(awaited);
+function delayMs(services: Services, partition: Partition, awaited: Awaited): number {
+  const delay = services.history.delays.get(partition.id)?.get(awaited);
   return delay === undefined ? 0 : Math.max(delay.waitedMs, delay.formerMs);
 }
 
 /** How far a leader knows the node to have its log; 0 if it knows nothing. What a lost directory had confirmed is void. */
 export function confirmedIndex(
-  host: Host,
+  services: Services,
   nodeId: NodeId,
   { matchIndex }: { readonly matchIndex: LogIndex },
 ): LogIndex {
-  const isLost = host.genesis.unknownDirectories.has(nodeId) || host.rosterWork.emptied.has(nodeId);
+  const isLost =
+    services.cluster.genesis.unknownDirectories.has(nodeId) ||
+    services.control.rosterWork.emptied.has(nodeId);
   return isLost ? 0 : matchIndex;
 }
 
-function replicasBehind(host: Host, partition: Partition): ReplicaReport['behind'] {
+function replicasBehind(services: Services, partition: Partition): ReplicaReport['behind'] {
   const { progress, log } = partition.raft;
   const behind: ReplicaReport['behind'][number][] = [];
   for (const [replicaId, known] of progress) {
-    const nodeId = host.nodeIds.get(replicaId);
+    const nodeId = services.peers.nodeIds.get(replicaId);
     if (nodeId === undefined) continue;
-    const matchIndex = confirmedIndex(host, nodeId, known);
+    const matchIndex = confirmedIndex(services, nodeId, known);
     if (matchIndex >= log.lastIndex) continue;
-    const ms = matchIndex < log.commitIndex ? delayMs(host, partition, replicaId) : 0;
+    const ms = matchIndex < log.commitIndex ? delayMs(services, partition, replicaId) : 0;
     behind.push({ nodeId, matchIndex, delayMs: ms, needsSnapshot: known.state === 'snapshot' });
   }
   return behind;
 }
 
-function logReport(host: Host, partition: Partition): ReplicaReport['log'] {
+function logReport(services: Services, partition: Partition): ReplicaReport['log'] {
   const { log } = partition.raft;
-  const kept = logKeeper(host, partition);
+  const kept = logKeeper(services.replicas, partition);
   const owner = 'owner' in kept ? kept.owner.toWellFormed() : undefined;
   return {
     entries: log.lastIndex - log.compactedIndex,
     bytesSinceCheckpoint: partition.checkpoints.bytes,
-    isLong: isLogLong(host, partition),
+    isLong: isLogLong(services, partition),
     keptBy: kept.reason,
     keeper: 'nodeId' in kept ? kept.nodeId : owner,
   };
 }
 
-function isLogLong({ settings }: Host, partition: Partition): boolean {
+function isLogLong({ settings }: Services, partition: Partition): boolean {
   const { raft, checkpoints, storage } = partition;
   const heldEntries = checkpoints.index - raft.log.compactedIndex - settings.trailingEntries;
   const entries = checkpoints.entries + Math.max(0, heldEntries);

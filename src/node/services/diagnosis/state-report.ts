@@ -3,42 +3,48 @@
 
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
-import { type Host, nowMs } from '../../host.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { troubledReplicas, verdictFields } from '../../replica/comparison/verdicts.ts';
 import { stateSizes } from '../../replica/memory/state-sizes.ts';
 import type { Verdict } from '../../shared/api/comparison.ts';
 import type { BugReport, StateReport } from '../../shared/api/diagnosis.ts';
 import type { MemoryStatus, StateSize } from '../../shared/api/memory.ts';
+import { nowMs } from '../../shared/context.ts';
+import type { Services } from '../state/context.ts';
 import { thresholds } from './thresholds.ts';
 
 /** Partitions in each list of a report. */
 export const reportedPartitionsMax = 100;
 
 /** @param sizesMax so many of the largest states are listed */
-export function stateReport(host: Host, sizesMax: number = reportedPartitionsMax): StateReport {
-  const troubled = troubledReplicas(host);
-  const bugs = [...host.history.bugs].flatMap(([partitionId, { count, index, message, atMs }]) => {
-    const agoMs = Math.round(nowMs(host) - atMs);
-    return agoMs < thresholds.bugMs ? { partitionId, count, index, message, agoMs } : [];
-  });
+export function stateReport(
+  services: Services,
+  sizesMax: number = reportedPartitionsMax,
+): StateReport {
+  const troubled = troubledReplicas(services.replicas);
+  const bugs = [...services.history.bugs].flatMap(
+    ([partitionId, { count, index, message, atMs }]) => {
+      const agoMs = Math.round(nowMs(services) - atMs);
+      return agoMs < thresholds.bugMs ? { partitionId, count, index, message, agoMs } : [];
+    },
+  );
   const failures = troubled.flatMap(([{ id: partitionId }, { failure: message }]) =>
     message === undefined ? [] : { partitionId, message },
   );
   return {
-    memory: host.memory.status,
-    largestStates: stateSizes(host).slice(0, sizesMax),
+    memory: services.replicas.memory.status,
+    largestStates: stateSizes(services.replicas).slice(0, sizesMax),
     differences: few(troubled.flatMap(([, { difference }]) => difference ?? [])),
     digestFailures: few(failures),
     bugs: few(bugs),
-    clockJump: recentJump(host),
+    clockJump: recentJump(services),
   };
 }
 
-function recentJump(host: Host): StateReport['clockJump'] {
-  const { jump } = host.time;
+function recentJump(services: Services): StateReport['clockJump'] {
+  const { jump } = services.time;
   if (jump === undefined) return undefined;
-  const agoMs = Math.round(nowMs(host) - jump.atMs);
+  const agoMs = Math.round(nowMs(services) - jump.atMs);
   const byMs = Math.abs(jump.byMs);
   if (agoMs >= thresholds.clockJumpMs || byMs <= thresholds.clockOffMs) return undefined;
   return { byMs, isForward: jump.byMs > 0, agoMs };
@@ -69,7 +75,7 @@ const memory = record<MemoryStatus>({
 });
 
 /** Its list of states is complete. */
-export const stateTopic: Topic<void, StateReport> = {
+export const stateTopic: Topic<void, StateReport, Services> = {
   name: 'diagnosis.states',
   request: nothing,
   response: record<StateReport>({
@@ -90,5 +96,5 @@ export const stateTopic: Topic<void, StateReport> = {
     clockJump: optional(record({ byMs: whole, isForward: flag, agoMs: whole })),
   }),
   isReadOnly: true,
-  answer: (host) => stateReport(host, Number.POSITIVE_INFINITY),
+  answer: (services) => stateReport(services, Number.POSITIVE_INFINITY),
 };

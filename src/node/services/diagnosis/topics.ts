@@ -14,8 +14,8 @@ import {
 } from '../../../base/codec.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, leaderNode } from '../../host.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { leaderNode } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import type {
   ConnectionReport,
@@ -25,6 +25,7 @@ import type {
   StateReport,
 } from '../../shared/api/diagnosis.ts';
 import type { MetersJson } from '../../shared/telemetry/state.ts';
+import type { Services } from '../state/context.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
 import { stateTopic } from './state-report.ts';
@@ -111,7 +112,7 @@ const replica = record<ReplicaReport>({
   stopped: failure,
 });
 
-export const nodeTopic: Topic<void, NodeReport> = {
+export const nodeTopic: Topic<void, NodeReport, Services> = {
   name: 'diagnosis.node',
   request: nothing,
   response: record<Omit<NodeReport, keyof StateReport>>({
@@ -141,7 +142,7 @@ export const nodeTopic: Topic<void, NodeReport> = {
   answer: nodeReport,
 };
 
-export const replicasTopic: Topic<ReplicasRequest, readonly ReplicaReport[]> = {
+export const replicasTopic: Topic<ReplicasRequest, readonly ReplicaReport[], Services> = {
   name: 'diagnosis.replicas',
   request: record({ partitionIds: list(whole, pagePartitionsMax), leaders: nodes }),
   response: list(replica, pagePartitionsMax),
@@ -149,25 +150,26 @@ export const replicasTopic: Topic<ReplicasRequest, readonly ReplicaReport[]> = {
   answer: replicaReports,
 };
 
-export const diagnosisTopics: readonly Topic<unknown, unknown>[] = [
+export const diagnosisTopics: readonly Topic<unknown, unknown, Services>[] = [
   nodeTopic,
   replicasTopic,
   stateTopic,
 ];
 
 export function replicaReports(
-  host: Host,
+  services: Services,
   { partitionIds, leaders }: ReplicasRequest,
 ): ReplicaReport[] {
   const reports: ReplicaReport[] = [];
   // Until then, its replicas have nothing but the list of first members.
-  if (!host.genesis.isComplete) return reports;
+  if (!services.cluster.genesis.isComplete) return reports;
   for (const partitionId of partitionIds) {
-    const partition = host.partitions.get(partitionId);
+    const partition = services.replicas.partitions.get(partitionId);
     if (partition === undefined || !hasReplica(partition)) continue;
-    const leader = leaderNode(host, partition);
+    const leader = leaderNode(services.replicas, partition);
     const isCovered = leader !== undefined && leaders.includes(leader);
-    if (!isCovered || isRemarkable(host, partition)) reports.push(replicaReport(host, partition));
+    if (!isCovered || isRemarkable(services, partition))
+      reports.push(replicaReport(services, partition));
   }
   return reports;
 }

@@ -5,22 +5,27 @@ import { assert } from '../../../base/assert.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { backOff } from '../../control/map/adoption.ts';
-import type { Host } from '../../host.ts';
+import { backOff } from '../../peers/retry.ts';
 import { checkedOptions, checkOpen } from '../../replica/calls/arguments.ts';
+import { keysMoved, moveOf } from '../../replica/feed/moves.ts';
+import {
+  aheadEntriesMax,
+  isFarAhead,
+  otherHistory,
+  storedFrom,
+} from '../../replica/feed/positions.ts';
 import { applicationEntries } from '../../replica/ledger/entries.ts';
 import { stepIn } from '../../replica/ranges/fence.ts';
-import { keysMoved, moveOf } from '../../replica/ranges/moves.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../shared/api/feed.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { gapsOf, originalEntry, originalIndex } from '../../shared/formats/gaps.ts';
 import { aborted } from '../../shared/wait.ts';
-import { aheadEntriesMax, isFarAhead, otherHistory, storedFrom } from './positions.ts';
+import type { Services } from '../state/context.ts';
 import { type Cursor, checkPartition, isReached, nextPage } from './sources.ts';
 
 /** As `FeedMethods.entries`. */
 export async function* feedOf(
-  host: Host,
+  services: Services,
   partitionId: PartitionId,
   given: FeedOptions | undefined,
 ): AsyncGenerator<FeedEntry, void> {
@@ -28,13 +33,13 @@ export async function* feedOf(
   const { from = 1, signal, onMove } = options;
   if (!Number.isSafeInteger(from) || from < 1) throw badArgument('from', from);
   if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
-  const peer = host.partitions.get(partitionId)?.leadership.found;
-  const gaps = gapsOf(host.genesis.gaps, partitionId);
-  const firstIndex = gaps.length === 0 ? from : await storedStart(host, partitionId, options);
+  const peer = services.replicas.partitions.get(partitionId)?.leadership.found;
+  const gaps = gapsOf(services.cluster.genesis.gaps, partitionId);
+  const firstIndex = gaps.length === 0 ? from : await storedStart(services, partitionId, options);
   const cursor: Cursor = { partitionId, options, nextIndex: firstIndex, peer };
   const floorIndex = originalIndex(gaps, firstIndex);
   for (;;) {
-    for (const stored of await nextPage(host, cursor)) {
+    for (const stored of await nextPage(services, cursor)) {
       assert(stored.index === cursor.nextIndex, 'a feed passes every entry of the log once');
       cursor.nextIndex += 1;
       const entry = originalEntry(gaps, stored);
@@ -45,7 +50,7 @@ export async function* feedOf(
       }
       const step = stepIn(entry);
       if (step === undefined) continue;
-      await announce(host, moveOf(step, entry.index), options);
+      await announce(services, moveOf(step, entry.index), options);
       if (step.kind === 'seal') return;
     }
   }
@@ -53,28 +58,32 @@ export async function* feedOf(
 
 /** Where a feed begins in a log with gaps. @throws ENTRIES_COMPACTED its position is from another history */
 async function storedStart(
-  host: Host,
+  services: Services,
   partitionId: PartitionId,
   options: FeedOptions,
 ): Promise<LogIndex> {
   const { from = 1 } = options;
-  checkPartition(host, partitionId);
-  const partition = host.partitions.get(partitionId);
-  const log = { gaps: gapsOf(host.genesis.gaps, partitionId), raft: partition?.raft };
+  checkPartition(services, partitionId);
+  const partition = services.replicas.partitions.get(partitionId);
+  const log = { gaps: gapsOf(services.cluster.genesis.gaps, partitionId), raft: partition?.raft };
   const index = storedFrom(log, from);
   if (index === undefined) throw otherHistory(partitionId, from);
-  if (!isFarAhead(log, index) || isRetired(host.map, partitionId)) return index;
+  if (!isFarAhead(log, index) || isRetired(services.cluster.map, partitionId)) return index;
   const cursor = { partitionId, options, nextIndex: index - aheadEntriesMax, peer: undefined };
-  if (await isReached(host, cursor)) return index;
+  if (await isReached(services, cursor)) return index;
   throw otherHistory(partitionId, from);
 }
 
-async function announce(host: Host, move: KeyMove, { signal, onMove }: FeedOptions): Promise<void> {
+async function announce(
+  services: Services,
+  move: KeyMove,
+  { signal, onMove }: FeedOptions,
+): Promise<void> {
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: signal ?? undefined };
   // The consumer may open the target's feed at once, so this node must know that partition. The map spreads from any peer.
-  for (let attempt = 0; host.map.version < move.rangeVersion; attempt++) {
-    checkOpen(host);
-    await backOff(host, limits, attempt);
+  for (let attempt = 0; services.cluster.map.version < move.rangeVersion; attempt++) {
+    checkOpen(services.replicas);
+    await backOff(services.peers, limits, attempt);
   }
   if (signal?.aborted) throw aborted(signal, false);
   if (onMove === undefined) throw keysMoved(move);

@@ -6,18 +6,10 @@ import { isMerged, isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
-import { formingReason } from '../../control/formation/waiting.ts';
-import { backOff } from '../../control/map/adoption.ts';
-import { type Host, nowMs, partitionOf } from '../../host.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { obstaclesOf, peerHas } from '../../peers/features.ts';
+import { backOff } from '../../peers/retry.ts';
 import { checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
-import { noteShown } from '../../replica/lag/lagging.ts';
-import { lowestHold } from '../../replica/snapshots/retention.ts';
-import { isLagging } from '../../replica/state/lag.ts';
-import type { Partition } from '../../replica/state/partition.ts';
-import type { WaitOptions } from '../../shared/api/calls.ts';
-import { gapsOf, originalIndex } from '../../shared/formats/gaps.ts';
 import {
   feedLimits,
   type PageAnswer,
@@ -27,7 +19,17 @@ import {
   storedPage,
   untilApplied,
   withLog,
-} from './serving.ts';
+} from '../../replica/feed/serving.ts';
+import { noteShown } from '../../replica/lag/lagging.ts';
+import { partitionOf } from '../../replica/replicas.ts';
+import { lowestHold } from '../../replica/snapshots/retention.ts';
+import { isLagging } from '../../replica/state/lag.ts';
+import type { Partition } from '../../replica/state/partition.ts';
+import type { WaitOptions } from '../../shared/api/calls.ts';
+import { nowMs } from '../../shared/context.ts';
+import { gapsOf, originalIndex } from '../../shared/formats/gaps.ts';
+import { formingReason } from '../../shared/forming-reason.ts';
+import type { Services } from '../state/context.ts';
 
 export interface Cursor {
   readonly partitionId: PartitionId;
@@ -46,102 +48,104 @@ interface Lack {
 const searchMsMax = 2_147_483_647;
 
 /** Consecutive entries from the cursor on; none if the partition is idle. @throws as `entries` */
-export async function nextPage(host: Host, cursor: Cursor): Promise<readonly Entry[]> {
+export async function nextPage(services: Services, cursor: Cursor): Promise<readonly Entry[]> {
   const { partitionId, nextIndex: fromIndex } = cursor;
-  const { signal, deadlineMs } = limitsOf(host, cursor.options, searchMsMax);
-  const electionMs = host.settings.tickMs * host.settings.electionTicks;
+  const { signal, deadlineMs } = limitsOf(services.replicas, cursor.options, searchMsMax);
+  const electionMs = services.settings.tickMs * services.settings.electionTicks;
   const request = { partitionId, fromIndex, waitMs: feedLimits.waitElections * electionMs };
-  const patientUntilMs = nowMs(host) + request.waitMs;
+  const patientUntilMs = nowMs(services) + request.waitMs;
   for (let attempt = 0; ; attempt++) {
-    checkPartition(host, partitionId);
-    const own = await servePage(host, request, { signal, isPatient: true });
+    checkPartition(services, partitionId);
+    const own = await servePage(services.replicas, request, { signal, isPatient: true });
     if (own.kind === 'page') {
       cursor.peer = undefined;
       return own.entries;
     }
-    const answer = await askPeers(host, cursor, request, own);
+    const answer = await askPeers(services, cursor, request, own);
     if (answer.kind === 'page') {
-      noteServed(host, partitionId, answer.entries);
+      noteServed(services, partitionId, answer.entries);
       return answer.entries;
     }
-    checkPartition(host, partitionId);
-    const isPatient = nowMs(host) < patientUntilMs || isHeldHere(host, request);
-    checkComing(host, request, firstIndexOf(answer, fromIndex, isPatient));
-    const waitMs = Math.min(electionMs, deadlineMs - nowMs(host));
-    if (waitMs <= 0) throw noSource(host, partitionId);
-    const partition = withLog(host, partitionId);
-    if (partition === undefined) await backOff(host, { signal, deadlineMs }, attempt);
+    checkPartition(services, partitionId);
+    const isPatient = nowMs(services) < patientUntilMs || isHeldHere(services, request);
+    checkComing(services, request, firstIndexOf(answer, fromIndex, isPatient));
+    const waitMs = Math.min(electionMs, deadlineMs - nowMs(services));
+    if (waitMs <= 0) throw noSource(services, partitionId);
+    const partition = withLog(services.replicas, partitionId);
+    if (partition === undefined) await backOff(services.peers, { signal, deadlineMs }, attempt);
     else if (!isServed(partition, fromIndex))
-      await untilApplied(host, partition, { waitMs, signal, isPatient: false });
+      await untilApplied(services.replicas, partition, { waitMs, signal, isPatient: false });
     else {
       // This node's disk is slow, but no peer has the entry. Each read gets twice the time, so few are left hanging.
-      const restMs = deadlineMs - nowMs(host);
+      const restMs = deadlineMs - nowMs(services);
       const limits = { waitMs: Math.max(0, Math.min(electionMs * 2 ** attempt, restMs)), signal };
-      const entries = await storedPage(host, partition, fromIndex, limits);
+      const entries = await storedPage(services.replicas, partition, fromIndex, limits);
       if (entries !== undefined) return entries;
     }
   }
 }
 
 /** The consumer may answer an entry with a local read. */
-function noteServed(host: Host, partitionId: PartitionId, entries: readonly Entry[]): void {
-  const partition = host.partitions.get(partitionId);
+function noteServed(services: Services, partitionId: PartitionId, entries: readonly Entry[]): void {
+  const partition = services.replicas.partitions.get(partitionId);
   if (partition !== undefined && isLagging(partition))
-    noteShown(host, partition, entries.at(-1)?.index ?? 0);
+    noteShown(services.replicas, partition, entries.at(-1)?.index ?? 0);
 }
 
 /** Whether the partition has reached the cursor. A node without a log of it asks its peers. @throws as `entries` */
-export async function isReached(host: Host, cursor: Cursor): Promise<boolean> {
+export async function isReached(services: Services, cursor: Cursor): Promise<boolean> {
   const { partitionId, nextIndex: fromIndex } = cursor;
-  const limits = limitsOf(host, cursor.options, searchMsMax);
-  const { tickMs, electionTicks } = host.settings;
+  const limits = limitsOf(services.replicas, cursor.options, searchMsMax);
+  const { tickMs, electionTicks } = services.settings;
   const request = {
     partitionId,
     fromIndex,
     waitMs: feedLimits.waitElections * tickMs * electionTicks,
   };
-  for (let attempt = 0; nowMs(host) < limits.deadlineMs; attempt++) {
-    checkPartition(host, partitionId);
-    const lastIndex = withLog(host, partitionId)?.raft.log.lastIndex ?? 0;
+  for (let attempt = 0; nowMs(services) < limits.deadlineMs; attempt++) {
+    checkPartition(services, partitionId);
+    const lastIndex = withLog(services.replicas, partitionId)?.raft.log.lastIndex ?? 0;
     if (lastIndex > 0) return lastIndex >= fromIndex;
-    const answer = await askPeers(host, cursor, request, {
+    const answer = await askPeers(services, cursor, request, {
       kind: 'missing',
       firstIndex: undefined,
     });
     if (answer.kind === 'page') return answer.entries.length > 0;
     if (answer.firstIndexes.some((index) => index > fromIndex)) return true;
-    await backOff(host, limits, attempt);
+    await backOff(services.peers, limits, attempt);
   }
-  throw noSource(host, partitionId);
+  throw noSource(services, partitionId);
 }
 
 /** @throws NODE_CLOSED, UNKNOWN_PARTITION, and what has stopped this node's replica */
-export function checkPartition(host: Host, partitionId: PartitionId): void {
-  checkOpen(host);
-  if (isMerged(host.map, partitionId)) return;
-  const { stopped } = partitionOf(host, partitionId);
+export function checkPartition(services: Services, partitionId: PartitionId): void {
+  checkOpen(services.replicas);
+  if (isMerged(services.cluster.map, partitionId)) return;
+  const { stopped } = partitionOf(services.replicas, partitionId);
   if (stopped !== undefined) throw withoutEffect(stopped);
 }
 
 /** The first page that a peer has; otherwise what all answers say. */
 async function askPeers(
-  host: Host,
+  services: Services,
   cursor: Cursor,
   waiting: PageRequest,
   own: Extract<PageAnswer, { kind: 'missing' }>,
 ): Promise<Extract<PageAnswer, { kind: 'page' }> | Lack> {
-  const peers = [...host.reachable].filter((peer) => peerHas(host, peer, 'feeds'));
+  const peers = [...services.peers.reachable].filter((peer) =>
+    peerHas(services.peers, peer, 'feeds'),
+  );
   const firstIndexes = [own.firstIndex];
   while (peers.length > 0) {
     const known = cursor.peer === undefined ? -1 : peers.indexOf(cursor.peer);
-    const [peer = ''] = peers.splice(known >= 0 ? known : host.random.below(peers.length), 1);
+    const [peer = ''] = peers.splice(known >= 0 ? known : services.random.below(peers.length), 1);
     // An untried peer must answer at once, so that a dead one is soon told from an idle one.
     const request = known >= 0 ? waiting : { ...waiting, waitMs: 0 };
     const timeoutMs = request.waitMs + waiting.waitMs / 2;
-    const limits = limitsOf(host, { ...cursor.options, timeoutMs });
+    const limits = limitsOf(services.replicas, { ...cursor.options, timeoutMs });
     cursor.peer = undefined;
     try {
-      const answer = await callPeer(host, peer, { topic: pageTopic, request, limits });
+      const answer = await callPeer(services.peers, peer, { topic: pageTopic, request, limits });
       if (answer.kind === 'page') {
         cursor.peer = peer;
         return answer;
@@ -169,16 +173,20 @@ function firstIndexOf(
 }
 
 /** Whether this node's log has the entry, and a hold keeps it for a consumer. */
-function isHeldHere(host: Host, { partitionId, fromIndex }: PageRequest): boolean {
-  const partition = withLog(host, partitionId);
+function isHeldHere(services: Services, { partitionId, fromIndex }: PageRequest): boolean {
+  const partition = withLog(services.replicas, partitionId);
   if (partition === undefined || fromIndex > partition.raft.log.lastIndex) return false;
   return (lowestHold(partition)?.fromIndex ?? Infinity) <= fromIndex;
 }
 
 /** Throws if waiting will not help. @param storedFirst of the longest log that was found */
-function checkComing(host: Host, request: PageRequest, storedFirst: LogIndex | undefined): void {
+function checkComing(
+  services: Services,
+  request: PageRequest,
+  storedFirst: LogIndex | undefined,
+): void {
   const { partitionId } = request;
-  const gaps = gapsOf(host.genesis.gaps, partitionId);
+  const gaps = gapsOf(services.cluster.genesis.gaps, partitionId);
   const fromIndex = originalIndex(gaps, request.fromIndex - 1) + 1;
   if (storedFirst !== undefined && request.fromIndex < storedFirst) {
     const firstIndex = originalIndex(gaps, storedFirst - 1) + 1;
@@ -187,13 +195,14 @@ function checkComing(host: Host, request: PageRequest, storedFirst: LogIndex | u
       { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex, firstIndex } },
     );
   }
-  if (isRetired(host.map, partitionId)) {
+  if (isRetired(services.cluster.map, partitionId)) {
     throw new KommanderError(
       `partition ${partitionId} was merged into another, and its entry ${fromIndex} is not kept; partitionOf tells where its keys are now`,
       { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex } },
     );
   }
-  const peer = storedFirst === undefined ? obstaclesOf(host, 'feeds')[0]?.nodeId : undefined;
+  const peer =
+    storedFirst === undefined ? obstaclesOf(services.peers, 'feeds')[0]?.nodeId : undefined;
   if (peer === undefined) return;
   throw new KommanderError(
     `no node of this release has partition ${partitionId}, and "${peer}" runs an earlier one; upgrade it`,
@@ -205,9 +214,9 @@ function isServed({ raft, applying }: Partition, index: LogIndex): boolean {
   return raft.log.compactedIndex < index && index <= applying.lastApplied;
 }
 
-function noSource(host: Host, partitionId: PartitionId): KommanderError {
+function noSource(services: Services, partitionId: PartitionId): KommanderError {
   return new KommanderError(
-    formingReason(host) ??
+    formingReason(services) ??
       `this node reaches no replica of partition ${partitionId} that has a leader; continue later, or on another node`,
     { code: 'NO_LEADER', details: { partitionId } },
   );

@@ -1,20 +1,20 @@
 // Gives the rows of the table their present values. This work is done when somebody asks, never on the path of a write.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import type { Metric } from '../../shared/api/metrics.ts';
 import { bucketBoundsMs } from '../../shared/telemetry/histogram.ts';
 import { ownReport } from '../diagnosis/methods.ts';
+import type { Services } from '../state/context.ts';
 import { replicaTotals } from './replica-totals.ts';
 import { type HistogramRow, metricTable, type ValueRow } from './table.ts';
 
 export const bucketBoundsSeconds: readonly number[] = bucketBoundsMs.map((ms) => ms / 1_000);
 
-export function metricsOf(host: Host): Metric[] {
-  const report = ownReport(host);
-  const facts = { host, report, findings: report.findings, totals: replicaTotals(host) };
+export function metricsOf(services: Services): Metric[] {
+  const report = ownReport(services);
+  const facts = { services, report, findings: report.findings, totals: replicaTotals(services) };
   return metricTable.map((row) =>
-    row.kind === 'histogram' ? histogramOf(host, row) : measured(report.nodeId, row, facts),
+    row.kind === 'histogram' ? histogramOf(services, row) : measured(report.nodeId, row, facts),
   );
 }
 
@@ -29,13 +29,13 @@ export function measured<Known>(nodeId: NodeId, row: ValueRow<Known>, facts: Kno
   return { ...described, points };
 }
 
-function histogramOf(host: Host, { duration, ...described }: HistogramRow): Metric {
-  const { counts, sumMs } = host.meters.durations[duration];
+function histogramOf(services: Services, { duration, ...described }: HistogramRow): Metric {
+  const { counts, sumMs } = services.meters.durations[duration];
   let count = 0;
   const buckets = counts.map((own, at) => {
     count += own;
     return { bound: bucketBoundsSeconds[at] ?? Number.POSITIVE_INFINITY, count };
   });
-  const attributes = { 'node.id': host.settings.nodeId };
+  const attributes = { 'node.id': services.settings.nodeId };
   return { ...described, points: [{ attributes, value: sumMs / 1_000, buckets }] };
 }

@@ -3,9 +3,9 @@
 
 import type { ContextManager, MeterProvider, TracerProvider } from '@opentelemetry/api';
 import { releaseVersion } from '../../../base/release.ts';
-import type { Host } from '../../host.ts';
 import type { Metric } from '../../shared/api/metrics.ts';
 import { type Observed, writeTracer } from '../../shared/telemetry/write-spans.ts';
+import type { Services } from '../state/context.ts';
 import { metricsOf } from './collecting.ts';
 import { openInstruments } from './instruments.ts';
 
@@ -20,13 +20,13 @@ interface Registry {
 }
 
 /** Called at the start and at every tick. */
-export function followProviders(host: Host): void {
-  followProvidersWith(host, () => metricsOf(host));
+export function followProviders(services: Services): void {
+  followProvidersWith(services, () => metricsOf(services));
 }
 
 /** The same for a node whose host is in another thread. */
-export function followProvidersWith(host: Observed, collect: () => Metric[]): void {
-  useProviders(host, registered() ?? noProviders, collect);
+export function followProvidersWith(services: Observed, collect: () => Metric[]): void {
+  useProviders(services, registered() ?? noProviders, collect);
 }
 
 function registered(): Registry | undefined {
@@ -34,12 +34,16 @@ function registered(): Registry | undefined {
 }
 
 /** Otherwise a meter provider would keep the closed node in memory. */
-export function leaveProviders(host: Observed): void {
-  useProviders(host, noProviders, () => []);
+export function leaveProviders(services: Observed): void {
+  useProviders(services, noProviders, () => []);
 }
 
-function useProviders(host: Observed, { metrics, trace }: Registry, collect: () => Metric[]): void {
-  const { telemetry } = host;
+function useProviders(
+  services: Observed,
+  { metrics, trace }: Registry,
+  collect: () => Metric[],
+): void {
+  const { telemetry } = services;
   const { providers, instruments } = telemetry;
   if (metrics === providers.metrics && trace === providers.trace) return;
   telemetry.providers = { metrics, trace };
@@ -49,13 +53,13 @@ function useProviders(host: Observed, { metrics, trace }: Registry, collect: () 
     instruments?.close();
     if (metrics !== undefined)
       telemetry.instruments = openInstruments(
-        host.settings.nodeId,
+        services.settings.nodeId,
         metrics.getMeter('kommander', releaseVersion),
         collect,
       );
     if (trace !== undefined)
-      telemetry.traceWrite = writeTracer(host, trace, () => registered()?.context?.active());
+      telemetry.traceWrite = writeTracer(services, trace, () => registered()?.context?.active());
   } catch (error) {
-    host.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
+    services.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
   }
 }

@@ -2,11 +2,12 @@
 // too many.
 
 import type { NodeId } from '../../../ports/transport.ts';
-import { type Host, isLeading, leaderNode } from '../../host.ts';
+import { isLeading, leaderNode } from '../../replica/replicas.ts';
 import { logKeeper } from '../../replica/snapshots/retention.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { lagOf } from '../diagnosis/facts.ts';
 import { confirmedIndex } from '../diagnosis/replica-report.ts';
+import type { Services } from '../state/context.ts';
 
 type ReplicaState = 'leader' | 'follower' | 'leaderless' | 'stopped';
 
@@ -23,7 +24,7 @@ export interface ReplicaTotals {
   unappliedEntries: number;
 }
 
-export function replicaTotals(host: Host): ReplicaTotals {
+export function replicaTotals(services: Services): ReplicaTotals {
   const totals: ReplicaTotals = {
     byState: { leader: 0, follower: 0, leaderless: 0, stopped: 0 },
     logEntries: new Map(),
@@ -34,17 +35,17 @@ export function replicaTotals(host: Host): ReplicaTotals {
     unappliedEntries: 0,
   };
   // A refused node has no replicas yet, only the list of first members.
-  if (host.state === 'refused') return totals;
-  for (const partition of host.partitions.values())
-    if (hasReplica(partition)) addReplica(host, partition, totals);
+  if (services.node.state === 'refused') return totals;
+  for (const partition of services.replicas.partitions.values())
+    if (hasReplica(partition)) addReplica(services, partition, totals);
   return totals;
 }
 
-function addReplica(host: Host, partition: Partition, totals: ReplicaTotals): void {
+function addReplica(services: Services, partition: Partition, totals: ReplicaTotals): void {
   const { log, progress } = partition.raft;
   const { logEntries, lagEntries } = totals;
-  const state = stateOf(host, partition);
-  const { reason } = logKeeper(host, partition);
+  const state = stateOf(services, partition);
+  const { reason } = logKeeper(services.replicas, partition);
   totals.byState[state] += 1;
   if (partition.quiet.sleep !== undefined) totals.sleepingCount += 1;
   totals.pendingEntries += partition.proposals.entries;
@@ -52,16 +53,16 @@ function addReplica(host: Host, partition: Partition, totals: ReplicaTotals): vo
   logEntries.set(reason, (logEntries.get(reason) ?? 0) + log.lastIndex - log.compactedIndex);
   if (state !== 'leader') return;
   for (const [replicaId, known] of progress) {
-    const peer = host.nodeIds.get(replicaId);
+    const peer = services.peers.nodeIds.get(replicaId);
     if (peer === undefined) continue;
-    const lag = lagOf(log.commitIndex, confirmedIndex(host, peer, known));
+    const lag = lagOf(log.commitIndex, confirmedIndex(services, peer, known));
     if (lag === undefined) totals.unmeasured.add(peer);
     else lagEntries.set(peer, Math.max(lagEntries.get(peer) ?? 0, lag));
   }
 }
 
-function stateOf(host: Host, partition: Partition): ReplicaState {
+function stateOf(services: Services, partition: Partition): ReplicaState {
   if (partition.stopped !== undefined) return 'stopped';
-  if (isLeading(host, partition)) return 'leader';
-  return leaderNode(host, partition) === undefined ? 'leaderless' : 'follower';
+  if (isLeading(services.replicas, partition)) return 'leader';
+  return leaderNode(services.replicas, partition) === undefined ? 'leaderless' : 'follower';
 }

@@ -3,17 +3,17 @@
 // one series of the largest states.
 
 import type { ErrorCode } from '../../../base/errors.ts';
-import type { Host } from '../../host.ts';
 import { troubledReplicas } from '../../replica/comparison/verdicts.ts';
 import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
 import type { Metric } from '../../shared/api/metrics.ts';
 import { usesOf } from '../../shared/memory/limits.ts';
 import type { CallCounts, DurationName } from '../../shared/telemetry/state.ts';
+import type { Services } from '../state/context.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 
 /** Gathered once for all rows. */
 export interface Facts {
-  readonly host: Host;
+  readonly services: Services;
   readonly report: NodeReport;
   readonly findings: readonly Finding[];
   readonly totals: ReplicaTotals;
@@ -71,7 +71,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{call}',
     description:
       'Calls of replicate on this node that have ended, including failed ones. A batch, or a write with all its attempts, is one.',
-    measure: ({ host }) => host.meters.writes.count,
+    measure: ({ services }) => services.meters.writes.count,
   },
   {
     name: 'kommander.write.failures',
@@ -79,8 +79,8 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{call}',
     description: 'Writes that have failed, by error code.',
     labels: ['error.type'],
-    measure: ({ host }) =>
-      failuresOf(host.meters.writes, [
+    measure: ({ services }) =>
+      failuresOf(services.meters.writes, [
         'NO_LEADER',
         'PROPOSAL_TIMEOUT',
         'QUEUE_FULL',
@@ -100,7 +100,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'counter',
     unit: '{call}',
     description: "Reads of this node's replicas that have ended, including failed ones.",
-    measure: ({ host }) => host.meters.reads.count,
+    measure: ({ services }) => services.meters.reads.count,
   },
   {
     name: 'kommander.read.failures',
@@ -108,7 +108,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{call}',
     description: 'Reads that have failed, by error code.',
     labels: ['error.type'],
-    measure: ({ host }) => failuresOf(host.meters.reads, ['NO_LEADER', 'READ_TIMEOUT']),
+    measure: ({ services }) => failuresOf(services.meters.reads, ['NO_LEADER', 'READ_TIMEOUT']),
   },
   {
     name: 'kommander.read.duration',
@@ -136,21 +136,23 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'counter',
     unit: '{entry}',
     description: 'Entries applied, including those of the library and those replayed at the start.',
-    measure: ({ host }) => host.meters.appliedEntries,
+    measure: ({ services }) => services.meters.appliedEntries,
   },
   {
     name: 'kommander.members',
     kind: 'gauge',
     unit: '{node}',
     description: 'Nodes of the cluster.',
-    measure: ({ host }) => (host.state === 'refused' ? undefined : host.roster.members.length),
+    measure: ({ services }) =>
+      services.node.state === 'refused' ? undefined : services.cluster.roster.members.length,
   },
   {
     name: 'kommander.partitions',
     kind: 'gauge',
     unit: '{partition}',
     description: 'Partitions of the cluster, including partition 0.',
-    measure: ({ host }) => (host.state === 'refused' ? undefined : host.map.entries.size + 1),
+    measure: ({ services }) =>
+      services.node.state === 'refused' ? undefined : services.cluster.map.entries.size + 1,
   },
   {
     name: 'kommander.replicas',
@@ -172,14 +174,14 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     kind: 'counter',
     unit: '{election}',
     description: 'Elections that replicas of this node have won, including transfers.',
-    measure: ({ host }) => host.meters.electionsWon,
+    measure: ({ services }) => services.meters.electionsWon,
   },
   {
     name: 'kommander.leader.changes',
     kind: 'counter',
     unit: '{change}',
     description: 'Times that a replica of this node has learned of a new leader.',
-    measure: ({ host }) => host.meters.leaderChanges,
+    measure: ({ services }) => services.meters.leaderChanges,
   },
   {
     name: 'kommander.snapshot.transfers',
@@ -187,7 +189,11 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{snapshot}',
     description: 'Snapshots under way, by direction: transmit or receive.',
     labels: ['direction'],
-    measure: ({ host: { snapshots } }) => [
+    measure: ({
+      services: {
+        replicas: { snapshots },
+      },
+    }) => [
       [snapshots.sends.size, 'transmit'],
       [snapshots.receives.size, 'receive'],
     ],
@@ -268,7 +274,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     description:
       "Use of each limit: V8's heap after collection, the resident memory of the process, and the states that count towards the quota.",
     labels: ['limit'],
-    measure: ({ host }) => memorySeries(host, 0),
+    measure: ({ services }) => memorySeries(services, 0),
   },
   {
     name: 'kommander.memory.limit',
@@ -276,7 +282,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: 'By',
     description: 'Size of each limit: heap, resident, and quota if there is one.',
     labels: ['limit'],
-    measure: ({ host }) => memorySeries(host, 1),
+    measure: ({ services }) => memorySeries(services, 1),
   },
   {
     name: 'kommander.memory.fullness',
@@ -284,14 +290,14 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{share}',
     description:
       'Use of the nearest limit, as a share of the use at which writes are refused: 1 is full.',
-    measure: ({ host }) => host.memory.status.fullness,
+    measure: ({ services }) => services.replicas.memory.status.fullness,
   },
   {
     name: 'kommander.state.size',
     kind: 'gauge',
     unit: 'By',
     description: 'Size of the states of all replicas on this node: about that of their snapshots.',
-    measure: ({ host }) => host.memory.status.stateBytes,
+    measure: ({ services }) => services.replicas.memory.status.stateBytes,
   },
   {
     name: 'kommander.partition.state.size',
@@ -309,7 +315,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     description:
       'Comparisons that replicas of this node have taken part in, by outcome: equal or different.',
     labels: ['outcome'],
-    measure: ({ host }) => labelled(Object.entries(host.comparisons.counts)),
+    measure: ({ services }) => labelled(Object.entries(services.replicas.comparisons.counts)),
   },
   {
     name: 'kommander.differing_replicas',
@@ -317,8 +323,9 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{replica}',
     description:
       'Replicas on this node whose last comparison found different states in their partition.',
-    measure: ({ host }) =>
-      troubledReplicas(host).filter(([, { difference }]) => difference !== undefined).length,
+    measure: ({ services }) =>
+      troubledReplicas(services.replicas).filter(([, { difference }]) => difference !== undefined)
+        .length,
   },
   {
     name: 'kommander.apply.bugs',
@@ -326,7 +333,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: '{command}',
     description:
       'Commands at which apply of a typed machine threw a TypeError, RangeError or ReferenceError, or returned what cannot be encoded, including those replayed at the start.',
-    measure: ({ host }) => host.meters.applyBugs,
+    measure: ({ services }) => services.meters.applyBugs,
   },
   {
     name: 'kommander.timer.delay',
@@ -355,6 +362,13 @@ function labelled(values: readonly (readonly [string, number])[]): Series[] {
 }
 
 /** @param side 0 for the use of each limit, 1 for its size */
-function memorySeries({ memory: { status } }: Host, side: 0 | 1): Series[] {
+function memorySeries(
+  {
+    replicas: {
+      memory: { status },
+    },
+  }: Services,
+  side: 0 | 1,
+): Series[] {
   return Object.entries(usesOf(status)).map(([limit, figures]) => [figures[side], limit]);
 }

@@ -4,14 +4,15 @@ import { block, record, whole } from '../../../base/codec.ts';
 import type { ReadAnswer } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Host, partitionOf } from '../../host.ts';
 import { callPeer, type Topic } from '../../peers/calls.ts';
 import { checkedRead } from '../../replica/calls/arguments.ts';
+import { queryTopic } from '../../replica/calls/remote.ts';
 import { queryHere } from '../../replica/calls/requests.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type { QueryOptions, RoutedAnswer } from '../../shared/api/routing.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
-import { queryTopic } from './remote.ts';
+import type { Services } from '../state/context.ts';
 
 interface ReplicaQuery {
   readonly partitionId: PartitionId;
@@ -21,29 +22,35 @@ interface ReplicaQuery {
 
 /** @throws NO_REPLICA, PEER_UNAVAILABLE, and as a local query */
 export async function queryReplica(
-  host: Host,
+  services: Services,
   { partitionId, nodeId }: { readonly partitionId: PartitionId; readonly nodeId: NodeId },
   query: Uint8Array,
   options: QueryOptions,
 ): Promise<RoutedAnswer> {
-  const limits = checkedRead(host, options);
+  const limits = checkedRead(services.replicas, options);
   if (!(query instanceof Uint8Array)) throw badArgument('request', typeof query);
-  if (!host.replicaIds.has(nodeId)) throw badArgument('replica', nodeId);
+  if (!services.peers.replicaIds.has(nodeId)) throw badArgument('replica', nodeId);
   if (options.consistency !== 'local' || options.forward === false)
     throw badArgument('replica', "it needs consistency 'local' and forwarding");
-  const rangeVersion = routedVersion(host, partitionOf(host, partitionId).id);
+  const rangeVersion = routedVersion(
+    services.replicas,
+    partitionOf(services.replicas, partitionId).id,
+  );
   const request = { partitionId, rangeVersion, query: new Uint8Array(query) };
   const call = { topic: replicaQueryTopic, request, limits };
-  return { partitionId, ...(await callPeer(host, nodeId, call)) };
+  return { partitionId, ...(await callPeer(services.peers, nodeId, call)) };
 }
 
-export const replicaQueryTopic: Topic<ReplicaQuery, ReadAnswer> = {
+export const replicaQueryTopic: Topic<ReplicaQuery, ReadAnswer, Services> = {
   name: 'replica-query',
   request: record<ReplicaQuery>({ partitionId: whole, rangeVersion: whole, query: block }),
   response: queryTopic.response,
   isReadOnly: true,
-  answer(host, { partitionId, rangeVersion, query }) {
-    const read = { ...checkedRead(host, { consistency: 'local', forward: false }), rangeVersion };
-    return queryHere(host, partitionOf(host, partitionId), read, query);
+  answer(services, { partitionId, rangeVersion, query }) {
+    const read = {
+      ...checkedRead(services.replicas, { consistency: 'local', forward: false }),
+      rangeVersion,
+    };
+    return queryHere(services.replicas, partitionOf(services.replicas, partitionId), read, query);
   },
 };

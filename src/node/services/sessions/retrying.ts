@@ -4,20 +4,23 @@ import { FreeKommanderError, isKommanderError, type KommanderError } from '../..
 import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { pauseAfter } from '../../control/map/adoption.ts';
-import { type Host, nowMs, partitionOf } from '../../host.ts';
 import { peerHas } from '../../peers/features.ts';
 import { checkOpen } from '../../replica/calls/arguments.ts';
+import { askThere } from '../../replica/calls/ledger-calls.ts';
+import { isWrittenHere, mayWriteThere } from '../../replica/calls/remote.ts';
 import { type LedgerRequest, ledgerPayload } from '../../replica/ledger/entries.ts';
 import { checkSessionsAvailable, maySessionsCome } from '../../replica/ledger/first-use.ts';
+import { askHere } from '../../replica/ledger/submitting.ts';
 import { unledWrite } from '../../replica/proposals/errors.ts';
 import { partitionMoved, routedVersion } from '../../replica/ranges/fence.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { isInUse, type Outcome, type Receipt } from '../../replica/state/ledger.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { RoutedCommit } from '../../shared/api/routing.ts';
+import { nowMs } from '../../shared/context.ts';
 import { unpackResults } from '../../shared/formats/results.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
-import { isWrittenHere, mayWriteThere } from '../routing/remote.ts';
-import { askHere, askThere } from './asking.ts';
+import type { Services } from '../state/context.ts';
 
 /** Where a request goes: to whoever owns the hash at each attempt, or else to the partition, while its range stays the same. */
 export interface Destination {
@@ -55,23 +58,29 @@ const overloads: ReadonlySet<string> = new Set([
 ]);
 
 /** @throws the error of the last attempt; its `mayHaveCommitted` speaks for all of them */
-export async function insist(host: Host, request: LedgerRequest, errand: Errand): Promise<Answer> {
+export async function insist(
+  services: Services,
+  request: LedgerRequest,
+  errand: Errand,
+): Promise<Answer> {
   const { to, mayForward, limits } = errand;
   const payload = ledgerPayload(request);
-  const electionMs = host.settings.tickMs * host.settings.electionTicks;
+  const electionMs = services.settings.tickMs * services.settings.electionTicks;
   let attemptMs = firstAttemptElectionTimeouts * electionMs;
   let wasUncertain = false;
   let handedOverMs: number | undefined;
   for (let count = 0; ; ) {
-    const deadlineMs = Math.min(limits.deadlineMs, nowMs(host) + attemptMs);
-    const { version } = host.map;
+    const deadlineMs = Math.min(limits.deadlineMs, nowMs(services) + attemptMs);
+    const { version } = services.cluster.map;
     try {
-      const partition = readyPartition(host, to);
+      const partition = readyPartition(services, to);
       limits.trace?.routed(partition.id);
-      if (request.kind !== 'decide') checkUnderstood(host, partition);
+      if (request.kind !== 'decide') checkUnderstood(services, partition);
       const rangeVersion =
-        to.hash === undefined ? errand.rangeVersion : routedVersion(host, partition.id);
-      const ask = !mayForward || isWrittenHere(host, partition) ? askHere : askThere;
+        to.hash === undefined
+          ? errand.rangeVersion
+          : routedVersion(services.replicas, partition.id);
+      const ask = !mayForward || isWrittenHere(services.replicas, partition) ? askHere : askThere;
       const mayMove = mayForward && mayWriteThere(partition);
       const attempt = {
         request,
@@ -80,52 +89,53 @@ export async function insist(host: Host, request: LedgerRequest, errand: Errand)
         mayForward,
         limits: { deadlineMs, signal: limits.signal, trace: limits.trace, mayMove },
       };
-      return { outcome: await ask(host, partition, attempt), partition, wasUncertain };
+      return { outcome: await ask(services.replicas, partition, attempt), partition, wasUncertain };
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       wasUncertain ||= error.mayHaveCommitted;
       const fail = (last: KommanderError): never => {
         throw wasUncertain ? uncertain(last) : last;
       };
-      const mayHandOver = error.code === 'DISK_FULL' && mayForward && host.replicaIds.size > 1;
-      if (mayHandOver) handedOverMs ??= nowMs(host) + handOverElectionTimeouts * electionMs;
-      const isPassing = mayHandOver && nowMs(host) < (handedOverMs ?? 0);
+      const mayHandOver =
+        error.code === 'DISK_FULL' && mayForward && services.peers.replicaIds.size > 1;
+      if (mayHandOver) handedOverMs ??= nowMs(services) + handOverElectionTimeouts * electionMs;
+      const isPassing = mayHandOver && nowMs(services) < (handedOverMs ?? 0);
       const isOverload = overloads.has(error.code) && !isPassing && !wasUncertain;
-      if (isOverload || !mayRepeat(host, error, errand)) fail(error);
+      if (isOverload || !mayRepeat(services, error, errand)) fail(error);
       limits.trace?.attemptFailed(error);
-      if (nowMs(host) >= deadlineMs) attemptMs *= 2;
-      count = await pauseAfter(host, limits, { error, version, count }).catch(fail);
-      if (nowMs(host) >= limits.deadlineMs) fail(error);
+      if (nowMs(services) >= deadlineMs) attemptMs *= 2;
+      count = await pauseAfter(services.control, limits, { error, version, count }).catch(fail);
+      if (nowMs(services) >= limits.deadlineMs) fail(error);
     }
   }
 }
 
 /** @throws NODE_CLOSED, UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER */
-function readyPartition(host: Host, { partitionId, hash }: Destination): Partition {
-  checkOpen(host);
-  const { ranges, entries, mergedIds } = host.map;
+function readyPartition(services: Services, { partitionId, hash }: Destination): Partition {
+  checkOpen(services.replicas);
+  const { ranges, entries, mergedIds } = services.cluster.map;
   const id = hash === undefined ? partitionId : partitionOfHash(ranges, hash);
   if (!entries.has(id) && mergedIds.includes(id)) throw partitionMoved(id);
-  const partition = partitionOf(host, id);
-  if (host.state === 'forming') throw unledWrite(host, partition);
+  const partition = partitionOf(services.replicas, id);
+  if (services.node.state === 'forming') throw unledWrite(services.replicas, partition);
   return partition;
 }
 
 /** A leader of this release checks for itself; an earlier one could not say what is wrong. @throws UPGRADE_NEEDED */
-function checkUnderstood(host: Host, { ledger, leadership: { found } }: Partition): void {
-  if (!isInUse(ledger) && (found === undefined || !peerHas(host, found, 'sessions')))
-    checkSessionsAvailable(host);
+function checkUnderstood(services: Services, { ledger, leadership: { found } }: Partition): void {
+  if (!isInUse(ledger) && (found === undefined || !peerHas(services.peers, found, 'sessions')))
+    checkSessionsAvailable(services.replicas);
 }
 
 function mayRepeat(
-  host: Host,
+  services: Services,
   { code, retryable }: KommanderError,
   { to, mayForward }: Errand,
 ): boolean {
-  if (host.mapWork.sleepers.size >= host.settings.queuedEntriesMax) return false;
+  if (services.peers.sleepers.size >= services.settings.queuedEntriesMax) return false;
   if (code === 'PARTITION_MOVED') return to.hash !== undefined;
   if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
-  if (code === 'UPGRADE_NEEDED') return maySessionsCome(host);
+  if (code === 'UPGRADE_NEEDED') return maySessionsCome(services.replicas);
   return retryable;
 }
 

@@ -3,7 +3,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { type Host, nowMs, ownReplicaId, partitionOf } from '../../host.ts';
+import { ownReplicaId } from '../../peers/members.ts';
 import type { Write } from '../../replica/calls/arguments.ts';
 import type { LedgerRequest, WriteId } from '../../replica/ledger/entries.ts';
 import { graceMs } from '../../replica/ledger/expiry.ts';
@@ -11,16 +11,19 @@ import { fingerprintOf, hasFingerprint } from '../../replica/ledger/fingerprint.
 import { keyReused, sessionExpired } from '../../replica/ledger/ledger-errors.ts';
 import { dropped } from '../../replica/proposals/errors.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import { keyPrefix, type OwnSession } from '../../replica/state/ledger.ts';
 import type { RoutedCommit } from '../../shared/api/routing.ts';
+import { nowMs } from '../../shared/context.ts';
 import { typeText } from '../../shared/formats/payload.ts';
 import { probed } from '../../shared/telemetry/probes.ts';
 import type { Probe } from '../../shared/telemetry/state.ts';
+import type { Services } from '../state/context.ts';
 import { commitOf, type Destination, insist } from './retrying.ts';
 
 /** @throws as `replicate` */
 export async function writeOnce(
-  host: Host,
+  services: Services,
   write: Write,
   to: Destination,
   probe: Probe,
@@ -29,38 +32,42 @@ export async function writeOnce(
   if (idempotencyKey !== undefined)
     return await probed(
       probe,
-      writeIn(host, { session: keyPrefix + idempotencyKey, sequence }, { write, to }),
+      writeIn(services, { session: keyPrefix + idempotencyKey, sequence }, { write, to }),
     );
-  const idle = idleSessions(host, to);
-  const own = idle.pop() ?? newSession(host);
+  const idle = idleSessions(services, to);
+  const own = idle.pop() ?? newSession(services);
   own.sequence += 1;
   let mayHaveReceipt = true;
   try {
-    return await probed(probe, writeIn(host, own, { write, to }));
+    return await probed(probe, writeIn(services, own, { write, to }));
   } catch (error) {
     // Kept, the unused sessions of a refused burst would displace those that have their places in the ledger.
     if (isKommanderError(error) && !error.mayHaveCommitted) mayHaveReceipt = own.sequence > 1;
     throw error;
   } finally {
-    const { sessionsMax, queuedEntriesMax } = host.settings;
+    const { sessionsMax, queuedEntriesMax } = services.settings;
     // If an attempt is still under way, it takes effect before the session's next write or never.
     if (mayHaveReceipt && idle.length < sessionsMax + queuedEntriesMax) idle.push(own);
   }
 }
 
 /** Each partition has its own, or every session would come to have a receipt in every partition. */
-function idleSessions(host: Host, { partitionId }: Destination): OwnSession[] {
-  const partition = partitionOf(host, partitionId);
-  const known = host.ledgerWork.idleSessions.get(partition);
+function idleSessions(services: Services, { partitionId }: Destination): OwnSession[] {
+  const partition = partitionOf(services.replicas, partitionId);
+  const known = services.replicas.ledgerWork.idleSessions.get(partition);
   if (known !== undefined) return known;
   const idle: OwnSession[] = [];
-  host.ledgerWork.idleSessions.set(partition, idle);
+  services.replicas.ledgerWork.idleSessions.set(partition, idle);
   return idle;
 }
 
-function newSession(host: Host): OwnSession {
-  const number = host.ledgerWork.sessionCount++;
-  const parts = [ownReplicaId(host), host.startedAt.toString(36), number.toString(36)];
+function newSession(services: Services): OwnSession {
+  const number = services.replicas.ledgerWork.sessionCount++;
+  const parts = [
+    ownReplicaId(services.peers),
+    services.node.startedAt.toString(36),
+    number.toString(36),
+  ];
   return { session: parts.join('.'), sequence: 0 };
 }
 
@@ -69,17 +76,21 @@ interface Routed {
   readonly to: Destination;
 }
 
-async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise<RoutedCommit> {
+async function writeIn(
+  services: Services,
+  session: OwnSession,
+  routed: Routed,
+): Promise<RoutedCommit> {
   const { write, to } = routed;
   // Stamps from a wrong clock may have raised the horizon above the time.
-  let knownHorizon = host.partitions.get(to.partitionId)?.ledger?.horizon ?? 0;
-  const rangeVersion = routedVersion(host, to.partitionId);
+  let knownHorizon = services.replicas.partitions.get(to.partitionId)?.ledger?.horizon ?? 0;
+  const rangeVersion = routedVersion(services.replicas, to.partitionId);
   const errand = { to, rangeVersion, mayForward: write.mayForward, limits: write };
-  const begunMs = nowMs(host);
+  const begunMs = nowMs(services);
   for (;;) {
-    const stamp = Math.max(knownHorizon + 1, host.hybridClock.now());
-    const request = stampedRequest(host, { ...session, stamp }, routed);
-    const answer = await insist(host, request, errand);
+    const stamp = Math.max(knownHorizon + 1, services.time.hybrid.now());
+    const request = stampedRequest(services, { ...session, stamp }, routed);
+    const answer = await insist(services, request, errand);
     const { receipt, horizon } = answer.outcome;
     const { id: partitionId } = answer.partition;
     if (receipt?.id?.sequence === session.sequence) {
@@ -90,17 +101,18 @@ async function writeIn(host: Host, session: OwnSession, routed: Routed): Promise
       throw sessionExpired(partitionId, 'its key was used with a higher sequence');
     // An earlier call with this key may have been forgotten while this one was under way.
     const isLate =
-      write.once?.idempotencyKey !== undefined && nowMs(host) - begunMs >= graceMs(host);
+      write.once?.idempotencyKey !== undefined &&
+      nowMs(services) - begunMs >= graceMs(services.replicas);
     if (answer.wasUncertain || isLate)
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
     // The stamp was below the horizon, but no attempt can have had an effect: the write may begin anew.
     knownHorizon = Math.max(stamp, horizon);
-    if (nowMs(host) >= write.deadlineMs) throw dropped(answer.partition);
+    if (nowMs(services) >= write.deadlineMs) throw dropped(answer.partition);
   }
 }
 
 function stampedRequest(
-  host: Host,
+  services: Services,
   { session, sequence, stamp }: Omit<WriteId, 'fingerprint'>,
   { write: { payloads, isBatch, once }, to }: Routed,
 ): Extract<LedgerRequest, { readonly id: WriteId }> {
@@ -110,9 +122,9 @@ function stampedRequest(
   }));
   const ticketMs = once?.ticketMs;
   const kind = ticketMs === undefined ? 'write' : 'prepare';
-  const fingerprint = fingerprintOf(host, session, { kind, isBatch, commands });
+  const fingerprint = fingerprintOf(services.replicas, session, { kind, isBatch, commands });
   const id = { session, sequence, stamp, fingerprint };
   if (ticketMs === undefined) return { kind: 'write', id, isBatch, commands };
-  const hash = to.hash ?? host.map.entries.get(to.partitionId)?.range?.fromHash;
+  const hash = to.hash ?? services.cluster.map.entries.get(to.partitionId)?.range?.fromHash;
   return { kind: 'prepare', id, ticketMs, hash, isKeyed: to.hash !== undefined, isBatch, commands };
 }

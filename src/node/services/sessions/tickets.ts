@@ -4,61 +4,73 @@ import { list, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { persistently } from '../../control/map/committing.ts';
-import { type Host, partitionOf } from '../../host.ts';
-import { callLeader, ledPartition, type Topic } from '../../peers/calls.ts';
+import type { Topic } from '../../peers/calls.ts';
 import {
   checkedOptions,
   checkedRead,
   limitsOf,
   retryingMs,
 } from '../../replica/calls/arguments.ts';
+import { type Addressed, addressed, isReadHere, restMs } from '../../replica/calls/remote.ts';
 import { readAndUse } from '../../replica/calls/requests.ts';
+import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { noCommands } from '../../replica/ledger/entries.ts';
 import { ticketDecided, unknownTicket } from '../../replica/ledger/ledger-errors.ts';
 import { tableSizeMax } from '../../replica/ledger/ledger-format.ts';
 import { homeOfTicket } from '../../replica/ledger/ticket-names.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type { Receipt } from '../../replica/state/ledger.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import type { OpenTicket, TicketMethods } from '../../shared/api/tickets.ts';
 import { checkOptionNames } from '../../shared/unknown-options.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
-import { type Addressed, addressed, isReadHere, restMs } from '../routing/remote.ts';
+import type { Services } from '../state/context.ts';
 import { type Answer, commitOf, insist } from './retrying.ts';
 
-export function ticketMethods(host: Host): TicketMethods {
+export function ticketMethods(services: Services): TicketMethods {
   return {
     async commit(ticket, options) {
-      const { answer, receipt } = await decide(host, { ticket, decision: 'committed' }, options);
+      const { answer, receipt } = await decide(
+        services,
+        { ticket, decision: 'committed' },
+        options,
+      );
       return commitOf(answer, receipt);
     },
     async rollback(ticket, options) {
-      await decide(host, { ticket, decision: 'rolledBack' }, options);
+      await decide(services, { ticket, decision: 'rolledBack' }, options);
     },
     async tickets(partitionId, options) {
-      const limits = limitsOf(host, checkedOptions(options));
-      return persistently(host, limits, () => listTickets(host, partitionId, limits));
+      const limits = limitsOf(services.replicas, checkedOptions(options));
+      return persistently(services.control, limits, () =>
+        listTickets(services, partitionId, limits),
+      );
     },
   };
 }
 
 async function decide(
-  host: Host,
+  services: Services,
   { ticket, decision }: { readonly ticket: string; readonly decision: 'committed' | 'rolledBack' },
   options: WaitOptions | undefined,
 ): Promise<{ readonly answer: Answer; readonly receipt: Receipt }> {
   const checked = checkedOptions(options);
-  checkOptionNames(host, checked);
+  checkOptionNames(services, checked);
   const to = homeOfTicket(ticket);
-  const limits = limitsOf(host, checked, retryingMs(host));
+  const limits = limitsOf(services.replicas, checked, retryingMs(services.replicas));
   const errand = {
     to,
-    rangeVersion: routedVersion(host, to.partitionId),
+    rangeVersion: routedVersion(services.replicas, to.partitionId),
     mayForward: true,
     limits,
   };
-  const answer = await insist(host, { kind: 'decide', ticket, decision, ...noCommands }, errand);
+  const answer = await insist(
+    services,
+    { kind: 'decide', ticket, decision, ...noCommands },
+    errand,
+  );
   const { receipt } = answer.outcome;
   if (receipt?.decision === undefined) throw unknownTicket(ticket);
   if ((receipt.decision === 'committed') !== (decision === 'committed'))
@@ -67,16 +79,16 @@ async function decide(
 }
 
 async function listTickets(
-  host: Host,
+  services: Services,
   partitionId: PartitionId,
   limits: WaitLimits,
 ): Promise<readonly OpenTicket[]> {
-  const partition = partitionOf(host, partitionId);
-  const rangeVersion = routedVersion(host, partitionId);
-  if (isReadHere(host, partition))
-    return listHere(host, partition, { ...limits, rangeVersion, mayMove: true });
-  const request = { partitionId, rangeVersion, timeoutMs: restMs(host, limits) };
-  return callLeader(host, partition, { topic: ticketsTopic, request, limits }).catch(
+  const partition = partitionOf(services.replicas, partitionId);
+  const rangeVersion = routedVersion(services.replicas, partitionId);
+  if (isReadHere(services.replicas, partition))
+    return listHere(services, partition, { ...limits, rangeVersion, mayMove: true });
+  const request = { partitionId, rangeVersion, timeoutMs: restMs(services.replicas, limits) };
+  return callLeader(services.replicas, partition, { topic: ticketsTopic, request, limits }).catch(
     (error: unknown) => {
       throw isKommanderError(error) ? withoutEffect(error) : error;
     },
@@ -84,24 +96,28 @@ async function listTickets(
 }
 
 function listHere(
-  host: Host,
+  services: Services,
   partition: Partition,
   read: WaitLimits & { readonly rangeVersion: number },
 ): Promise<readonly OpenTicket[]> {
-  return readAndUse(host, partition, { ...checkedRead(host, undefined), ...read }, () =>
-    [...(partition.ledger?.open.values() ?? [])]
-      .map(({ ticket, timestamp, deadline, commands, bytes }) => ({
-        ticket,
-        timestamp,
-        deadline,
-        entryCount: commands.length,
-        bytes,
-      }))
-      .sort((a, b) => a.timestamp - b.timestamp),
+  return readAndUse(
+    services.replicas,
+    partition,
+    { ...checkedRead(services.replicas, undefined), ...read },
+    () =>
+      [...(partition.ledger?.open.values() ?? [])]
+        .map(({ ticket, timestamp, deadline, commands, bytes }) => ({
+          ticket,
+          timestamp,
+          deadline,
+          entryCount: commands.length,
+          bytes,
+        }))
+        .sort((a, b) => a.timestamp - b.timestamp),
   );
 }
 
-export const ticketsTopic: Topic<Addressed, readonly OpenTicket[]> = {
+export const ticketsTopic: Topic<Addressed, readonly OpenTicket[], Services> = {
   name: 'tickets',
   request: record<Addressed>(addressed),
   response: list(
@@ -114,9 +130,9 @@ export const ticketsTopic: Topic<Addressed, readonly OpenTicket[]> = {
     }),
     tableSizeMax,
   ),
-  answer: (host, { partitionId, rangeVersion, timeoutMs }) =>
-    listHere(host, ledPartition(host, partitionId), {
-      ...limitsOf(host, { timeoutMs }),
+  answer: (services, { partitionId, rangeVersion, timeoutMs }) =>
+    listHere(services, ledPartition(services.replicas, partitionId), {
+      ...limitsOf(services.replicas, { timeoutMs }),
       rangeVersion,
     }),
 };

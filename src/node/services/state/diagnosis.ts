@@ -16,16 +16,9 @@ export interface Delay {
 /** What a replica waits for: a leader, a quorum, its state machine, or one of its followers. */
 export type Awaited = 'leader' | 'commit' | 'apply' | ReplicaId;
 
-export interface PeerHistory {
-  /** Counted in ticks, so that a node that stood still accuses nobody. */
-  silentTicks: number;
-  heardAtTick: number;
-}
-
 export interface ChangeHistory {
   readonly phase: string;
   readonly sinceMs: number;
-  problem: string | undefined;
 }
 
 /** The bugs of a typed machine in one partition: how many, and the last one. */
@@ -39,7 +32,6 @@ export interface BugHistory {
 
 export interface History {
   readonly startedAtMs: number;
-  readonly peers: Map<NodeId, PeerHistory>;
   readonly removedAtMs: Map<NodeId, number>;
   /** The totals of writer and store at the last tick. */
   syncCount: number;
@@ -59,7 +51,6 @@ export interface History {
 export function newHistory(startedAtMs: number): History {
   return {
     startedAtMs,
-    peers: new Map(),
     removedAtMs: new Map(),
     syncCount: 0,
     syncMs: 0,

@@ -6,15 +6,16 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { releaseVersion } from '../../../base/release.ts';
 import { memberCountMax } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { type Host, isLeading } from '../../host.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { hasContact } from '../../peers/contact.ts';
 import { limitsOf } from '../../replica/calls/arguments.ts';
 import { submitRead } from '../../replica/reads/reads.ts';
+import { isLeading } from '../../replica/replicas.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { isDiskFull } from '../../replica/storage/queue.ts';
 import type { ReadResult } from '../../shared/api/calls.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
-import { hasContact } from '../diagnosis/history.ts';
+import type { Services } from '../state/context.ts';
 import type { ReplicaReport } from './restart.ts';
 
 export interface UpgradeReport {
@@ -32,7 +33,7 @@ const replicasMax = 1_048_576;
 const replicaIds = list(whole, 2 * memberCountMax);
 
 /** The request is the time for the reads, in milliseconds. */
-export const upgradeTopic: Topic<number, UpgradeReport> = {
+export const upgradeTopic: Topic<number, UpgradeReport, Services> = {
   name: 'upgrade',
   isReadOnly: true,
   request: whole,
@@ -53,18 +54,18 @@ export const upgradeTopic: Topic<number, UpgradeReport> = {
       replicasMax,
     ),
   }),
-  async answer(host, timeoutMs) {
-    const limits = limitsOf(host, { timeoutMs });
-    const held = [...host.partitions.values()].filter(hasReplica);
-    const replicas = await Promise.all(held.map((each) => reportReplica(host, each, limits)));
-    const { retired, loans } = host.mapWork;
-    const isChanging = host.map.changes.length + retired.size + loans.size > 0;
-    const unreached = [...host.replicaIds.keys()].filter(
-      (peer) => peer !== host.settings.nodeId && !hasContact(host, peer),
+  async answer(services, timeoutMs) {
+    const limits = limitsOf(services.replicas, { timeoutMs });
+    const held = [...services.replicas.partitions.values()].filter(hasReplica);
+    const replicas = await Promise.all(held.map((each) => reportReplica(services, each, limits)));
+    const { retired, loans } = services.replicas.ranges;
+    const isChanging = services.cluster.map.changes.length + retired.size + loans.size > 0;
+    const unreached = [...services.peers.replicaIds.keys()].filter(
+      (peer) => peer !== services.settings.nodeId && !hasContact(services.peers, peer),
     );
     return {
       version: releaseVersion,
-      hasLedger: host.releases.hasLedger,
+      hasLedger: services.peers.releases.hasLedger,
       isChanging,
       unreached,
       replicas,
@@ -73,31 +74,36 @@ export const upgradeTopic: Topic<number, UpgradeReport> = {
 };
 
 async function reportReplica(
-  host: Host,
+  services: Services,
   partition: Partition,
   limits: WaitLimits,
 ): Promise<ReplicaReport> {
   const { commitIndex } = partition.raft.log;
-  const isCurrent = await provesCurrent(host, partition, limits);
+  const isCurrent = await provesCurrent(services, partition, limits);
   const { confIndex, confState, progress } = partition.raft;
   const { voters, votersOutgoing } = confState;
   const matched =
-    isCurrent && isLeading(host, partition)
+    isCurrent && isLeading(services.replicas, partition)
       ? [...progress].flatMap(([id, { matchIndex }]) => (matchIndex >= commitIndex ? id : []))
       : undefined;
   return { partitionId: partition.id, confIndex, voters, votersOutgoing, isCurrent, matched };
 }
 
 async function provesCurrent(
-  host: Host,
+  services: Services,
   partition: Partition,
   limits: WaitLimits,
 ): Promise<boolean> {
-  if (host.state !== 'running' || partition.stopped !== undefined || isDiskFull(host)) return false;
+  if (
+    services.node.state !== 'running' ||
+    partition.stopped !== undefined ||
+    isDiskFull(services.replicas)
+  )
+    return false;
   // It has its leader's whole log, and a read would wake it.
   if (partition.quiet.sleep !== undefined) return true;
   try {
-    await waited<ReadResult>(limits, (wait) => submitRead(host, partition, wait));
+    await waited<ReadResult>(limits, (wait) => submitRead(services.replicas, partition, wait));
     return true;
   } catch (error) {
     if (!isKommanderError(error)) throw error;

@@ -6,8 +6,8 @@ import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { findMembers } from '../../control/members/leader-calls.ts';
-import { type Host, nowMs, partitionOf } from '../../host.ts';
 import { callPeer } from '../../peers/calls.ts';
+import { hasContact } from '../../peers/contact.ts';
 import {
   featureNames,
   features,
@@ -18,6 +18,7 @@ import {
   usedFeatures,
 } from '../../peers/features.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import { partitionOf } from '../../replica/replicas.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import type {
   FeatureName,
@@ -26,8 +27,9 @@ import type {
   UpgradeStatus,
   WayBack,
 } from '../../shared/api/upgrade.ts';
+import { nowMs } from '../../shared/context.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
-import { hasContact } from '../diagnosis/history.ts';
+import type { Services } from '../state/context.ts';
 import { type UpgradeReport, upgradeTopic } from './report.ts';
 import { type Group, judgeRestart, type Member } from './restart.ts';
 
@@ -37,42 +39,45 @@ type Asked = Member & { readonly report: UpgradeReport | undefined };
 const questionsMax = 64;
 
 /** See `UpgradeMethods`. */
-export async function upgradeStatus(host: Host, options?: WaitOptions): Promise<UpgradeStatus> {
-  checkOpen(host);
-  const limits = limitsOf(host, checkedOptions(options));
+export async function upgradeStatus(
+  services: Services,
+  options?: WaitOptions,
+): Promise<UpgradeStatus> {
+  checkOpen(services.replicas);
+  const limits = limitsOf(services.replicas, checkedOptions(options));
   const asked = await Promise.all(
-    [...host.replicaIds].map(async ([nodeId, replicaId]): Promise<Asked> => {
-      const report = await askReport(host, nodeId, limits);
-      const contact = report ? 'reported' : contactOf(host, nodeId);
+    [...services.peers.replicaIds].map(async ([nodeId, replicaId]): Promise<Asked> => {
+      const report = await askReport(services, nodeId, limits);
+      const contact = report ? 'reported' : contactOf(services, nodeId);
       return { nodeId, replicaId, report, contact, unreached: report?.unreached };
     }),
   );
-  const groups = groupsOf(partitionIdsOf(host.map), asked);
-  await askUnreported(host, groups, limits);
-  checkOpen(host);
-  host.releases.hasLedger ||= asked.some(({ report }) => report?.hasLedger);
+  const groups = groupsOf(partitionIdsOf(services.cluster.map), asked);
+  await askUnreported(services, groups, limits);
+  checkOpen(services.replicas);
+  services.peers.releases.hasLedger ||= asked.some(({ report }) => report?.hasLedger);
   const members = new Map(asked.map((each) => [each.replicaId, each]));
   return {
     nodes: asked.map((each) => ({
-      ...releaseOf(host, each),
+      ...releaseOf(services, each),
       restart: judgeRestart(each, members, groups),
     })),
-    features: featureNames.map((name) => featureStatus(host, name)),
-    wayBack: wayBackOf(host, asked, groups),
+    features: featureNames.map((name) => featureStatus(services, name)),
+    wayBack: wayBackOf(services, asked, groups),
   };
 }
 
 /** Takes half of the time, and gives half of that to the node's reads. */
 async function askReport(
-  host: Host,
+  services: Services,
   nodeId: NodeId,
   { deadlineMs, signal }: WaitLimits,
 ): Promise<UpgradeReport | undefined> {
-  if (peerLacks(host, nodeId, 'reports')) return undefined;
-  const halfMs = Math.max(1, (deadlineMs - nowMs(host)) / 2);
-  const limits = { deadlineMs: nowMs(host) + halfMs, signal };
+  if (peerLacks(services.peers, nodeId, 'reports')) return undefined;
+  const halfMs = Math.max(1, (deadlineMs - nowMs(services)) / 2);
+  const limits = { deadlineMs: nowMs(services) + halfMs, signal };
   const call = { topic: upgradeTopic, request: Math.ceil(halfMs / 2), limits };
-  return callPeer(host, nodeId, call).catch(unanswered);
+  return callPeer(services.peers, nodeId, call).catch(unanswered);
 }
 
 function unanswered(error: unknown): undefined {
@@ -80,8 +85,10 @@ function unanswered(error: unknown): undefined {
   return undefined;
 }
 
-function contactOf(host: Host, peer: NodeId): Member['contact'] {
-  return hasContact(host, peer) && peerLacks(host, peer, 'reports') ? 'connected' : 'none';
+function contactOf(services: Services, peer: NodeId): Member['contact'] {
+  return hasContact(services.peers, peer) && peerLacks(services.peers, peer, 'reports')
+    ? 'connected'
+    : 'none';
 }
 
 function groupsOf(partitionIds: readonly PartitionId[], asked: readonly Asked[]): Group[] {
@@ -99,26 +106,36 @@ function groupsOf(partitionIds: readonly PartitionId[], asked: readonly Asked[])
 }
 
 /** Gets the voters of the partitions that only nodes of earlier releases have. */
-async function askUnreported(host: Host, groups: Group[], limits: WaitLimits): Promise<void> {
+async function askUnreported(
+  services: Services,
+  groups: Group[],
+  limits: WaitLimits,
+): Promise<void> {
   const unreported = groups.filter(({ members }) => members === undefined);
   const ask = async (group: Group): Promise<void> => {
-    const partition = partitionOf(host, group.partitionId);
-    const found = await findMembers({ host, limits, isChanging: false }, partition);
+    const partition = partitionOf(services.replicas, group.partitionId);
+    const found = await findMembers(
+      { control: services.control, limits, isChanging: false },
+      partition,
+    );
     // The answer names neither outgoing voters nor lost replicas.
     if (found.isJoint || found.readmitting.length > 0) return;
-    const voters = found.voters.flatMap((nodeId) => host.replicaIds.get(nodeId) ?? []);
+    const voters = found.voters.flatMap((nodeId) => services.peers.replicaIds.get(nodeId) ?? []);
     group.members = { voters, votersOutgoing: [] };
   };
-  while (unreported.length > 0 && nowMs(host) < limits.deadlineMs)
+  while (unreported.length > 0 && nowMs(services) < limits.deadlineMs)
     await Promise.all(
       unreported.splice(0, questionsMax).map((each) => ask(each).catch(unanswered)),
     );
 }
 
-function releaseOf(host: Host, { nodeId, contact, report }: Asked): Omit<NodeRelease, 'restart'> {
-  const { own, peers } = host.releases;
+function releaseOf(
+  services: Services,
+  { nodeId, contact, report }: Asked,
+): Omit<NodeRelease, 'restart'> {
+  const { own, peers } = services.peers.releases;
   const { generation, holdGeneration } =
-    (nodeId === host.settings.nodeId ? own : peers.get(nodeId)) ?? {};
+    (nodeId === services.settings.nodeId ? own : peers.get(nodeId)) ?? {};
   return {
     nodeId,
     isUp: contact !== 'none',
@@ -128,20 +145,20 @@ function releaseOf(host: Host, { nodeId, contact, report }: Asked): Omit<NodeRel
   };
 }
 
-function featureStatus(host: Host, name: FeatureName): FeatureStatus {
+function featureStatus(services: Services, name: FeatureName): FeatureStatus {
   const { title, generation, stored } = features[name];
-  const isUsed = stored?.isUsed?.(host) === true;
-  const heldBackBy = obstaclesOf(host, name).filter(
+  const isUsed = stored?.isUsed?.(services.peers) === true;
+  const heldBackBy = obstaclesOf(services.peers, name).filter(
     ({ reason }) => !isUsed || reason !== 'unheard',
   );
-  const unused = isAvailable(host, name) ? 'available' : 'heldBack';
+  const unused = isAvailable(services.peers, name) ? 'available' : 'heldBack';
   const state = isUsed ? 'inUse' : unused;
   const endsWayBack = stored?.isSetAtGenesis ? state === 'inUse' : stored?.isUsed !== undefined;
   return { name, title, generation, endsWayBack, state, heldBackBy };
 }
 
-function wayBackOf(host: Host, asked: readonly Asked[], groups: readonly Group[]): WayBack {
-  const generation = neededGeneration(host);
+function wayBackOf(services: Services, asked: readonly Asked[], groups: readonly Group[]): WayBack {
+  const generation = neededGeneration(services.peers);
   const isLast = Object.values(features).every(
     (each) => each.stored?.isSetAtGenesis || !each.stored?.isUsed || each.generation <= generation,
   );
@@ -149,7 +166,7 @@ function wayBackOf(host: Host, asked: readonly Asked[], groups: readonly Group[]
     [...reports.values()].some((each) => each.isCurrent);
   return {
     generation,
-    endedBy: usedFeatures(host),
+    endedBy: usedFeatures(services.peers),
     isCertain: isLast || groups.every(isSeen),
     waitsFor: asked.flatMap(({ nodeId, report }) => (report?.isChanging ? nodeId : [])),
   };

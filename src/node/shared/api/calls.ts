@@ -4,16 +4,6 @@ import type { Consistency } from '../../../ports/calls.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
 
-/** One entry to write. */
-export interface ProposalInput {
-  /** 1 to 255 bytes of UTF-8 that the application chooses; must not begin with `_`. */
-  readonly type: string;
-  /**
-   * 0 … `entryBytesMax` bytes. They are copied during the call, so the caller may change them afterwards.
-   */
-  readonly data: Uint8Array;
-}
-
 export interface CommitResult {
   /** Log index of the entry, or of the last one if several were written. */
   readonly index: LogIndex;

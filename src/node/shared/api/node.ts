@@ -4,15 +4,14 @@
 import type { MemberRole, MemberStep, PartitionMembers } from '../../../cluster/member-plan.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
 import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts';
-import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import type { CommittedEntry, ProposalInput } from '../../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId, WalStats } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, ReplicaId, Role, Term } from '../../../raft/types.ts';
-import type { Machine } from '../../services/typed/machine.ts';
+import type { Machine } from '../../../typed/machine.ts';
 import type { BalanceMethods } from './balance.ts';
 import type {
   CommitResult,
-  ProposalInput,
   ReadOptions,
   ReadResult,
   ReplicateOptions,

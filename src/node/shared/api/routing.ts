@@ -1,10 +1,10 @@
 // The public types for writes and reads by key.
 
+import type { ProposalInput } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type {
   CommitResult,
-  ProposalInput,
   ReadOptions,
   ReadResult,
   TicketOptions,

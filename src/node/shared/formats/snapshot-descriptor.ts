@@ -9,7 +9,6 @@ import type { SnapshotFacts } from '../../../ports/snapshot-store.ts';
 import type { SnapshotIdentity } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
-import type { RangeState } from '../../replica/state/ranges.ts';
 
 /** A snapshot in a `SnapshotStore`. */
 export interface NamedSnapshot extends SnapshotFacts {
@@ -191,4 +190,14 @@ export function receivedPlace(
   const [partitionId, index] = [Number(match?.[1]), Number(match?.[2])];
   const isPlace = Number.isSafeInteger(partitionId) && Number.isSafeInteger(index);
   return isPlace ? { partitionId, index } : undefined;
+}
+
+/** What splits and merges have made of a replica's state. Snapshots carry it. */
+export interface RangeState {
+  /** The version of the last change that it has applied; 0 if there was none. */
+  readonly version: number;
+  /** The target of its merge. It takes no more writes or reads. */
+  readonly sealedFor: PartitionId | undefined;
+  /** The replica was removed, and this node has given up its state. Only a snapshot brings it back. */
+  readonly isReleased: boolean;
 }

@@ -2,7 +2,8 @@
 // of OpenTelemetry cost too much for every write. The other calls share one probe, and allocate nothing.
 
 import { isKommanderError } from '../../../base/errors.ts';
-import { type Host, nowMs } from '../../host.ts';
+import type { Shared } from '../context.ts';
+import { nowMs } from '../context.ts';
 import { addDuration } from './histogram.ts';
 import {
   type CallCounts,
@@ -32,16 +33,16 @@ export function newTelemetry(): { meters: Meters; telemetry: Telemetry } {
   return { meters, telemetry };
 }
 
-export function writeProbe(host: Host): Probe {
-  const { writes, traceWrite } = host.telemetry;
-  const probe = takeTurn(writes) ? timed(host, 'write', writes.counting) : writes.counting;
+export function writeProbe(shared: Shared): Probe {
+  const { writes, traceWrite } = shared.telemetry;
+  const probe = takeTurn(writes) ? timed(shared, 'write', writes.counting) : writes.counting;
   const trace = traceWrite?.();
   return trace === undefined ? probe : traced(probe, trace);
 }
 
-export function readProbe(host: Host): Probe {
-  const { reads } = host.telemetry;
-  return takeTurn(reads) ? timed(host, 'read', reads.counting) : reads.counting;
+export function readProbe(shared: Shared): Probe {
+  const { reads } = shared.telemetry;
+  return takeTurn(reads) ? timed(shared, 'read', reads.counting) : reads.counting;
 }
 
 /** Ends the probe with `outcome`. That counts as handled from then on, so await it or return it from an `async` function. */
@@ -50,13 +51,13 @@ export function probed<Result>(probe: Probe, outcome: Promise<Result>): Promise<
   return outcome;
 }
 
-export function noteDuration(host: Host, name: DurationName, durationMs: number): void {
-  addDuration(host.meters.durations[name], durationMs);
-  host.telemetry.instruments?.record(name, durationMs);
+export function noteDuration(shared: Shared, name: DurationName, durationMs: number): void {
+  addDuration(shared.meters.durations[name], durationMs);
+  shared.telemetry.instruments?.record(name, durationMs);
 }
 
 /** Called at every tick. */
-export function renewSamplers({ telemetry: { writes, reads } }: Host): void {
+export function renewSamplers({ telemetry: { writes, reads } }: Shared): void {
   writes.callCount = 0;
   reads.callCount = 0;
 }
@@ -87,13 +88,13 @@ function takeTurn(sampler: Sampler): boolean {
 }
 
 /** Failures are not timed: quick refusals would hide that the other calls are slow. */
-function timed(host: Host, name: DurationName, { succeed, fail }: Probe): Probe {
-  const startMs = nowMs(host);
+function timed(shared: Shared, name: DurationName, { succeed, fail }: Probe): Probe {
+  const startMs = nowMs(shared);
   return {
     trace: undefined,
     succeed(result) {
       succeed(result);
-      noteDuration(host, name, nowMs(host) - startMs);
+      noteDuration(shared, name, nowMs(shared) - startMs);
     },
     fail,
   };

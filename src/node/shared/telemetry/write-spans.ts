@@ -4,13 +4,15 @@
 import type * as Api from '@opentelemetry/api';
 import { isKommanderError } from '../../../base/errors.ts';
 import { releaseVersion } from '../../../base/release.ts';
-import type { Host } from '../../host.ts';
 import type { CommitResult } from '../api/calls.ts';
+import type { Shared } from '../context.ts';
 import { errorTypeOf } from './probes.ts';
 import type { Telemetry, WriteTrace } from './state.ts';
 
 /** What OpenTelemetry needs of a node. */
-export type Observed = Pick<Host, 'settings' | 'observe' | 'telemetry' | 'tickCount'>;
+export type Observed = Pick<Shared, 'settings' | 'observe' | 'telemetry'> & {
+  readonly node: { readonly tickCount: number };
+};
 
 /** For writes outside of any trace. Under load, a span costs more than its write. */
 export const rootSpansPerSecondMax = 32;
@@ -22,34 +24,34 @@ const errorStatus = 2;
 
 /** Within a trace, a write gets a span if the trace is sampled. */
 export function writeTracer(
-  host: Observed,
+  shared: Observed,
   provider: Api.TracerProvider,
   activeContext: () => Api.Context | undefined,
 ): Telemetry['traceWrite'] {
   const tracer = provider.getTracer('kommander', releaseVersion);
   const start = (): WriteTrace | undefined => {
-    const attributes = { 'node.id': host.settings.nodeId };
+    const attributes = { 'node.id': shared.settings.nodeId };
     const span = tracer.startSpan('kommander.write', { attributes });
-    return span.isRecording() ? traceOf(host, span) : undefined;
+    return span.isRecording() ? traceOf(shared, span) : undefined;
   };
   const roots = { count: 0, untilTick: 0 };
   const tryTakeRoot = (): boolean => {
-    if (host.tickCount >= roots.untilTick) {
+    if (shared.node.tickCount >= roots.untilTick) {
       roots.count = 0;
-      roots.untilTick = host.tickCount + Math.ceil(1_000 / host.settings.tickMs);
+      roots.untilTick = shared.node.tickCount + Math.ceil(1_000 / shared.settings.tickMs);
     }
     return ++roots.count <= rootSpansPerSecondMax;
   };
   return () => {
     const parent = (activeContext()?.getValue(spanKey) as Api.Span | undefined)?.spanContext();
     const isWanted = parent === undefined ? tryTakeRoot() : parent.traceFlags & sampledFlag;
-    return isWanted ? guarded(host, start) : undefined;
+    return isWanted ? guarded(shared, start) : undefined;
   };
 }
 
-function traceOf(host: Observed, span: Api.Span): WriteTrace {
+function traceOf(shared: Observed, span: Api.Span): WriteTrace {
   const end = (attributes: Api.Attributes): void =>
-    guarded(host, () => span.setAttributes(attributes).end());
+    guarded(shared, () => span.setAttributes(attributes).end());
   return {
     routed: (partitionId) => span.setAttribute('kommander.partition.id', partitionId),
     forwarded: (peer) => span.addEvent('forwarded', { 'kommander.peer': peer }),
@@ -78,11 +80,11 @@ function failureOf(error: unknown): Api.Attributes {
 }
 
 /** The start and end of a span run samplers and processors of the application. Their exceptions must not stop a replica. */
-function guarded<Result>(host: Observed, step: () => Result): Result | undefined {
+function guarded<Result>(shared: Observed, step: () => Result): Result | undefined {
   try {
     return step();
   } catch (error) {
-    host.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
+    shared.observe({ level: 'warn', name: 'telemetry-failed', fields: { error } });
     return undefined;
   }
 }

@@ -12,8 +12,8 @@ export function fleetUnrest(world: World): string | undefined {
   const lives = openLives(world);
   for (const { seat, host } of lives) {
     if (isRemoved(roster, seat.replicaId)) return `${seat.nodeId} was removed and still runs`;
-    if (host?.roster.version !== roster.version)
-      return `${seat.nodeId} has version ${host?.roster.version} of ${roster.version} of the roster`;
+    if (host?.cluster.roster.version !== roster.version)
+      return `${seat.nodeId} has version ${host?.cluster.roster.version} of ${roster.version} of the roster`;
   }
   for (const member of roster.members) {
     const what = memberUnrest(world, member);
@@ -36,7 +36,8 @@ function memberUnrest(world: World, { nodeId, phase, endpoint }: RosterMember): 
     return `is still to become ${wish.role}`;
   if (phase !== 'member') return `is ${phase}`;
   if (endpoint !== seat.endpoint) return `is at ${seat.endpoint}, but listed at ${endpoint}`;
-  if (seat.life?.host?.reachable.size !== wishes.size - 1) return 'does not reach all members';
+  if (seat.life?.host?.peers.reachable.size !== wishes.size - 1)
+    return 'does not reach all members';
   for (const [partitionId, { confState }] of configurations) {
     const other = confState.learners.includes(seat.replicaId) ? 'learner' : 'none';
     const role = confState.voters.includes(seat.replicaId) ? 'voter' : other;

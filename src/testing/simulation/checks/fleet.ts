@@ -4,7 +4,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import { isRemoved, memberNamed, type Roster, type RosterMember } from '../../../cluster/roster.ts';
-import { type Host, ownReplicaId } from '../../../node/host.ts';
+import type { Host } from '../../../node/host.ts';
+import { ownReplicaId } from '../../../node/peers/members.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint, membersOf, votersOf } from '../../../raft/membership.ts';
@@ -17,22 +18,22 @@ import { checkVoterCount, noteWishes } from './voter-count.ts';
 
 /** @throws ViolationError */
 export function checkFleetNode(world: World, seat: Seat, host: Host): void {
-  if (!host.genesis.isComplete) return;
+  if (!host.cluster.genesis.isComplete) return;
   const fleet = fleetOf(world);
   if (fleet.recordHash === undefined) {
-    fleet.recordHash = host.genesis.recordHash;
-    if (host.genesis.record.version > 0) world.coverage.founded += 1;
+    fleet.recordHash = host.cluster.genesis.recordHash;
+    if (host.cluster.genesis.record.version > 0) world.coverage.founded += 1;
   }
-  if (fleet.recordHash !== host.genesis.recordHash)
+  if (fleet.recordHash !== host.cluster.genesis.recordHash)
     throw new ViolationError('The nodes form one cluster', `${seat.nodeId} has another one`);
   checkDisk(fleet, seat, host);
   for (const partitionId of fleet.configurations.keys()) {
     if (isGone(world, partitionId)) fleet.configurations.delete(partitionId);
   }
-  for (const roster of [host.system, host.roster]) {
+  for (const roster of [host.control.system, host.cluster.roster]) {
     if (!checkedRosters.has(roster)) checkRoster(world, seat, roster);
   }
-  for (const partition of host.partitions.values()) checkConfiguration(world, partition);
+  for (const partition of host.replicas.partitions.values()) checkConfiguration(world, partition);
 }
 
 function isGone({ ranges }: World, partitionId: PartitionId): boolean {
@@ -45,7 +46,7 @@ const checkedRosters = new WeakSet<Roster>();
 const idRule = 'A replica id is never used again';
 
 function checkDisk({ disks }: Fleet, seat: Seat, host: Host): void {
-  seat.replicaId = ownReplicaId(host);
+  seat.replicaId = ownReplicaId(host.peers);
   const known = disks.get(seat.replicaId);
   if (known === undefined) disks.set(seat.replicaId, seat.durable);
   else if (known !== seat.durable)

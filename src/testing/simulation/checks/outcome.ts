@@ -55,7 +55,7 @@ export async function recover(world: World): Promise<void> {
 /** What is not yet as it must become, or undefined. */
 function firstUnrest(world: World): Unrest | undefined {
   for (const seat of world.seats.values()) {
-    if (!seat.isLost && seat.life?.host?.state !== 'running') {
+    if (!seat.isLost && seat.life?.host?.node.state !== 'running') {
       return { partitionId: undefined, what: `node ${seat.nodeId} does not run` };
     }
     if (seat.expected === 'outdated') {
@@ -88,9 +88,9 @@ function partitionUnrest(world: World, partitionId: PartitionId): string | undef
     if (raft.leader !== leader.raft.id) return `${nodeId} does not know the leader`;
     if (raft.log.lastIndex !== log.lastIndex) return position;
     if (raft.log.appliedIndex !== log.lastIndex) return position;
-    const applying = life.host?.partitions.get(partitionId)?.applying;
+    const applying = life.host?.replicas.partitions.get(partitionId)?.applying;
     if (applying?.lastApplied !== log.lastIndex || applying.isBusy) return position;
-    if (awaitsExpiry(world, life.host?.partitions.get(partitionId)))
+    if (awaitsExpiry(world, life.host?.replicas.partitions.get(partitionId)))
       return `${nodeId} keeps old sessions`;
     if (isSleepless(world, life, partitionId)) return `${nodeId} does not fall asleep`;
   }
@@ -102,7 +102,7 @@ function replicasOf(
   partitionId: PartitionId,
 ): { readonly life: Life; readonly raft: RaftState }[] {
   return openLives(world).flatMap((life) => {
-    const raft = life.host?.partitions.get(partitionId)?.raft;
+    const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
     return raft === undefined ? [] : [{ life, raft }];
   });
 }
@@ -161,14 +161,14 @@ export async function checkStoredLog(
   life: Life,
   partitionId: PartitionId,
 ): Promise<void> {
-  const log = life.host?.partitions.get(partitionId)?.raft.log;
+  const log = life.host?.replicas.partitions.get(partitionId)?.raft.log;
   // This would find damage that was not noticed yet.
   if (life.host === undefined || log === undefined || life.seat.expected === 'damaged') return;
   const { order } = partitionRecord(world.safety, partitionId);
   const endIndex = log.lastIndex + 1;
   for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex; ) {
     const range = { partitionId, fromIndex, endIndex, bytesMax: logPieceBytes };
-    const stored = await life.host.wal.read(range);
+    const stored = await life.host.replicas.wal.read(range);
     for (const entry of stored) checkStoredEntry(life, order, entry);
     fromIndex += stored.length;
   }
@@ -201,10 +201,13 @@ async function stateText(machine: StateMachine | undefined): Promise<string | un
 export function checkRecording(world: World): void {
   const lives = openLives(world);
   const life = lives[world.settings.seed % Math.max(1, lives.length)];
-  const partitions = [...(life?.host?.partitions.values() ?? [])];
+  const partitions = [...(life?.host?.replicas.partitions.values() ?? [])];
   const partition = partitions[world.settings.seed % Math.max(1, partitions.length)];
   if (life?.host === undefined || partition === undefined) return;
-  const { kind, differences } = replayCrashReport(crashReportOf(life.host, partition), () => {});
+  const { kind, differences } = replayCrashReport(
+    crashReportOf(life.host.replicas, partition),
+    () => {},
+  );
   if (kind === 'clean' && differences.length === 0) return;
   throw new ViolationError(
     'The recorded inputs of a replica lead a fresh core to the same state',

@@ -77,6 +77,6 @@ function flawOf(world: World, { partitionId, placement }: MapEntry): string | un
 }
 
 function votersOf(world: World, partitionId: PartitionId): NodeId[] {
-  const raft = leaderOf(world, partitionId)?.host?.partitions.get(partitionId)?.raft;
+  const raft = leaderOf(world, partitionId)?.host?.replicas.partitions.get(partitionId)?.raft;
   return raft?.confState.voters.flatMap((id) => world.safety.nodeIdOf(id) ?? []) ?? [];
 }

@@ -3,7 +3,7 @@
 
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
-import type { RangeState } from '../../../node/replica/state/ranges.ts';
+import type { RangeState } from '../../../node/shared/formats/snapshot-descriptor.ts';
 import { type Life, type Moment, rangesOf, tellMoment, type World } from '../world.ts';
 
 interface Stage {

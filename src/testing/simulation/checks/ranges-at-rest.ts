@@ -17,7 +17,7 @@ export function rangesUnrest(world: World): Unrest | undefined {
   if (callCount > 0) return { partitionId: 0, what: 'a change of the partitions has no answer' };
   for (const life of openLives(world)) {
     const { nodeId } = life.seat;
-    if (life.host?.map.version !== map.version)
+    if (life.host?.cluster.map.version !== map.version)
       return { partitionId: 0, what: `${nodeId} lacks version ${map.version} of the map` };
     for (let partitionId = 1; partitionId < map.nextPartitionId; partitionId++) {
       const what = replicaUnrest(world, life, partitionId);
@@ -29,8 +29,9 @@ export function rangesUnrest(world: World): Unrest | undefined {
 
 function replicaUnrest(world: World, life: Life, partitionId: PartitionId): string | undefined {
   const { map, counts, keylessCounts } = rangesOf(world);
-  const partition = life.host?.partitions.get(partitionId);
-  const members = leaderOf(world, partitionId)?.host?.partitions.get(partitionId)?.raft.confState;
+  const partition = life.host?.replicas.partitions.get(partitionId);
+  const members = leaderOf(world, partitionId)?.host?.replicas.partitions.get(partitionId)?.raft
+    .confState;
   const found = countsIn(life.machines.get(partitionId)?.tally?.counts ?? new Map());
   if (partition !== undefined && isRetired(map, partitionId))
     return 'keeps a partition that has left the map';

@@ -21,7 +21,7 @@ export function checkMaps(world: World, life: Life): void {
   const { host, seat } = life;
   if (host === undefined) return;
   const ranges = rangesOf(world);
-  for (const map of [host.system.map, host.map]) {
+  for (const map of [host.control.system.map, host.cluster.map]) {
     if (checkedMaps.has(map)) continue;
     checkedMaps.add(map);
     const known = ranges.maps.get(map.version) ?? map;
@@ -105,7 +105,7 @@ function checkOwner(
   const { map } = rangesOf(world);
   const ownerId = partitionOfHash(map.ranges, hash);
   const version = map.entries.get(partitionId)?.rangeVersion;
-  const applied = host?.partitions.get(partitionId)?.ranging.applied.version ?? version;
+  const applied = host?.replicas.partitions.get(partitionId)?.ranging.applied.version ?? version;
   if (ownerId === partitionId && applied === version) return;
   world.violation ??= new ViolationError(
     'An entry is applied only by the partition that owns its key at that place',
@@ -118,7 +118,7 @@ function checkOwner(
 export function checkForgetting(world: World, { host, seat }: Life, sourceId: PartitionId): void {
   const { map, changes } = rangesOf(world);
   world.coverage[host === undefined ? 'splitAtRestart' : 'splitSeeded'] += 1;
-  const applied = host?.partitions.get(sourceId)?.ranging.applied.version ?? Infinity;
+  const applied = host?.replicas.partitions.get(sourceId)?.ranging.applied.version ?? Infinity;
   const split = [...changes.values()].find(
     (each) => each.kind === 'split' && each.sourceId === sourceId && each.version > applied,
   );

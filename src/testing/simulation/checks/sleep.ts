@@ -25,5 +25,5 @@ export function checkSleep({ coverage }: World, life: Life, { id, quiet }: Parti
 /** Whether a member of a healed partition has yet to fall asleep. Only runs with lulls wait for that. */
 export function isSleepless({ settings }: World, { host }: Life, partitionId: number): boolean {
   if (partitionId === 0 || (settings.profile.weights.lull ?? 0) === 0) return false;
-  return host?.partitions.get(partitionId)?.quiet.sleep === undefined;
+  return host?.replicas.partitions.get(partitionId)?.quiet.sleep === undefined;
 }

@@ -295,7 +295,7 @@ async function read(
       noteRead(world, clients, { machine, operation });
       return callUsers('the output of a read', () => operation.output(machine));
     });
-    const role = life.host?.partitions.get(reading.partitionId)?.raft.role;
+    const role = life.host?.replicas.partitions.get(reading.partitionId)?.raft.role;
     return { ...reading, isFollower: role !== Role.leader };
   });
   if (outcome.kind !== 'done') return;

@@ -131,6 +131,6 @@ function addressOf({ kind, partitionId, key }: Way, node: KommanderNode): Simula
 }
 
 function lacksReplica({ host }: Life, partitionId: PartitionId): boolean {
-  const partition = must(host, 'the node is open').partitions.get(partitionId);
+  const partition = must(host, 'the node is open').replicas.partitions.get(partitionId);
   return partition !== undefined && !hasReplica(partition);
 }

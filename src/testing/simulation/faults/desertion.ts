@@ -32,7 +32,7 @@ export function desert(world: World, random: Random): void {
     // One of them campaigns early, as a node with many partitions does after its start.
     const { seat } = oneOf(random, others);
     world.time.setTimer(random.unit() * 0.2 * world.settings.electionMs, () => {
-      const raft = seat.life?.host?.partitions.get(partitionId)?.raft;
+      const raft = seat.life?.host?.replicas.partitions.get(partitionId)?.raft;
       if (raft !== undefined) seat.life?.clock.input(() => skipElectionTimeout(raft));
     });
   } else if (way !== 'cut') {

@@ -268,7 +268,8 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     if (life === undefined) return;
     const partitionId = somePartition(world, random);
     life.clock.input(() => {
-      if (life.host?.state !== 'running' || !life.host.partitions.has(partitionId)) return;
+      if (life.host?.node.state !== 'running' || !life.host.replicas.partitions.has(partitionId))
+        return;
       if (life.node?.leaderOf(partitionId) === undefined) return;
       life.node.forgetLeader(partitionId);
       world.coverage.leaderForgotten += 1;
@@ -389,7 +390,7 @@ function holdForAWhile(world: World, random: Random, life: Life, partitionId: Pa
     });
   };
   attempt(() => {
-    const log = life.host?.partitions.get(partitionId)?.raft.log;
+    const log = life.host?.replicas.partitions.get(partitionId)?.raft.log;
     if (life.node === undefined || log === undefined) return;
     const length = log.lastIndex - log.compactedIndex;
     const fromIndex = log.compactedIndex + 1 + Math.floor(fraction * length);
@@ -419,7 +420,7 @@ function someSeat(world: World, random: Random): Seat {
 
 /** The voter that has least of the leader's log: it must be brought up to date before it can take over. */
 function furthestBehind(world: World, leader: Life, partitionId: PartitionId): NodeId | undefined {
-  const raft = leader.host?.partitions.get(partitionId)?.raft;
+  const raft = leader.host?.replicas.partitions.get(partitionId)?.raft;
   if (raft === undefined) return undefined;
   const matchOf = (id: ReplicaId): number => raft.progress.get(id)?.matchIndex ?? 0;
   const others = raft.confState.voters.filter((id) => id !== raft.id);

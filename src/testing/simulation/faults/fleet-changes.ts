@@ -196,7 +196,7 @@ function hasTwoSureVoters(world: World, except: readonly NodeId[]): boolean {
     const { life, replicaId, durable } = seatOf(world, nodeId);
     return [...configurations].every(([partitionId, { index, confState }]) => {
       const storedIndex = storedCommitIndex(durable, partitionId);
-      const isKnown = life?.host?.state === 'running' && storedIndex >= index;
+      const isKnown = life?.host?.node.state === 'running' && storedIndex >= index;
       return (
         isKnown && confState.votersOutgoing.length === 0 && confState.voters.includes(replicaId)
       );

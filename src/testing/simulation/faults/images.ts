@@ -57,12 +57,12 @@ export function restoreWhenKnown(
 
 /** Whether every other node that has its data would remember the present start of this one after a power failure. */
 function isStartKnown(world: World, { nodeId, life }: Seat): boolean {
-  const startId = life?.host?.startId;
+  const startId = life?.host?.node.startId;
   if (startId === undefined) return false;
   return [...world.seats.values()].every((other) => {
     if (other.isLost || other.nodeId === nodeId) return true;
     const host = other.life?.host;
-    if (host?.starts.get(nodeId)?.startId !== startId) return false;
-    return host.writer.meta.size === 0 && host.writer.busySinceMs === undefined;
+    if (host?.peers.starts.get(nodeId)?.startId !== startId) return false;
+    return host.replicas.writer.meta.size === 0 && host.replicas.writer.busySinceMs === undefined;
   });
 }

@@ -24,7 +24,7 @@ export function changeMembers(
   partitionId: PartitionId,
   leader: Life,
 ): void {
-  const raft = leader.host?.partitions.get(partitionId)?.raft;
+  const raft = leader.host?.replicas.partitions.get(partitionId)?.raft;
   if (raft === undefined) return;
   const { nodeIds } = world.settings;
   const voters = namesOf(world, raft.confState.voters);
@@ -123,7 +123,7 @@ function checkNotChanged(
     checkTyped(world, error);
     return;
   }
-  const raft = asked.host?.partitions.get(partitionId)?.raft;
+  const raft = asked.host?.replicas.partitions.get(partitionId)?.raft;
   if (error.mayHaveCommitted || asked.clock.isDead || raft === undefined) return;
   if (raft.confIndex <= confIndex) return;
   const { voters, votersOutgoing, learners } = raft.confState;
@@ -231,7 +231,7 @@ function lostSeats(world: World): Set<NodeId> {
 function possibleVoters(world: World): (readonly NodeId[])[] {
   const found: (readonly NodeId[])[] = [world.settings.nodeIds];
   for (const { host } of openLives(world)) {
-    for (const { raft } of host?.partitions.values() ?? []) {
+    for (const { raft } of host?.replicas.partitions.values() ?? []) {
       found.push(...halvesOf(raft.confState).map((half) => namesOf(world, half)));
     }
   }

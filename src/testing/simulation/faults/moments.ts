@@ -32,7 +32,7 @@ export function transferToCatchingUp(
 ): void {
   if (world.isOver || looksLeft === 0) return;
   const leader = leaderOf(world, partitionId);
-  const raft = leader?.host?.partitions.get(partitionId)?.raft;
+  const raft = leader?.host?.replicas.partitions.get(partitionId)?.raft;
   const isCatchingUp = (id: ReplicaId): boolean => raft?.progress.get(id)?.state === 'snapshot';
   const id = raft?.confState.voters.find(isCatchingUp);
   const to = id === undefined ? undefined : world.safety.nodeIdOf(id);
@@ -173,7 +173,7 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
   };
   const againMs = random.below(2 * electionMs);
   const readMs = random.below(electionMs / 2);
-  const knownIndex = leader.host?.partitions.get(partitionId)?.raft.log.commitIndex ?? 0;
+  const knownIndex = leader.host?.replicas.partitions.get(partitionId)?.raft.log.commitIndex ?? 0;
   const rush = { random, partitionId, countMax: rushMax };
   setLinks('cut');
   world.rush({ ...rush, nodeId, isReading: false });
@@ -208,7 +208,7 @@ function whenCompacted(
 ): void {
   const { partitionId, index, looksLeft } = awaited;
   if (world.isOver) return;
-  const log = leaderOf(world, partitionId)?.host?.partitions.get(partitionId)?.raft.log;
+  const log = leaderOf(world, partitionId)?.host?.replicas.partitions.get(partitionId)?.raft.log;
   if (looksLeft === 0 || (log !== undefined && log.compactedIndex >= index)) {
     then();
     return;
@@ -252,7 +252,7 @@ function leaveBehind(
     nodeId,
   }: { readonly partitionId: PartitionId; readonly leader: Life; readonly nodeId: NodeId },
 ): void {
-  const lastIndex = leader.host?.partitions.get(partitionId)?.raft.log.lastIndex ?? 0;
+  const lastIndex = leader.host?.replicas.partitions.get(partitionId)?.raft.log.lastIndex ?? 0;
   const at = { random, partitionId, nodeId: leader.seat.nodeId };
   setAllLinks(world, nodeId, 'cut');
   world.rush({ ...at, isReading: false, countMax: rushMax });
@@ -270,7 +270,7 @@ function leaveBehind(
 export function divide(world: World, random: Random, partitionId: PartitionId): void {
   const { nodeIds, electionMs } = world.settings;
   const leader = leaderOf(world, partitionId);
-  const confState = leader?.host?.partitions.get(partitionId)?.raft.confState;
+  const confState = leader?.host?.replicas.partitions.get(partitionId)?.raft.confState;
   if (leader === undefined || confState === undefined || isAnythingLost(world)) return;
   const others = nodeIds.filter((nodeId) => nodeId !== leader.seat.nodeId);
   const left = [leader.seat.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));

@@ -23,7 +23,7 @@ export function tryRot(world: World, seat: Seat, beginning?: string): boolean {
 export function rotInTransfer(world: World, looksLeft: number): void {
   if (world.isOver || looksLeft === 0) return;
   for (const { seat, host } of openLives(world)) {
-    for (const { source, stored } of host?.snapshots.sends.values() ?? []) {
+    for (const { source, stored } of host?.replicas.snapshots.sends.values() ?? []) {
       const sender = source === undefined ? seat : seatOf(world, source);
       if (stored === undefined || !isExpendable(world, sender)) continue;
       // Whoever has the same state may call it otherwise behind partition and index.
@@ -42,5 +42,5 @@ export function isExpendable(world: World, seat: Seat): boolean {
 
 /** Before all first members have met, an emptied disk is as good as a new one. */
 function isFormed(world: World): boolean {
-  return openLives(world).every(({ host }) => host?.genesis.isComplete === true);
+  return openLives(world).every(({ host }) => host?.cluster.genesis.isComplete === true);
 }

@@ -166,7 +166,7 @@ export function endLife(world: World, life: Life, kind: CrashKind): void {
   const { seat, clock } = life;
   if (seat.life !== life) return;
   const { nodeId } = seat;
-  const partitions = [...(life.host?.partitions.values() ?? [])];
+  const partitions = [...(life.host?.replicas.partitions.values() ?? [])];
   if (partitions.some(({ raft }) => isJoint(raft.confState))) world.coverage.jointAtCrash += 1;
   if (partitions.some(({ ranging }) => ranging.isChanging)) world.coverage.crashInStep += 1;
   if (life.sleepers.size > 0) world.coverage.crashAsleep += 1;
@@ -245,7 +245,7 @@ export function afterMachineFailure(world: World, seat: Seat): void {
 /** A node that stopped writing is ended and begun again, as its operator would. */
 export function replaceFailed(world: World, life: Life): void {
   const { seat, host } = life;
-  const failure = host?.failure;
+  const failure = host?.node.failure;
   endLife(world, life, 'kill');
   if (failure?.code === 'WAL_FAILED' && hasDiskFailed(life)) {
     afterDiskFailure(world, seat);
@@ -330,7 +330,7 @@ function noteNotRead(world: World, life: Life, fields: ObservedEvent['fields']):
     );
     return;
   }
-  const raft = life.host?.partitions.get(Number(partitionId))?.raft;
+  const raft = life.host?.replicas.partitions.get(Number(partitionId))?.raft;
   if (raft?.role === Role.leader) world.coverage.rotSent += 1;
   else world.coverage.rotServed += 1;
 }
@@ -357,7 +357,7 @@ function traced(world: World, life: Life, partitionId: PartitionId, event: Trace
       tellMoment(world, 'handingOver', partitionId, life);
       break;
     case 'transferAborted': {
-      const raft = life.host?.partitions.get(partitionId)?.raft;
+      const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
       // It also ends when it succeeds, or when leadership is lost otherwise.
       if (raft !== undefined && raft.transferElapsed >= raft.config.electionTicks) {
         coverage.transferAborted += 1;
@@ -365,7 +365,7 @@ function traced(world: World, life: Life, partitionId: PartitionId, event: Trace
       break;
     }
     case 'committed': {
-      const raft = life.host?.partitions.get(partitionId)?.raft;
+      const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
       if (raft === undefined) break;
       checkDurableQuorum(world.safety, partitionId, where.nodeId, raft);
       const { pendingConfChangeIndex: changeIndex, log: raftLog } = raft;
@@ -394,6 +394,6 @@ function traced(world: World, life: Life, partitionId: PartitionId, event: Trace
 
 function isTransferring(world: World, partitionId: PartitionId): boolean {
   return openLives(world).some(
-    ({ host }) => host?.partitions.get(partitionId)?.raft.transferee !== undefined,
+    ({ host }) => host?.replicas.partitions.get(partitionId)?.raft.transferee !== undefined,
   );
 }

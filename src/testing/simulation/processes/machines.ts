@@ -58,7 +58,7 @@ export function machineOf(world: World, life: Life, partitionId: PartitionId): S
     fate: (work) => fateOf(world, life, { partitionId, work, isOnDisk: store !== undefined }),
     opened: (index) => noteOpened(world, life, partitionId, index),
     gives(index) {
-      const applying = life.host?.partitions.get(partitionId)?.applying;
+      const applying = life.host?.replicas.partitions.get(partitionId)?.applying;
       if (index > (applying?.lastApplied ?? index)) coverage.snapshotAhead += 1;
     },
     isAltered,

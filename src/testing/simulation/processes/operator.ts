@@ -49,7 +49,7 @@ export function noteRefused(world: World, { seat, number }: Life): void {
 }
 
 function ask(world: World, seat: Seat, asked: Life): void {
-  if (seat.life?.host?.state !== 'refused') return;
+  if (seat.life?.host?.node.state !== 'refused') return;
   asked.clock.input(() => {
     asked.node?.readmit(seat.nodeId).catch((error: unknown) => checkTyped(world, error));
   });
@@ -57,10 +57,14 @@ function ask(world: World, seat: Seat, asked: Life): void {
 
 /** The node runs, and no current voter of a partition knows any of its former numbers. */
 function isReadmitted(world: World, seat: Seat): boolean {
-  if (seat.life?.host?.state !== 'running') return false;
+  if (seat.life?.host?.node.state !== 'running') return false;
   for (const partitionId of [0, ...partitionIds(world)]) {
     if (
-      !isReadmittedIn(world, seat.life.host.partitions.get(partitionId)?.raft.id ?? 0, partitionId)
+      !isReadmittedIn(
+        world,
+        seat.life.host.replicas.partitions.get(partitionId)?.raft.id ?? 0,
+        partitionId,
+      )
     ) {
       return false;
     }
@@ -70,7 +74,7 @@ function isReadmitted(world: World, seat: Seat): boolean {
 
 function isReadmittedIn(world: World, present: number, partitionId: PartitionId): boolean {
   const rafts = openLives(world).flatMap(
-    ({ host }) => host?.partitions.get(partitionId)?.raft ?? [],
+    ({ host }) => host?.replicas.partitions.get(partitionId)?.raft ?? [],
   );
   const leader = rafts.find(({ role }) => role === Role.leader);
   if (leader === undefined) return false;

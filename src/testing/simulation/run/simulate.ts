@@ -140,9 +140,10 @@ async function simulateAny(options: AnySimulationOptions & Played): Promise<Simu
 
 function evidenceFor(world: World, { partitionId }: ViolationError): CrashReport[] {
   return openLives(world).flatMap(({ host }) => {
-    const partition = partitionId === undefined ? undefined : host?.partitions.get(partitionId);
+    const partition =
+      partitionId === undefined ? undefined : host?.replicas.partitions.get(partitionId);
     if (host === undefined || partition === undefined) return [];
-    return [crashReportOf(host, partition)];
+    return [crashReportOf(host.replicas, partition)];
   });
 }
 
@@ -274,7 +275,7 @@ function newWorld(
         checkMaySend(seatOf(world, from));
         checkSent(safety, from, frame, (partitionId) => {
           const host = seats.get(from)?.life?.host;
-          return host?.partitions.get(partitionId)?.raft;
+          return host?.replicas.partitions.get(partitionId)?.raft;
         });
       } catch (error) {
         // The node that sends must not take it for its own failure.

@@ -47,19 +47,22 @@ function checkLife(world: World, life: Life): void {
   if (host === undefined) return;
   if (world.ranges !== undefined) checkMaps(world, life);
   if (world.fleet !== undefined) checkFleetNode(world, life.seat, host);
-  if (host.failure?.code === 'NODE_REMOVED' || (host.state === 'closed' && hasLeft(host))) {
+  if (
+    host.node.failure?.code === 'NODE_REMOVED' ||
+    (host.node.state === 'closed' && hasLeft(host.control))
+  ) {
     noteRemoved(world, life);
     return;
   }
-  if (host.state === 'failed') {
+  if (host.node.state === 'failed') {
     replaceFailed(world, life);
     return;
   }
-  if (host.state === 'refused') {
+  if (host.node.state === 'refused') {
     noteRefused(world, life);
     return;
   }
-  for (const partition of host.partitions.values()) {
+  for (const partition of host.replicas.partitions.values()) {
     const { id, raft, stopped } = partition;
     if (partition.retention.holds.size > 0) checkHolds(life, partition);
     noteLogOnly(world, life, partition);
@@ -160,7 +163,7 @@ function noteLeaderStates(
   const record = partitionRecord(world.safety, partitionId);
   for (const other of openLives(world)) {
     if (other === life) continue;
-    const theirs = other.host?.partitions.get(partitionId)?.raft;
+    const theirs = other.host?.replicas.partitions.get(partitionId)?.raft;
     if (theirs === undefined) continue;
     if (theirs.role === Role.leader && theirs.currentTerm < currentTerm) coverage.staleLeader += 1;
     const isOther = lastTerm(theirs.log) < lastTerm(log);

@@ -51,7 +51,7 @@ function followedIds(world: World, { host }: Life): PartitionId[] {
   return (world.ranges?.map.ranges ?? [])
     .map(({ partitionId }) => partitionId)
     .filter((partitionId) => {
-      const raft = host?.partitions.get(partitionId)?.raft;
+      const raft = host?.replicas.partitions.get(partitionId)?.raft;
       if (raft === undefined || isFixed(world, partitionId)) return false;
       return raft.role === Role.follower && isMember(raft.confState, raft.id);
     });
@@ -63,8 +63,8 @@ async function fallBehindAndReturn(
   { leader, partitionId }: { readonly leader: Life; readonly partitionId: PartitionId },
 ): Promise<void> {
   const { nodeId } = life.seat;
-  const own = life.host?.partitions.get(partitionId)?.raft;
-  const led = leader.host?.partitions.get(partitionId)?.raft;
+  const own = life.host?.replicas.partitions.get(partitionId)?.raft;
+  const led = leader.host?.replicas.partitions.get(partitionId)?.raft;
   if (own === undefined || led === undefined) return;
   const circumstances = (): string =>
     [led.currentTerm, led.role, led.confIndex, world.ranges?.map.version].join();

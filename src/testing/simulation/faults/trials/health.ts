@@ -28,7 +28,7 @@ export function steadyLives(world: World): Life[] {
     const wish = world.fleet?.wishes.get(seat.nodeId);
     const isStaying = world.fleet === undefined || wish?.mayBeRemoved === false;
     const isConnected = nowMs - seat.endedAtMs >= reconnectionMs;
-    return host?.state === 'running' && isStaying && isConnected;
+    return host?.node.state === 'running' && isStaying && isConnected;
   });
 }
 
@@ -40,7 +40,9 @@ export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
     voters.length === 0 || voters.filter((id) => ids.has(id)).length >= quorumSize(voters.length);
   const lives = openLives(world);
   return [0, ...partitionIds(world)].every((partitionId) => {
-    const replicas = lives.flatMap(({ host }) => host?.partitions.get(partitionId)?.raft ?? []);
+    const replicas = lives.flatMap(
+      ({ host }) => host?.replicas.partitions.get(partitionId)?.raft ?? [],
+    );
     const [newest] = replicas.toSorted((a, b) => b.confIndex - a.confIndex);
     return replicas
       .filter(({ id }) => newest !== undefined && isMember(newest.confState, id))

@@ -1,0 +1,66 @@
+// Answers the calls of peers (`calls.ts`).
+
+import { decode, encode } from '../../base/codec.ts';
+import { type ErrorCode, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
+import { unavailable, unknownCallReason } from './calls.ts';
+import type { Peers } from './context.ts';
+
+/** Errors that the caller would take for its own node's. */
+const ownErrors: ReadonlySet<ErrorCode> = new Set([
+  'NODE_CLOSED',
+  'NODE_REMOVED',
+  'NODE_REPLACED',
+  'NODE_OUTDATED',
+  'NODE_COPIED',
+  'REPLICA_STOPPED',
+  'APPLY_FAILED',
+  'WAL_FAILED',
+]);
+
+const noBytes = new Uint8Array(0);
+
+/** Never rejects. */
+export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Promise<void> {
+  const { nodeId } = peers.settings;
+  let bytes: Uint8Array = noBytes;
+  let failure: KommanderError | undefined;
+  try {
+    const topic = peers.answers.get(item.topic);
+    if (topic === undefined) throw unavailable(nodeId, unknownCallReason, false);
+    const response = await topic.answer(decode(topic.request, item.bytes), from);
+    bytes = sendable(peers, encode(topic.response, response));
+  } catch (error) {
+    failure = forCaller(nodeId, error);
+    if (!isKommanderError(error))
+      peers.observe({ level: 'warn', name: 'item-refused', fields: { from, kind: 'call', error } });
+  }
+  if (!peers.replicaIds.has(from)) return;
+  peers.outbox.queue(from, Lane.bulk, {
+    kind: 'callResponse',
+    requestId: item.requestId,
+    bytes,
+    refused: failure && { code: failure.code, message: failure.message, details: failure.details },
+    mayHaveCommitted: failure?.mayHaveCommitted ?? false,
+  });
+  peers.scheduleFlush();
+}
+
+/** Room in a frame for the other fields of a response. */
+const overheadBytes = 1_024;
+
+/** The transport would drop a larger response, and its caller would wait in vain. @throws REQUEST_REFUSED */
+function sendable({ transport }: Peers, bytes: Uint8Array): Uint8Array {
+  if (bytes.byteLength + overheadBytes <= (transport.frameBytesMax ?? Infinity)) return bytes;
+  const reason = `its result has ${bytes.byteLength} bytes, too many for a frame`;
+  throw new KommanderError(
+    `the request was carried out, but ${reason}; ask a node with a replica, or raise frameBytesMax`,
+    { code: 'REQUEST_REFUSED', details: { reason }, mayHaveCommitted: true },
+  );
+}
+
+function forCaller(nodeId: NodeId, error: unknown): KommanderError {
+  if (!isKommanderError(error)) return unavailable(nodeId, 'it met an error, see its log', true);
+  if (!ownErrors.has(error.code)) return error;
+  return unavailable(nodeId, `it has stopped (${error.code})`, error.mayHaveCommitted);
+}

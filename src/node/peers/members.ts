@@ -1,0 +1,27 @@
+// The members of the cluster and their replica ids.
+
+import { must } from '../../base/assert.ts';
+import { isFormerOf, isJoining, isRemoved, memberNamed } from '../../cluster/roster.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { ReplicaId } from '../../raft/types.ts';
+import type { Peers } from './context.ts';
+
+export function ownReplicaId(peers: Peers): ReplicaId {
+  return must(peers.replicaIds.get(peers.settings.nodeId), 'a node is a member of its own cluster');
+}
+
+/** The nodes that have these replica ids, sorted. Ids from before a readmission belong to the same node. */
+export function nodesOf(peers: Peers, replicas: readonly ReplicaId[]): NodeId[] {
+  const isOf = (present: ReplicaId, replica: ReplicaId): boolean =>
+    replica === present ||
+    (isFormerOf(present, replica) && !isRemoved(peers.cluster.roster, replica));
+  return [...peers.replicaIds]
+    .filter(([, present]) => replicas.some((replica) => isOf(present, replica)))
+    .map(([nodeId]) => nodeId)
+    .sort();
+}
+
+/** Whether this node has joined the cluster and does not have all its replicas yet. */
+export function isGettingReplicas({ settings, cluster: { roster } }: Peers): boolean {
+  return isJoining(memberNamed(roster, settings.nodeId));
+}

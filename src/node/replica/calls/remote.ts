@@ -1,0 +1,249 @@
+// Writes, queries and transfers of leadership of a node whose replica is missing or lags. It cannot apply an entry itself, so
+// the leader does all of the work and sends the result.
+
+import { utf8Text } from '../../../base/bytes.ts';
+import {
+  block,
+  type Codec,
+  choice,
+  flag,
+  list,
+  optional,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
+import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
+import { isEverywhere } from '../../../cluster/partition-map.ts';
+import type { ReadAnswer } from '../../../ports/calls.ts';
+import type { ProposalInput } from '../../../ports/state-machine.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Topic } from '../../peers/calls.ts';
+import { earlierMember, peerLacks } from '../../peers/features.ts';
+import type { CommitResult } from '../../shared/api/calls.ts';
+import { nowMs } from '../../shared/context.ts';
+import {
+  type PackedResult,
+  packedResult,
+  packResult,
+  unpackResults,
+} from '../../shared/formats/results.ts';
+import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { cannotStore, defersToLeader, mayAskLeader, noteShown } from '../lag/lagging.ts';
+import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
+import { submitTransfer } from '../leadership/leadership.ts';
+import { isStaying } from '../proposals/refusals.ts';
+import { awaitedParent } from '../ranges/splitting.ts';
+import type { Freshness } from '../reads/consistency.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import { checkedRead, checkedWrite, limitsOf, type Write } from './arguments.ts';
+import { queryHere, type RoutedRead, writeHere } from './requests.ts';
+
+export interface Addressed {
+  readonly partitionId: PartitionId;
+  readonly rangeVersion: number;
+  readonly timeoutMs: number;
+}
+type RemoteWrite = Addressed & { readonly entries: readonly ProposalInput[] };
+type RemoteCommit = Pick<CommitResult, 'index' | 'term' | 'timestamp'> & {
+  readonly result: readonly PackedResult[];
+};
+type RemoteQuery = Addressed & { readonly isLocal: boolean; readonly query: Uint8Array };
+type TimedQuery = Addressed & Required<Freshness> & { readonly query: Uint8Array };
+
+export const addressed: Readonly<Record<keyof Addressed, Codec<number>>> = {
+  partitionId: whole,
+  rangeVersion: whole,
+  timeoutMs: whole,
+};
+/** Above the entries of the largest batch. */
+const entriesMax = 2_097_152;
+
+/** A replica that is on its way out takes no more: it might never learn the outcome. */
+export function isServedHere(replicas: Replicas, partition: Partition): boolean {
+  if (hasReplica(partition) && isStaying(partition.raft, partition.raft.id)) return true;
+  // A node that has got the parent after its split would wait in vain for a placed partition.
+  const isComing =
+    isEverywhere(replicas.cluster.map, partition.id) &&
+    awaitedParent(replicas, partition) !== undefined;
+  return isComing || earlierMember(replicas.peers) !== undefined;
+}
+
+/** Whether a query should go to this node's replica. */
+export function isReadHere(replicas: Replicas, partition: Partition): boolean {
+  return (
+    isServedHere(replicas, partition) &&
+    !defersToLeader(replicas, awaitedParent(replicas, partition) ?? partition)
+  );
+}
+
+/**
+ * Whether the leader may make a write for a replica that is here. The state of a machine without `query` can be read only in
+ * place, so its callers rely on finding their writes there.
+ */
+export function mayWriteThere({ machine }: Partition): boolean {
+  return machine?.query !== undefined;
+}
+
+/** Whether a write should go through this node's replica, which must store and apply it before the caller has its result. */
+export function isWrittenHere(replicas: Replicas, partition: Partition): boolean {
+  if (!mayWriteThere(partition)) return isServedHere(replicas, partition);
+  return (
+    isReadHere(replicas, partition) && !(cannotStore(replicas) && mayAskLeader(replicas, partition))
+  );
+}
+
+export async function writeThere(
+  replicas: Replicas,
+  partition: Partition,
+  write: Write,
+  rangeVersion: number,
+): Promise<CommitResult> {
+  const entries = write.payloads.map(({ type, data }) => ({ type: utf8Text(type), data }));
+  const request = {
+    partitionId: partition.id,
+    rangeVersion,
+    timeoutMs: restMs(replicas, write),
+    entries,
+  };
+  const commit = await callLeader(replicas, partition, {
+    topic: writeTopic,
+    request,
+    limits: write,
+  });
+  noteShown(replicas, partition, commit.index);
+  const results = unpackResults(partition.machine, commit.result, { ...request, ...commit });
+  return { ...commit, result: write.isBatch ? results : results[0] };
+}
+
+export const writeTopic: Topic<RemoteWrite, RemoteCommit, Replicas> = {
+  name: 'write',
+  request: record<RemoteWrite>({
+    ...addressed,
+    entries: list(record<ProposalInput>({ type: text, data: block }), entriesMax),
+  }),
+  response: record<RemoteCommit>({
+    index: whole,
+    term: whole,
+    timestamp: whole,
+    result: list(packedResult, entriesMax),
+  }),
+  async answer(replicas, { partitionId, rangeVersion, timeoutMs, entries }) {
+    const partition = ledPartition(replicas, partitionId);
+    const write = checkedWrite(replicas, entries, { timeoutMs, forward: false });
+    // If this replica falls behind, the caller learns at once that the outcome is unknown.
+    const movable = { ...write, mayMove: true };
+    const commit = await writeHere(replicas, partition, movable, rangeVersion);
+    const results = commit.result as readonly unknown[];
+    return { ...commit, result: results.map((each) => packResult(partition.machine, each) ?? '') };
+  },
+};
+
+export async function queryThere(
+  replicas: Replicas,
+  partition: Partition,
+  read: RoutedRead,
+  query: Uint8Array,
+): Promise<ReadAnswer> {
+  const { rangeVersion, consistency, maxStalenessMs } = read;
+  const request = {
+    partitionId: partition.id,
+    rangeVersion,
+    timeoutMs: restMs(replicas, read),
+    isLocal: consistency === 'local',
+    consistency,
+    maxStalenessMs: maxStalenessMs === undefined ? undefined : Math.floor(maxStalenessMs),
+    query,
+  };
+  const isTimed = consistency !== 'linearizable' && consistency !== 'local';
+  try {
+    const answer = await callLeader<RemoteQuery | TimedQuery, ReadAnswer>(
+      replicas,
+      partition,
+      (leader) => ({
+        // A leader of an earlier release makes a linearizable read instead.
+        topic:
+          isTimed && !peerLacks(replicas.peers, leader, 'leases') ? timedQueryTopic : queryTopic,
+        request,
+        limits: read,
+      }),
+    );
+    noteShown(replicas, partition, answer.index);
+    return answer;
+  } catch (error) {
+    throw isKommanderError(error) ? withoutEffect(error) : error;
+  }
+}
+
+export const queryTopic: Topic<RemoteQuery, ReadAnswer, Replicas> = {
+  name: 'query',
+  request: record<RemoteQuery>({ ...addressed, isLocal: flag, query: block }),
+  response: record<ReadAnswer>({ index: whole, term: whole, answer: block }),
+  answer: (replicas, { isLocal, ...request }) =>
+    answerQuery(replicas, {
+      ...request,
+      consistency: isLocal ? 'local' : 'linearizable',
+      maxStalenessMs: undefined,
+    }),
+};
+
+/** For the consistencies that `queryTopic` cannot name. */
+export const timedQueryTopic: Topic<TimedQuery, ReadAnswer, Replicas> = {
+  name: 'timed-query',
+  request: record<TimedQuery>({
+    ...addressed,
+    consistency: choice(['lease', 'bounded']),
+    maxStalenessMs: optional(whole),
+    query: block,
+  }),
+  response: queryTopic.response,
+  answer: answerQuery,
+};
+
+function answerQuery(
+  replicas: Replicas,
+  { partitionId, rangeVersion, query, ...options }: TimedQuery,
+): Promise<ReadAnswer> {
+  const read = { ...checkedRead(replicas, options), rangeVersion, mayMove: true };
+  return queryHere(replicas, ledPartition(replicas, partitionId), read, query);
+}
+
+interface RemoteTransfer {
+  readonly partitionId: PartitionId;
+  readonly to: NodeId;
+  readonly timeoutMs: number;
+}
+
+export async function transferThere(
+  replicas: Replicas,
+  partition: Partition,
+  to: NodeId,
+  limits: WaitLimits,
+): Promise<void> {
+  const request = {
+    partitionId: partition.id,
+    to: String(to),
+    timeoutMs: restMs(replicas, limits),
+  };
+  partition.leadership.found = await callLeader(replicas, partition, {
+    topic: transferTopic,
+    request,
+    limits,
+  });
+}
+
+export const transferTopic: Topic<RemoteTransfer, NodeId, Replicas> = {
+  name: 'transfer',
+  request: record<RemoteTransfer>({ partitionId: whole, to: text, timeoutMs: whole }),
+  response: text,
+  answer: (replicas, { partitionId, to, timeoutMs }) =>
+    waited(limitsOf(replicas, { timeoutMs }), (wait) =>
+      submitTransfer(replicas, ledPartition(replicas, partitionId), to, wait),
+    ),
+};
+
+export function restMs(replicas: Replicas, { deadlineMs }: WaitLimits): number {
+  return Math.max(1, Math.floor(deadlineMs - nowMs(replicas)));
+}

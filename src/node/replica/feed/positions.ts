@@ -1,0 +1,36 @@
+// Finds the place in a log for an index that a consumer has kept, and refuses one from a history that this cluster does not
+// continue (`formation/gaps.ts`).
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { storedIndex } from '../../shared/formats/gaps.ts';
+import type { Partition } from '../state/partition.ts';
+
+/** A feed may begin in the future. In a cluster with gaps, one that begins further ahead than this is from another cluster. */
+export const aheadEntriesMax = 4_294_967_296;
+
+/** A node may have dropped a merged partition that its peers still serve. */
+type Log = Pick<Partition, 'gaps'> & { readonly raft: Partition['raft'] | undefined };
+
+/** Where the entry `fromIndex` is stored; undefined if the entry before it was lost. */
+export function storedFrom({ gaps, raft }: Log, fromIndex: LogIndex): LogIndex | undefined {
+  // `status` tells where the log is stored.
+  if (fromIndex > 1 && fromIndex - 1 === raft?.log.compactedIndex) return fromIndex;
+  const before = storedIndex(gaps, fromIndex - 1);
+  return before === undefined ? undefined : before + 1;
+}
+
+/** Whether a stored index is far beyond what this node knows of the log. */
+export function isFarAhead({ gaps, raft }: Log, index: LogIndex): boolean {
+  const lastIndex = Math.max(raft?.log.lastIndex ?? 0, gaps.at(-1)?.throughIndex ?? 0);
+  return index > lastIndex + aheadEntriesMax;
+}
+
+/** Without `firstIndex`: what the consumer has built is wrong, so it must not just continue later. */
+export function otherHistory(partitionId: PartitionId, fromIndex: LogIndex): KommanderError {
+  return new KommanderError(
+    `index ${fromIndex} of partition ${partitionId} follows entries that were lost when this cluster was restored or recovered; discard what was built from them, read the state, then continue from there`,
+    { code: 'ENTRIES_COMPACTED', details: { partitionId, fromIndex } },
+  );
+}

@@ -1,0 +1,216 @@
+// Serves the applied part of this node's logs in pages, to its own feeds and to those of peers. Nothing is kept for a feed
+// between two pages.
+
+import {
+  block,
+  type Codec,
+  choice,
+  list,
+  optional,
+  record,
+  variant,
+  whole,
+} from '../../../base/codec.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../../../raft/types.ts';
+import type { Topic } from '../../peers/calls.ts';
+import { nowMs } from '../../shared/context.ts';
+import { waited } from '../../shared/wait.ts';
+import { checkOpen } from '../calls/arguments.ts';
+import { isFollowing } from '../lag/lagging.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Feeding } from '../state/feed.ts';
+import { within } from '../state/log-pages.ts';
+import type { Partition } from '../state/partition.ts';
+import { isLogDropped } from '../state/partition.ts';
+
+export const feedLimits = {
+  pageEntriesMax: 1_024,
+  /** A larger entry is a page of its own. */
+  pageBytesMax: 262_144,
+  /** Election timeouts after which a waiting feed notices that its replica has lost the leader. */
+  waitElections: 4,
+  /** Election timeouts after the last request for which the log of a merged partition stays. */
+  keptElections: 60,
+} as const;
+
+export interface PageRequest {
+  readonly partitionId: PartitionId;
+  readonly fromIndex: LogIndex;
+  readonly waitMs: number;
+}
+
+export type PageAnswer =
+  /** Consecutive from `fromIndex`; empty if none came in time. */
+  | { readonly kind: 'page'; readonly entries: readonly Entry[] }
+  /** This node lacks the entry and does not expect it, or its disk does not answer. `firstIndex`: where its log begins, if it has one. */
+  | { readonly kind: 'missing'; readonly firstIndex: LogIndex | undefined };
+
+interface Waiting {
+  readonly signal: AbortSignal | undefined;
+  /** Waits on for as long as the replica follows a leader, which keeps idle feeds cheap. A peer must get its answer in time. */
+  readonly isPatient: boolean;
+}
+
+const entryKind = choice([EntryKind.normal, EntryKind.confChange]);
+const entryCodec: Codec<Entry> = {
+  write(writer, entry) {
+    writer.varint(entry.index);
+    writer.varint(entry.term);
+    entryKind.write(writer, entry.kind);
+    block.write(writer, payloadOf(entry));
+  },
+  read(reader) {
+    const [index, term, kind] = [reader.varint(), reader.varint(), entryKind.read(reader)];
+    const bytes = block.read(reader);
+    return new LogEntry(index, term, kind, bytes, 0, bytes.byteLength);
+  },
+};
+
+export const pageTopic: Topic<PageRequest, PageAnswer, Replicas> = {
+  name: 'entries',
+  request: record<PageRequest>({ partitionId: whole, fromIndex: whole, waitMs: whole }),
+  response: variant<PageAnswer>({
+    page: { entries: list(entryCodec, feedLimits.pageEntriesMax) },
+    missing: { firstIndex: optional(whole) },
+  }),
+  isReadOnly: true,
+  answer: (replicas, request) =>
+    servePage(replicas, request, { signal: undefined, isPatient: false }),
+};
+
+/** @throws QUEUE_FULL, ABORTED, NODE_CLOSED, WAL_CORRUPT */
+export async function servePage(
+  replicas: Replicas,
+  { partitionId, fromIndex, waitMs }: PageRequest,
+  waiting: Waiting,
+): Promise<PageAnswer> {
+  checkOpen(replicas);
+  const partition = withLog(replicas, partitionId);
+  if (partition === undefined) return { kind: 'missing', firstIndex: undefined };
+  const { log } = partition.raft;
+  const missing = { kind: 'missing', firstIndex: log.compactedIndex + 1 } as const;
+  if (fromIndex <= log.compactedIndex) return missing;
+  if (fromIndex > partition.applying.lastApplied) {
+    if (partition.stopped !== undefined || !isFollowing(replicas, partition)) return missing;
+    await untilApplied(replicas, partition, { ...waiting, waitMs });
+  }
+  const { overdueCount } = feedingOf(replicas, partition);
+  const isStored = fromIndex < log.tailFirstIndex;
+  if (isStored && overdueCount > 0) return missing;
+  const { tickMs, electionTicks } = replicas.settings;
+  const limits = { waitMs: tickMs * electionTicks, signal: waiting.signal };
+  const entries = await (isStored
+    ? storedPage(replicas, partition, fromIndex, limits)
+    : appliedEntries(replicas, partition, fromIndex));
+  return entries === undefined ? missing : { kind: 'page', entries };
+}
+
+/** Applied entries from a disk that may hang; undefined if they have not come after `waitMs`. @throws ABORTED, WAL_CORRUPT */
+export async function storedPage(
+  replicas: Replicas,
+  partition: Partition,
+  fromIndex: LogIndex,
+  { waitMs, signal }: { readonly waitMs: number; readonly signal: AbortSignal | undefined },
+): Promise<readonly Entry[] | undefined> {
+  const feeding = feedingOf(replicas, partition);
+  return await waited({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+    let isOverdue = false;
+    const giveUp = (): void => {
+      isOverdue = true;
+      feeding.overdueCount += 1;
+      wait.succeed(undefined);
+    };
+    const timer = replicas.settings.clock.setTimer(waitMs, giveUp);
+    // The end of the replica or the node must end the wait too.
+    const look = (): void => {
+      if (partition.stopped !== undefined || replicas.node.state !== 'running')
+        wait.succeed(undefined);
+    };
+    feeding.sleepers.add(look);
+    appliedEntries(replicas, partition, fromIndex)
+      .finally(() => {
+        timer.cancel();
+        feeding.sleepers.delete(look);
+        if (isOverdue) feeding.overdueCount -= 1;
+      })
+      .then(
+        (entries) => wait.succeed(entries),
+        (error: unknown) => wait.fail(error as Error),
+      );
+  });
+}
+
+/** The partition, if this node has a log of it. */
+export function withLog(replicas: Replicas, partitionId: PartitionId): Partition | undefined {
+  const partition =
+    replicas.partitions.get(partitionId) ??
+    [...replicas.ranges.retired].find((each) => each.id === partitionId && !isLogDropped(each));
+  if (partition === undefined || partition.ranging.applied.isReleased) return undefined;
+  const { log, progress, id } = partition.raft;
+  return log.lastIndex > 0 || progress.has(id) ? partition : undefined;
+}
+
+/** Resolves when the replica applies an entry or stops, or after `waitMs`. @throws QUEUE_FULL, ABORTED */
+export async function untilApplied(
+  replicas: Replicas,
+  partition: Partition,
+  { waitMs, signal, isPatient }: Waiting & { readonly waitMs: number },
+): Promise<void> {
+  const { clock, queuedEntriesMax } = replicas.settings;
+  const { sleepers } = feedingOf(replicas, partition);
+  if (sleepers.size >= queuedEntriesMax) {
+    throw new KommanderError(
+      `${queuedEntriesMax} feeds wait for partition ${partition.id}, the maximum; end some first`,
+      { code: 'QUEUE_FULL', details: { partitionId: partition.id, queuedEntriesMax } },
+    );
+  }
+  let wake = (): void => {};
+  const look = (): void => {
+    if (isPatient && isFollowing(replicas, partition)) timer = clock.setTimer(waitMs, look);
+    else wake();
+  };
+  let timer = clock.setTimer(waitMs, look);
+  try {
+    await waited<void>({ deadlineMs: Number.POSITIVE_INFINITY, signal }, (wait) => {
+      wake = () => wait.succeed();
+      sleepers.add(wake);
+    });
+  } finally {
+    sleepers.delete(wake);
+    timer.cancel();
+  }
+}
+
+/** Notes that a feed reads the partition now. */
+function feedingOf(replicas: Replicas, partition: Partition): Feeding {
+  const { tickMs, electionTicks } = replicas.settings;
+  partition.feeding ??= { sleepers: new Set(), keptUntilMs: 0, overdueCount: 0 };
+  partition.feeding.keptUntilMs =
+    nowMs(replicas) + feedLimits.keptElections * tickMs * electionTicks;
+  return partition.feeding;
+}
+
+/** Empty if the first is not applied yet, or has left the log meanwhile. */
+async function appliedEntries(
+  replicas: Replicas,
+  { id: partitionId, raft: { log }, applying }: Partition,
+  fromIndex: LogIndex,
+): Promise<readonly Entry[]> {
+  const { pageEntriesMax, pageBytesMax: bytesMax } = feedLimits;
+  const pageEnd = Math.min(applying.lastApplied + 1, fromIndex + pageEntriesMax);
+  const isGone = (): boolean =>
+    fromIndex <= log.compactedIndex || withLog(replicas, partitionId) === undefined;
+  if (fromIndex >= pageEnd || isGone()) return [];
+  const { tail, tailFirstIndex } = log;
+  if (fromIndex >= tailFirstIndex)
+    return within(tail.slice(fromIndex - tailFirstIndex, pageEnd - tailFirstIndex), bytesMax);
+  try {
+    const endIndex = Math.min(pageEnd, tailFirstIndex);
+    return await replicas.wal.read({ partitionId, fromIndex, endIndex, bytesMax });
+  } catch (error) {
+    if (isGone()) return [];
+    throw error;
+  }
+}

@@ -1,0 +1,65 @@
+// Hands the leadership of many partitions to other nodes, before this node closes or rebuilds a replica.
+
+import { successors, transferLeadership } from '../../../raft/raft.ts';
+import { Role } from '../../../raft/types.ts';
+import { nowMs } from '../../shared/context.ts';
+import { isCrowded } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { guard, markDirty } from '../turns.ts';
+
+const pollMs = 5;
+
+/** Transfers at a time. Thousands of elections at once would block the peers until they lose their own leaderships. */
+export const transfersMax = 256;
+
+/** Resolves when other nodes lead these partitions, or after two election timeouts. */
+export async function handLeadershipOver(
+  replicas: Replicas,
+  partitions: readonly Partition[],
+): Promise<void> {
+  const { tickMs, electionTicks } = replicas.settings;
+  const led = (): Partition[] =>
+    partitions.filter(
+      (partition) =>
+        partition.stopped === undefined &&
+        partition.raft.role === Role.leader &&
+        isVoterReachable(replicas, partition),
+    );
+  await until(replicas, 2 * tickMs * electionTicks, () => {
+    const rest = led();
+    let transferCount = rest.filter(({ raft }) => raft.transferee !== undefined).length;
+    for (const partition of rest) {
+      if (transferCount >= transfersMax) break;
+      const [successor] = successors(partition.raft);
+      if (successor === undefined || partition.raft.transferee !== undefined) continue;
+      guard(replicas, partition, () => transferLeadership(partition.raft, successor));
+      transferCount += 1;
+      markDirty(replicas, partition);
+    }
+    return rest.length === 0 || replicas.node.failure !== undefined;
+  });
+}
+
+/** Whether any voter could take over. The next heartbeat responses show which one is suitable. */
+function isVoterReachable(replicas: Replicas, { raft }: Partition): boolean {
+  return raft.confState.voters.some((id) => {
+    const nodeId = replicas.peers.nodeIds.get(id);
+    return id !== raft.id && nodeId !== undefined && replicas.peers.reachable.has(nodeId);
+  });
+}
+
+/** Resolves when `isDone` returns true, or after `timeoutMs`. */
+export async function until(
+  replicas: Replicas,
+  timeoutMs: number,
+  isDone: () => boolean,
+): Promise<void> {
+  const deadlineMs = nowMs(replicas) + timeoutMs;
+  while (!isDone() && nowMs(replicas) < deadlineMs) {
+    await new Promise<void>((resolve) => {
+      // Each look goes over all partitions.
+      replicas.settings.clock.setTimer(isCrowded(replicas) ? 5 * pollMs : pollMs, resolve);
+    });
+  }
+}

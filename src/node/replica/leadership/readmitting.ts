@@ -1,0 +1,60 @@
+// The leader's part in a readmission: it proposes the next step (`readmission-step.ts`) when the returning replica has caught up.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
+import type { ConfState, LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { Role } from '../../../raft/types.ts';
+import { nodesOf } from '../../peers/members.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
+import { isReturning, leftoverRemoval, nextReadmissionStep } from './readmission-step.ts';
+
+/** On the leader, takes the partition's next readmission step. Called once per election timeout. */
+export function advanceReadmissions(replicas: Replicas, partition: Partition): void {
+  const { raft } = partition;
+  const committedBefore = partition.membership.readmissionCommitIndex;
+  partition.membership.readmissionCommitIndex =
+    raft.role === Role.leader ? raft.log.commitIndex : undefined;
+  if (committedBefore === undefined || partition.membership.readmissionCommitIndex === undefined)
+    return;
+  const isCaughtUp = (replica: ReplicaId): boolean =>
+    hasCaughtUp(replicas, partition, replica, committedBefore);
+  const change =
+    leftoverRemoval(raft.confState, replicas.cluster.roster) ??
+    nextReadmissionStep(raft.confState, replicas.peers.replicaIds.values(), isCaughtUp);
+  if (change === undefined || confChangeRefusal(raft, change) !== undefined) return;
+  // If a change of leader drops this entry, the next leader proposes it again.
+  proposeConfChange(raft, change);
+  markDirty(replicas, partition);
+}
+
+/**
+ * Whether a learner can become a voter without delaying writes: it is connected and has received, within one election
+ * timeout, everything that was committed before (dissertation 4.2.1).
+ */
+export function hasCaughtUp(
+  replicas: Replicas,
+  { raft }: Partition,
+  replica: ReplicaId,
+  committedBefore: LogIndex,
+): boolean {
+  const progress = raft.progress.get(replica);
+  const nodeId = replicas.peers.nodeIds.get(replica);
+  if (progress === undefined || nodeId === undefined || !replicas.peers.reachable.has(nodeId))
+    return false;
+  // A voter that does not know the present members could not be elected, nor tell whose votes it needs.
+  const neededIndex = Math.max(committedBefore, raft.confIndex);
+  return progress.state === 'replicate' && progress.matchIndex >= neededIndex;
+}
+
+/** The nodes that are learners only until their readmission is complete. */
+export function returningNodes(
+  replicas: Replicas,
+  conf: Pick<ConfState, 'voters' | 'learners'>,
+): NodeId[] {
+  const returning = [...replicas.peers.replicaIds.values()].filter((replica) =>
+    isReturning(conf, replica),
+  );
+  return nodesOf(replicas.peers, returning);
+}

@@ -1,0 +1,33 @@
+// Ends what is under way with a peer whose connection was lost, or that was removed from the cluster. A failure is noticed
+// once, by the transport; all partitions learn it here.
+
+import type { NodeId } from '../../../ports/transport.ts';
+import { reportUnreachable } from '../../../raft/raft.ts';
+import { failCalls } from '../../peers/calls.ts';
+import { failForwardsTo } from '../proposals/forwarded.ts';
+import { endSnapshotReceives } from '../snapshots/receiving.ts';
+import { endSnapshotSends } from '../snapshots/sending.ts';
+import { endSnapshotServes } from '../snapshots/serving.ts';
+import type { Replicas } from '../state/context.ts';
+import { guard, markDirty } from '../turns.ts';
+
+/** The peer is no longer reachable. */
+export function releasePeer(replicas: Replicas, peer: NodeId): void {
+  replicas.peers.reachable.delete(peer);
+  endTransfers(replicas, peer);
+  failCalls(replicas.peers, peer);
+  const replicaId = replicas.peers.replicaIds.get(peer);
+  if (replicaId === undefined) return;
+  for (const partition of replicas.partitions.values()) {
+    failForwardsTo(replicas, partition, peer);
+    guard(replicas, partition, () => reportUnreachable(partition.raft, replicaId));
+    markDirty(replicas, partition);
+  }
+}
+
+/** Ends the transfers of snapshots to and from the peer. */
+export function endTransfers(replicas: Replicas, peer: NodeId): void {
+  endSnapshotSends(replicas, peer);
+  endSnapshotServes(replicas, peer);
+  endSnapshotReceives(replicas, peer);
+}

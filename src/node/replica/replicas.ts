@@ -1,0 +1,45 @@
+// Questions about the replicas of a node that many of its parts ask.
+
+import { unknownPartition } from '../../cluster/map-commands.ts';
+import { isRetired } from '../../cluster/partition-map.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { Role } from '../../raft/types.ts';
+import type { Replicas } from './state/context.ts';
+import type { Partition } from './state/partition.ts';
+
+/** Whether this node leads the partition, as far as it knows. A stopped replica leads nothing. */
+export function isLeading(replicas: Replicas, partition: Partition): boolean {
+  return partition.raft.role === Role.leader && isTakingPart(replicas, partition);
+}
+
+/** The partition's leader, as far as this node knows. A stopped replica knows none. */
+export function leaderNode(replicas: Replicas, partition: Partition): NodeId | undefined {
+  const { leader } = partition.raft;
+  if (!isTakingPart(replicas, partition)) return undefined;
+  return leader === undefined ? undefined : replicas.peers.nodeIds.get(leader);
+}
+
+/** Whether the replica leads, or has heard from its leader within an election timeout. */
+export function hearsLeader(replicas: Replicas, { raft }: Pick<Partition, 'raft'>): boolean {
+  return raft.leader !== undefined && raft.electionElapsed < replicas.settings.electionTicks;
+}
+
+function isTakingPart(replicas: Replicas, partition: Partition): boolean {
+  if (partition.stopped !== undefined) return false;
+  return replicas.node.state === 'running' || replicas.node.state === 'closing';
+}
+
+/** @throws UNKNOWN_PARTITION */
+export function partitionOf(replicas: Replicas, partitionId: PartitionId): Partition {
+  const partition = replicas.partitions.get(partitionId);
+  if (partition !== undefined && !isRetired(replicas.cluster.map, partitionId)) return partition;
+  throw unknownPartition(replicas.cluster.map, partitionId);
+}
+
+export const uncrowdedPartitionsMax = 256;
+
+/** Whether the node has so many partitions that each must save memory, heartbeats and lines of the log. */
+export function isCrowded(replicas: Replicas): boolean {
+  return replicas.partitions.size > uncrowdedPartitionsMax;
+}

@@ -1,0 +1,115 @@
+// The replicas of a node: its partitions, and what each part of this layer keeps for all of them.
+
+import type { PartitionId, StoredPartition, Wal } from '../../../ports/wal.ts';
+import type { Entry, ReplicaId } from '../../../raft/types.ts';
+import type { Peers } from '../../peers/context.ts';
+import { nowMs, type Shared } from '../../shared/context.ts';
+import { type Comparisons, newComparisons } from './comparison.ts';
+import { type NodeLag, newNodeLag } from './lag.ts';
+import type { VoterCheck } from './leadership.ts';
+import { type LedgerWork, newLedgerWork } from './ledger.ts';
+import { type MemoryWatch, newMemoryWatch } from './memory.ts';
+import { newPacing, type Pacing } from './pacing.ts';
+import type { Partition } from './partition.ts';
+import type { Link } from './quiet.ts';
+import { type NodeRanges, newNodeRanges } from './ranges.ts';
+import type { LeasePromises } from './reads.ts';
+import {
+  type CheckpointSchedule,
+  type NodeSnapshots,
+  newCheckpointSchedule,
+  newNodeSnapshots,
+} from './transfers.ts';
+import { Worklist } from './worklist.ts';
+import { newStorageWriter, type StorageWriter } from './writer.ts';
+
+/** All that the replicas ask of the layers above them. */
+export interface ReplicaOwner {
+  /** Opens a partition with its state machine while the node runs. */
+  readonly openPartition: (stored: StoredPartition) => Partition;
+  /** Applies an entry that changes the roster or the map. @returns its result for the proposer */
+  readonly applySystemEntry: (partition: Partition, entry: Entry, type: string) => unknown;
+  /** The first entry of a leader was applied. */
+  readonly onTermBegun: (partition: Partition) => void;
+  /** The replica of partition 0 lags, so that this node's map may be old. */
+  readonly onSystemLagging: () => void;
+  /** The timer has stopped visiting the partition. */
+  readonly onUnwatched: (partition: Partition) => void;
+}
+
+/** Functions of `loop/` that the parts below it call. */
+export interface Loop {
+  /** Runs a turn now. */
+  readonly runTurn: () => void;
+  /** Stops a replica, because an invariant is broken or its state machine failed. */
+  readonly stopPartition: (partition: Partition, cause: unknown) => void;
+}
+
+export interface Replicas extends Shared {
+  readonly peers: Peers;
+  readonly owner: ReplicaOwner;
+  readonly loop: Loop;
+  readonly wal: Wal;
+  /** The partitions of the map, with or without a replica here; also those that a log here is ahead with, or still needs. */
+  readonly partitions: Map<PartitionId, Partition>;
+  /** Partitions whose core may have work to hand out in the next turn. */
+  readonly dirty: Worklist;
+  /** Partitions that have committed entries to apply. */
+  readonly toApply: Worklist;
+  /** The entries of those partitions, and the turns for which they have waited. */
+  readonly backlog: { entryCount: number; turnCount: number };
+  /** Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have stopped or have no replica. */
+  readonly watched: Set<Partition>;
+  /** Partitions that wait for their turn to campaign (`ticks/campaigns.ts`), each at most once. */
+  readonly campaigners: Partition[];
+  /** By the peer's current replica id. */
+  readonly links: Map<ReplicaId, Link>;
+  isTurnScheduled: boolean;
+  turnCount: number;
+  readonly pacing: Pacing<Partition>;
+  readonly writer: StorageWriter;
+  readonly snapshots: NodeSnapshots;
+  readonly checkpoints: CheckpointSchedule;
+  readonly ranges: NodeRanges<Partition>;
+  readonly ledgerWork: LedgerWork;
+  readonly promises: LeasePromises;
+  readonly comparisons: Comparisons;
+  readonly memory: MemoryWatch;
+  readonly lag: NodeLag;
+  readonly voterCheck: VoterCheck;
+  /** How often each event was logged in this election timeout (`mass-events.ts`). */
+  readonly massEvents: Map<string, number>;
+  /** Crash reports written since the start. */
+  crashReportCount: number;
+}
+
+export function newReplicas(
+  shared: Shared,
+  given: Pick<Replicas, 'peers' | 'owner' | 'loop' | 'wal' | 'promises'>,
+): Replicas {
+  return {
+    ...shared,
+    ...given,
+    partitions: new Map(),
+    dirty: new Worklist('dirty'),
+    toApply: new Worklist('toApply'),
+    backlog: { entryCount: 0, turnCount: 0 },
+    watched: new Set(),
+    campaigners: [],
+    links: new Map(),
+    isTurnScheduled: false,
+    turnCount: 0,
+    pacing: newPacing(),
+    writer: newStorageWriter(),
+    snapshots: newNodeSnapshots(nowMs(shared)),
+    checkpoints: newCheckpointSchedule(),
+    ranges: newNodeRanges(),
+    ledgerWork: newLedgerWork(),
+    comparisons: newComparisons(),
+    memory: newMemoryWatch(),
+    lag: newNodeLag(),
+    voterCheck: { dueTick: 0, hasWarned: false },
+    massEvents: new Map(),
+    crashReportCount: 0,
+  };
+}

@@ -1,0 +1,32 @@
+// The calls of peers that this layer answers.
+
+import type { Topic } from '../peers/calls.ts';
+import { ledgerTopic } from './calls/ledger-calls.ts';
+import { queryTopic, timedQueryTopic, transferTopic, writeTopic } from './calls/remote.ts';
+import { compareTopic } from './comparison/comparing.ts';
+import { sampleTopic } from './comparison/sampling.ts';
+import { verdictTopic } from './comparison/verdicts.ts';
+import { pageTopic } from './feed/serving.ts';
+import { progressTopic } from './lag/surveys.ts';
+import { shortageTopic } from './memory/measuring.ts';
+import { snapshotTopic } from './ranges/screening.ts';
+import { promiseTopic } from './reads/promises.ts';
+import { leaseIndexTopic } from './reads/reads.ts';
+import type { Replicas } from './state/context.ts';
+
+export const replicaTopics: readonly Topic<unknown, unknown, Replicas>[] = [
+  writeTopic,
+  queryTopic,
+  transferTopic,
+  ledgerTopic,
+  timedQueryTopic,
+  snapshotTopic,
+  pageTopic,
+  promiseTopic,
+  leaseIndexTopic,
+  sampleTopic,
+  verdictTopic,
+  compareTopic,
+  shortageTopic,
+  progressTopic,
+];

@@ -1,0 +1,193 @@
+// Typed handles. They encode commands, make the ordinary calls of the node, and turn failed commands into rejections.
+
+import { KommanderError } from '../../../base/errors.ts';
+import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { copyOf, NotDataError, tableIn } from '../../../typed/data-codec.ts';
+import { jsonCodec } from '../../../typed/json-codec.ts';
+import {
+  instanceOf,
+  type Machine,
+  type RestorableInstance,
+  refusedArgument,
+} from '../../../typed/machine.ts';
+import { resultOf } from '../../../typed/outcome.ts';
+import { TableReader } from '../../../typed/table-reader.ts';
+import { partitionMoved } from '../../replica/ranges/fence.ts';
+import type { CommitResult, ReadOptions, WriteOptions } from '../../shared/api/calls.ts';
+import type { KommanderNode } from '../../shared/api/node.ts';
+import type { Route } from '../../shared/api/routing.ts';
+import type { TypedPartition, TypedRoute } from '../../shared/api/typed.ts';
+import { badArgument } from '../../shared/bad-argument.ts';
+
+/** Not the host, which may be in another thread. */
+export interface Owner {
+  readonly node: KommanderNode;
+  /** @throws UNKNOWN_PARTITION */
+  readonly machineOf: (partitionId: PartitionId) => StateMachine | undefined;
+  /** Whether the partition has ended in a merge. */
+  readonly isMerged: (partitionId: PartitionId) => boolean;
+  /** The index up to which that machine has all commands. */
+  readonly indexOf: (partitionId: PartitionId) => LogIndex;
+}
+
+/** The untyped calls for a partition or a key. */
+interface Target extends Pick<Route, 'read' | 'query'> {
+  partitionId(): PartitionId;
+  write(entry: ProposalInput, options?: WriteOptions): Promise<CommitResult>;
+  writeAll(entries: readonly ProposalInput[], options?: WriteOptions): Promise<CommitResult>;
+}
+
+/** @throws UNKNOWN_PARTITION, INVALID_ARGUMENT the partition runs another machine */
+export function typedPartition<State, Command, Result, Queries>(
+  owner: Owner,
+  partitionId: PartitionId,
+  machine: Machine<State, Command, Result, Queries>,
+): TypedPartition<State, Command, Result, Queries> {
+  const { node } = owner;
+  const calls = typedCalls(owner, machine, {
+    partitionId: () => partitionId,
+    write: ({ type, data }, options) => node.replicate(partitionId, type, data, options),
+    writeAll: (entries, options) => node.replicate(partitionId, entries, options),
+    read: (reader, options) => node.read(partitionId, options).then(() => reader(partitionId)),
+    query: (request, options) => node.query(partitionId, request, options),
+  });
+  return {
+    ...calls,
+    async *entries(options) {
+      for await (const { type, data, ...place } of node.entries(partitionId, options)) {
+        let command: Command;
+        try {
+          command = machine.decode({ type, data });
+        } catch {
+          // The machine has passed over this entry too.
+          continue;
+        }
+        yield { ...place, command };
+      }
+    },
+    tickets: (options) => node.tickets(partitionId, options),
+  };
+}
+
+/** @throws INVALID_ARGUMENT the owner of the key runs another machine */
+export function typedRoute<State, Command, Result, Queries>(
+  owner: Owner,
+  route: Route,
+  machine: Machine<State, Command, Result, Queries>,
+): TypedRoute<State, Command, Result, Queries> {
+  return typedCalls(owner, machine, {
+    partitionId: () => route.partitionId,
+    write: ({ type, data }, options) => route.replicate(type, data, options),
+    writeAll: (entries, options) => route.replicate(entries, options),
+    read: (reader, options) => route.read(reader, options),
+    query: (request, options) => route.query(request, options),
+  });
+}
+
+function typedCalls<State, Command, Result, Queries>(
+  owner: Owner,
+  machine: Machine<State, Command, Result, Queries>,
+  target: Target,
+): TypedRoute<State, Command, Result, Queries> {
+  const { node } = owner;
+  // Once is enough for a key too: a range passes only to partitions of the same machine.
+  // A merged partition has no machine any more. Its feed may still be served, and the other calls say where to go.
+  const firstId = target.partitionId();
+  const checkHeap = owner.isMerged(firstId)
+    ? undefined
+    : instanceFor(owner, firstId, machine).checkHeap;
+  const placed = (commit: CommitResult): unknown => ({
+    partitionId: target.partitionId(),
+    ...commit,
+  });
+  return {
+    get partitionId() {
+      return target.partitionId();
+    },
+    async replicate(command: Command, options?: WriteOptions) {
+      const commit = await target.write(machine.encode(command), options);
+      return (commit.ticket === undefined ? resultOf(commit.result) : placed(commit)) as never;
+    },
+    async replicateAll(commands: readonly Command[], options?: WriteOptions) {
+      if (!Array.isArray(commands)) throw badArgument('commands', typeof commands);
+      const commit = await target.writeAll(
+        Array.from(commands, (command: Command) => machine.encode(command)),
+        options,
+      );
+      return placed({ ...commit, result: resultOf(commit.result) }) as never;
+    },
+    commit: async (ticket, options) => resultOf((await node.commit(ticket, options)).result),
+    rollback: (ticket, options) => node.rollback(ticket, options),
+    async read(reader: (state: State, index: LogIndex) => unknown, options?: ReadOptions) {
+      if (typeof reader !== 'function') throw badArgument('reader', reader);
+      for (;;) {
+        let restoring: Promise<void> | undefined;
+        const answer = await target.read((id) => {
+          if (owner.isMerged(id)) throw partitionMoved(id);
+          const instance = instanceFor(owner, id, machine);
+          restoring = instance.restoring;
+          return (
+            restoring ?? detached(instance, reader(instance.state as State, owner.indexOf(id)))
+          );
+        }, options);
+        // A restore has begun since the node admitted the read, which has waited for its end and must be admitted anew.
+        if (restoring === undefined) return answer as never;
+      }
+    },
+    async query(name: string, ...[argument, options]: readonly unknown[]) {
+      const { answer } = await target.query(requestOf(name, argument), options as ReadOptions);
+      return (await answerIn(answer, checkHeap)) as never;
+    },
+  };
+}
+
+function instanceFor(
+  owner: Owner,
+  partitionId: PartitionId,
+  machine: unknown,
+): RestorableInstance<unknown> {
+  const instance = instanceOf(owner.machineOf(partitionId));
+  if (instance !== undefined && instance.machine === machine) return instance;
+  const runs = instance === undefined ? 'no machine of defineMachine' : 'another machine';
+  throw new KommanderError(
+    `partition ${partitionId} runs ${runs}; pass the same result of defineMachine here and to the option stateMachine`,
+    { code: 'INVALID_ARGUMENT', details: { argument: 'machine', partitionId } },
+  );
+}
+
+/** A part of the state would change under the caller, and a change by the caller would reach only this replica. */
+function detached({ checkHeap }: RestorableInstance<unknown>, answer: unknown): unknown {
+  try {
+    return copyOf(answer, checkHeap);
+  } catch (error) {
+    if (error instanceof NotDataError) return answer;
+    throw error;
+  }
+}
+
+/** A longer answer is read in pieces, with a look at the heap after each. */
+const answerPieceBytes = 262_144;
+
+async function answerIn(
+  bytes: Uint8Array,
+  checkHeap: RestorableInstance<unknown>['checkHeap'],
+): Promise<unknown> {
+  const reader = new TableReader(bytes.byteLength);
+  function* pieces(): Iterable<Uint8Array> {
+    for (let at = 0; at < bytes.byteLength; at += answerPieceBytes) {
+      if (at > 0) checkHeap?.(reader.imminentHeapBytes);
+      yield bytes.subarray(at, at + answerPieceBytes);
+    }
+  }
+  return (await tableIn(pieces(), bytes.byteLength, reader)).value;
+}
+
+function requestOf(name: string, argument: unknown): Uint8Array {
+  try {
+    return jsonCodec.encode({ name, argument });
+  } catch (cause) {
+    throw refusedArgument('argument', cause);
+  }
+}

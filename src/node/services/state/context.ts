@@ -1,0 +1,28 @@
+// What the methods of the public node work with.
+
+import type { Control } from '../../control/state/context.ts';
+import type { Peers } from '../../peers/context.ts';
+import type { Replicas } from '../../replica/state/context.ts';
+import { nowMs, type Shared } from '../../shared/context.ts';
+import { type Backups, newBackups } from './backup.ts';
+import { type History, newHistory } from './diagnosis.ts';
+
+export interface Services extends Shared {
+  readonly peers: Peers;
+  readonly replicas: Replicas;
+  readonly control: Control;
+  readonly history: History;
+  readonly backups: Backups;
+}
+
+export function newServices(shared: Shared, control: Control): Services {
+  const { peers, replicas } = control;
+  return {
+    ...shared,
+    peers,
+    replicas,
+    control,
+    history: newHistory(nowMs(shared)),
+    backups: newBackups(),
+  };
+}

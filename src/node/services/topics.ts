@@ -1,0 +1,19 @@
+// The calls of peers that this layer answers.
+
+import type { Topic } from '../peers/calls.ts';
+import { backupTopics } from './backup/remote-copies.ts';
+import { rebuildTopic } from './comparison/rebuilding.ts';
+import { diagnosisTopics } from './diagnosis/topics.ts';
+import { replicaQueryTopic } from './routing/replica-query.ts';
+import { ticketsTopic } from './sessions/tickets.ts';
+import type { Services } from './state/context.ts';
+import { upgradeTopic } from './upgrade/report.ts';
+
+export const serviceTopics: readonly Topic<unknown, unknown, Services>[] = [
+  ticketsTopic,
+  replicaQueryTopic,
+  rebuildTopic,
+  upgradeTopic,
+  ...diagnosisTopics,
+  ...backupTopics,
+];

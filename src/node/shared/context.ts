@@ -1,0 +1,78 @@
+// What every layer of a node has: the settings, clocks, log and meters, the stage of its life, and what it knows of its cluster.
+
+import type { KommanderError } from '../../base/errors.ts';
+import type { Random } from '../../base/random.ts';
+import type { PartitionMap } from '../../cluster/partition-map.ts';
+import type { Roster } from '../../cluster/roster.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { Observer } from '../../ports/observer.ts';
+import type { EventHub } from './events.ts';
+import type { Genesis } from './formats/genesis-record.ts';
+import type { NodeSettings } from './options.ts';
+import type { Meters, Telemetry } from './telemetry/state.ts';
+import type { Timekeeping } from './time/state.ts';
+
+export type NodeState = 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';
+
+/** One run of a node, from its start to its end. */
+export interface Lifecycle {
+  state: NodeState;
+  /** The reason for the states `refused` and `failed`. */
+  failure: KommanderError | undefined;
+  /** The node is starting, and applies what its store has. It has no timer and no peers yet. */
+  isReplaying: boolean;
+  /** Set near the end of closing: state machines get no more entries. */
+  isDrained: boolean;
+  readonly incarnation: number;
+  /** Drawn anew at every start. It distinguishes two processes that use copies of one directory. */
+  readonly startId: string;
+  /** A mark above those of all earlier starts (`time/marks.ts`). */
+  readonly startedAt: Timestamp;
+  /** Starts at `startedAt`, so that the numbers of earlier starts are not used again. */
+  nextRequestId: number;
+  tickCount: number;
+  /** When the running timer is due, on the monotonic clock. */
+  timerDueMs: number;
+  timerLatenessMsMax: number;
+}
+
+/** The newest committed tables of the cluster that this node knows. The layer `control` adopts them. */
+export interface Cluster {
+  readonly genesis: Genesis;
+  roster: Roster;
+  map: PartitionMap;
+}
+
+/** The context of each layer extends this one. Its fields never change, so all contexts refer to the same objects. */
+export interface Shared {
+  readonly settings: NodeSettings;
+  readonly node: Lifecycle;
+  readonly cluster: Readonly<Cluster>;
+  readonly time: Timekeeping;
+  readonly random: Random;
+  readonly observe: Observer;
+  readonly events: EventHub;
+  readonly meters: Meters;
+  readonly telemetry: Telemetry;
+  /** The unknown options of writes that were logged (`unknown-options.ts`). */
+  readonly warnedOptions: Set<string>;
+  /** Stops the node: all callers are answered, and other nodes take over. */
+  readonly failNode: (error: KommanderError) => void;
+}
+
+export function nowMs(shared: Shared): number {
+  return shared.settings.clock.monotonicMs();
+}
+
+/** Election timeouts before a failed snapshot or checkpoint is tried again. */
+const retryElectionTimeouts = 10;
+
+/** When a snapshot or checkpoint that failed now may be tried again, on the monotonic clock. */
+export function retryAtMs(shared: Shared): number {
+  const { tickMs, electionTicks } = shared.settings;
+  return nowMs(shared) + retryElectionTimeouts * tickMs * electionTicks;
+}
+
+export function electionMsOf({ settings }: Shared): number {
+  return settings.tickMs * settings.electionTicks;
+}

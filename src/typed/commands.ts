@@ -1,0 +1,95 @@
+// Runs the application's functions for one command: `check` before it is written, and `apply` on every replica.
+
+import { types } from 'node:util';
+import { watch } from '../base/thenables.ts';
+import type { CommittedEntry, ProposalInput } from '../ports/state-machine.ts';
+import { copyOf } from './data-codec.ts';
+import type { MachineDefinition } from './definition.ts';
+import type { Instance } from './instance.ts';
+import { type Bug, codeOf, failureOf } from './outcome.ts';
+import { errorClassOf, isError, reasonOf } from './thrown.ts';
+import { objectionIn } from './verdict.ts';
+
+/** The language throws these for a mistake in a program. */
+const bugClasses: readonly unknown[] = ['TypeError', 'RangeError', 'ReferenceError'];
+
+/** How the message of a failure begins, by the step that has thrown. */
+const problems: Readonly<Record<Bug, string>> = {
+  entry: 'the entry is not a command',
+  apply: 'the command failed',
+  result: 'the command took effect, but its result needs a resultCodec that can keep it',
+};
+
+/**
+ * Whether `check` lets a command through. The `parse` of a schema returns the command, which may be 0, empty or null.
+ *
+ * @throws what `check` throws, and the error in a report such as `{ success: false }`
+ */
+export function passes<Command>(
+  check: ((command: Command) => unknown) | undefined,
+  command: Command,
+): boolean {
+  if (check === undefined) return true;
+  const verdict = check(command);
+  if (types.isPromise(verdict)) {
+    watch(verdict, () => {});
+    throw new Error('check() returned a promise, but must be synchronous');
+  }
+  const objection = objectionIn(verdict, command);
+  if (objection !== undefined) throw objection;
+  return verdict === undefined || Boolean(verdict) || (verdict === command && verdict !== false);
+}
+
+/** Applies an entry. @returns its result or its failure @throws what must stop the replica */
+export function outcomeOf<State, Command, Result>(
+  machine: {
+    readonly definition: MachineDefinition<State, Command, Result>;
+    decode(entry: ProposalInput): Command;
+  },
+  { state, observe, onBug }: Instance<State>,
+  entry: CommittedEntry,
+): unknown {
+  const { apply, resultCodec, onError } = machine.definition;
+  const { partitionId, index, term, timestamp } = entry;
+  let step: Bug = 'entry';
+  try {
+    const command = machine.decode(entry);
+    step = 'apply';
+    // Without `restored`, which differs between replicas and must not get into a state.
+    const result = apply(state, command, { partitionId, index, term, timestamp });
+    step = 'result';
+    // A promise is refused below; its rejection must not end the process too.
+    if (typeof result === 'object' && types.isPromise(result)) watch(result, () => {});
+    // A result may be a part of the state, which later commands change, and which the caller must not change.
+    return resultCodec === undefined
+      ? copyOf(result)
+      : resultCodec.decode(resultCodec.encode(result));
+  } catch (error) {
+    if (onError === 'stop' || codeOf(error) === 'APPLY_FAILED' || isExhaustion(error)) throw error;
+    if (step === 'apply' && !bugClasses.includes(errorClassOf(error)))
+      return failureOf(problems.apply, error);
+    if (step === 'entry')
+      observe?.({ level: 'warn', name: 'entry-skipped', fields: { partitionId, index, error } });
+    else onBug?.({ partitionId, index, error: reportable(error) });
+    return failureOf(problems[step], error, step);
+  }
+}
+
+/** Another replica may have more stack or memory, and would then have another state. */
+function isExhaustion(error: unknown): boolean {
+  return (
+    errorClassOf(error) === 'RangeError' &&
+    /^(?:Maximum call stack|Array buffer allocation)/.test(reasonOf(error))
+  );
+}
+
+/** The error itself if a log can read its name, message and stack, or else one with its message. */
+function reportable(thrown: unknown): Error {
+  try {
+    const parts = isError(thrown) ? [thrown.name, thrown.message, thrown.stack ?? ''] : [undefined];
+    if (parts.every((part) => typeof part === 'string')) return thrown as Error;
+  } catch {
+    // A getter of the application has thrown.
+  }
+  return new Error(reasonOf(thrown));
+}

@@ -1,0 +1,35 @@
+// The default encoding of states and results. A value comes back as it was, with its order, shared references and cycles,
+// or it is refused. Every object is one row of a table, so there is no recursion, and equal values give equal bytes.
+// The format, and why it is not that of a library: docs/internals/typed-format.md.
+
+import type { Codec } from '../ports/state-machine.ts';
+import { finished, finishedInTurns } from './steps.ts';
+import type { ReadTable } from './table-builder.ts';
+import { TableReader } from './table-reader.ts';
+import { tableOf } from './table-writer.ts';
+
+export { copyOf } from './copy.ts';
+export { NotDataError } from './rows.ts';
+
+/** `encode` throws NotDataError; `decode` throws MalformedBytesError. Both work in one go. */
+export const dataCodec: Codec<unknown> = {
+  encode(value) {
+    const pieces = [...tableOf(value)];
+    return pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces);
+  },
+  decode(bytes) {
+    const reader = new TableReader(bytes.byteLength);
+    finished(reader.read(bytes));
+    return finished(reader.end()).value;
+  },
+};
+
+/** As `dataCodec.decode`, with turns of the event loop if the table is long. @throws MalformedBytesError */
+export async function tableIn(
+  pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+  byteLength: number,
+  reader: TableReader = new TableReader(byteLength),
+): Promise<ReadTable> {
+  for await (const piece of pieces) await finishedInTurns(reader.read(piece));
+  return finishedInTurns(reader.end());
+}

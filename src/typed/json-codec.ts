@@ -1,0 +1,81 @@
+// The default encoding of commands: JSON, so that every language and tool can read a log. A value that JSON would turn
+// into another one is refused.
+
+import { MalformedBytesError, utf8Bytes, utf8Text } from '../base/bytes.ts';
+import type { Codec } from '../ports/state-machine.ts';
+
+/** Levels of arrays and objects. It ends cycles, and keeps commands from exhausting the stack of a replica. */
+const depthMax = 100;
+
+/** `encode` throws a TypeError that names the place; `decode` throws MalformedBytesError. */
+export const jsonCodec: Codec<unknown> = {
+  encode(value) {
+    const flaw = flawIn(value, 0);
+    if (flaw !== undefined) throw new TypeError(`JSON cannot keep ${flaw.what} at $${flaw.path}`);
+    return utf8Bytes(JSON.stringify(value));
+  },
+  decode(bytes) {
+    const value = jsonIn(bytes);
+    const flaw = flawIn(value, 0);
+    if (flaw !== undefined) throw new MalformedBytesError(`the JSON has ${flaw.what}`);
+    return value;
+  },
+};
+
+/** @throws MalformedBytesError */
+export function jsonIn(bytes: Uint8Array): unknown {
+  try {
+    return JSON.parse(utf8Text(bytes));
+  } catch (cause) {
+    // The parser's own message depends on the version of Node.js, and replicas must give equal results.
+    throw new MalformedBytesError('the bytes are not JSON', { cause });
+  }
+}
+
+/** What kind of value this is, for a message. */
+export function kindOf(value: unknown): string {
+  if (typeof value !== 'object' || value === null) return `a ${typeof value}`;
+  return `an instance of ${value.constructor?.name || 'a class'}`;
+}
+
+interface Flaw {
+  readonly what: string;
+  readonly path: string;
+}
+
+/** Two changes pass, because `===` does not see them: -0 becomes 0, and a property that is undefined is left out. */
+function flawIn(value: unknown, depth: number): Flaw | undefined {
+  if (typeof value === 'string' || typeof value === 'boolean' || value === null) return undefined;
+  if (typeof value === 'number' || value === undefined)
+    return Number.isFinite(value) ? undefined : { what: String(value), path: '' };
+  if (typeof value !== 'object' || !isPlain(value)) return { what: kindOf(value), path: '' };
+  if (depth === depthMax) return { what: `a cycle, or more than ${depthMax} levels`, path: '' };
+  if (Object.getOwnPropertySymbols(value).length > 0) return { what: 'a symbol as key', path: '' };
+  const isArray = Array.isArray(value);
+  const keys = Object.keys(value);
+  if (isArray && keys.length > value.length) return { what: 'properties of an array', path: '' };
+  for (const key of isArray ? value.keys() : keys) {
+    const item = (value as Record<string, unknown>)[key];
+    const flaw = item === undefined && !isArray ? undefined : flawIn(item, depth + 1);
+    if (flaw !== undefined)
+      return { ...flaw, path: `${isArray ? `[${key}]` : `.${key}`}${flaw.path}` };
+  }
+  return undefined;
+}
+
+function isPlain(value: object): boolean {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === null || builtInOf(prototype) === (Array.isArray(value) ? 'Array' : 'Object');
+}
+
+/** The name of the language's own class with this prototype. It may be of another realm: Jest runs tests in one. */
+export function builtInOf(prototype: unknown): string | undefined {
+  if (prototype === Object.prototype) return 'Object';
+  if (prototype === Array.prototype) return 'Array';
+  if (prototype === Map.prototype) return 'Map';
+  const maker: unknown = (prototype as object | null)?.constructor;
+  if (typeof maker !== 'function' || maker.prototype !== prototype) return undefined;
+  return Function.prototype.toString.call(maker).endsWith('[native code] }')
+    ? maker.name
+    : undefined;
+}

@@ -1,0 +1,180 @@
+// The plain data of what `apply` has thrown, as JSON of a bounded size, and the value that a repetition gets from it.
+// Equal errors give equal JSON on every replica: stacks are left out, and so are getters, apart from those for the name,
+// the message and the code. The format: docs/internals/typed-format.md.
+
+import { types } from 'node:util';
+import { MalformedBytesError } from '../base/bytes.ts';
+import { FreeKommanderError } from '../base/errors.ts';
+import { builtInOf } from './json-codec.ts';
+import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
+
+/** What JSON has stands for itself. Any other value is `{ $: kind, value }`, and so is an object with the key `$`. */
+export type Kept = string | number | boolean | null | readonly Kept[] | KeptFields;
+type KeptFields = { readonly [name: string]: Kept };
+
+/** The size of a cause besides its message. A character or byte counts 1, and every value `valueSize` more. */
+export const causeSizeMax = 16_384;
+const valueSize = 8;
+const depthMax = 16;
+/** Of the thrown value itself. Each may be walked up to `causeSizeMax` before it turns out to be too large. */
+const propertiesMax = 64;
+const namedProperties = ['name', 'message', 'code'];
+const errorClasses = [TypeError, RangeError, ReferenceError, SyntaxError, URIError, EvalError];
+
+interface Walk {
+  /** What is left of `causeSizeMax`; negative once the value has turned out to be too large. */
+  room: number;
+  /** The objects around the present value. */
+  readonly path: object[];
+}
+
+/** Leaves out what is not data or closes a cycle, and each property of `thrown` that does not fit as a whole. */
+export function keptCause(thrown: unknown): Kept | undefined {
+  if (typeof thrown === 'string') return reasonOf(thrown);
+  const walk: Walk = { room: causeSizeMax, path: [] };
+  const kept = thrown === undefined ? undefined : keptValue(thrown, walk);
+  return walk.room < 0 ? undefined : kept;
+}
+
+/** A new value each time. An error has the nearest class that every program knows. @throws MalformedBytesError */
+export function causeIn(kept: unknown, depth = 0): unknown {
+  if (typeof kept !== 'object' || kept === null) return kept;
+  // The entries of a Map are a level of their own.
+  if (depth > 2 * depthMax) throw new MalformedBytesError('the cause of a failure is too deep');
+  if (Array.isArray(kept)) return kept.map((item) => causeIn(item, depth + 1));
+  if (!Object.hasOwn(kept, '$')) return withFields({}, kept, { depth, enumerable: true });
+  const { $: kind, value, hidden } = kept as Record<string, unknown>;
+  if (kind === 'Object') return withFields({}, value, { depth, enumerable: true });
+  if (typeof kind === 'string' && kind.endsWith('Error')) {
+    const error = withFields(emptyError(kind), hidden, { depth, enumerable: false });
+    withFields(error, value, { depth, enumerable: true });
+    const name = typeof error.name === 'string' ? error.name : kind;
+    // A stack of this place would mislead.
+    return Object.defineProperty(error, 'stack', { value: `${name}: ${reasonOf(error)}` });
+  }
+  if (!Array.isArray(value)) return typeof value === 'string' ? simpleIn(kind, value) : undefined;
+  const items = causeIn(value, depth) as unknown[];
+  if (kind === 'Set') return new Set(items);
+  return kind === 'Map' ? new Map(items.filter(Array.isArray) as [unknown, unknown][]) : undefined;
+}
+
+function keptValue(value: unknown, walk: Walk): Kept | undefined {
+  walk.room -= valueSize + (typeof value === 'string' ? value.length : 0);
+  if (walk.room < 0) return undefined;
+  if (typeof value !== 'object') return keptPrimitive(value, walk);
+  if (value === null) return null;
+  if (types.isProxy(value) || walk.path.includes(value) || walk.path.length === depthMax)
+    return undefined;
+  walk.path.push(value);
+  try {
+    return keptObject(value, walk);
+  } catch {
+    // The application has replaced a method or a getter by one that throws, so this is not plain data.
+    return undefined;
+  } finally {
+    walk.path.pop();
+  }
+}
+
+function keptPrimitive(value: unknown, walk: Walk): Kept | undefined {
+  if (typeof value === 'string' || typeof value === 'boolean') return value;
+  if (value === undefined) return { $: 'undefined' };
+  if (Object.is(value, -0)) return { $: 'number', value: '-0' };
+  if (typeof value === 'number')
+    return Number.isFinite(value) ? value : { $: 'number', value: String(value) };
+  if (typeof value !== 'bigint') return undefined;
+  // Only the hexadecimal digits of a huge number are quick to compute.
+  walk.room -= value.toString(16).length;
+  return walk.room < 0 ? undefined : { $: 'bigint', value: String(value) };
+}
+
+function keptObject(object: object, walk: Walk): Kept | undefined {
+  if (Array.isArray(object)) return keptItems(object, walk);
+  if (types.isSet(object)) return { $: 'Set', value: keptItems(object, walk) };
+  if (types.isMap(object)) return { $: 'Map', value: keptItems(object, walk) };
+  if (types.isDate(object)) return { $: 'Date', value: String(Number(object.getTime())) };
+  if (types.isUint8Array(object)) {
+    walk.room -= object.length;
+    const kind = Buffer.isBuffer(object) ? 'Buffer' : 'Uint8Array';
+    return walk.room < 0 ? undefined : { $: kind, value: Buffer.from(object).toString('base64') };
+  }
+  if (ArrayBuffer.isView(object)) return undefined;
+  const errorClass = errorClassOf(object);
+  if (errorClass !== undefined) {
+    const kind = object instanceof FreeKommanderError ? 'KommanderError' : errorClass;
+    return { $: kind, ...keptProperties(object, walk, true) };
+  }
+  const prototype: unknown = Object.getPrototypeOf(object);
+  const isPlain = prototype === null || builtInOf(prototype) === 'Object';
+  // A refusal may be of a class that is no error. Further inside, an instance is more likely a connection than data.
+  if (!isPlain && walk.path.length > 1) return undefined;
+  const { value, hidden } = keptProperties(object, walk, !isPlain);
+  const fields = { ...hidden, ...value };
+  return Object.hasOwn(fields, '$') ? { $: 'Object', value: fields } : fields;
+}
+
+function keptItems(items: Iterable<unknown>, walk: Walk): Kept[] {
+  const kept: Kept[] = [];
+  for (const item of items) {
+    kept.push(keptValue(item, walk) ?? (item === null ? null : { $: 'undefined' }));
+    if (walk.room < 0) break;
+  }
+  return kept;
+}
+
+/** @returns the enumerable properties as `value`, and the others, which only an instance keeps, as `hidden` */
+function keptProperties(
+  object: object,
+  walk: Walk,
+  isInstance: boolean,
+): { readonly value: KeptFields; readonly hidden: KeptFields } {
+  const isThrown = walk.path.length === 1;
+  const ownNames = isInstance ? Object.getOwnPropertyNames(object) : Object.keys(object);
+  // The named ones come first, so that there is room for them.
+  const first = isInstance || isThrown ? namedProperties : [];
+  const names = new Set([...first, ...ownNames.slice(0, isThrown ? propertiesMax : causeSizeMax)]);
+  if (isInstance || isThrown) names.delete('stack');
+  const value: [string, Kept][] = [];
+  const hidden: [string, Kept][] = [];
+  for (const name of names) {
+    if (walk.room < 0) break;
+    const own = Object.getOwnPropertyDescriptor(object, name);
+    const property: unknown = first.includes(name) ? propertyOf(object, name) : own?.value;
+    if (property === undefined && !(own !== undefined && 'value' in own)) continue;
+    const { room } = walk;
+    walk.room -= name.length;
+    const isMessage = isThrown && name === 'message' && typeof property === 'string';
+    const kept = isMessage ? reasonOf(property) : keptValue(property, walk);
+    if (walk.room < 0 && isThrown) walk.room = room;
+    else if (kept !== undefined) (own?.enumerable === true ? value : hidden).push([name, kept]);
+  }
+  return { value: Object.fromEntries(value), hidden: Object.fromEntries(hidden) };
+}
+
+function emptyError(kind: string): Error {
+  if (kind === 'KommanderError') return new FreeKommanderError('', { code: 'COMMAND_FAILED' });
+  if (kind === 'AggregateError') return new AggregateError([]);
+  return new (errorClasses.find(({ name }) => name === kind) ?? Error)();
+}
+
+function withFields<Target extends object>(
+  target: Target,
+  fields: unknown,
+  { depth, enumerable }: { readonly depth: number; readonly enumerable: boolean },
+): Target {
+  // An assignment to `__proto__` would change the prototype.
+  for (const [name, kept] of Object.entries(fields ?? {})) {
+    const value = causeIn(kept, depth + 1);
+    Object.defineProperty(target, name, { value, enumerable, writable: true, configurable: true });
+  }
+  return target;
+}
+
+/** Undefined for a kind that only a later release knows. */
+function simpleIn(kind: unknown, text: string): unknown {
+  if (kind === 'number') return Number(text);
+  if (kind === 'bigint') return /^-?\d+$/.test(text) ? BigInt(text) : undefined;
+  if (kind === 'Date') return new Date(Number(text));
+  if (kind === 'Buffer') return Buffer.from(text, 'base64');
+  return kind === 'Uint8Array' ? new Uint8Array(Buffer.from(text, 'base64')) : undefined;
+}

@@ -1,0 +1,128 @@
+// What a command has led to: its result, or a failure. To the node both are results, so a failure is kept for
+// repetitions and sent to other nodes like any other. Only the typed handle turns it into a rejection.
+
+import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
+import { recogniseCopies } from '../base/copies.ts';
+import {
+  type ErrorCode,
+  type ErrorDetails,
+  FreeKommanderError,
+  isErrorCode,
+  isErrorDetails,
+  isKommanderError,
+} from '../base/errors.ts';
+import type { Codec } from '../ports/state-machine.ts';
+import { jsonIn } from './json-codec.ts';
+import { causeIn, type Kept, keptCause } from './kept-cause.ts';
+import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
+
+export { reasonOf };
+
+interface ErrorFacts {
+  readonly code: ErrorCode;
+  readonly message: string;
+  readonly details: ErrorDetails;
+  /** The plain data of what was thrown. Earlier releases neither write nor read it. */
+  readonly cause?: Kept | undefined;
+}
+
+/** Where a program is wrong: in `apply`, in the result that it returns, or in an entry that is no command. */
+export type Bug = 'apply' | 'result' | 'entry';
+
+/** The outcome of a command that has failed. Clients of the network get it as `{ "error": … }`. */
+export class Failure {
+  readonly error: ErrorFacts;
+  /** What was thrown, with its class and stack, or else what `error.cause` has kept of it. */
+  readonly #cause: unknown;
+
+  constructor(error: ErrorFacts, cause?: unknown) {
+    this.error = error;
+    this.#cause = cause;
+  }
+
+  /** @param isOfBatch other commands of the call may have taken effect */
+  toError(isOfBatch: boolean): Error {
+    const { message, code, details } = this.error;
+    const options = { code, details, cause: this.#cause };
+    return new FreeKommanderError(
+      message,
+      isOfBatch ? { ...options, mayHaveCommitted: true } : options,
+    );
+  }
+}
+recogniseCopies(Failure, 'Failure');
+
+/**
+ * A `KommanderError` keeps its code; anything else becomes COMMAND_FAILED. It never throws.
+ *
+ * @param bug undefined for a refusal
+ */
+export function failureOf(what: string, thrown: unknown, bug?: Bug): Failure {
+  const reason = reasonOf(thrown);
+  const facts = ownFactsOf(thrown) ?? {
+    code: 'COMMAND_FAILED',
+    message: `${what}: ${reason}${bug === 'apply' ? bugNote(thrown) : ''}`,
+    details: bug === undefined ? { reason } : { reason, bug },
+  };
+  return new Failure({ ...facts, cause: keptCause(thrown) }, thrown);
+}
+
+/** The code of a `KommanderError`; undefined for any other value. It never throws. */
+export function codeOf(thrown: unknown): ErrorCode | undefined {
+  const isOwn = errorClassOf(thrown) !== undefined && isKommanderError(thrown);
+  const code = isOwn ? propertyOf(thrown, 'code') : undefined;
+  return isErrorCode(code) ? code : undefined;
+}
+
+function ownFactsOf(thrown: unknown): ErrorFacts | undefined {
+  const code = codeOf(thrown);
+  if (code === undefined) return undefined;
+  // The copy is bounded, and later changes of the state do not reach it.
+  const details = causeIn(keptCause(propertyOf(thrown, 'details')));
+  return isErrorDetails(details) ? { code, message: reasonOf(thrown), details } : undefined;
+}
+
+function bugNote(thrown: unknown): string {
+  return ` (a ${errorClassOf(thrown)} is a bug in apply, not a refusal; what the command changed until then stays)`;
+}
+
+/** The result of a command, or those of a batch. @throws the first failure */
+export function resultOf<Result>(outcome: unknown): Result {
+  const failure: unknown = Array.isArray(outcome)
+    ? outcome.find((each) => each instanceof Failure)
+    : outcome;
+  if (failure instanceof Failure) throw failure.toError(failure !== outcome);
+  return outcome as Result;
+}
+
+const tags = { result: 0, failure: 1 } as const;
+
+/** One byte that tells which it is, then the result in `results`, or the failure as JSON. */
+export function outcomeCodec(results: Codec<unknown>): Codec<unknown> {
+  return {
+    encode: (outcome) =>
+      outcome instanceof Failure
+        ? tagged(tags.failure, utf8Bytes(JSON.stringify(outcome.error)))
+        : tagged(tags.result, results.encode(outcome)),
+    decode(bytes) {
+      const rest = new Uint8Array(bytes.subarray(1));
+      if (bytes[0] === tags.result) return results.decode(rest);
+      const { code, message, details, cause } = (jsonIn(rest) ?? {}) as Record<string, unknown>;
+      if (
+        bytes[0] === tags.failure &&
+        isErrorCode(code) &&
+        typeof message === 'string' &&
+        isErrorDetails(details)
+      )
+        return new Failure({ code, message, details, cause: cause as Kept }, causeIn(cause));
+      throw new MalformedBytesError('neither the result nor the failure of a command');
+    },
+  };
+}
+
+function tagged(tag: number, rest: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(1 + rest.byteLength);
+  bytes[0] = tag;
+  bytes.set(rest, 1);
+  return bytes;
+}

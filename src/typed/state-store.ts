@@ -1,0 +1,182 @@
+// What is done with the whole state of a typed machine: it is written, read, hashed and measured. There are two ways,
+// tables and the application's `stateCodec`. Which state is the present one is decided in `machine.ts`.
+
+import { invalidOption } from '../base/errors.ts';
+import type { Codec, MemoryUse, SnapshotBytes, SnapshotData } from '../ports/state-machine.ts';
+import { copyOf, NotDataError, tableIn } from './data-codec.ts';
+import { fold, type Graph } from './graph.ts';
+import { Hash } from './hash.ts';
+import {
+  growthHeapOf,
+  heapNeedsOf,
+  type Measure,
+  measureOf,
+  restoredMeasureOf,
+} from './heap-needs.ts';
+import { type Focus, jsonBytes } from './outline.ts';
+import { plainViewOf } from './plain-view.ts';
+import { isObject } from './rows.ts';
+import { outlineOf } from './state-outline.ts';
+import { finished, finishedInTurns, lettingGo, type Steps, silent } from './steps.ts';
+import { TableReader } from './table-reader.ts';
+import { tableOf, type WrittenTable } from './table-writer.ts';
+
+/** Of one replica. What looks at a state throws INVALID_OPTION, with the path, if it is not data and has no codec. */
+export interface StateStore<State> {
+  /** The state as if it came from a snapshot. */
+  first(initial: State): State;
+  /** Encodes as much of the state as takes a few milliseconds. */
+  tryOut(state: State): void;
+  snapshot(state: State): SnapshotBytes;
+  /** As `snapshot`, for a state that is not the replica's own. */
+  partBytes(part: State): SnapshotBytes;
+  restore(data: SnapshotData): Promise<State>;
+  /** As `restore`, for a state that is not the replica's own. */
+  partIn(data: SnapshotData): Promise<State>;
+  /** Empty pieces, each for about 64 KiB of a snapshot, and then the hash. Undefined if the state is not compared. */
+  digest(state: State): Steps | undefined;
+  outline(state: State, focus: Focus): Steps;
+  /** Must be called before the state changes. */
+  noteChange(): void;
+  /** @param commandCount applied since the state was made or restored */
+  memoryUse(state: State | undefined, commandCount: number): MemoryUse;
+}
+
+/** The pieces of a trial. */
+const trialPiecesMax = 4;
+/** With a `stateCodec`, a larger state is not encoded on trial, and is compared only if the definition asks for it. */
+const codecBytesMax = 4_194_304;
+/** A guess at the heap of a decoded state and its view, for each byte of its encoding. */
+const decodedBytesPerByte = 12;
+
+/** Keeps a state as a table. */
+export function tableStore<State extends object>(isCompared: boolean): StateStore<State> {
+  let stateBytes: number | undefined;
+  let measure: Measure | undefined;
+  /** Of the last snapshot, for the one call of `digest` that follows it. A read may change the state at any time. */
+  let snapshotDigest: Uint8Array | undefined;
+  /** Of the running restore. */
+  let reader: TableReader | undefined;
+
+  function* measured(state: State): Steps<Graph> {
+    const { graph, byteLength, rememberedCount, largest } = yield* explained(tableOf(state));
+    stateBytes = byteLength;
+    measure = measureOf(state, { objectCount: graph.edgeEnds.length, rememberedCount, largest });
+    return graph;
+  }
+
+  function* snapshotOf(state: State): Steps {
+    snapshotDigest = undefined;
+    const graph = yield* measured(state);
+    if (isCompared) snapshotDigest = yield* digestOf(graph);
+  }
+
+  return {
+    first(initial) {
+      stateBytes = finished<WrittenTable>(explained(tableOf(initial))).byteLength;
+      return copyOf(initial);
+    },
+    tryOut(state) {
+      const pieces = explained(tableOf(state));
+      for (let count = 0; count < trialPiecesMax; count++) if (pieces.next().done === true) return;
+    },
+    snapshot: (state) => lettingGo(snapshotOf(state)),
+    partBytes: (part) => explained(tableOf(part)),
+    async restore(data) {
+      measure = undefined;
+      stateBytes = data.byteLength;
+      reader = new TableReader(data.byteLength);
+      const table = await tableIn(data, data.byteLength, reader).finally(() => {
+        reader = undefined;
+      });
+      const state = table.value as State;
+      if (isObject(state)) measure = await finishedInTurns(restoredMeasureOf(state, table));
+      return state;
+    },
+    partIn: async (data) => (await tableIn(data, data.byteLength)).value as State,
+    *digest(state) {
+      const known = snapshotDigest;
+      snapshotDigest = undefined;
+      yield known ?? (yield* digestOf(yield* silent(measured(state))));
+    },
+    *outline(state, focus) {
+      yield jsonBytes(yield* explained(outlineOf(state, focus)));
+    },
+    noteChange() {
+      snapshotDigest = undefined;
+    },
+    memoryUse(state, commandCount) {
+      if (state !== undefined) return { stateBytes, ...heapNeedsOf(state, measure, commandCount) };
+      return { stateBytes, spareHeapBytes: 0, imminentHeapBytes: reader?.imminentHeapBytes ?? 0 };
+    },
+  };
+}
+
+/**
+ * Keeps a state with the application's codec. Equal states may have different bytes and different caches, so what is
+ * compared is the state that a restore would give.
+ *
+ * @param compare the option of the definition
+ */
+export function codecStore<State extends object>(
+  codec: Codec<State>,
+  compare: boolean | undefined,
+): StateStore<State> {
+  let stateBytes: number | undefined;
+  const isSmall = (): boolean => (stateBytes ?? 0) <= codecBytesMax;
+  const isCompared = (): boolean => compare ?? isSmall();
+  const encoded = (state: State): Uint8Array => {
+    const bytes = codec.encode(state);
+    stateBytes = bytes.byteLength;
+    return bytes;
+  };
+  const partIn = async (data: SnapshotData): Promise<State> => codec.decode(await data.bytes());
+
+  function* decodedDigest(bytes: Uint8Array): Steps {
+    const { graph } = yield* silent(tableOf(plainViewOf(codec.decode(bytes))));
+    yield yield* digestOf(graph);
+  }
+
+  return {
+    first: (initial) => codec.decode(encoded(initial)),
+    tryOut(state) {
+      if (isSmall()) encoded(state);
+    },
+    snapshot: encoded,
+    partBytes: (part) => codec.encode(part),
+    restore(data) {
+      stateBytes = data.byteLength;
+      return partIn(data);
+    },
+    partIn,
+    digest(state) {
+      const bytes = isCompared() ? encoded(state) : undefined;
+      return bytes === undefined || !isCompared() ? undefined : decodedDigest(bytes);
+    },
+    *outline(state, focus) {
+      yield jsonBytes(yield* outlineOf(plainViewOf(codec.decode(encoded(state))), focus));
+    },
+    noteChange() {},
+    memoryUse(state, commandCount) {
+      const codecBytes = (stateBytes ?? 0) * (isCompared() ? decodedBytesPerByte : 1);
+      return {
+        stateBytes,
+        spareHeapBytes: codecBytes + (state ? growthHeapOf(state, commandCount) : 0),
+      };
+    },
+  };
+}
+
+function* digestOf(graph: Graph): Steps<Uint8Array> {
+  const { lows, highs } = yield* fold(graph);
+  return Buffer.from(String(new Hash().reset(lows.at(0), highs.at(0))), 'hex');
+}
+
+function* explained<Result>(steps: Steps<Result>): Steps<Result> {
+  try {
+    return yield* steps;
+  } catch (error) {
+    if (!(error instanceof NotDataError)) throw error;
+    throw invalidOption('stateCodec', `is needed for this state, because ${error.message}`);
+  }
+}

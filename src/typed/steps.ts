@@ -1,0 +1,58 @@
+// Long work is a generator that yields after each bounded step, so that its caller decides whether other work runs in
+// between. It yields pieces of bytes, empty ones if it has nothing to give, because that is what a node reads.
+
+import { systemClock } from '../time/system-clock.ts';
+
+/** Work that ends with a `Result`. */
+export type Steps<Result = void> = Generator<Uint8Array, Result, undefined>;
+
+/** Ends a step that has no bytes to give. */
+export const pause: Uint8Array = new Uint8Array(0);
+
+/** The cells, rows or references that one step looks at. Each takes less than a microsecond. */
+export const stepWork = 8_192;
+
+/** Does all steps at once. */
+export function finished<Result>(steps: Steps<Result>): Result {
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+  }
+}
+
+/** Does the steps with a turn of the event loop between them. Work of one step takes no turn. */
+export async function finishedInTurns<Result>(steps: Steps<Result>): Promise<Result> {
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    // A machine does not know the clock of its node, and what it waits for here is not time.
+    await new Promise<void>((resolve) => systemClock.defer(resolve));
+  }
+}
+
+/** The same steps without their bytes. */
+export function* silent<Result>(steps: Steps<Result>): Steps<Result> {
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+    yield pause;
+  }
+}
+
+/** The same pieces. A generator holds its arguments even after its end, and would keep a state alive beyond a restore. */
+export function lettingGo(steps: Steps): IterableIterator<Uint8Array> {
+  let open: Steps | undefined = steps;
+  const end = (): IteratorReturnResult<undefined> => {
+    open = undefined;
+    return { done: true, value: undefined };
+  };
+  const pieces: IterableIterator<Uint8Array> = {
+    [Symbol.iterator]: () => pieces,
+    next() {
+      const step = open?.next();
+      return step === undefined || step.done === true ? end() : step;
+    },
+    return: end,
+  };
+  return pieces;
+}

@@ -1,0 +1,335 @@
+// Makes objects of the rows of a table, cell by cell, and keeps no row. A cell may refer to a row that comes later, so
+// such places are left empty and noted, mostly outside the heap. They are filled when all rows are there.
+
+import { MalformedBytesError } from '../base/bytes.ts';
+import { imminentBytesOf, tableBytesOf } from './growth.ts';
+import { Integers, Items } from './long-lists.ts';
+import { defineProperty, protectors, Shapes, setLength } from './objects.ts';
+import { batchLength, type Kind, kinds, type Protection, wideKeyCounts } from './rows.ts';
+import { pause, type Steps, stepWork } from './steps.ts';
+
+/** What is known of a value once it is read. */
+export interface ReadTable {
+  readonly value: unknown;
+  /** By row. */
+  readonly objects: Items<object>;
+  /** Of the references to an object that has an earlier one. */
+  readonly repeatedCount: number;
+  /** The collection with the most cells, if one has more than a batch. */
+  readonly largest: object | undefined;
+}
+
+/** A cell that stands for the object of a row. */
+export class Reference {
+  readonly row: number;
+
+  constructor(row: number) {
+    expect(row === (row | 0) && row >= 0, 'the number of a row');
+    this.row = row | 0;
+  }
+}
+
+/** @throws MalformedBytesError */
+export function expect(condition: boolean, what: string): asserts condition {
+  if (!condition)
+    throw new MalformedBytesError(`not the data of a typed machine: expected ${what}`);
+}
+
+/** The places of links that have no position. The name of a `property` is an item of `#held`. */
+const places = { property: -1, prototype: -2, member: -3, key: -4, value: -5 } as const;
+/** The target of a link whose value is its held item. */
+const noRow = -1;
+const protections = Object.keys(protectors) as readonly unknown[];
+
+/** Its methods throw MalformedBytesError. */
+export class TableBuilder {
+  readonly #objects = new Items<object>();
+  /** Three numbers for each place that is still to be filled: its row, its position or one of `places`, and its target. */
+  readonly #links = new Integers();
+  readonly #held = new Items<unknown>();
+  /** Two numbers for each protected object: its row, and its place in `protections`. */
+  readonly #protected = new Integers();
+  readonly #shapes = new Shapes();
+  /** Long byte arrays, and the parts that are still to be copied into them. */
+  readonly #copies: { readonly bytes: Uint8Array; readonly parts: Uint8Array[] }[] = [];
+  #largest: object | undefined;
+  #largestCount = batchLength;
+
+  /** The tables of the Maps and Sets that `end` fills. */
+  readonly #waiting = { bytes: 0, largestBytes: 0 };
+
+  // The row that is being read.
+  #kind: Kind | undefined;
+  #protection: Protection | undefined;
+  #object: object | undefined;
+  /** The cells that are not yet in the object. */
+  #cells: unknown[] = [];
+  /** Of the cells that are. */
+  #count = 0;
+  /** The first cell of a sparse array, or of an object with a prototype of its own. */
+  #first: unknown;
+  /** An entry or member has an object. It and all later ones wait, to keep their order. */
+  #isHolding = false;
+  #byteParts: Uint8Array[] = [];
+  /** Up to three digits of Base64 that wait for the rest of their group. */
+  #digits = '';
+
+  /** The heap that collections will take at once: the one that is being read if it is about to grow, and those that wait for `end`. */
+  get imminentHeapBytes(): number {
+    const growing =
+      this.#object === undefined || this.#isHolding ? 0 : imminentBytesOf(this.#object);
+    // While a table doubles, the former one is still there.
+    return Math.max(growing, this.#waiting.bytes + this.#waiting.largestBytes / 2);
+  }
+
+  /** Adds a cell to the present row. */
+  add(cell: unknown): void {
+    const kind = this.#kind;
+    if (kind === undefined) this.#addWord(cell);
+    else if ((kind === 'Sparse' || kind === 'Derived') && this.#first === undefined) {
+      expect(cell !== undefined, 'a length or a prototype');
+      this.#first = cell;
+    } else if (this.#cells.push(cell) === 2 * batchLength) this.#fill(kind);
+  }
+
+  /** Takes the beginning of the next cell, if that is the content of a byte array. It may be longer than any string. */
+  tryAddDigits(part: string): boolean {
+    if ((this.#kind !== 'Uint8Array' && this.#kind !== 'Buffer') || this.#cells.length > 0)
+      return false;
+    const digits = this.#digits + part;
+    const end = digits.length - (digits.length % 4);
+    this.#byteParts.push(Buffer.from(digits.slice(0, end), 'base64'));
+    this.#digits = digits.slice(end);
+    return true;
+  }
+
+  endRow(): void {
+    const kind = this.#kind;
+    expect(kind !== undefined, 'a known kind');
+    const object = this.#wholeObject(kind);
+    if (this.#protection !== undefined) {
+      expect(!ArrayBuffer.isView(object) || this.#protection === 'closed', 'writable bytes');
+      this.#protected.push(this.#objects.length);
+      this.#protected.push(protections.indexOf(this.#protection));
+    }
+    if (this.#count > this.#largestCount)
+      [this.#largest, this.#largestCount] = [object, this.#count];
+    if (this.#count > 2 * batchLength && (kind === 'Object' || kind === 'Derived'))
+      wideKeyCounts.set(object, this.#count / 2);
+    if (this.#isHolding) {
+      const bytes =
+        kind === 'Map' ? tableBytesOf('Map', this.#count / 2) : tableBytesOf('Set', this.#count);
+      this.#waiting.bytes += bytes;
+      this.#waiting.largestBytes = Math.max(this.#waiting.largestBytes, bytes);
+    }
+    this.#objects.push(object);
+    this.#kind = undefined;
+    this.#protection = undefined;
+    this.#object = undefined;
+    this.#first = undefined;
+    if (this.#cells.length > 0) this.#cells = [];
+    this.#count = 0;
+    this.#isHolding = false;
+  }
+
+  /** Completes all objects. @param root the cell of the whole value */
+  *end(root: unknown): Steps<ReadTable> {
+    for (const { bytes, parts } of this.#copies) {
+      let end = bytes.length;
+      for (let part = parts.pop(); part !== undefined; part = parts.pop()) {
+        end -= part.length;
+        bytes.set(part, end);
+        if (parts.length % 64 === 63) yield pause;
+      }
+      yield pause;
+    }
+    const repeatedCount = yield* this.#link();
+    for (let at = 0; at < this.#protected.length; at += 2) {
+      const protection = protections[this.#protected.at(at + 1)] as Protection;
+      protectors[protection](this.#objects.at(this.#protected.at(at)));
+      if (at % stepWork === stepWork - 2) yield pause;
+    }
+    const value = root instanceof Reference ? this.#objectOf(root.row) : root;
+    return { value, objects: this.#objects, repeatedCount, largest: this.#largest };
+  }
+
+  #addWord(word: unknown): void {
+    // The list's own string is quicker to compare than the one that was read.
+    this.#kind = kinds[kinds.indexOf(word as Kind)];
+    if (this.#kind !== undefined) return;
+    expect(this.#protection === undefined && protections.includes(word), 'a known kind');
+    this.#protection = word as Protection;
+  }
+
+  #wholeObject(kind: Kind): object {
+    const cells = this.#cells;
+    if (kind === 'Date') return new Date(typeof cells[0] === 'number' ? cells[0] : Number.NaN);
+    if (kind === 'Uint8Array') return this.#byteArray();
+    if (kind === 'Buffer') return Buffer.from(this.#byteArray().buffer);
+    const object = this.#fill(kind);
+    const first = this.#first;
+    if (kind === 'Sparse') {
+      expect(typeof first === 'number' && first >>> 0 === first, 'a length');
+      setLength(object as unknown[], first);
+    } else if (kind === 'Derived' && first instanceof Reference)
+      this.#addLink(places.prototype, first.row);
+    else if (kind === 'Derived') {
+      expect(first === null, 'a prototype');
+      Object.setPrototypeOf(object, null);
+    }
+    return object;
+  }
+
+  #byteArray(): Uint8Array {
+    const [digits] = this.#cells;
+    expect(typeof digits === 'string', 'bytes');
+    const last = Buffer.from(this.#digits + digits, 'base64');
+    const parts = this.#byteParts;
+    if (parts.length === 0) return new Uint8Array(last);
+    parts.push(last);
+    this.#byteParts = [];
+    this.#digits = '';
+    const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+    if (parts.length > 64) this.#copies.push({ bytes, parts });
+    else bytes.set(Buffer.concat(parts));
+    return bytes;
+  }
+
+  /** Moves the cells that wait into the object, which it makes if they are the first. */
+  #fill(kind: Kind): object {
+    const cells = this.#cells;
+    let object: object;
+    if (kind === 'Array') object = this.#withItems(cells);
+    else if (kind === 'Set') object = this.#withMembers(cells);
+    else {
+      expect(cells.length % 2 === 0, 'a value for each key');
+      object = kind === 'Map' ? this.#withEntries(cells) : this.#withProperties(kind, cells);
+    }
+    this.#object = object;
+    this.#count += cells.length;
+    this.#cells = [];
+    return object;
+  }
+
+  #withItems(cells: unknown[]): unknown[] {
+    for (let at = 0; at < cells.length; at++) {
+      const cell = cells[at];
+      if (!(cell instanceof Reference)) continue;
+      this.#addLink(this.#count + at, cell.row);
+      cells[at] = null;
+    }
+    const array = this.#object as unknown[] | undefined;
+    if (array === undefined) return this.#shapes.arrayOf(cells);
+    array.push(...cells);
+    return array;
+  }
+
+  #withMembers(cells: readonly unknown[]): Set<unknown> {
+    const set = (this.#object as Set<unknown> | undefined) ?? new Set();
+    for (const cell of cells) {
+      this.#isHolding ||= cell instanceof Reference;
+      if (this.#isHolding) this.#hold(places.member, cell);
+      else set.add(cell);
+    }
+    return set;
+  }
+
+  #withEntries(cells: readonly unknown[]): Map<unknown, unknown> {
+    const map = (this.#object as Map<unknown, unknown> | undefined) ?? new Map();
+    for (let at = 0; at < cells.length; at += 2) {
+      const key = cells[at];
+      const value = cells[at + 1];
+      this.#isHolding ||= key instanceof Reference || value instanceof Reference;
+      if (this.#isHolding) {
+        this.#hold(places.key, key);
+        this.#hold(places.value, value);
+      } else map.set(key, value);
+    }
+    return map;
+  }
+
+  #withProperties(kind: Kind, cells: readonly unknown[]): object {
+    const shaped =
+      kind === 'Object' && this.#count === 0 ? this.#shapes.objectFor(cells) : undefined;
+    const object = shaped ?? this.#object ?? (kind === 'Sparse' ? [] : {});
+    for (let at = 0; at < cells.length; at += 2) {
+      const key = cells[at] as string;
+      let value = cells[at + 1];
+      if (value instanceof Reference) {
+        this.#addLink(places.property, value.row);
+        this.#held.push(key);
+        value = null;
+      }
+      if (shaped !== undefined) (object as Record<string, unknown>)[key] = value;
+      else {
+        expect(typeof key === 'string' && !Object.hasOwn(object, key), 'a new key');
+        defineProperty(object, key, value);
+      }
+    }
+    return object;
+  }
+
+  #hold(place: number, cell: unknown): void {
+    this.#addLink(place, cell instanceof Reference ? cell.row : noRow);
+    if (!(cell instanceof Reference)) this.#held.push(cell);
+  }
+
+  #addLink(place: number, target: number): void {
+    this.#links.push(this.#objects.length);
+    this.#links.push(place);
+    this.#links.push(target);
+  }
+
+  /** @returns how many references are not the first to their row */
+  *#link(): Steps<number> {
+    const links = this.#links;
+    let key: unknown;
+    let lastTarget = 0;
+    let repeatedCount = 0;
+    for (let at = 0, work = 0; at < links.length; at += 3) {
+      const object = this.#objects.at(links.at(at));
+      const place = links.at(at + 1);
+      const target = links.at(at + 2);
+      const value = target === noRow ? this.#held.take() : this.#objectOf(target);
+      if (place === places.key) key = value;
+      else if (place !== places.value) this.#put(object, place, value);
+      else {
+        (object as Map<unknown, unknown>).set(key, value);
+        if (target > lastTarget) work += shareKey(value as object, key);
+      }
+      if (target !== noRow && target <= lastTarget) repeatedCount += 1;
+      lastTarget = Math.max(lastTarget, target);
+      if (++work < 2 * stepWork) continue;
+      work = 0;
+      yield pause;
+    }
+    return repeatedCount;
+  }
+
+  #put(object: object, place: number, value: unknown): void {
+    if (place >= 0) (object as unknown[])[place] = value;
+    else if (place === places.property)
+      (object as Record<string, unknown>)[this.#held.take() as string] = value;
+    else if (place === places.member) (object as Set<unknown>).add(value);
+    else expect(Reflect.setPrototypeOf(object, value as object), 'a prototype');
+  }
+
+  #objectOf(row: number): object {
+    expect(row < this.#objects.length, 'a row for each reference');
+    return this.#objects.at(row);
+  }
+}
+
+/**
+ * A record often has the key under which a Map holds it. That was one string, and need not become two.
+ *
+ * @returns how many properties it has looked at
+ */
+function shareKey(record: object, key: unknown): number {
+  if (typeof key !== 'string' || key.length > batchLength) return 0;
+  if (Object.getPrototypeOf(record) !== Object.prototype || wideKeyCounts.has(record)) return 0;
+  const properties = record as Record<string, unknown>;
+  const names = Object.keys(record);
+  for (const name of names) if (properties[name] === key) properties[name] = key;
+  return names.length;
+}
