@@ -1,8 +1,8 @@
 // The public API of `kommander/recipes`. The recipes use nothing of the library but its public API.
 
+export type { RecipeWriteOptions } from './context.ts';
 export type { LeaderTask, LeaderTaskOptions, Task } from './leader-task.ts';
 export type { Lease, LeaseOptions } from './lease.ts';
-export type { RecipeWriteOptions } from './link.ts';
 export type { Lock, LockHolder } from './lock.ts';
 export type { MapChange, MapEntry, MapWriteOptions, ReplicatedMap, WatchOptions } from './map.ts';
 export type { Job, Queue, QueueSize } from './queue.ts';

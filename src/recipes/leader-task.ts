@@ -2,8 +2,8 @@
 // while the old one still works. So the task also holds a lock, which is released only when the run has ended.
 
 import * as v from 'valibot';
+import { type Context, onAbort, pollMs, sleep } from './context.ts';
 import type { Lease, LeaseOptions } from './lease.ts';
-import { type Link, onAbort, pollMs, sleep } from './link.ts';
 import { type Lock, lockOf } from './lock.ts';
 import { optionsCheck } from './operation.ts';
 import { waitFor } from './waiting.ts';
@@ -32,7 +32,7 @@ const checkFunctions = optionsCheck({ task: v.function(), onError: v.function() 
 
 /** @throws INVALID_ARGUMENT, NODE_CLOSED */
 export function startLeaderTask(
-  link: Link,
+  context: Context,
   options: LeaderTaskOptions & {
     readonly name: string;
     readonly task: Task;
@@ -43,8 +43,8 @@ export function startLeaderTask(
     process.emitWarning(`the leader task "${name}" failed: ${String(error)}`);
   const { name, task, onStopped, onError = warn, ...leaseOptions } = options;
   checkFunctions({ task, onError });
-  link.closed.throwIfAborted();
-  const lock = lockOf(link, name, leaseOptions);
+  context.closed.throwIfAborted();
+  const lock = lockOf(context, name, leaseOptions);
   const stopping = new AbortController();
   const { signal } = stopping;
   let isRunning = false;
@@ -61,16 +61,16 @@ export function startLeaderTask(
   };
 
   async function supervise(): Promise<void> {
-    const stopListening = onAbort(link.closed, () => stopping.abort());
+    const stopListening = onAbort(context.closed, () => stopping.abort());
     while (!signal.aborted) {
       try {
-        await waitFor(link, { signal }, () => isLeader(link) || undefined);
-        await runWhileLeading(link, { lock, task: watchedTask, stopped: signal });
+        await waitFor(context, { signal }, () => isLeader(context) || undefined);
+        await runWhileLeading(context, { lock, task: watchedTask, stopped: signal });
         // A node that is closing still leads, and ends every round at once.
-        await sleep(link.clock, pollMs, signal);
+        await sleep(context.clock, pollMs, signal);
       } catch (error) {
         if (!isDueTo(signal, error)) await Promise.resolve(error).then(onError).catch(warn);
-        await sleep(link.clock, restartMs, signal);
+        await sleep(context.clock, restartMs, signal);
       }
     }
     stopListening();
@@ -92,7 +92,7 @@ export function startLeaderTask(
 }
 
 async function runWhileLeading(
-  link: Link,
+  context: Context,
   {
     lock,
     task,
@@ -103,7 +103,7 @@ async function runWhileLeading(
   const { signal } = ending;
   const end = (): void => ending.abort();
   const stopListening = onAbort(stopped, end);
-  waitFor(link, { signal }, () => !isLeader(link) || undefined).then(end, end);
+  waitFor(context, { signal }, () => !isLeader(context) || undefined).then(end, end);
   let lease: Lease | undefined;
   try {
     const held = await lock.acquire({ signal });
@@ -120,7 +120,7 @@ async function runWhileLeading(
   }
 }
 
-function isLeader({ node, partition }: Link): boolean {
+function isLeader({ node, partition }: Context): boolean {
   return node.isLeader(partition.partitionId);
 }
 

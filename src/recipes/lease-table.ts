@@ -3,7 +3,7 @@
 // none can end a lease early or late. The holder's side is `lease.ts`.
 
 import type * as v from 'valibot';
-import { ignoreFailure, type Link, send } from './link.ts';
+import { type Context, ignoreFailure, send } from './context.ts';
 import { aName, aNumber, type Operation, type Operations, operation } from './operation.ts';
 import { limits, type State, type StoredLease, stateFull } from './state.ts';
 
@@ -80,12 +80,12 @@ function endLease(state: State, token: number): void {
  * @param seenAtMs kept between the calls
  */
 export async function expireLeases(
-  link: Link,
+  context: Context,
   seenAtMs: WeakMap<StoredLease, number>,
 ): Promise<void> {
   const due: { token: number; renewalCount: number }[] = [];
   const collect = (state: State): void => {
-    const nowMs = link.clock.monotonicMs();
+    const nowMs = context.clock.monotonicMs();
     for (const [token, lease] of state.leases) {
       const sinceMs = seenAtMs.get(lease);
       if (sinceMs === undefined) seenAtMs.set(lease, nowMs);
@@ -93,6 +93,6 @@ export async function expireLeases(
         due.push({ token, renewalCount: lease.renewalCount });
     }
   };
-  await link.partition.read(collect, { consistency: 'local' });
-  await Promise.all(due.map((seen) => send(link, expire, seen).catch(ignoreFailure)));
+  await context.partition.read(collect, { consistency: 'local' });
+  await Promise.all(due.map((seen) => send(context, expire, seen).catch(ignoreFailure)));
 }

@@ -5,8 +5,8 @@
 // forward: a lease that it alone declares over is renewed at once, and is lost only if that fails or the holder asks meanwhile.
 
 import { type Clock, KommanderError, type Timer, type WaitOptions } from '../index.ts';
+import { aborted, type Context, ignoreFailure, onAbort, pollMs, send, sleep } from './context.ts';
 import { aLeaseRequest, type LeaseRequest, release, renew } from './lease-table.ts';
-import { aborted, ignoreFailure, type Link, onAbort, pollMs, send, sleep } from './link.ts';
 import { anOption, optionsCheck } from './operation.ts';
 import { checkPatience } from './waiting.ts';
 
@@ -47,16 +47,16 @@ const checkRequest = optionsCheck(aLeaseRequest);
 const checkOptions = optionsCheck({ leaseMs: anOption });
 
 /** @throws INVALID_ARGUMENT */
-export function leaseRequest(link: Link, name: string, options?: LeaseOptions): LeaseRequest {
+export function leaseRequest(context: Context, name: string, options?: LeaseOptions): LeaseRequest {
   checkOptions(options);
-  const request = { name, nodeId: link.node.nodeId, leaseMs: options?.leaseMs ?? 10_000 };
+  const request = { name, nodeId: context.node.nodeId, leaseMs: options?.leaseMs ?? 10_000 };
   checkRequest(request);
   return request;
 }
 
 /** Holds the lease that `write` obtains, if any. One that arrives after `signal` has ended the wait is released. */
 export async function obtain<Grant extends { readonly token: number }>(
-  link: Link,
+  context: Context,
   {
     leaseMs,
     options = {},
@@ -67,16 +67,16 @@ export async function obtain<Grant extends { readonly token: number }>(
   checkPatience(options);
   const { signal, ...limits } = options;
   if (signal?.aborted) throw aborted(signal);
-  let sent = momentOf(link.clock);
+  let sent = momentOf(context.clock);
   const obtaining = write(limits).then(async (grant) => {
     if (grant === undefined) return undefined;
     // The write has waited, for a leader perhaps, and too little of the lease is certain.
-    if (elapsedMs(link.clock, sent) > leaseMs / 4) {
-      sent = momentOf(link.clock);
-      if (!(await send(link, renew, { token: grant.token }, { timeoutMs: leaseMs })))
+    if (elapsedMs(context.clock, sent) > leaseMs / 4) {
+      sent = momentOf(context.clock);
+      if (!(await send(context, renew, { token: grant.token }, { timeoutMs: leaseMs })))
         return undefined;
     }
-    return { grant, ...hold(link, { token: grant.token, leaseMs, sent }) };
+    return { grant, ...hold(context, { token: grant.token, leaseMs, sent }) };
   });
   const { promise: abortion, reject } = Promise.withResolvers<never>();
   const stopListening = onAbort(signal, () => reject(aborted(signal)));
@@ -91,14 +91,14 @@ export async function obtain<Grant extends { readonly token: number }>(
 }
 
 function hold(
-  link: Link,
+  context: Context,
   {
     token,
     leaseMs,
     sent,
   }: { readonly token: number; readonly leaseMs: number; readonly sent: Moment },
 ): Omit<Holding<never>, 'grant'> {
-  const { clock } = link;
+  const { clock } = context;
   const ending = new AbortController();
   const { signal } = ending;
   const end = (why: string): void => ending.abort(leaseLost(token, why));
@@ -136,7 +136,9 @@ function hold(
   /** @returns whether the cluster has answered */
   async function tryRenew(): Promise<boolean> {
     const asked = momentOf(clock);
-    const exists = await send(link, renew, { token }, { timeoutMs: leaseMs }).catch(ignoreFailure);
+    const exists = await send(context, renew, { token }, { timeoutMs: leaseMs }).catch(
+      ignoreFailure,
+    );
     if (exists === false) end('it has expired');
     if (exists === true && asked.monotonicMs >= confirmed.monotonicMs) confirmed = asked;
     return exists !== undefined;
@@ -153,11 +155,11 @@ function hold(
 
   function giveBack(): Promise<void> {
     end('it was released');
-    releasing ??= send(link, release, { token }, { timeoutMs: leaseMs }).catch(ignoreFailure);
+    releasing ??= send(context, release, { token }, { timeoutMs: leaseMs }).catch(ignoreFailure);
     return releasing;
   }
 
-  const stopListening = onAbort(link.closed, () => end('the recipes were closed'));
+  const stopListening = onAbort(context.closed, () => end('the recipes were closed'));
   onAbort(signal, () => {
     stopListening();
     timer?.cancel();

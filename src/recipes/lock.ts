@@ -3,9 +3,9 @@
 
 import * as v from 'valibot';
 import type { ReadOptions, WaitOptions } from '../index.ts';
+import { ask, type Context, send } from './context.ts';
 import { type Lease, type LeaseOptions, leaseRequest, obtain } from './lease.ts';
 import { addLease, aLeaseRequest } from './lease-table.ts';
-import { ask, type Link, send } from './link.ts';
 import { aName, type Operations, operation } from './operation.ts';
 import { type PatienceOptions, waitFor } from './waiting.ts';
 
@@ -55,24 +55,24 @@ const holder = operation('lock.holder', { name: aName }, (state, { name }) => {
 export const lockOperations: Operations = { commands: [join], freeing: [join], queries: [holder] };
 
 /** @throws INVALID_ARGUMENT */
-export function lockOf(link: Link, name: string, leaseOptions?: LeaseOptions): Lock {
-  const request = leaseRequest(link, name, leaseOptions);
+export function lockOf(context: Context, name: string, leaseOptions?: LeaseOptions): Lock {
+  const request = leaseRequest(context, name, leaseOptions);
 
   async function joinLine(mayWait: boolean, options?: WaitOptions): Promise<Lease | undefined> {
-    const write = (limits: WaitOptions) => send(link, join, { ...request, mayWait }, limits);
-    return (await obtain(link, { ...request, options }, write))?.lease;
+    const write = (limits: WaitOptions) => send(context, join, { ...request, mayWait }, limits);
+    return (await obtain(context, { ...request, options }, write))?.lease;
   }
 
   async function acquire(options?: PatienceOptions): Promise<Lease> {
     let place: Lease | undefined;
     try {
-      return await waitFor(link, { ...options, line: `lock ${name}` }, async (signal) => {
+      return await waitFor(context, { ...options, line: `lock ${name}` }, async (signal) => {
         if (!place?.isHeld()) {
           void place?.release();
           place = await joinLine(true, { signal });
         }
         // An old answer will do: a lease that was first once stays first until it ends.
-        const first = await ask(link, holder, { name }, { consistency: 'local', signal });
+        const first = await ask(context, holder, { name }, { consistency: 'local', signal });
         return place?.isHeld() && first?.token === place.token ? place : undefined;
       });
     } catch (error) {
@@ -99,6 +99,6 @@ export function lockOf(link: Link, name: string, leaseOptions?: LeaseOptions): L
         await lease.release();
       }
     },
-    holder: (options) => ask(link, holder, { name }, options),
+    holder: (options) => ask(context, holder, { name }, options),
   };
 }

@@ -70,7 +70,7 @@ export function skipRevisions(state: State, floor: number): void {
 }
 
 /** The history has all changes of the map after this revision. */
-export function horizonOf(state: State, name: string): number {
+export function historyStartOf(state: State, name: string): number {
   return state.horizons.get(name) ?? historyStart(state);
 }
 
@@ -93,7 +93,7 @@ export function changesAfter(
 ): ChangesPage | undefined {
   if (after > state.revision) return { revision: after, changes: [], isAhead: true };
   const first = positionOf(state, after);
-  if (first === undefined || after < knownHorizon(state, name)) return undefined;
+  if (first === undefined || after < earliestWatchable(state, name)) return undefined;
   const changes: StoredChange[] = [];
   let position = Math.max(first, state.revision - state.history.size);
   for (let size = 0; position < state.revision; position++) {
@@ -115,10 +115,10 @@ function positionOf({ skips = [] }: State, revision: number): number | undefined
   return position;
 }
 
-function knownHorizon(state: State, name: string): number {
+function earliestWatchable(state: State, name: string): number {
   const dropped = droppedOf.get(state);
   return Math.min(
-    horizonOf(state, name),
+    historyStartOf(state, name),
     dropped?.revisions.get(name) ?? dropped?.floor ?? Infinity,
   );
 }

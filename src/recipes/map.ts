@@ -3,8 +3,21 @@
 
 import * as v from 'valibot';
 import { KommanderError, type ReadOptions } from '../index.ts';
-import { aborted, ask, type Link, type RecipeWriteOptions, send, writeOptions } from './link.ts';
-import { type ChangesPage, changeSize, changesAfter, horizonOf, remember } from './map-history.ts';
+import {
+  aborted,
+  ask,
+  type Context,
+  type RecipeWriteOptions,
+  send,
+  writeOptions,
+} from './context.ts';
+import {
+  type ChangesPage,
+  changeSize,
+  changesAfter,
+  historyStartOf,
+  remember,
+} from './map-history.ts';
 import {
   aName,
   aNumber,
@@ -94,34 +107,34 @@ function tryChange(
   map.delete(key);
   if (json !== undefined) map.set(key, change);
   state.maps.set(name, map);
-  state.horizons.set(name, horizonOf(state, name));
+  state.horizons.set(name, historyStartOf(state, name));
   if (map.size === 0) for (const table of [state.maps, state.horizons]) table.delete(name);
   remember(state, change);
   return change.revision;
 }
 
 /** @throws INVALID_ARGUMENT */
-export function mapOf<Value>(link: Link, name: string): ReplicatedMap<Value> {
+export function mapOf<Value>(context: Context, name: string): ReplicatedMap<Value> {
   list.check({ name, prefix: '' });
   const entry: ReplicatedMap<Value>['entry'] = async (key, options) => {
-    const found = await ask(link, get, { name, key }, options);
+    const found = await ask(context, get, { name, key }, options);
     return found && entryOf(found);
   };
   return {
     entry,
     get: async (key, options) => (await entry(key, options))?.value,
     entries: async ({ prefix = '', ...options } = {}) =>
-      (await ask(link, list, { name, prefix }, options)).changes.map(entryOf<Value>),
+      (await ask(context, list, { name, prefix }, options)).changes.map(entryOf<Value>),
     set: (key, value, { ifRevision, ...options } = {}) =>
-      send(link, { ...set, checkOptions }, { name, key, value, ifRevision }, options),
+      send(context, { ...set, checkOptions }, { name, key, value, ifRevision }, options),
     delete: (key, { ifRevision, ...options } = {}) =>
-      send(link, { ...remove, checkOptions }, { name, key, ifRevision }, options),
-    watch: (options) => watchMap(link, name, options),
+      send(context, { ...remove, checkOptions }, { name, key, ifRevision }, options),
+    watch: (options) => watchMap(context, name, options),
   };
 }
 
 async function* watchMap<Value>(
-  link: Link,
+  context: Context,
   name: string,
   options: WatchOptions = {},
 ): AsyncGenerator<MapChange<Value>, void, undefined> {
@@ -130,13 +143,13 @@ async function* watchMap<Value>(
   let { after } = options;
   async function nextChanges(signal: AbortSignal): Promise<StoredChange[] | undefined> {
     const page = await (after === undefined
-      ? ask(link, list, { name, prefix }, { signal })
-      : pageAfter(link, { name, prefix, after }, signal));
+      ? ask(context, list, { name, prefix }, { signal })
+      : pageAfter(context, { name, prefix, after }, signal));
     after = page.revision;
     return page.changes.length > 0 ? page.changes : undefined;
   }
   for (;;) {
-    for (const change of await waitFor(link, { signal: options.signal }, nextChanges)) {
+    for (const change of await waitFor(context, { signal: options.signal }, nextChanges)) {
       if (options.signal?.aborted) throw aborted(options.signal);
       yield entryOf(change);
     }
@@ -145,13 +158,13 @@ async function* watchMap<Value>(
 
 /** @throws REVISION_GONE */
 async function pageAfter(
-  link: Link,
+  context: Context,
   range: { readonly name: string; readonly prefix: string; readonly after: number },
   signal: AbortSignal,
 ): Promise<ChangesPage> {
-  let page = await ask(link, since, range, { signal, consistency: 'local' });
+  let page = await ask(context, since, range, { signal, consistency: 'local' });
   // This replica may only be behind the one that gave the revision.
-  if (page?.isAhead) page = await ask(link, since, range, { signal });
+  if (page?.isAhead) page = await ask(context, since, range, { signal });
   if (page !== undefined && !page.isAhead) return page;
   const reason =
     page === undefined

@@ -2,6 +2,7 @@
 // without `done`. So an item may be worked on several times, and is done once.
 
 import type { ReadOptions, WaitOptions } from '../index.ts';
+import { ask, type Context, type RecipeWriteOptions, send } from './context.ts';
 import {
   type Holding,
   type Lease,
@@ -11,7 +12,6 @@ import {
   obtain,
 } from './lease.ts';
 import { addLease, aLeaseRequest } from './lease-table.ts';
-import { ask, type Link, type RecipeWriteOptions, send } from './link.ts';
 import { aName, aNumber, aValue, type Operations, operation } from './operation.ts';
 import { grow, type State, type StoredItem, sizeOf } from './state.ts';
 import { type PatienceOptions, waitFor } from './waiting.ts';
@@ -98,12 +98,12 @@ function tryFinishItem(state: State, { token }: { token: number }): boolean {
 
 /** @throws INVALID_ARGUMENT */
 export function queueOf<Value>(
-  link: Link,
+  context: Context,
   name: string,
   leaseOptions?: LeaseOptions,
 ): Queue<Value> {
-  const request = leaseRequest(link, name, leaseOptions);
-  const { takingCounts } = link;
+  const request = leaseRequest(context, name, leaseOptions);
+  const { takingCounts } = context;
   let isInDoubt = false;
 
   function countTaking(change: number): void {
@@ -113,9 +113,9 @@ export function queueOf<Value>(
   }
 
   async function tryTake(options?: WaitOptions): Promise<Job<Value> | undefined> {
-    const write = (limits: WaitOptions) => send(link, take, request, limits);
-    const holding = await obtain(link, { ...request, options }, write);
-    return holding && jobOf(link, holding);
+    const write = (limits: WaitOptions) => send(context, take, request, limits);
+    const holding = await obtain(context, { ...request, options }, write);
+    return holding && jobOf(context, holding);
   }
 
   async function takeIfReady(
@@ -124,7 +124,7 @@ export function queueOf<Value>(
   ): Promise<Job<Value> | undefined> {
     // A state that lacks the take whose answer was lost would lead to one take after the other, and each costs an item an attempt.
     const consistency = isInDoubt ? 'linearizable' : 'local';
-    const { ready } = await ask(link, size, { name }, { consistency, signal });
+    const { ready } = await ask(context, size, { name }, { consistency, signal });
     if (consistency === 'linearizable') isInDoubt = false;
     if (ready <= (takingCounts.get(name) ?? 0)) return undefined;
     countTaking(1);
@@ -140,14 +140,14 @@ export function queueOf<Value>(
   }
 
   return {
-    push: (value, options) => send(link, push, { name, value }, options),
-    take: (options) => waitFor(link, { ...options, line: `queue ${name}` }, takeIfReady),
+    push: (value, options) => send(context, push, { name, value }, options),
+    take: (options) => waitFor(context, { ...options, line: `queue ${name}` }, takeIfReady),
     tryTake,
-    size: (options) => ask(link, size, { name }, options),
+    size: (options) => ask(context, size, { name }, options),
   };
 }
 
-function jobOf<Value>(link: Link, { lease, grant, forget }: Holding<StoredItem>): Job<Value> {
+function jobOf<Value>(context: Context, { lease, grant, forget }: Holding<StoredItem>): Job<Value> {
   const { token } = lease;
   let finishing: Promise<boolean> | undefined;
   return {
@@ -156,7 +156,7 @@ function jobOf<Value>(link: Link, { lease, grant, forget }: Holding<StoredItem>)
     value: JSON.parse(grant.json) as Value,
     attempt: grant.attempt,
     async done(options) {
-      finishing ??= send(link, finish, { token }, options).finally(forget);
+      finishing ??= send(context, finish, { token }, options).finally(forget);
       if (!(await finishing)) throw leaseLost(token, 'it has expired or was released');
     },
   };

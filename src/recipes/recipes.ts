@@ -12,6 +12,7 @@ import {
   type PartitionId,
   systemClock,
 } from '../index.ts';
+import { type Context, pollMs, type Queries, sleep } from './context.ts';
 import { enterEra } from './eras.ts';
 import {
   type LeaderTask,
@@ -21,7 +22,6 @@ import {
 } from './leader-task.ts';
 import type { LeaseOptions } from './lease.ts';
 import { expireLeases, leaseOperations } from './lease-table.ts';
-import { type Link, pollMs, type Queries, sleep } from './link.ts';
 import { type Lock, lockOf, lockOperations } from './lock.ts';
 import { mapOf, mapOperations, type ReplicatedMap } from './map.ts';
 import { type Call, runnerOf } from './operation.ts';
@@ -81,7 +81,7 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
   }
   const partition = node.partition(partitionId, recipeMachine);
   const closing = new AbortController();
-  const link: Link = {
+  const context: Context = {
     node,
     partition,
     clock,
@@ -99,8 +99,8 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
         mayHaveCommitted: false,
       }),
     );
-  void keepExpiring(link).finally(end);
-  const waking = keepWaking(link);
+  void keepExpiring(context).finally(end);
+  const waking = keepWaking(context);
 
   async function close(): Promise<void> {
     await Promise.all([...tasks].map((task) => task.stop()));
@@ -109,13 +109,13 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
   }
 
   return {
-    map: (name) => mapOf(link, name),
-    lock: (name, given) => lockOf(link, name, given),
-    sequence: (name) => sequenceOf(link, name),
-    queue: (name, given) => queueOf(link, name, given),
+    map: (name) => mapOf(context, name),
+    lock: (name, given) => lockOf(context, name, given),
+    sequence: (name) => sequenceOf(context, name),
+    queue: (name, given) => queueOf(context, name, given),
     leaderTask(name, task, given) {
       const onStopped = (): void => void tasks.delete(started);
-      const started = startLeaderTask(link, { ...given, name, task, onStopped });
+      const started = startLeaderTask(context, { ...given, name, task, onStopped });
       tasks.add(started);
       return started;
     },
@@ -127,16 +127,16 @@ export function openRecipes(node: KommanderNode, options: RecipesOptions = {}): 
 const lastStates: ReadonlySet<string> = new Set(['closing', 'closed', 'failed', 'removed']);
 
 /** Resolves when the recipes are closed, or the node has stopped. */
-async function keepExpiring(link: Link): Promise<void> {
+async function keepExpiring(context: Context): Promise<void> {
   const seenAtMs = new WeakMap<StoredLease, number>();
-  while (!link.closed.aborted) {
+  while (!context.closed.aborted) {
     try {
-      await expireLeases(link, seenAtMs);
+      await expireLeases(context, seenAtMs);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      if (!error.retryable && lastStates.has(link.node.status({ limit: 0 }).state)) return;
+      if (!error.retryable && lastStates.has(context.node.status({ limit: 0 }).state)) return;
     }
-    await sleep(link.clock, pollMs, link.closed);
+    await sleep(context.clock, pollMs, context.closed);
   }
 }
 
@@ -144,8 +144,8 @@ async function keepExpiring(link: Link): Promise<void> {
 const closingMsMax = 1_000;
 
 /** Resolves when the recipes are closed, and their last writes are done. */
-async function keepWaking(link: Link): Promise<void> {
-  const { node, clock, closed, partition } = link;
+async function keepWaking(context: Context): Promise<void> {
+  const { node, clock, closed, partition } = context;
   let isDue = false;
   // Once for all the entries of a turn.
   const onChange = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
@@ -153,7 +153,7 @@ async function keepWaking(link: Link): Promise<void> {
     isDue = true;
     queueMicrotask(() => {
       isDue = false;
-      wakeAll(link);
+      wakeAll(context);
     });
   };
   const onEntry = ({ entry }: NodeEvents['entryReplicated']): void => onChange(entry);
@@ -163,11 +163,11 @@ async function keepWaking(link: Link): Promise<void> {
   const life = clock.keepAlive?.();
   while (!closed.aborted) {
     await sleep(clock, pollMs, closed);
-    wakeAll(link);
+    wakeAll(context);
   }
   // The calls that waited now leave their lines, where they would block a lock until their leases expire.
   await new Promise<void>((resolve) => clock.defer(resolve));
-  for (let ms = 0; link.writeCount > 0 && ms < closingMsMax; ms += 10) await sleep(clock, 10);
+  for (let ms = 0; context.writeCount > 0 && ms < closingMsMax; ms += 10) await sleep(clock, 10);
   life?.cancel();
   node.off('entryReplicated', onEntry);
   node.off('leaderChanged', onChange);

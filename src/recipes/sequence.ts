@@ -2,7 +2,7 @@
 // died or given up before its answer came.
 
 import { KommanderError, type ReadOptions } from '../index.ts';
-import { ask, type Link, type RecipeWriteOptions, send } from './link.ts';
+import { ask, type Context, type RecipeWriteOptions, send } from './context.ts';
 import { aName, aNumber, type Operations, operation } from './operation.ts';
 import { grow, type State, sizeOf } from './state.ts';
 
@@ -39,11 +39,11 @@ function reserveNumbers(state: State, { name, count }: { name: string; count: nu
 }
 
 /** @throws INVALID_ARGUMENT */
-export function sequenceOf(link: Link, name: string): Sequence {
+export function sequenceOf(context: Context, name: string): Sequence {
   last.check({ name });
   return {
-    next: (options) => send(link, reserve, { name, count: 1 }, options),
-    reserve: (count, options) => send(link, reserve, { name, count }, options),
-    last: (options) => ask(link, last, { name }, options),
+    next: (options) => send(context, reserve, { name, count: 1 }, options),
+    reserve: (count, options) => send(context, reserve, { name, count }, options),
+    last: (options) => ask(context, last, { name }, options),
   };
 }

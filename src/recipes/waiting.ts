@@ -3,7 +3,7 @@
 
 import * as v from 'valibot';
 import { isKommanderError, KommanderError } from '../index.ts';
-import { aborted, type Link, onAbort, pollMs, sleep, type Waiter } from './link.ts';
+import { aborted, type Context, onAbort, pollMs, sleep, type Waiter } from './context.ts';
 import { optionsCheck } from './operation.ts';
 
 /** How long a call waits. Without either, it waits until the recipes are closed. */
@@ -36,18 +36,18 @@ export const checkPatience: (options: unknown) => void = optionsCheck({
  * @throws WAIT_TIMEOUT, ABORTED, NODE_CLOSED, QUEUE_FULL, INVALID_ARGUMENT
  */
 export async function waitFor<Result>(
-  link: Link,
+  context: Context,
   { line = Symbol(), ...options }: PatienceOptions & { readonly line?: string | symbol },
   attempt: Attempt<Result>,
 ): Promise<Result> {
   checkPatience(options);
-  if (link.waiterCount >= waitersMax)
+  if (context.waiterCount >= waitersMax)
     throw new KommanderError(`${waitersMax} calls of recipes wait, the maximum; try again later`, {
       code: 'QUEUE_FULL',
     });
   const { signal, timeoutMs } = options;
   const waiter: Waiter = { line, isDue: false, resume: undefined };
-  link.waiterCount += 1;
+  context.waiterCount += 1;
 
   const ending = new AbortController();
   const end = (reason: unknown): void => {
@@ -58,55 +58,55 @@ export async function waitFor<Result>(
   const timer =
     timeoutMs === undefined
       ? undefined
-      : link.clock.setTimer(timeoutMs, () => end(timedOut(timeoutMs, lastError)));
+      : context.clock.setTimer(timeoutMs, () => end(timedOut(timeoutMs, lastError)));
   const listenings = [
     onAbort(signal, () => end(aborted(signal))),
-    onAbort(link.closed, () => end(link.closed.reason)),
+    onAbort(context.closed, () => end(context.closed.reason)),
   ];
   try {
     for (;;) {
-      enter(link, waiter);
+      enter(context, waiter);
       await turnOf(waiter);
       ending.signal.throwIfAborted();
       try {
-        const result = await attempt(ending.signal, () => leave(link, waiter));
+        const result = await attempt(ending.signal, () => leave(context, waiter));
         if (result !== undefined) return result;
       } catch (error) {
         ending.signal.throwIfAborted();
         if (!isKommanderError(error) || !(error.retryable || lostAnswers.has(error.code)))
           throw error;
         // A write may find room later, but a replica that had none for its snapshot stays stopped.
-        if (error.code === 'MEMORY_FULL' && hasStopped(link)) throw error;
+        if (error.code === 'MEMORY_FULL' && hasStopped(context)) throw error;
         lastError = error;
         // A refused command is an entry too, which would wake this call at once.
-        await sleep(link.clock, pollMs, ending.signal);
+        await sleep(context.clock, pollMs, ending.signal);
       }
     }
   } finally {
     timer?.cancel();
     for (const stopListening of listenings) stopListening();
-    link.waiterCount -= 1;
-    leave(link, waiter);
+    context.waiterCount -= 1;
+    leave(context, waiter);
   }
 }
 
 /** Lets the first call of every line look again. */
-export function wakeAll(link: Link): void {
-  for (const [first] of link.lines.values()) wake(first);
+export function wakeAll(context: Context): void {
+  for (const [first] of context.lines.values()) wake(first);
 }
 
-function hasStopped({ node, partition: { partitionId } }: Link): boolean {
+function hasStopped({ node, partition: { partitionId } }: Context): boolean {
   const [status] = node.status({ fromPartition: partitionId, limit: 1 }).partitions;
   return status?.stopped !== undefined;
 }
 
-function enter({ lines }: Link, waiter: Waiter): void {
+function enter({ lines }: Context, waiter: Waiter): void {
   const line = lines.get(waiter.line) ?? new Set();
   if (line.size === 0) wake(waiter);
   lines.set(waiter.line, line.add(waiter));
 }
 
-function leave({ lines }: Link, waiter: Waiter): void {
+function leave({ lines }: Context, waiter: Waiter): void {
   const line = lines.get(waiter.line);
   if (!line?.delete(waiter)) return;
   if (line.size === 0) lines.delete(waiter.line);

@@ -27,12 +27,12 @@ import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { ApplyBug } from '../typed/instance.ts';
+import type { CallbackId, Channel, ChannelEnd } from './channel.ts';
 import type { FlatEntries } from './entries.ts';
-import type { Lent, Link, LinkEnd } from './link.ts';
 import type { Sink, Source } from './streams.ts';
 
-export type LinkToThread = Link<ApplicationHandlers, ThreadHandlers>;
-export type LinkToApplication = Link<ThreadHandlers, ApplicationHandlers>;
+export type ChannelToThread = Channel<ApplicationHandlers, ThreadHandlers>;
+export type ChannelToApplication = Channel<ThreadHandlers, ApplicationHandlers>;
 
 /** `Value` is assignable to this only if it has no function at any depth. */
 type Plain<Value> = Value extends Uint8Array | AbortSignal
@@ -57,7 +57,7 @@ type PlainMethods<IsAsync extends boolean> = {
 };
 
 export type SyncMethods = PlainMethods<false>;
-export type PassedMethods = Omit<PlainMethods<true>, 'read'>;
+export type ProxiedMethods = Omit<PlainMethods<true>, 'read'>;
 type Key = string | Uint8Array;
 
 /** `rangeVersion` is that of the map by which the application has chosen the partition. */
@@ -72,11 +72,11 @@ export interface WritingMethods {
 }
 
 /** The calls that may have a signal among their options. */
-export interface Methods extends PassedMethods, WritingMethods, Pick<KommanderNode, 'checkpoint'> {
+export interface Methods extends ProxiedMethods, WritingMethods, Pick<KommanderNode, 'checkpoint'> {
   read(rangeVersion: number, partitionId: PartitionId, options?: ReadOptions): Promise<ReadResult>;
   readByKey(
     key: Key,
-    reader: Lent<(partitionId: PartitionId, index: LogIndex) => unknown>,
+    reader: CallbackId<(partitionId: PartitionId, index: LogIndex) => unknown>,
     options?: ReadOptions,
   ): Promise<unknown>;
   queryByKey(key: Key, request: Uint8Array, options?: ReadOptions): Promise<RoutedAnswer>;
@@ -103,7 +103,7 @@ export interface ThreadHandlers {
     name: keyof Methods,
     given: unknown[],
     signal?: SentSignal,
-    trace?: Lent<TraceStep>,
+    trace?: CallbackId<TraceStep>,
   ): Promise<unknown>;
   abort(signalId: number): void;
   ask(name: keyof SyncMethods, given: unknown[]): unknown;
@@ -115,7 +115,7 @@ export interface ThreadHandlers {
   leaders(): (readonly [PartitionId, NodeId | undefined])[];
   retain(...given: Parameters<KommanderNode['retain']>): number;
   moveHold(holdId: number, fromIndex: LogIndex): void;
-  releaseHold(holdId: number): void;
+  endHold(holdId: number): void;
   listen(name: keyof NodeEvents, isWanted: boolean): void;
   wantDurations(isWanted: boolean): void;
   applyBug(bug: ApplyBug): void;
@@ -177,11 +177,11 @@ export interface Shape {
   readonly definitionId: number | undefined;
 }
 
-export type SentSnapshot = Uint8Array | Lent<Source<Uint8Array>>;
+export type SentSnapshot = Uint8Array | CallbackId<Source<Uint8Array>>;
 
 export interface SentState {
   readonly byteLength: number;
-  readonly source: Lent<Source<Uint8Array>>;
+  readonly source: CallbackId<Source<Uint8Array>>;
 }
 
 export interface SentRange extends Hashes {
@@ -213,7 +213,7 @@ export type SentCommit = CommitResult;
 export type AdapterName = 'wal' | 'transport';
 
 export interface SentBlueprint extends Blueprint {
-  readonly logger: Lent<Observer> | undefined;
+  readonly logger: CallbackId<Observer> | undefined;
 }
 
 export interface SentOptions extends Readonly<Record<AdapterName, SentBlueprint>> {
@@ -244,7 +244,7 @@ export type Picture = { readonly map: PartitionMap } & {
 };
 
 export interface ThreadStart {
-  readonly end: LinkEnd;
+  readonly end: ChannelEnd;
   readonly options: SentOptions;
   /** One shared flag: `leaders` has news. */
   readonly leaderNews: Int32Array;

@@ -1,16 +1,19 @@
-// Streams over a link: snapshots, backups and feeds. The producer sends a window of items, and then waits until the consumer
+// Streams over a channel: snapshots, backups and feeds. The producer sends a window of items, and then waits until the consumer
 // has taken them all. Both let their thread have turns, however long an item takes and however small it is.
 
 import { systemClock } from '../time/system-clock.ts';
-import type { Lent, Link } from './link.ts';
+import type { CallbackId, Channel } from './channel.ts';
 
-type AnyLink = Pick<Link<unknown, Record<never, never>>, 'lend' | 'revoke' | 'tell' | 'call'>;
+type AnyChannel = Pick<
+  Channel<unknown, Record<never, never>>,
+  'register' | 'unregister' | 'tell' | 'call'
+>;
 
 /** The consumer, as the producer knows it. */
 export interface Sink<Item> {
-  readonly put: Lent<(item: Item) => void>;
+  readonly put: CallbackId<(item: Item) => void>;
   /** Resolves with whether it wants more. */
-  readonly drained: Lent<() => Promise<boolean>>;
+  readonly drained: CallbackId<() => Promise<boolean>>;
 }
 
 /** Sends a whole stream. */
@@ -27,7 +30,7 @@ export const turnMsMax = 4;
  * iteration if the consumer has left.
  */
 export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Array }>(
-  link: AnyLink,
+  channel: AnyChannel,
   sink: Sink<Item>,
   items: Iterable<Item> | AsyncIterable<Item>,
 ): Promise<void> {
@@ -35,11 +38,11 @@ export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Ar
   let turnAtMs = systemClock.monotonicMs();
   for await (const whole of items) {
     for (const item of partsOf(whole)) {
-      link.tell(sink.put, item);
+      channel.tell(sink.put, item);
       // A faulty `snapshot()` may yield anything, which the consumer reports.
       bytes += itemBytes + (item instanceof Uint8Array ? item.length : (item?.data?.length ?? 0));
       if (bytes >= windowBytes) {
-        if (!(await link.call(sink.drained))) return;
+        if (!(await channel.call(sink.drained))) return;
         bytes = 0;
       }
       // The answer to a call does not prove a turn: Node.js delivers the messages of a port one after the other.
@@ -54,7 +57,7 @@ export async function sendAll<Item extends Uint8Array | { readonly data: Uint8Ar
  * @param stop ends a producer that may be waiting for its next item
  */
 export async function* receiveAll<Item>(
-  link: AnyLink,
+  channel: AnyChannel,
   source: Source<Item>,
   stop?: () => void,
 ): AsyncGenerator<Item, void> {
@@ -63,11 +66,11 @@ export async function* receiveAll<Item>(
   let turnAtMs = systemClock.monotonicMs();
   let wake: (() => void) | undefined;
   let reply: ((wantsMore: boolean) => void) | undefined;
-  const put = link.lend((item: Item) => {
+  const put = channel.register((item: Item) => {
     items.push(item);
     wake?.();
   });
-  const drained = link.lend(
+  const drained = channel.register(
     () =>
       new Promise<boolean>((resolve) => {
         reply = resolve;
@@ -94,8 +97,8 @@ export async function* receiveAll<Item>(
       });
     }
   } finally {
-    link.revoke(put);
-    link.revoke(drained);
+    channel.unregister(put);
+    channel.unregister(drained);
     reply?.(false);
     stop?.();
     await ended;

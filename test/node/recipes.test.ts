@@ -5,8 +5,8 @@ import { globSync } from 'node:fs';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { utf8Text } from '../../src/base/bytes.ts';
+import type { Context } from '../../src/recipes/context.ts';
 import { openRecipes, type Recipes, recipeMachine } from '../../src/recipes/index.ts';
-import type { Link } from '../../src/recipes/link.ts';
 import { limits, sizeOf } from '../../src/recipes/state.ts';
 import { waitFor } from '../../src/recipes/waiting.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
@@ -342,10 +342,10 @@ recipeTest('bad arguments are refused by name', async ({ a, cluster }) => {
 });
 
 test('at most 10,000 calls wait, and one that ends leaves nothing behind', async () => {
-  const link = { waiterCount: 9_999, lines: new Map() } as Link;
-  const wait = () => waitFor(link, {}, () => 'done').catch(codeOf);
+  const context = { waiterCount: 9_999, lines: new Map() } as Context;
+  const wait = () => waitFor(context, {}, () => 'done').catch(codeOf);
   assert.deepEqual(await Promise.all([wait(), wait()]), ['done', 'QUEUE_FULL']);
-  assert.deepEqual(link, { waiterCount: 9_999, lines: new Map() });
+  assert.deepEqual(context, { waiterCount: 9_999, lines: new Map() });
 });
 
 test('only operations that add nothing for good go on while memory is full', () => {

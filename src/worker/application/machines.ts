@@ -23,7 +23,7 @@ import type { ApplyBug } from '../../typed/instance.ts';
 import { instanceOf } from '../../typed/machine.ts';
 import { entriesOf, type FlatEntries } from '../entries.ts';
 import type {
-  LinkToThread,
+  ChannelToThread,
   MachineHandlers,
   SentMemory,
   SentRange,
@@ -76,7 +76,7 @@ export class Machines {
     if (replica !== undefined) replica.index = Math.max(replica.index, index);
   }
 
-  handlers(link: LinkToThread): MachineHandlers {
+  handlers(channel: ChannelToThread): MachineHandlers {
     // A stand-in has only the methods of its machine.
     const of = (id: PartitionId) => {
       this.#used.add(id);
@@ -86,14 +86,14 @@ export class Machines {
       shapeOf: (id) => this.#shapeOf(id),
       forgetMachine: (id) => void this.#replicas.delete(id),
       apply: (id, entries) => this.#apply(of(id), id, entries),
-      snapshot: async (id) => sentSnapshot(link, await of(id).snapshot()),
+      snapshot: async (id) => sentSnapshot(channel, await of(id).snapshot()),
       async restore(id, data) {
-        await of(id).restore(dataOf(link, data));
+        await of(id).restore(dataOf(channel, data));
       },
       snapshotRange: async (id, range) =>
-        sentSnapshot(link, await of(id).snapshotRange(rangeOf(range))),
+        sentSnapshot(channel, await of(id).snapshotRange(rangeOf(range))),
       async restoreRange(id, range, data, sourceIndex) {
-        await of(id).restoreRange(rangeOf(range), data && dataOf(link, data), sourceIndex);
+        await of(id).restoreRange(rangeOf(range), data && dataOf(channel, data), sourceIndex);
       },
       async copyRange(id, range, sourceId, sourceIndex) {
         await of(id).copyRange(rangeOf(range), of(sourceId), sourceIndex);
@@ -103,9 +103,9 @@ export class Machines {
       query: async (id, request) => of(id).query(request),
       async stateDigest(id) {
         const digest = await of(id).stateDigest();
-        return digest === undefined ? undefined : sentSnapshot(link, digest);
+        return digest === undefined ? undefined : sentSnapshot(channel, digest);
       },
-      stateOutline: async (id, focus) => sentSnapshot(link, await of(id).stateOutline(focus)),
+      stateOutline: async (id, focus) => sentSnapshot(channel, await of(id).stateOutline(focus)),
       areFreeing: (id, entries) => areFreeing(this.#replicas.get(id)?.machine, entries),
       memory: (needs) => this.#memory(needs),
     };
@@ -182,22 +182,22 @@ function rangeOf(sent: SentRange): KeyRange {
 /** Copying a larger buffer to the other thread in one piece would block both for too long. */
 const wholeBytesMax = 8_388_608;
 
-function sentSnapshot(link: LinkToThread, bytes: SnapshotBytes): SentSnapshot {
+function sentSnapshot(channel: ChannelToThread, bytes: SnapshotBytes): SentSnapshot {
   if (bytes instanceof Uint8Array)
-    return bytes.byteLength <= wholeBytesMax ? bytes : sentSnapshot(link, [bytes]);
+    return bytes.byteLength <= wholeBytesMax ? bytes : sentSnapshot(channel, [bytes]);
   if (
     !(Symbol.iterator in Object(bytes) || Symbol.asyncIterator in Object(bytes)) ||
     typeof bytes !== 'object'
   )
     throw new TypeError('snapshot() must return a Uint8Array or an iterable of Uint8Arrays');
-  const source = link.lend((sink: Sink<Uint8Array>): Promise<void> => {
-    link.revoke(source);
-    return sendAll(link, sink, bytes);
+  const source = channel.register((sink: Sink<Uint8Array>): Promise<void> => {
+    channel.unregister(source);
+    return sendAll(channel, sink, bytes);
   });
   return source;
 }
 
-function dataOf(link: LinkToThread, { byteLength, source }: SentState): SnapshotData {
-  const pieces = () => receiveAll<Uint8Array>(link, (sink) => link.call(source, sink));
+function dataOf(channel: ChannelToThread, { byteLength, source }: SentState): SnapshotData {
+  const pieces = () => receiveAll<Uint8Array>(channel, (sink) => channel.call(source, sink));
   return { byteLength, [Symbol.asyncIterator]: pieces, bytes: () => joined(pieces(), byteLength) };
 }

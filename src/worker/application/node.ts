@@ -1,5 +1,5 @@
 // The public interface of a node that runs in another thread. A new method of `KommanderNode` does not compile until it is here,
-// and `passed` takes only those whose arguments and results are plain data.
+// and `proxied` takes only those whose arguments and results are plain data.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
@@ -30,7 +30,13 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import type { Machine } from '../../typed/machine.ts';
-import type { Methods, PassedMethods, SentCommit, TraceStep, WritingMethods } from '../protocol.ts';
+import type {
+  Methods,
+  ProxiedMethods,
+  SentCommit,
+  TraceStep,
+  WritingMethods,
+} from '../protocol.ts';
 import { receiveAll, type Sink } from '../streams.ts';
 import type { Machines } from './machines.ts';
 import type { Thread } from './thread.ts';
@@ -46,32 +52,32 @@ export interface Parts {
   readonly close: () => Promise<void>;
 }
 
-export function distantNode(parts: Parts): KommanderNode {
+export function nodeProxy(parts: Parts): KommanderNode {
   const { nodeId, thread, view, machines, events, close } = parts;
-  const passed = <Name extends keyof PassedMethods>(name: Name) =>
-    ((...given: Parameters<Methods[Name]>) => thread.call(name, given)) as PassedMethods[Name];
+  const proxied = <Name extends keyof ProxiedMethods>(name: Name) =>
+    ((...given: Parameters<Methods[Name]>) => thread.call(name, given)) as ProxiedMethods[Name];
   const node: KommanderNode = {
     nodeId,
-    changeMembership: passed('changeMembership'),
-    createPartition: passed('createPartition'),
-    explain: passed('explain'),
-    explainBalance: passed('explainBalance'),
-    mergePartitions: passed('mergePartitions'),
-    overview: passed('overview'),
-    query: passed('query'),
-    readmit: passed('readmit'),
-    rebuild: passed('rebuild'),
-    removePartition: passed('removePartition'),
-    rollback: passed('rollback'),
-    setBalance: passed('setBalance'),
-    setMembers: passed('setMembers'),
-    setPlacement: passed('setPlacement'),
-    splitPartition: passed('splitPartition'),
-    tickets: passed('tickets'),
-    transferLeadership: passed('transferLeadership'),
-    upgradeStatus: passed('upgradeStatus'),
-    verify: passed('verify'),
-    waitForLeader: passed('waitForLeader'),
+    changeMembership: proxied('changeMembership'),
+    createPartition: proxied('createPartition'),
+    explain: proxied('explain'),
+    explainBalance: proxied('explainBalance'),
+    mergePartitions: proxied('mergePartitions'),
+    overview: proxied('overview'),
+    query: proxied('query'),
+    readmit: proxied('readmit'),
+    rebuild: proxied('rebuild'),
+    removePartition: proxied('removePartition'),
+    rollback: proxied('rollback'),
+    setBalance: proxied('setBalance'),
+    setMembers: proxied('setMembers'),
+    setPlacement: proxied('setPlacement'),
+    splitPartition: proxied('splitPartition'),
+    tickets: proxied('tickets'),
+    transferLeadership: proxied('transferLeadership'),
+    upgradeStatus: proxied('upgradeStatus'),
+    verify: proxied('verify'),
+    waitForLeader: proxied('waitForLeader'),
 
     replicate: ((id: PartitionId, ...[first, second, third]: WriteArguments) => {
       try {
@@ -123,7 +129,7 @@ export function distantNode(parts: Parts): KommanderNode {
     off(name, listener) {
       if (!events.has(name)) return;
       events.off(name, listener);
-      if (!events.has(name)) thread.link.tell('listen', name, false);
+      if (!events.has(name)) thread.channel.tell('listen', name, false);
     },
     leave: (options) => thread.call('leave', [options]).then(close),
     close,
@@ -149,7 +155,9 @@ function write<Name extends keyof WritingMethods>(
   const trace = name === 'commit' ? undefined : telemetry.traceWrite?.();
   const steps =
     trace &&
-    thread.link.lend<TraceStep>((step, ...facts) => void Reflect.apply(trace[step], trace, facts));
+    thread.channel.register<TraceStep>(
+      (step, ...facts) => void Reflect.apply(trace[step], trace, facts),
+    );
   const batch = results.beginWrite();
   const sending: Promise<SentCommit> = thread.call(name, given, steps);
   const outcome = sending.then(
@@ -167,7 +175,7 @@ function write<Name extends keyof WritingMethods>(
   );
   if (trace === undefined || steps === undefined) return outcome;
   outcome.then(trace.succeed, trace.fail);
-  return outcome.finally(() => thread.link.revoke(steps));
+  return outcome.finally(() => thread.channel.unregister(steps));
 }
 
 function routeOf(parts: Parts, given: string | Uint8Array): Route {
@@ -189,12 +197,14 @@ function routeOf(parts: Parts, given: string | Uint8Array): Route {
       if (typeof reader !== 'function') throw badArgument('reader', reader);
       // Its result or error stays here. The thread only decides which attempt counts.
       let attempt: Promise<Result> | undefined;
-      const lent = thread.link.lend(async (id: PartitionId, index: LogIndex) => {
+      const callbackId = thread.channel.register(async (id: PartitionId, index: LogIndex) => {
         machines.noteIndex(id, index);
         attempt = (async () => reader(id))();
         await Promise.allSettled([attempt]);
       });
-      await thread.call('readByKey', [key, lent, options]).finally(() => thread.link.revoke(lent));
+      await thread
+        .call('readByKey', [key, callbackId, options])
+        .finally(() => thread.channel.unregister(callbackId));
       return attempt as Promise<Result>;
     },
     query: (request, options) => thread.call('queryByKey', [key, request, options]),
@@ -219,7 +229,7 @@ async function* feedFrom(
 
 /** A stream that the thread produces until the caller aborts or leaves it. */
 async function* streamOf<Item>(
-  { link }: Thread,
+  { channel }: Thread,
   signal: AbortSignal | undefined,
   start: (sink: Sink<Item>, signal: AbortSignal) => Promise<void>,
 ): AsyncGenerator<Item, void> {
@@ -228,7 +238,7 @@ async function* streamOf<Item>(
   if (signal?.aborted) end();
   signal?.addEventListener('abort', end);
   try {
-    for await (const item of receiveAll<Item>(link, (sink) => start(sink, ending.signal), end)) {
+    for await (const item of receiveAll<Item>(channel, (sink) => start(sink, ending.signal), end)) {
       if (signal?.aborted) throw aborted(signal, false);
       yield item;
     }
@@ -241,10 +251,10 @@ function holdOf(thread: Thread, given: Parameters<KommanderNode['retain']>): Log
   const id = thread.ask('retain', ...given);
   const [partitionId, , owner] = given;
   let [, fromIndex] = given;
-  let isReleased = false;
+  let isEnded = false;
   const release = (): void => {
-    isReleased = true;
-    thread.link.tell('releaseHold', id);
+    isEnded = true;
+    thread.channel.tell('endHold', id);
   };
   return {
     partitionId,
@@ -253,7 +263,7 @@ function holdOf(thread: Thread, given: Parameters<KommanderNode['retain']>): Log
       return fromIndex;
     },
     moveTo(index) {
-      if (isReleased) throw badArgument('hold', 'it was released; take a new one');
+      if (isEnded) throw badArgument('hold', 'it was released; take a new one');
       thread.ask('moveHold', id, index);
       fromIndex = index;
     },

@@ -7,7 +7,7 @@ import { eventHub } from '../../node/shared/events.ts';
 import { checkOptions } from '../../node/shared/options.ts';
 import type { AdapterName, ApplicationHandlers } from '../protocol.ts';
 import { Machines } from './machines.ts';
-import { distantNode, type Parts } from './node.ts';
+import { nodeProxy, type Parts } from './node.ts';
 import { openTelemetry } from './telemetry.ts';
 import { Thread } from './thread.ts';
 import { View } from './view.ts';
@@ -24,18 +24,22 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   for (const [name, listener] of Object.entries(settings.listeners))
     events.on(name as keyof NodeEvents, listener as never);
   const thread = new Thread(options);
-  const { link } = thread;
-  const machines = new Machines(settings, events, (bug) => link.tell('applyBug', bug));
-  link.serve<Exclude<keyof ApplicationHandlers, Later>>({
-    ...machines.handlers(link),
+  const { channel } = thread;
+  const machines = new Machines(settings, events, (bug) => channel.tell('applyBug', bug));
+  channel.serve<Exclude<keyof ApplicationHandlers, Later>>({
+    ...machines.handlers(channel),
     ping() {},
     event: (name, event) => events.emit(name, event),
     log: logger,
     openDiscovery: async (self) =>
-      discovery?.open((nodes) => link.tell('discovered', nodes), { self, clock, observer: logger }),
+      discovery?.open((nodes) => channel.tell('discovered', nodes), {
+        self,
+        clock,
+        observer: logger,
+      }),
     closeDiscovery: async () => discovery?.close(),
   });
-  const picture = await link.call('open').catch(async (error: unknown) => {
+  const picture = await channel.call('open').catch(async (error: unknown) => {
     await Promise.allSettled([thread.end(), (async () => discovery?.close())()]);
     throw error;
   });
@@ -43,7 +47,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   const view = new View(thread, picture);
   const observation = openTelemetry(settings, thread, view);
   const { telemetry } = observation;
-  link.serve<Later>({
+  channel.serve<Later>({
     mapChanged() {
       view.isMapStale = true;
     },
@@ -67,7 +71,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     });
     return closing;
   };
-  return distantNode({ nodeId, thread, view, machines, events, telemetry, close });
+  return nodeProxy({ nodeId, thread, view, machines, events, telemetry, close });
 }
 
 async function closeThread(
@@ -75,7 +79,7 @@ async function closeThread(
   { discovery }: NodeOptions,
 ): Promise<void> {
   const [closed] = await Promise.allSettled([thread.call('close', [])]);
-  const [picture] = await Promise.allSettled([thread.link.call('picture')]);
+  const [picture] = await Promise.allSettled([thread.channel.call('picture')]);
   const ending = thread.end();
   if (picture.status === 'rejected') {
     // The thread has failed, and that was reported.

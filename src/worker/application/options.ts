@@ -7,13 +7,13 @@ import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { guardedObserver, type Observer } from '../../ports/observer.ts';
 import { blueprintOf } from '../../ports/portable.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { AdapterName, LinkToThread, SentBlueprint, SentOptions } from '../protocol.ts';
+import type { AdapterName, ChannelToThread, SentBlueprint, SentOptions } from '../protocol.ts';
 
 const builtIn = { wal: 'durableWal()', transport: 'grpcTransport()' } as const;
 const depthMax = 16;
 
 /** @throws INVALID_OPTION */
-export function sentOptions(link: LinkToThread, options: NodeOptions): SentOptions {
+export function sentOptions(channel: ChannelToThread, options: NodeOptions): SentOptions {
   const {
     wal,
     transport,
@@ -33,8 +33,8 @@ export function sentOptions(link: LinkToThread, options: NodeOptions): SentOptio
     );
   return {
     plain,
-    wal: sentBlueprint(link, 'wal', wal),
-    transport: sentBlueprint(link, 'transport', transport),
+    wal: sentBlueprint(channel, 'wal', wal),
+    transport: sentBlueprint(channel, 'transport', transport),
     discovery: discovery && { ...(discovery.fixedNodes && { fixedNodes: discovery.fixedNodes }) },
     hasMachines: stateMachine !== undefined,
     hasLogger: logger !== undefined,
@@ -42,7 +42,11 @@ export function sentOptions(link: LinkToThread, options: NodeOptions): SentOptio
   };
 }
 
-function sentBlueprint(link: LinkToThread, name: AdapterName, adapter: object): SentBlueprint {
+function sentBlueprint(
+  channel: ChannelToThread,
+  name: AdapterName,
+  adapter: object,
+): SentBlueprint {
   const blueprint = blueprintOf(adapter);
   if (blueprint === undefined)
     throw invalidOption(
@@ -63,7 +67,7 @@ function sentBlueprint(link: LinkToThread, name: AdapterName, adapter: object): 
         `was made with the option ${field}, which is not plain data and cannot reach a worker thread; omit it, or omit the option worker`,
       );
   }
-  return { ...blueprint, options, logger: logger && link.lend(guardedObserver(logger)) };
+  return { ...blueprint, options, logger: logger && channel.register(guardedObserver(logger)) };
 }
 
 /** A copy of anything else would lose its methods. */

@@ -23,7 +23,7 @@ export function openTelemetry(settings: NodeSettings, thread: Thread, view: View
     observed.node.tickCount += 1;
     followProvidersWith(observed, () => view.get('metrics'));
     if (telemetry.instruments !== instruments)
-      thread.link.tell('wantDurations', telemetry.instruments !== undefined);
+      thread.channel.tell('wantDurations', telemetry.instruments !== undefined);
     timer = settings.clock.setTimer(settings.tickMs, tick);
   };
   tick();

@@ -11,8 +11,14 @@ import type { WaitOptions } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { threadProgram } from '../../ports/thread-program.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { type Lent, Link, linkEnds, sharedCounters } from '../link.ts';
-import type { LinkToThread, Methods, ThreadHandlers, ThreadStart, TraceStep } from '../protocol.ts';
+import { type CallbackId, Channel, channelEnds, sharedCounters } from '../channel.ts';
+import type {
+  ChannelToThread,
+  Methods,
+  ThreadHandlers,
+  ThreadStart,
+  TraceStep,
+} from '../protocol.ts';
 import { sentOptions } from './options.ts';
 
 /** Of calls that the thread has not taken yet. From then on, the limits of the node count. */
@@ -21,7 +27,7 @@ const unreadBytesMax = 67_108_864;
 const askMsMax = 10_000;
 
 export class Thread {
-  readonly link: LinkToThread;
+  readonly channel: ChannelToThread;
   readonly leaderNews: Int32Array = sharedCounters(1);
   /** Resolves if the thread ends by itself. */
   readonly failure: Promise<KommanderError>;
@@ -39,13 +45,13 @@ export class Thread {
       feature: 'the option worker',
       alternative: 'omit the option',
     });
-    const [own, end] = linkEnds();
-    this.link = new Link(own, (flush) => systemClock.defer(flush));
+    const [own, end] = channelEnds();
+    this.channel = new Channel(own, (flush) => systemClock.defer(flush));
     try {
       const workerData: ThreadStart = {
         end,
         leaderNews: this.leaderNews,
-        options: sentOptions(this.link, given),
+        options: sentOptions(this.channel, given),
       };
       this.#worker = new Worker(program, {
         name: `kommander ${given.nodeId}`,
@@ -56,7 +62,7 @@ export class Thread {
       });
     } catch (cause) {
       const error = isKommanderError(cause) ? cause : threadFailed('could not be started', cause);
-      this.link.close(error);
+      this.channel.close(error);
       throw error;
     }
     this.failure = new Promise((resolve) => {
@@ -64,7 +70,7 @@ export class Thread {
         if (this.endedBy !== undefined) return;
         this.endedBy = threadFailed('has ended', cause);
         resolve(this.endedBy);
-        this.link.close(this.endedBy);
+        this.channel.close(this.endedBy);
       };
       this.#worker.on('error', fail).on('exit', (code) => fail(`exit code ${code}`));
     });
@@ -74,19 +80,19 @@ export class Thread {
   call<Name extends keyof Methods>(
     name: Name,
     given: Parameters<Methods[Name]>,
-    trace?: Lent<TraceStep>,
+    trace?: CallbackId<TraceStep>,
   ): ReturnType<Methods[Name]>;
-  call(name: keyof Methods, given: unknown[], trace?: Lent<TraceStep>): Promise<unknown> {
+  call(name: keyof Methods, given: unknown[], trace?: CallbackId<TraceStep>): Promise<unknown> {
     if (this.endedBy !== undefined) return Promise.reject(withoutEffect(this.endedBy));
-    if (this.link.unreadBytes >= unreadBytesMax && name !== 'close')
+    if (this.channel.unreadBytes >= unreadBytesMax && name !== 'close')
       return Promise.reject(queueFull());
     const at = given.findIndex(hasSignal);
-    if (at < 0) return this.link.call('call', name, given, undefined, trace);
+    if (at < 0) return this.channel.call('call', name, given, undefined, trace);
     const { signal, ...options } = given[at] as Required<WaitOptions>;
     const id = ++this.#lastSignalId;
-    const abort = (): void => this.link.tell('abort', id);
+    const abort = (): void => this.channel.tell('abort', id);
     signal.addEventListener('abort', abort);
-    return this.link
+    return this.channel
       .call('call', name, given.with(at, options), { id, at, isAborted: signal.aborted }, trace)
       .catch((error: unknown) => {
         if (!isKommanderError(error, 'ABORTED')) throw error;
@@ -111,7 +117,7 @@ export class Thread {
     ...given: Parameters<ThreadHandlers[Name]>
   ): ReturnType<ThreadHandlers[Name]> {
     const asked =
-      this.endedBy === undefined ? this.link.callSync(askMsMax, name, ...given) : undefined;
+      this.endedBy === undefined ? this.channel.callSync(askMsMax, name, ...given) : undefined;
     if (asked !== undefined) return asked.answer as ReturnType<ThreadHandlers[Name]>;
     throw withoutEffect(
       this.endedBy ?? threadFailed('does not answer', 'it has ended, or its disk hangs'),
@@ -120,7 +126,7 @@ export class Thread {
 
   async end(): Promise<void> {
     this.endedBy ??= new KommanderError('this node is closed', { code: 'NODE_CLOSED' });
-    this.link.close(this.endedBy);
+    this.channel.close(this.endedBy);
     await this.#worker.terminate();
   }
 }

@@ -11,7 +11,7 @@ import { resumeApplying } from '../../node/replica/turns.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
-import type { LinkToApplication } from '../protocol.ts';
+import type { ChannelToApplication } from '../protocol.ts';
 import { StandIns } from './machines.ts';
 import { Notices, noticeLimits } from './notices.ts';
 import { watchApplication } from './watchdog.ts';
@@ -20,15 +20,15 @@ import { watchApplication } from './watchdog.ts';
 function blockedApplication() {
   const told: unknown[] = [];
   const waiting: (() => void)[] = [];
-  const link = {
+  const channel = {
     tell: (_: string, first: unknown) => told.push(first),
     call: () => new Promise<void>((resolve) => waiting.push(resolve)),
     callSync: () => undefined,
-  } as unknown as LinkToApplication;
+  } as unknown as ChannelToApplication;
   const wake = async () => {
     for (const answer of waiting.splice(0)) answer();
   };
-  return { link, told, wake };
+  return { channel, told, wake };
 }
 
 async function ledPair(t: TestContext) {
@@ -52,9 +52,9 @@ async function ledPair(t: TestContext) {
 
 test('after ten election timeouts in a row, the node hands its leaderships over and counts as slow', async (t) => {
   const { clock, host } = await ledPair(t);
-  const { link, wake } = blockedApplication();
+  const { channel, wake } = blockedApplication();
   const node = nodeOf(host);
-  void watchApplication(link, host);
+  void watchApplication(channel, host);
   await clock.run(9_500);
   await wake();
   await clock.run(10_000);
@@ -71,7 +71,7 @@ test('after ten election timeouts in a row, the node hands its leaderships over 
 test('a leader that lags because its application is blocked is left to the watchdog', async (t) => {
   const { clock, host } = await ledPair(t);
   const node = nodeOf(host);
-  void watchApplication(blockedApplication().link, host);
+  void watchApplication(blockedApplication().channel, host);
   partitionOf(host.replicas, 1).applying.isBusy = true;
   void node.replicate(1, 'type', new Uint8Array(1)).catch(() => {});
   await clock.run(8_000);
@@ -81,8 +81,8 @@ test('a leader that lags because its application is blocked is left to the watch
 
 test('lines of the log and events beyond their limits are dropped and counted', async (t) => {
   const { host } = await ledPair(t);
-  const { link, told, wake } = blockedApplication();
-  const notices = new Notices(link);
+  const { channel, told, wake } = blockedApplication();
+  const notices = new Notices(channel);
   notices.listen(host, 'partitionsChanged', true);
   for (const [kind, max, send] of [
     ['log', noticeLimits.linesMax, () => notices.log({ level: 'info', name: 'x', fields: {} })],
@@ -102,8 +102,8 @@ test('lines of the log and events beyond their limits are dropped and counted', 
 });
 
 test('64 MiB of queries wait, and further ones are refused', async () => {
-  const { link, wake } = blockedApplication();
-  const machine = new StandIns(link).create(1);
+  const { channel, wake } = blockedApplication();
+  const machine = new StandIns(channel).create(1);
   const request = new Uint8Array(1_048_576);
   const query = async () => machine.query?.(request);
   const waiting = Array.from({ length: 64 }, query);

@@ -9,22 +9,22 @@ import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { WriteTrace } from '../../node/shared/telemetry/state.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { Lent } from '../link.ts';
-import type { LinkToApplication, Methods, ThreadHandlers, TraceStep } from '../protocol.ts';
+import type { CallbackId } from '../channel.ts';
+import type { ChannelToApplication, Methods, ThreadHandlers, TraceStep } from '../protocol.ts';
 import { sendAll } from '../streams.ts';
 import type { StandIns } from './machines.ts';
 import { withFreeing } from './memory.ts';
 import { sentCommit } from './results.ts';
 
 interface Parts {
-  readonly link: LinkToApplication;
+  readonly channel: ChannelToApplication;
   readonly host: Host;
   readonly node: KommanderNode;
   readonly standIns: StandIns;
 }
 
 export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort'> {
-  const { link, host, node } = parts;
+  const { channel, host, node } = parts;
   const methods = methodsOf(parts);
   const controllers = new Map<number, AbortController>();
   return {
@@ -36,7 +36,7 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
         given[signal.at] = { ...(given[signal.at] as object), signal: controller.signal };
       }
       // A write asks for its trace before it returns.
-      host.telemetry.traceWrite = trace === undefined ? undefined : () => traceOf(link, trace);
+      host.telemetry.traceWrite = trace === undefined ? undefined : () => traceOf(channel, trace);
       try {
         const outcome = Reflect.apply(methods[name], node, given) as Promise<unknown>;
         if (signal === undefined || controller === undefined) return outcome;
@@ -51,7 +51,7 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
 }
 
 function methodsOf(parts: Parts): Methods {
-  const { link, host, node, standIns } = parts;
+  const { channel, host, node, standIns } = parts;
   /** The node would count the call as routed by its own map, which may be newer than the application's. */
   const fenced = (partitionId: PartitionId, rangeVersion: number): PartitionId => {
     if (routedVersion(host.replicas, partitionId) !== rangeVersion)
@@ -76,19 +76,19 @@ function methodsOf(parts: Parts): Methods {
       node
         .route(key)
         .read(
-          (id) => link.call(reader, id, deliveredIndex(partitionOf(host.replicas, id))),
+          (id) => channel.call(reader, id, deliveredIndex(partitionOf(host.replicas, id))),
           options,
         ),
     queryByKey: (key, request, options) => node.route(key).query(request, options),
     entries(sink, id, { wantsMoves, ...options }) {
-      const onMove = (move: KeyMove): void => link.tell(sink.put, move);
+      const onMove = (move: KeyMove): void => channel.tell(sink.put, move);
       return sendAll<FeedEntry>(
-        link,
+        channel,
         sink,
         node.entries(id, wantsMoves ? { ...options, onMove } : options),
       );
     },
-    backup: (sink, options) => sendAll(link, sink, node.backup(options)),
+    backup: (sink, options) => sendAll(channel, sink, node.backup(options)),
     async splitPartition(id, options) {
       await standIns.prepareSplit(id);
       return node.splitPartition(id, options);
@@ -97,12 +97,12 @@ function methodsOf(parts: Parts): Methods {
 }
 
 /** The span is in the application's thread, which ends it when it has the answer. */
-function traceOf(link: LinkToApplication, step: Lent<TraceStep>): WriteTrace {
+function traceOf(channel: ChannelToApplication, step: CallbackId<TraceStep>): WriteTrace {
   return {
-    routed: (partitionId) => link.tell(step, 'routed', partitionId),
-    forwarded: (peer) => link.tell(step, 'forwarded', peer),
-    appended: (index, term) => link.tell(step, 'appended', index, term),
-    attemptFailed: (error) => link.tell(step, 'attemptFailed', error),
+    routed: (partitionId) => channel.tell(step, 'routed', partitionId),
+    forwarded: (peer) => channel.tell(step, 'forwarded', peer),
+    appended: (index, term) => channel.tell(step, 'appended', index, term),
+    attemptFailed: (error) => channel.tell(step, 'attemptFailed', error),
     succeed() {},
     fail() {},
   };

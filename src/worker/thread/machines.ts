@@ -16,9 +16,15 @@ import type { PartitionId } from '../../ports/wal.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { instanceKey } from '../../typed/machine.ts';
 import { flatEntries } from '../entries.ts';
-import type { LinkToApplication, SentRange, SentSnapshot, SentState, Shape } from '../protocol.ts';
+import type {
+  ChannelToApplication,
+  SentRange,
+  SentSnapshot,
+  SentState,
+  Shape,
+} from '../protocol.ts';
 import { itemBytes, receiveAll, type Sink, sendAll } from '../streams.ts';
-import { DistantGauge, withFreeing } from './memory.ts';
+import { StandInGauge, withFreeing } from './memory.ts';
 import { resultsOf, standInCodec } from './results.ts';
 
 type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
@@ -27,8 +33,8 @@ type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
 const askedBytesMax = 67_108_864;
 
 export class StandIns {
-  readonly gauge: DistantGauge;
-  readonly #link: LinkToApplication;
+  readonly gauge: StandInGauge;
+  readonly #channel: ChannelToApplication;
   readonly #shapes = new Map<PartitionId, Shape | undefined>();
   #provisionalCount = 0;
   #askedBytes = 0;
@@ -36,9 +42,9 @@ export class StandIns {
   #hasPeers = false;
   #built: Host | undefined;
 
-  constructor(link: LinkToApplication) {
-    this.#link = link;
-    this.gauge = new DistantGauge(link);
+  constructor(channel: ChannelToApplication) {
+    this.#channel = channel;
+    this.gauge = new StandInGauge(channel);
   }
 
   get #host(): Host {
@@ -51,7 +57,7 @@ export class StandIns {
       if (!isFinal) return;
       this.#shapes.delete(partitionId);
       this.gauge.uses.delete(partitionId);
-      this.#link.tell('forgetMachine', partitionId);
+      this.#channel.tell('forgetMachine', partitionId);
     });
   }
 
@@ -60,7 +66,7 @@ export class StandIns {
     if (!this.#shapes.has(id)) {
       const waitMs = this.#hasPeers ? this.#host.settings.tickMs : Infinity;
       const asked =
-        this.#provisionalCount > 0 ? undefined : this.#link.callSync(waitMs, 'shapeOf', id);
+        this.#provisionalCount > 0 ? undefined : this.#channel.callSync(waitMs, 'shapeOf', id);
       if (asked === undefined) return this.#provisional(id);
       this.#shapes.set(id, asked.answer);
     }
@@ -72,7 +78,7 @@ export class StandIns {
   async prepareSplit(sourceId: PartitionId): Promise<void> {
     if (this.#shapes.get(sourceId)?.definitionId === undefined) return;
     const id = this.#host.cluster.map.nextPartitionId;
-    this.#shapes.set(id, await this.#link.call('shapeOf', id));
+    this.#shapes.set(id, await this.#channel.call('shapeOf', id));
   }
 
   /** The node for clients of the network. A stand-in cannot answer `accepts` at once, so the real machine is asked here. */
@@ -84,8 +90,8 @@ export class StandIns {
       data: Uint8Array,
       options?: WriteOptions,
     ) => {
-      await this.#ask(data, () => this.#link.call('accepts', id, type, data));
-      const parts = { link: this.#link, host: this.#host };
+      await this.#ask(data, () => this.#channel.call('accepts', id, type, data));
+      const parts = { channel: this.#channel, host: this.#host };
       return withFreeing(parts, id, [type, data, options], (_type, _data, marked) =>
         node.replicate(id, type, data, marked),
       );
@@ -96,7 +102,7 @@ export class StandIns {
   /** Poses as a machine with a store of its own: the node applies nothing to one before `appliedIndex` has answered. */
   #provisional(id: PartitionId): StateMachine {
     this.#provisionalCount += 1;
-    const asking = this.#link.call('shapeOf', id);
+    const asking = this.#channel.call('shapeOf', id);
     void Promise.allSettled([asking]).then(() => this.#provisionalCount--);
     const machine = this.#standIn(id);
     const { appliedIndex } = machine;
@@ -112,7 +118,7 @@ export class StandIns {
   }
 
   #standIn(id: PartitionId): StandIn {
-    const link = this.#link;
+    const channel = this.#channel;
     const sent = ({ fromHash, endHash }: KeyRange): SentRange => ({
       fromHash,
       endHash,
@@ -120,27 +126,29 @@ export class StandIns {
     });
     return {
       partitionId: id,
-      apply: async (entries) => resultsOf(id, await link.call('apply', id, flatEntries(entries))),
+      apply: async (entries) =>
+        resultsOf(id, await channel.call('apply', id, flatEntries(entries))),
       resultCodec: standInCodec(id),
-      snapshot: async () => bytesOf(link, await link.call('snapshot', id)),
+      snapshot: async () => bytesOf(channel, await channel.call('snapshot', id)),
       concurrentSnapshots: true,
-      restore: (data) => replaceState(link, data, (state) => link.call('restore', id, state)),
+      restore: (data) => replaceState(channel, data, (state) => channel.call('restore', id, state)),
       snapshotRange: async (range) =>
-        bytesOf(link, await link.call('snapshotRange', id, sent(range))),
+        bytesOf(channel, await channel.call('snapshotRange', id, sent(range))),
       restoreRange: (range, data, sourceIndex) =>
-        replaceState(link, data, (state) =>
-          link.call('restoreRange', id, sent(range), data && state, sourceIndex),
+        replaceState(channel, data, (state) =>
+          channel.call('restoreRange', id, sent(range), data && state, sourceIndex),
         ),
       copyRange: (range, source, sourceIndex) =>
-        link.call('copyRange', id, sent(range), (source as StandIn).partitionId, sourceIndex),
-      appliedIndex: () => link.call('appliedIndex', id),
+        channel.call('copyRange', id, sent(range), (source as StandIn).partitionId, sourceIndex),
+      appliedIndex: () => channel.call('appliedIndex', id),
       accepts: () => true,
-      query: (request) => this.#ask(request, () => link.call('query', id, request)),
+      query: (request) => this.#ask(request, () => channel.call('query', id, request)),
       async stateDigest() {
-        const sent = await link.call('stateDigest', id);
-        return sent === undefined ? undefined : bytesOf(link, sent);
+        const sent = await channel.call('stateDigest', id);
+        return sent === undefined ? undefined : bytesOf(channel, sent);
       },
-      stateOutline: async (focus) => bytesOf(link, await link.call('stateOutline', id, focus)),
+      stateOutline: async (focus) =>
+        bytesOf(channel, await channel.call('stateOutline', id, focus)),
       memoryUse: () => this.gauge.uses.get(id) ?? { stateBytes: undefined },
       freesMemory: () => false,
     };
@@ -169,19 +177,21 @@ function shaped(machine: StateMachine, { has, definitionId }: Shape): StateMachi
   return machine;
 }
 
-function bytesOf(link: LinkToApplication, sent: SentSnapshot): SnapshotBytes {
+function bytesOf(channel: ChannelToApplication, sent: SentSnapshot): SnapshotBytes {
   return typeof sent === 'number'
-    ? receiveAll<Uint8Array>(link, (sink) => link.call(sent, sink))
+    ? receiveAll<Uint8Array>(channel, (sink) => channel.call(sent, sink))
     : sent;
 }
 
 async function replaceState(
-  link: LinkToApplication,
+  channel: ChannelToApplication,
   data: SnapshotData | undefined,
   call: (state: SentState) => Promise<void>,
 ): Promise<void> {
   // In a later parcel than the answers to earlier reads, whose callers must look at the state first.
   await new Promise<void>((resolve) => systemClock.defer(resolve));
-  const source = link.lend((sink: Sink<Uint8Array>) => sendAll(link, sink, data ?? []));
-  await call({ source, byteLength: data?.byteLength ?? 0 }).finally(() => link.revoke(source));
+  const source = channel.register((sink: Sink<Uint8Array>) => sendAll(channel, sink, data ?? []));
+  await call({ source, byteLength: data?.byteLength ?? 0 }).finally(() =>
+    channel.unregister(source),
+  );
 }

@@ -13,10 +13,10 @@ import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { Transport } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
-import { Link } from '../link.ts';
+import { Channel } from '../channel.ts';
 import type {
   AdapterName,
-  LinkToApplication,
+  ChannelToApplication,
   Picture,
   SentOptions,
   ThreadHandlers,
@@ -30,16 +30,16 @@ import { watchApplication } from './watchdog.ts';
 
 const { end, leaderNews, options } = workerData as ThreadStart;
 // After the promises of this turn, but before the log store may block the thread in a sync.
-const link: LinkToApplication = new Link(
+const channel: ChannelToApplication = new Channel(
   end,
   (flush) => void Promise.resolve(flush).then((run) => process.nextTick(run)),
 );
-const notices = new Notices(link);
-const standIns = new StandIns(link);
+const notices = new Notices(channel);
+const standIns = new StandIns(channel);
 let discovered: ((nodes: readonly DiscoveredNode[]) => void) | undefined;
 
-process.once('exit', () => link.close(new Error('the thread has ended')));
-link.serve<'open' | 'discovered'>({ open, discovered: (nodes) => discovered?.(nodes) });
+process.once('exit', () => channel.close(new Error('the thread has ended')));
+channel.serve<'open' | 'discovered'>({ open, discovered: (nodes) => discovered?.(nodes) });
 
 async function open(): Promise<Picture> {
   const adapters = {
@@ -61,13 +61,13 @@ async function open(): Promise<Picture> {
     (built) => {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
-      link.serve<'applyBug'>({ applyBug: (bug) => noteBug(built.services, bug) });
+      channel.serve<'applyBug'>({ applyBug: (bug) => noteBug(built.services, bug) });
     },
   );
   const node = nodeOf(host);
-  link.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug'>>({
-    ...callHandlers({ link, host, node, standIns }),
-    ...newsHandlers(link, host, leaderNews),
+  channel.serve<Exclude<keyof ThreadHandlers, 'open' | 'discovered' | 'applyBug'>>({
+    ...callHandlers({ channel, host, node, standIns }),
+    ...newsHandlers(channel, host, leaderNews),
     ...holdHandlers(node),
     ask: (name, given): unknown => Reflect.apply(node[name], node, given),
     stats: (name) => (adapters[name] as { stats(): unknown }).stats(),
@@ -80,20 +80,20 @@ async function open(): Promise<Picture> {
     notices.listen(host, name, false);
     notices.listen(host, name, true);
   }
-  void watchApplication(link, host);
+  void watchApplication(channel, host);
   return pictureOf(host, node);
 }
 
 async function adapterOf<Adapter>(name: AdapterName): Promise<Adapter> {
-  const { module, factory, options: given, logger: lent } = options[name];
+  const { module, factory, options: given, logger: callbackId } = options[name];
   const exported = (await import(module).catch((error: unknown) => {
     throw invalidOption(name, `is made by ${module}, which does not load: ${String(error)}`);
   })) as Record<string, ((given: object) => Adapter) | undefined>;
   const make = exported[factory];
   if (typeof make !== 'function')
     throw invalidOption(name, `is made by ${factory}(), which ${module} must export`);
-  const logger: Observer = (event) => notices.log(event, lent);
-  return make(lent === undefined ? given : { ...given, logger });
+  const logger: Observer = (event) => notices.log(event, callbackId);
+  return make(callbackId === undefined ? given : { ...given, logger });
 }
 
 function discoveryOf(known: SentOptions['discovery']): Discovery {
@@ -101,18 +101,18 @@ function discoveryOf(known: SentOptions['discovery']): Discovery {
     ...known,
     open(changed, { self }) {
       discovered = changed;
-      return link.call('openDiscovery', self);
+      return channel.call('openDiscovery', self);
     },
     close() {
       discovered = undefined;
-      return link.call('closeDiscovery');
+      return channel.call('closeDiscovery');
     },
   };
 }
 
 function holdHandlers(
   node: KommanderNode,
-): Pick<ThreadHandlers, 'retain' | 'moveHold' | 'releaseHold'> {
+): Pick<ThreadHandlers, 'retain' | 'moveHold' | 'endHold'> {
   const holds = new Map<number, LogHold>();
   let lastId = 0;
   return {
@@ -122,7 +122,7 @@ function holdHandlers(
     },
     moveHold: (id, fromIndex) =>
       must(holds.get(id), 'a released hold is not moved').moveTo(fromIndex),
-    releaseHold(id) {
+    endHold(id) {
       holds.get(id)?.release();
       holds.delete(id);
     },

@@ -8,11 +8,11 @@ import type { WriteOptions } from '../../node/shared/api/calls.ts';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../ports/memory-gauge.ts';
 import type { MemoryUse, ProposalInput } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { LinkToApplication } from '../protocol.ts';
+import type { ChannelToApplication } from '../protocol.ts';
 
-export class DistantGauge implements MemoryGauge {
+export class StandInGauge implements MemoryGauge {
   readonly uses: Map<PartitionId, MemoryUse> = new Map();
-  readonly #link: LinkToApplication;
+  readonly #channel: ChannelToApplication;
   #reading: MemoryReading = {
     heapBytes: 0,
     heapLimitBytes: 1,
@@ -21,8 +21,8 @@ export class DistantGauge implements MemoryGauge {
   };
   #isAsking = false;
 
-  constructor(link: LinkToApplication) {
-    this.#link = link;
+  constructor(channel: ChannelToApplication) {
+    this.#channel = channel;
   }
 
   read(needs: MemoryNeeds | undefined): MemoryReading {
@@ -30,10 +30,10 @@ export class DistantGauge implements MemoryGauge {
     return this.#reading;
   }
 
-  /** Rejects when the link is closed. */
+  /** Rejects when the channel is closed. */
   async refresh(needs?: MemoryNeeds): Promise<void> {
     this.#isAsking = true;
-    const { reading, uses } = await this.#link.call('memory', needs).finally(() => {
+    const { reading, uses } = await this.#channel.call('memory', needs).finally(() => {
       this.#isAsking = false;
     });
     this.#reading = reading ?? this.#reading;
@@ -46,7 +46,7 @@ export class DistantGauge implements MemoryGauge {
  * cannot answer at once.
  */
 export function withFreeing<Result>(
-  { link, host }: { readonly link: LinkToApplication; readonly host: Host },
+  { channel, host }: { readonly channel: ChannelToApplication; readonly host: Host },
   id: PartitionId,
   given: WriteArguments,
   write: (...given: WriteArguments) => Promise<Result>,
@@ -60,7 +60,7 @@ export function withFreeing<Result>(
   const [first, second, third] = given;
   const isBatch = typeof first !== 'string';
   const entries = isBatch ? first : [{ type: first, data: second } as ProposalInput];
-  return link.call('areFreeing', id, entries).then((frees) => {
+  return channel.call('areFreeing', id, entries).then((frees) => {
     if (!frees) return write(...given);
     const options = { ...((isBatch ? second : third) as WriteOptions), frees };
     return isBatch ? write(first, options) : write(first, second, options);

@@ -5,10 +5,10 @@ import type { Host } from '../../node/host.ts';
 import { leaderNode } from '../../node/replica/replicas.ts';
 import { hasReplica } from '../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { LinkToApplication, ThreadHandlers } from '../protocol.ts';
+import type { ChannelToApplication, ThreadHandlers } from '../protocol.ts';
 
 export function newsHandlers(
-  link: LinkToApplication,
+  channel: ChannelToApplication,
   host: Host,
   leaderNews: Int32Array,
 ): Pick<ThreadHandlers, 'map' | 'leaders'> {
@@ -33,7 +33,7 @@ export function newsHandlers(
     events.on(name, note);
   let hasMap = true;
   events.on('partitionsChanged', () => {
-    if (hasMap) link.tell('mapChanged');
+    if (hasMap) channel.tell('mapChanged');
     hasMap = false;
   });
   return {

@@ -6,8 +6,8 @@ import { resumeApplying } from '../../node/replica/turns.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';
 import type { Instruments } from '../../node/shared/telemetry/state.ts';
 import type { ObservedEvent, Observer } from '../../ports/observer.ts';
-import type { Lent } from '../link.ts';
-import type { LinkToApplication } from '../protocol.ts';
+import type { CallbackId } from '../channel.ts';
+import type { ChannelToApplication } from '../protocol.ts';
 import { itemBytes } from '../streams.ts';
 
 type Name = keyof NodeEvents;
@@ -21,29 +21,29 @@ export const noticeLimits = {
 } as const;
 
 export class Notices {
-  readonly #link: LinkToApplication;
+  readonly #channel: ChannelToApplication;
   readonly #lines: Backlog;
   readonly #events: Backlog;
   readonly #entries: Backlog;
   readonly #listeners = new Map<Name, (event: NodeEvents[Name]) => void>();
 
-  constructor(link: LinkToApplication) {
-    this.#link = link;
-    this.#lines = new Backlog(link, noticeLimits.linesMax);
-    this.#events = new Backlog(link, noticeLimits.eventsMax);
-    this.#entries = new Backlog(link, noticeLimits.entryBytesMax);
+  constructor(channel: ChannelToApplication) {
+    this.#channel = channel;
+    this.#lines = new Backlog(channel, noticeLimits.linesMax);
+    this.#events = new Backlog(channel, noticeLimits.eventsMax);
+    this.#entries = new Backlog(channel, noticeLimits.entryBytesMax);
   }
 
   /** @param logger that of an adapter; default: that of the node */
-  log(event: ObservedEvent, logger?: Lent<Observer>): void {
+  log(event: ObservedEvent, logger?: CallbackId<Observer>): void {
     if (!this.#lines.tryAdd('log')) return;
-    if (logger === undefined) this.#link.tell('log', event);
-    else this.#link.tell(logger, event);
+    if (logger === undefined) this.#channel.tell('log', event);
+    else this.#channel.tell(logger, event);
   }
 
   wantDurations({ telemetry }: Host, isWanted: boolean): void {
     const record: Instruments['record'] = (name, durationMs) => {
-      if (this.#lines.tryAdd('log')) this.#link.tell('duration', name, durationMs);
+      if (this.#lines.tryAdd('log')) this.#channel.tell('duration', name, durationMs);
     };
     telemetry.instruments = isWanted ? { record, close() {} } : undefined;
   }
@@ -56,31 +56,31 @@ export class Notices {
 
   #send(host: Host, name: Name, event: NodeEvents[Name]): void {
     if (!('entry' in event)) {
-      if (this.#events.tryAdd('events')) this.#link.tell('event', name, event);
+      if (this.#events.tryAdd('events')) this.#channel.tell('event', name, event);
       return;
     }
     const partition = host.replicas.partitions.get(event.entry.partitionId);
     // The application's thread announces the entries that it has applied itself.
     if (partition === undefined || (partition.id !== 0 && partition.machine !== undefined)) return;
-    this.#link.tell('event', name, event);
+    this.#channel.tell('event', name, event);
     this.#entries.add(itemBytes + event.entry.data.length);
     if (!this.#entries.isFull || partition.applying.isBusy) return;
     partition.applying.isBusy = true;
-    void this.#link.call('ping').then(() => resumeApplying(host.replicas, partition));
+    void this.#channel.call('ping').then(() => resumeApplying(host.replicas, partition));
   }
 }
 
 /** How much the application may not have handled yet. It is asked four times on the way to the limit. */
 class Backlog {
-  readonly #link: LinkToApplication;
+  readonly #channel: ChannelToApplication;
   readonly #max: number;
   #sent = 0;
   #asked = 0;
   #handled = 0;
   #droppedCount = 0;
 
-  constructor(link: LinkToApplication, max: number) {
-    this.#link = link;
+  constructor(channel: ChannelToApplication, max: number) {
+    this.#channel = channel;
     this.#max = max;
   }
 
@@ -93,7 +93,7 @@ class Backlog {
     const sent = this.#sent;
     if (sent - this.#asked < this.#max / 4) return;
     this.#asked = sent;
-    void this.#link.call('ping').then(() => {
+    void this.#channel.call('ping').then(() => {
       this.#handled = sent;
     });
   }
@@ -105,10 +105,10 @@ class Backlog {
       return true;
     }
     if (++this.#droppedCount > 1) return false;
-    void this.#link.call('ping').then(() => {
+    void this.#channel.call('ping').then(() => {
       const fields = { kind, count: this.#droppedCount };
       this.#droppedCount = 0;
-      this.#link.tell('log', { level: 'error', name: 'notices-dropped', fields });
+      this.#channel.tell('log', { level: 'error', name: 'notices-dropped', fields });
     });
     return false;
   }

@@ -6,7 +6,7 @@ import type { Codec } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ResultReference, SentCommit, SentResults } from '../protocol.ts';
 
-class DistantResult {
+class StandInResult {
   readonly reference: ResultReference;
   readonly #json: string | undefined;
 
@@ -24,7 +24,7 @@ export function resultsOf(partitionId: PartitionId, sent: SentResults): unknown[
   if (sent === undefined || Array.isArray(sent)) return sent;
   const { batchId, packed, json } = sent;
   return packed.map((each, at) =>
-    each === '' ? undefined : new DistantResult([partitionId, each, batchId, at], json?.[at]),
+    each === '' ? undefined : new StandInResult([partitionId, each, batchId, at], json?.[at]),
   );
 }
 
@@ -32,11 +32,11 @@ export function resultsOf(partitionId: PartitionId, sent: SentResults): unknown[
 export function standInCodec(partitionId: PartitionId): Codec<unknown> {
   return {
     encode(result) {
-      if (!(result instanceof DistantResult)) return result as Uint8Array;
+      if (!(result instanceof StandInResult)) return result as Uint8Array;
       const [, packed] = result.reference;
       return (typeof packed === 'string' ? JSON.parse(packed) : packed) as Uint8Array;
     },
-    decode: (bytes) => new DistantResult([partitionId, bytes]),
+    decode: (bytes) => new StandInResult([partitionId, bytes]),
   };
 }
 
@@ -50,7 +50,7 @@ export function sentCommit(commit: CommitResult): SentCommit {
 }
 
 function sentResult(result: unknown): unknown {
-  if (result instanceof DistantResult) return result.reference;
+  if (result instanceof StandInResult) return result.reference;
   if (result instanceof Uint8Array) return result;
   // Any other object was parsed from the JSON of a receipt or a peer, and needs no machine.
   return typeof result === 'object'

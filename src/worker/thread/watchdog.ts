@@ -4,18 +4,18 @@
 import { electionMs, nowElections } from '../../node/control/balance/reports.ts';
 import type { Host } from '../../node/host.ts';
 import { handLeadershipOver } from '../../node/replica/leadership/handing-over.ts';
-import type { LinkToApplication } from '../protocol.ts';
+import type { ChannelToApplication } from '../protocol.ts';
 
 /** Election timeouts for which the application may be blocked. Counted by timers, so a pause of the whole process is one. */
 const blockedElectionsMax = 10;
 
 /** Resolves when the node is closed. */
-export async function watchApplication(link: LinkToApplication, host: Host): Promise<void> {
+export async function watchApplication(channel: ChannelToApplication, host: Host): Promise<void> {
   let silentCount = 0;
   while (host.closing === undefined) {
     if (silentCount++ === 0) {
       host.replicas.lag.isApplicationSilent = true;
-      void link.call('ping').then(() => {
+      void channel.call('ping').then(() => {
         silentCount = 0;
         host.replicas.lag.isApplicationSilent = false;
       });

@@ -1,11 +1,11 @@
-// What crosses a link, with both ends in one thread.
+// What crosses a channel, with both ends in one thread.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
 import { KommanderError } from '../base/errors.ts';
 import { systemClock } from '../time/system-clock.ts';
-import { Link, linkEnds } from './link.ts';
+import { Channel, channelEnds } from './channel.ts';
 import { bufferBytesMax, Packer, Unpacker } from './parcel.ts';
 import { itemBytes, receiveAll, type Sink, sendAll, turnMsMax, windowBytes } from './streams.ts';
 
@@ -14,9 +14,9 @@ interface Handlers {
 }
 
 function linked(t: TestContext) {
-  const [first, second] = linkEnds();
-  const near = new Link<Handlers, Handlers>(first, queueMicrotask);
-  const far = new Link<Handlers, Handlers>(second, queueMicrotask);
+  const [first, second] = channelEnds();
+  const near = new Channel<Handlers, Handlers>(first, queueMicrotask);
+  const far = new Channel<Handlers, Handlers>(second, queueMicrotask);
   far.serve({ echo: (value) => value });
   t.after(() => near.close(new Error('the test is over')));
   return { near, far };
@@ -68,7 +68,7 @@ test('a cycle fails only its own call', async (t) => {
   const { near, far } = linked(t);
   const cycle: unknown[] = [new Uint8Array([1])];
   cycle.push(cycle);
-  const refusals = [near.call('echo', cycle), near.call(far.lend(() => cycle))].map((call) =>
+  const refusals = [near.call('echo', cycle), near.call(far.register(() => cycle))].map((call) =>
     assert.rejects(call, /cycle/),
   );
   assert.deepEqual(await near.call('echo', new Uint8Array([2])), new Uint8Array([2]));
@@ -86,7 +86,7 @@ test('a flood of messages leaves the receiver turns for other work', async (t) =
   const { near, far } = linked(t);
   let count = 0;
   let countAtTurn = 0;
-  const take = far.lend<(data: Uint8Array) => void>(() => {
+  const take = far.register<(data: Uint8Array) => void>(() => {
     if (++count > 1) return;
     systemClock.defer(() => {
       countAtTurn = count;
@@ -107,7 +107,7 @@ test('a producer may reuse its buffer, is one window ahead, and has cleaned up w
       state.isClean = true;
     }
   }
-  const source = far.lend((sink: Sink<Uint8Array>) => sendAll(far, sink, pieces()));
+  const source = far.register((sink: Sink<Uint8Array>) => sendAll(far, sink, pieces()));
   const seen = [];
   for await (const [first] of receiveAll<Uint8Array>(near, (sink) => near.call(source, sink)))
     if (seen.push(first) === 5) break;
@@ -116,7 +116,7 @@ test('a producer may reuse its buffer, is one window ahead, and has cleaned up w
 
 function streamed(t: TestContext, pieces: Iterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const { near, far } = linked(t);
-  const source = far.lend((sink: Sink<Uint8Array>) => sendAll(far, sink, pieces));
+  const source = far.register((sink: Sink<Uint8Array>) => sendAll(far, sink, pieces));
   return receiveAll<Uint8Array>(near, (sink) => near.call(source, sink));
 }
 

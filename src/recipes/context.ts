@@ -19,7 +19,7 @@ export interface Queries {
   readonly run: (state: State, call: Call) => unknown;
 }
 
-export interface Link {
+export interface Context {
   readonly node: KommanderNode;
   readonly partition: TypedPartition<State, Call, unknown, Queries>;
   readonly clock: Clock;
@@ -57,33 +57,36 @@ const checkWrite = optionsCheck(writeOptions);
 
 /** Writes a command, and resolves with its result. */
 export async function send<Fields, Result>(
-  link: Link,
+  context: Context,
   { kind, check, checkOptions = checkWrite }: Operation<Fields, Result>,
   fields: NoInfer<Fields>,
   options?: RecipeWriteOptions,
 ): Promise<Result> {
   check(fields);
   checkOptions(options);
-  if (!endingKinds.has(kind)) link.closed.throwIfAborted();
-  link.writeCount += 1;
+  if (!endingKinds.has(kind)) context.closed.throwIfAborted();
+  context.writeCount += 1;
   try {
-    const result = await link.partition.replicate({ kind, ...fields }, { ...options, retry: true });
+    const result = await context.partition.replicate(
+      { kind, ...fields },
+      { ...options, retry: true },
+    );
     return result as Result;
   } finally {
-    link.writeCount -= 1;
+    context.writeCount -= 1;
   }
 }
 
 /** Resolves with the answer to a query. */
 export async function ask<Fields, Result>(
-  link: Link,
+  context: Context,
   { kind, check }: Operation<Fields, Result>,
   fields: NoInfer<Fields>,
   options?: ReadOptions,
 ): Promise<Result> {
   check(fields);
-  link.closed.throwIfAborted();
-  return (await link.partition.query('run', { kind, ...fields }, options)) as Result;
+  context.closed.throwIfAborted();
+  return (await context.partition.query('run', { kind, ...fields }, options)) as Result;
 }
 
 /** A signal itself takes time for each listener that it already has, and warns of more than ten. */

@@ -1,13 +1,13 @@
 // Calls between two threads. Calls, notices and answers arrive in the order in which they were made, and those of a turn travel
-// in one parcel. The link knows nothing of nodes: `protocol.ts` says what is called.
+// in one parcel. The channel knows nothing of nodes: `protocol.ts` says what is called.
 
 import { MessageChannel, type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { badArgument } from '../node/shared/bad-argument.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { Packer, type Parcel, Unpacker } from './parcel.ts';
 
-/** What one thread needs for its side of a link. */
-export interface LinkEnd {
+/** What one thread needs for its side of a channel. */
+export interface ChannelEnd {
   readonly port: MessagePort;
   /** For the answers to a thread that is blocked in `callSync`. */
   readonly syncPort: MessagePort;
@@ -26,7 +26,7 @@ interface CountedParcel extends Parcel {
 
 type Handler = (...given: never) => unknown;
 /** The number by which the other thread calls a function of this one. */
-export type Lent<Callback> = number & { readonly callback?: Callback };
+export type CallbackId<Callback> = number & { readonly callback?: Callback };
 type Answer<Callback extends Handler> = Callback extends (...given: never) => infer Result
   ? Awaited<Result>
   : never;
@@ -40,7 +40,7 @@ export function sharedCounters(count: number): Int32Array {
   return new Int32Array(new SharedArrayBuffer(4 * count));
 }
 
-export function linkEnds(): [LinkEnd, LinkEnd] {
+export function channelEnds(): [ChannelEnd, ChannelEnd] {
   const [calls, answers] = [new MessageChannel(), new MessageChannel()];
   const [first, second] = [sharedCounters(2), sharedCounters(2)];
   return [
@@ -53,8 +53,8 @@ export function linkEnds(): [LinkEnd, LinkEnd] {
  * A message has an id, a head and a body. The id is 0 for a notice and negative for a blocking call. The head names a handler,
  * and the body has its arguments; in an answer, the head says whether the body is a result or an error.
  */
-export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
-  readonly #end: LinkEnd;
+export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
+  readonly #end: ChannelEnd;
   readonly #schedule: (flush: () => void) => void;
   readonly #packer = new Packer();
   readonly #syncPacker = new Packer();
@@ -68,7 +68,7 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
   #closedBy: Error | undefined;
 
   /** @param schedule calls its argument when the turn is over */
-  constructor(end: LinkEnd, schedule: (flush: () => void) => void) {
+  constructor(end: ChannelEnd, schedule: (flush: () => void) => void) {
     this.#end = end;
     this.#schedule = schedule;
     end.port.on('message', this.#receive);
@@ -84,19 +84,22 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
       this.#handlers.set(name, handler as Handler);
   }
 
-  /** Lets the other thread call `callback`. After `revoke`, such calls do nothing and get `undefined`. */
-  lend<Callback extends Handler>(callback: Callback): Lent<Callback> {
+  /** Lets the other thread call `callback`. After `unregister`, such calls do nothing and get `undefined`. */
+  register<Callback extends Handler>(callback: Callback): CallbackId<Callback> {
     this.#handlers.set(++this.#lastId, callback);
     return this.#lastId;
   }
 
-  revoke(lent: number): void {
-    this.#handlers.delete(lent);
+  unregister(callbackId: number): void {
+    this.#handlers.delete(callbackId);
   }
 
   /** A call without an answer. What the handler throws is an uncaught exception of its thread. */
   tell<Name extends keyof Remote>(name: Name, ...given: Parameters<Remote[Name]>): void;
-  tell<Callback extends Handler>(lent: Lent<Callback>, ...given: Parameters<Callback>): void;
+  tell<Callback extends Handler>(
+    callbackId: CallbackId<Callback>,
+    ...given: Parameters<Callback>
+  ): void;
   tell(head: unknown, ...given: unknown[]): void {
     this.#send(0, head, given);
   }
@@ -107,7 +110,7 @@ export class Link<Own, Remote extends Record<keyof Remote, Handler>> {
     ...given: Parameters<Remote[Name]>
   ): Promise<Answer<Remote[Name]>>;
   call<Callback extends Handler>(
-    lent: Lent<Callback>,
+    callbackId: CallbackId<Callback>,
     ...given: Parameters<Callback>
   ): Promise<Answer<Callback> | undefined>;
   call(head: unknown, ...given: unknown[]): Promise<unknown> {
