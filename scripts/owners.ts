@@ -1,0 +1,126 @@
+// Checks that each piece of a node's state is written only by its owner (ARCHITECTURE.md, "Owners").
+// The compiler cannot tell, because it lets a `readonly` view be passed where the mutable type is expected.
+
+import path from 'node:path';
+import process from 'node:process';
+import { type Node, SyntaxKind } from 'typescript/unstable/ast';
+import * as is from 'typescript/unstable/ast/is';
+import { API, type Checker, type NodeHandle } from 'typescript/unstable/sync';
+
+/** The methods that change a map, a set or an array. */
+const mutators: ReadonlySet<string> = new Set(
+  'add set delete clear push pop shift unshift splice sort reverse fill'.split(' '),
+);
+/** How often a name is followed to the expression that it stands for. */
+const aliasDepthMax = 4;
+
+/**
+ * Lists the writes to the state of another part.
+ *
+ * @param folder has the layers, and the `tsconfig.json` of the wiring
+ */
+export function foreignWrites(folder: string): string[] {
+  const api = new API({ cwd: folder });
+  try {
+    const configFile = path.join(folder, 'tsconfig.json');
+    const project = api.updateSnapshot({ openProjects: [configFile] }).getProject(configFile);
+    if (project === undefined) throw new Error(`${configFile} is not a project`);
+    const { program, checker } = project;
+    const inside = (file: string): string => path.relative(folder, file).replaceAll(path.sep, '/');
+    const found: string[] = [];
+    for (const fileName of program.getSourceFileNames()) {
+      const file = inside(fileName);
+      const source = file.startsWith('..') ? undefined : program.getSourceFile(fileName);
+      source?.forEachChild(function visit(node): undefined {
+        const field = writtenField(checker, node);
+        const home = field && inside(field.getSourceFile().fileName);
+        if (field !== undefined && home !== undefined && home !== file && holdsState(home)) {
+          const owner = taggedOwner(field) ?? partOf(home);
+          if (!`${partOf(file)}/`.startsWith(`${owner}/`)) {
+            const { line } = source.getLineAndCharacterOfPosition(node.getStart());
+            const text = node.getText().split('\n')[0];
+            found.push(`${file}:${line + 1}: ${owner} owns what this writes: ${text}`);
+          }
+        }
+        node.forEachChild(visit);
+      });
+    }
+    return found;
+  } finally {
+    api.close();
+  }
+}
+
+/** Other types, such as a caller's wait, describe one request and are passed on with it. */
+function holdsState(file: string): boolean {
+  return !file.startsWith('..') && /(?:^|\/)(?:state|context|peers|genesis-record)[/.]/.test(file);
+}
+
+/** For example, `replica/apply` for both `replica/apply/applier.ts` and `replica/state/apply.ts`. */
+function partOf(file: string): string {
+  const [layer = '', first, second] = file.replace(/\.ts$/, '').split('/');
+  if (first === undefined) return 'wiring';
+  if (layer === 'peers') return layer;
+  return `${layer}/${first === 'state' ? second : first}`;
+}
+
+/** State that lower layers read, and a higher one writes, names its owner with `@owner`, on the field or on its type. */
+function taggedOwner(field: Node): string | undefined {
+  for (let node = field; !is.isSourceFile(node); node = node.parent) {
+    const comment = node.getSourceFile().text.slice(node.pos, node.getStart());
+    const owner = /@owner ([\w/-]+)/.exec(comment)?.[1];
+    if (owner !== undefined) return owner;
+  }
+  return undefined;
+}
+
+/** The declaration of the field that `node` assigns, or whose collection it changes. */
+function writtenField(checker: Checker, node: Node): Node | undefined {
+  const target = assignedBy(node);
+  if (target !== undefined) return is.isIdentifier(target) ? undefined : fieldOf(checker, target);
+  if (!is.isCallExpression(node) || !is.isPropertyAccessExpression(node.expression))
+    return undefined;
+  const { name, expression } = node.expression;
+  if (!mutators.has(name.text)) return undefined;
+  const isBuiltIn = /lib\.[\w.]+\.d\.ts$/.test(declarationOf(checker, name)?.path ?? '');
+  return isBuiltIn ? fieldOf(checker, expression) : undefined;
+}
+
+function assignedBy(node: Node): Node | undefined {
+  if (is.isDeleteExpression(node)) return node.expression;
+  if (is.isPrefixUnaryExpression(node) || is.isPostfixUnaryExpression(node)) {
+    const isStep = [SyntaxKind.PlusPlusToken, SyntaxKind.MinusMinusToken].includes(node.operator);
+    return isStep ? node.operand : undefined;
+  }
+  if (!is.isBinaryExpression(node)) return undefined;
+  const { kind } = node.operatorToken;
+  const isAssignment = kind >= SyntaxKind.FirstAssignment && kind <= SyntaxKind.LastAssignment;
+  return isAssignment ? node.left : undefined;
+}
+
+/** The declaration of the field that an expression refers to, also through a local name. */
+function fieldOf(checker: Checker, expression: Node, depth = 0): Node | undefined {
+  if (is.isElementAccessExpression(expression))
+    return fieldOf(checker, expression.expression, depth);
+  if (is.isPropertyAccessExpression(expression))
+    return declarationOf(checker, expression.name)?.resolve();
+  if (!is.isIdentifier(expression) || depth === aliasDepthMax) return undefined;
+  const local = declarationOf(checker, expression)?.resolve();
+  if (local === undefined) return undefined;
+  if (is.isVariableDeclaration(local))
+    return local.initializer && fieldOf(checker, local.initializer, depth + 1);
+  if (!is.isBindingElement(local)) return undefined;
+  const type = checker.getTypeAtLocation(local.parent);
+  const name = (local.propertyName ?? local.name)?.getText() ?? '';
+  return type && checker.getPropertyOfType(type, name)?.declarations[0]?.resolve();
+}
+
+function declarationOf(checker: Checker, name: Node): NodeHandle | undefined {
+  return checker.getSymbolAtLocation(name)?.declarations[0];
+}
+
+if (import.meta.main) {
+  const found = foreignWrites(path.resolve(import.meta.dirname, '../src/node'));
+  for (const line of found) console.error(`src/node/${line}`);
+  process.exitCode = found.length === 0 ? 0 : 1;
+}
