@@ -155,8 +155,7 @@ export function nodeOf(host: Host): KommanderNode {
       return typeof machine === 'function' ? typedRoute(owner, route, machine) : route;
     }) as KommanderNode['route'],
     transferLeadership: async (partitionId, to, options) => {
-      const { tickMs, electionTicks } = host.settings;
-      const limits = limitsOf(host.replicas, checkedOptions(options), 3 * tickMs * electionTicks);
+      const limits = limitsOf(host.replicas, checkedOptions(options), 3 * host.settings.electionMs);
       checkOpen(host.replicas);
       const partition = partitionOf(host.replicas, partitionId);
       if (!isServedHere(host.replicas, partition))

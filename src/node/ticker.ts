@@ -126,8 +126,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
  * 26).
  */
 function yieldIfStalled(host: Host, stall: DiskStall, latenessMs: number): void {
-  const { tickMs, electionTicks } = host.settings;
-  const electionMs = tickMs * electionTicks;
+  const { electionMs } = host.settings;
   const { busySinceMs } = host.replicas.writer;
   const stalledMs = busySinceMs === undefined ? 0 : nowMs(host) - busySinceMs;
   if (latenessMs < electionMs && stalledMs < electionMs) return;
@@ -164,14 +163,13 @@ function yieldIfStalled(host: Host, stall: DiskStall, latenessMs: number): void 
  * them have room, so it tries one after the other; a node whose disk is full too does not respond.
  */
 function transferWhileFull(host: Host, offers: Map<Partition, number>): void {
-  const { tickMs, electionTicks } = host.settings;
   const { full } = host.replicas.writer;
   if (full === undefined) {
     offers.clear();
     return;
   }
   const fullMs = nowMs(host) - full.sinceMs;
-  if (fullMs < tickMs * electionTicks) return;
+  if (fullMs < host.settings.electionMs) return;
   for (const partition of host.replicas.partitions.values()) {
     if (partition.stopped !== undefined || partition.raft.role !== Role.leader) continue;
     if (partition.raft.transferee !== undefined) continue;

@@ -13,9 +13,9 @@ import type { Peers } from './context.ts';
  * @throws ABORTED
  */
 export async function backOff(peers: Peers, limits: WaitLimits, attempt: number): Promise<void> {
-  const { clock, tickMs, electionTicks } = peers.settings;
+  const { clock, electionMs } = peers.settings;
   const restMs = Math.max(0, limits.deadlineMs - nowMs(peers));
-  const pauseMs = Math.min(firstPauseMs * 2 ** attempt, (tickMs * electionTicks) / 4, restMs);
+  const pauseMs = Math.min(firstPauseMs * 2 ** attempt, electionMs / 4, restMs);
   await waited<void>(limits, (wait) => {
     const wake = (): void => {
       peers.sleepers.delete(wake);

@@ -69,10 +69,5 @@ const retryElectionTimeouts = 10;
 
 /** When a snapshot or checkpoint that failed now may be tried again, on the monotonic clock. */
 export function retryAtMs(shared: Shared): number {
-  const { tickMs, electionTicks } = shared.settings;
-  return nowMs(shared) + retryElectionTimeouts * tickMs * electionTicks;
-}
-
-export function electionMsOf({ settings }: Shared): number {
-  return settings.tickMs * settings.electionTicks;
+  return nowMs(shared) + retryElectionTimeouts * shared.settings.electionMs;
 }

@@ -121,7 +121,7 @@ test('every number among the options is in the table above', () => {
   const named = Object.entries(settings).filter(([, value]) => typeof value === 'number');
   assert.deepEqual(
     named.map(([name]) => name).sort(),
-    [...numbers.map(({ name }) => name), 'seed'].sort(),
+    [...numbers.map(({ name }) => name), 'seed', 'electionMs'].sort(),
   );
 });
 
@@ -154,6 +154,11 @@ test('the leader sends snapshots, unless the option says otherwise', () => {
 test('an election takes at least three heartbeats', () => {
   expectRefusal({ heartbeatTicks: 7 }, 'electionTicks');
   assert.equal(checkOptions(options({ heartbeatTicks: 6, electionTicks: 18 })).electionTicks, 18);
+});
+
+test('the election timeout is derived, and is no option', () => {
+  assert.equal(checkOptions(options({ tickMs: 7, electionTicks: 11 })).electionMs, 77);
+  expectRefusal({ electionMs: 1_000 }, 'electionMs');
 });
 
 test('windows and queues hold what is sent at once', () => {

@@ -56,6 +56,8 @@ export interface NodeSettings
   readonly join: readonly Endpoint[] | undefined;
   /** Whether an existing cluster must have `partitions` partitions. Otherwise the node takes the cluster's number. */
   readonly requiresPartitions: boolean;
+  /** The election timeout, `tickMs × electionTicks`: the unit of most waits of a node. */
+  readonly electionMs: number;
 }
 
 const kib = 1_024;
@@ -187,6 +189,7 @@ export function checkOptions(options: NodeOptions): NodeSettings {
     labels: checked.labels.toSorted(),
     clock: guardedClock(checked.clock, logger),
     logger,
+    electionMs: checked.tickMs * checked.electionTicks,
     requiresPartitions: options.partitions !== undefined && bootstrapExpect === 0,
   };
 }

@@ -1,7 +1,7 @@
 // Gives the leaderships away when the application does not come back. Otherwise this thread would keep them for ever, for
 // partitions in which nothing is applied, no member can be changed and no leader task runs.
 
-import { electionMs, nowElections } from '../../node/control/balance/reports.ts';
+import { nowElections } from '../../node/control/balance/reports.ts';
 import type { Host } from '../../node/host.ts';
 import { handLeadershipOver } from '../../node/replica/leadership/handing-over.ts';
 import type { ChannelToApplication } from '../protocol.ts';
@@ -21,7 +21,7 @@ export async function watchApplication(channel: ChannelToApplication, host: Host
       });
     }
     await new Promise<void>((resolve) =>
-      host.settings.clock.setTimer(electionMs(host.control), resolve),
+      host.settings.clock.setTimer(host.settings.electionMs, resolve),
     );
     if (
       silentCount === 0 ||
@@ -29,7 +29,7 @@ export async function watchApplication(channel: ChannelToApplication, host: Host
       host.node.state !== 'running'
     )
       continue;
-    const fields = { blockedMs: silentCount * electionMs(host.control) };
+    const fields = { blockedMs: silentCount * host.settings.electionMs };
     host.observe({ level: 'warn', name: 'application-blocked', fields });
     // Or the balancer would bring them back.
     const slowUntil = nowElections(host.control) + 2 * blockedElectionsMax;

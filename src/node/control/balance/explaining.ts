@@ -15,7 +15,7 @@ import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/api/bala
 import { backgroundCall, pause } from '../members/leader-calls.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
-import { electionMs, nowElections } from './reports.ts';
+import { nowElections } from './reports.ts';
 import { roundLimits, stepOf } from './rounds.ts';
 import { lostElections, type Survey, sampleElectionsMin, survey, watchOf } from './survey.ts';
 
@@ -104,7 +104,9 @@ function loadOf(
   const led = partitions.filter((each) => each.leader === nodeId && ledIds.has(each.partitionId));
   const rates = led.flatMap(({ partitionId }) => watch.partitions.get(partitionId)?.rates ?? []);
   const perSecond = (what: 'writes' | 'bytes'): number =>
-    Math.round((1_000 * rates.reduce((sum, each) => sum + each[what], 0)) / electionMs(control));
+    Math.round(
+      (1_000 * rates.reduce((sum, each) => sum + each[what], 0)) / control.settings.electionMs,
+    );
   return {
     nodeId,
     zone,
@@ -120,7 +122,9 @@ function loadOf(
 function nodeProblem(control: Control, { nodeId, state, isLost }: PlacedNode): string | undefined {
   if (state === 'slow') return `${nodeId} is slow, or was lately; check its disk and its processor`;
   if (state !== 'unreachable') return undefined;
-  const since = isLost ? ` for more than ${(lostElections * electionMs(control)) / 1_000} s` : '';
+  const since = isLost
+    ? ` for more than ${(lostElections * control.settings.electionMs) / 1_000} s`
+    : '';
   return `${nodeId} has not answered${since}; start it, or remove it from the cluster`;
 }
 

@@ -115,13 +115,9 @@ function leaderReport({ id, raft, applying, retention }: Partition): LeaderRepor
   };
 }
 
-export function electionMs({ settings }: Control): number {
-  return settings.tickMs * settings.electionTicks;
-}
-
 /** The monotonic clock in election timeouts. */
 export function nowElections(control: Control): number {
-  return nowMs(control) / electionMs(control);
+  return nowMs(control) / control.settings.electionMs;
 }
 
 function electionsUntil(control: Control, time = -Infinity): number {
@@ -134,7 +130,10 @@ export async function collectReports(
   { deadlineMs, signal }: WaitLimits,
   wantsLed: boolean,
 ): Promise<Reports> {
-  const limits = { deadlineMs: Math.min(deadlineMs, nowMs(control) + electionMs(control)), signal };
+  const limits = {
+    deadlineMs: Math.min(deadlineMs, nowMs(control) + control.settings.electionMs),
+    signal,
+  };
   const reports = new Map<NodeId, NodeReport>();
   const ask = async ({ nodeId }: RosterMember): Promise<void> => {
     const { slowUntil } = control.balance.watch?.nodes.get(nodeId)?.health ?? {};

@@ -23,7 +23,7 @@ import { backgroundCall } from '../members/leader-calls.ts';
 import type { LeaderReport, Meters, Watch, WatchedPartition } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
-import { collectReports, electionMs, nowElections, placedNodes, type Reports } from './reports.ts';
+import { collectReports, nowElections, placedNodes, type Reports } from './reports.ts';
 
 /** Election timeouts without an answer after which a node's replicas go to others. A restart should take less. */
 export const lostElections = 300;
@@ -99,7 +99,7 @@ function watchNodes(control: Control, watch: Watch, reports: Reports): void {
 
 function delaysOf(control: Control, before: Meters, after: Meters): Delays {
   const mean = (ms: number, count: number): number | undefined =>
-    count > 0 ? ms / count / electionMs(control) : undefined;
+    count > 0 ? ms / count / control.settings.electionMs : undefined;
   return {
     disk: mean(after.syncMs - before.syncMs, after.syncCount - before.syncCount),
     eventLoop: mean(after.latenessMs - before.latenessMs, after.tickCount - before.tickCount),

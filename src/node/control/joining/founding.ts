@@ -49,8 +49,7 @@ export async function tryFound(
 }
 
 function takeTurn(newcomer: Newcomer, nodeIds: readonly string[]): boolean {
-  const { nodeId, clock, tickMs, electionTicks } = newcomer.settings;
-  const electionMs = tickMs * electionTicks;
+  const { nodeId, clock, electionMs } = newcomer.settings;
   const nowMs = clock.monotonicMs();
   const names = nodeIds.join();
   if (newcomer.candidates?.names !== names) {

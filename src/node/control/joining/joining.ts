@@ -30,7 +30,7 @@ export async function findCluster(
   newcomer: Newcomer,
   discovered: () => readonly Endpoint[],
 ): Promise<FirstState> {
-  const { clock, tickMs, electionTicks, joinTimeoutMs, join = [] } = newcomer.settings;
+  const { clock, electionMs, joinTimeoutMs, join = [] } = newcomer.settings;
   const deadlineMs = clock.monotonicMs() + joinTimeoutMs;
   const log = waitLog(newcomer);
   const named = new Set<Endpoint>();
@@ -43,7 +43,7 @@ export async function findCluster(
       if (clock.monotonicMs() >= deadlineMs) throw outcome;
       log(outcome);
       await new Promise<void>((resolve) => {
-        clock.setTimer((tickMs * electionTicks) / 4, resolve);
+        clock.setTimer(electionMs / 4, resolve);
       });
     }
   } finally {
@@ -55,14 +55,14 @@ export async function findCluster(
 
 /** Logs why the node waits, when that has changed. Reasons that alternate do not flood the log. */
 function waitLog({ settings }: Newcomer): (error: KommanderError) => void {
-  const { clock, logger, tickMs, electionTicks } = settings;
+  const { clock, logger, electionMs } = settings;
   const recent = new Set<string>();
   let clearAtMs = 0;
   let last: string | undefined;
   return (error) => {
     if (clock.monotonicMs() >= clearAtMs) {
       recent.clear();
-      clearAtMs = clock.monotonicMs() + repeatElections * tickMs * electionTicks;
+      clearAtMs = clock.monotonicMs() + repeatElections * electionMs;
     }
     if (error.message === last || recent.has(error.message)) return;
     last = error.message;

@@ -60,8 +60,7 @@ export const stepTopic: Topic<RangeStep, void, Control> = {
 async function awaitSource(control: Control, step: RangeStep): Promise<void> {
   const source = control.replicas.partitions.get(step.sourceId);
   if (source === undefined || !hasReplica(source)) return;
-  const { tickMs, electionTicks } = control.settings;
-  const limits = { deadlineMs: nowMs(control) + tickMs * electionTicks, signal: undefined };
+  const limits = { deadlineMs: nowMs(control) + control.settings.electionMs, signal: undefined };
   while (
     securedVersion(control.replicas, source) < step.version &&
     nowMs(control) < limits.deadlineMs

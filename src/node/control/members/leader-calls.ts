@@ -43,8 +43,7 @@ const backgroundElections = 10;
 
 /** A call that the node makes by itself. */
 export function backgroundCall(control: Control, signal?: AbortSignal): Call {
-  const { tickMs, electionTicks } = control.settings;
-  const deadlineMs = nowMs(control) + backgroundElections * tickMs * electionTicks;
+  const deadlineMs = nowMs(control) + backgroundElections * control.settings.electionMs;
   return { control, limits: { deadlineMs, signal }, isChanging: true };
 }
 
@@ -55,8 +54,7 @@ export function writeLimits(call: Limited): WaitLimits {
 
 /** The limits of one question within the call. */
 export function roundTripLimits(call: Limited): WaitLimits {
-  const { tickMs, electionTicks } = call.control.settings;
-  return within(call, 2 * tickMs * electionTicks);
+  return within(call, 2 * call.control.settings.electionMs);
 }
 
 function within(
@@ -180,9 +178,9 @@ export function passing(error: unknown): KommanderError {
  */
 export async function pause(call: Call, partition: Partition, reason: string): Promise<void> {
   const { control, limits } = call;
-  const { tickMs, electionTicks, clock } = control.settings;
+  const { tickMs, electionMs, clock } = control.settings;
   const restMs = Math.max(0, limits.deadlineMs - nowMs(control));
-  const pauseMs = Math.min(restMs, Math.max(tickMs, (tickMs * electionTicks) / 10));
+  const pauseMs = Math.min(restMs, Math.max(tickMs, electionMs / 10));
   await waited<void>(limits, (wait) => {
     clock.setTimer(pauseMs, () => wait.succeed());
   });

@@ -59,7 +59,7 @@ function intervalMs({ time, settings }: Control): number {
   const { start } = time;
   if (start?.disputedMs !== undefined && !start.isCompared && !start.hasStamped) return 0;
   const isInDoubt = time.isDisputed || time.steady.leadMs !== 0 || time.plannedStep !== undefined;
-  return isInDoubt ? settings.tickMs * settings.electionTicks : comparisonIntervalMs;
+  return isInDoubt ? settings.electionMs : comparisonIntervalMs;
 }
 
 function releaseEntries(control: Control): void {

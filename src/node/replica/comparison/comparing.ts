@@ -15,7 +15,7 @@ import { callPeer, isUnknownCall, takesCalls } from '../../peers/calls.ts';
 import { hasContact } from '../../peers/contact.ts';
 import { backOff } from '../../peers/retry.ts';
 import type { Comparison, ComparisonOutcome, Verdict } from '../../shared/api/comparison.ts';
-import { electionMsOf, nowMs } from '../../shared/context.ts';
+import { nowMs } from '../../shared/context.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { comparisonsOf, type Sample } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
@@ -164,7 +164,7 @@ export const earlierRelease = 'it runs an earlier release, which does not compar
 
 /** A replica answers within an election timeout, if only that it is not ready. */
 function callDeadlineMs(replicas: Replicas): number {
-  return nowMs(replicas) + electionMsOf(replicas) + replicas.settings.proposalTimeoutMs;
+  return nowMs(replicas) + replicas.settings.electionMs + replicas.settings.proposalTimeoutMs;
 }
 
 async function tell(replicas: Replicas, nodeId: NodeId, request: Verdict): Promise<void> {

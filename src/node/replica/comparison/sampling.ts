@@ -5,7 +5,7 @@ import { block, flag, optional, record, text, variant, whole } from '../../../ba
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/calls.ts';
-import { electionMsOf, nowMs } from '../../shared/context.ts';
+import { nowMs } from '../../shared/context.ts';
 import { messageText } from '../../shared/wording.ts';
 import { addPause, cancelPause } from '../apply/pauses.ts';
 import { observeMassEvent } from '../mass-events.ts';
@@ -107,7 +107,7 @@ export function sampleOf(
 /** The caller asks again. So a call that gets no answer in time always means a node that does not respond. */
 async function withinElection(replicas: Replicas, sample: Promise<Sample>): Promise<Sample> {
   const { promise: pending, resolve } = Promise.withResolvers<Sample>();
-  const timer = replicas.settings.clock.setTimer(electionMsOf(replicas), () =>
+  const timer = replicas.settings.clock.setTimer(replicas.settings.electionMs, () =>
     resolve({ kind: 'pending' }),
   );
   return await Promise.race([sample, pending]).finally(() => timer.cancel());

@@ -99,8 +99,7 @@ export async function servePage(
   const { overdueCount } = feedingOf(replicas, partition);
   const isStored = fromIndex < log.tailFirstIndex;
   if (isStored && overdueCount > 0) return missing;
-  const { tickMs, electionTicks } = replicas.settings;
-  const limits = { waitMs: tickMs * electionTicks, signal: waiting.signal };
+  const limits = { waitMs: replicas.settings.electionMs, signal: waiting.signal };
   const entries = await (isStored
     ? storedPage(replicas, partition, fromIndex, limits)
     : appliedEntries(replicas, partition, fromIndex));
@@ -185,10 +184,9 @@ export async function untilApplied(
 
 /** Notes that a feed reads the partition now. */
 function feedingOf(replicas: Replicas, partition: Partition): Feeding {
-  const { tickMs, electionTicks } = replicas.settings;
   partition.feeding ??= { sleepers: new Set(), keptUntilMs: 0, overdueCount: 0 };
   partition.feeding.keptUntilMs =
-    nowMs(replicas) + feedLimits.keptElections * tickMs * electionTicks;
+    nowMs(replicas) + feedLimits.keptElections * replicas.settings.electionMs;
   return partition.feeding;
 }
 

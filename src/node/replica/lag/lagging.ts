@@ -20,8 +20,7 @@ export function isFollowing(replicas: Replicas, partition: Partition): boolean {
 export function cannotStore(replicas: Replicas): boolean {
   const { busySinceMs } = replicas.writer;
   if (isDiskFull(replicas)) return true;
-  const { tickMs, electionTicks } = replicas.settings;
-  return busySinceMs !== undefined && nowMs(replicas) - busySinceMs >= tickMs * electionTicks;
+  return busySinceMs !== undefined && nowMs(replicas) - busySinceMs >= replicas.settings.electionMs;
 }
 
 /** Whether the leader would answer sooner than this replica. */

@@ -134,8 +134,7 @@ async function progressOf(
   { peer, state }: Link,
   partitions: readonly Partition[],
 ): Promise<Progress | undefined> {
-  const { tickMs, electionTicks } = replicas.settings;
-  const deadlineMs = nowMs(replicas) + lagLimits.answerElections * tickMs * electionTicks;
+  const deadlineMs = nowMs(replicas) + lagLimits.answerElections * replicas.settings.electionMs;
   const request = partitions.map(({ id }) => id);
   const limits = { deadlineMs, signal: undefined };
   try {

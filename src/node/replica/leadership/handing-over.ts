@@ -18,7 +18,6 @@ export async function handLeadershipOver(
   replicas: Replicas,
   partitions: readonly Partition[],
 ): Promise<void> {
-  const { tickMs, electionTicks } = replicas.settings;
   const led = (): Partition[] =>
     partitions.filter(
       (partition) =>
@@ -26,7 +25,7 @@ export async function handLeadershipOver(
         partition.raft.role === Role.leader &&
         isVoterReachable(replicas, partition),
     );
-  await until(replicas, 2 * tickMs * electionTicks, () => {
+  await until(replicas, 2 * replicas.settings.electionMs, () => {
     const rest = led();
     let transferCount = rest.filter(({ raft }) => raft.transferee !== undefined).length;
     for (const partition of rest) {

@@ -22,8 +22,8 @@ interface PromiseRequest {
 export const promiseMsMax = 2_000;
 
 /** The length of this node's promises. They end well before a silent leader is missed. */
-export function promiseMs({ settings: { tickMs, electionTicks } }: Replicas): number {
-  return Math.min(promiseMsMax, Math.floor((tickMs * electionTicks) / 2));
+export function promiseMs({ settings: { electionMs } }: Replicas): number {
+  return Math.min(promiseMsMax, Math.floor(electionMs / 2));
 }
 
 /** The response is the length of the promise in milliseconds; 0 refuses it. */

@@ -159,8 +159,7 @@ function askLeaseHolder(
 }
 
 function requestLimits(replicas: Replicas): WaitLimits {
-  const { tickMs, electionTicks } = replicas.settings;
-  return { deadlineMs: nowMs(replicas) + tickMs * electionTicks, signal: undefined };
+  return { deadlineMs: nowMs(replicas) + replicas.settings.electionMs, signal: undefined };
 }
 
 function countRequests({ rounds }: Reads): number {

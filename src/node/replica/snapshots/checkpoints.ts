@@ -106,7 +106,6 @@ function mayPropose(replicas: Replicas, partition: Partition): boolean {
 
 function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
   const { underWay } = replicas.checkpoints;
-  const { tickMs, electionTicks } = replicas.settings;
   const { entries, bytes } = partition.checkpoints;
   const partitionId = partition.id;
   const made = ({ index }: CommitResult): void => {
@@ -123,7 +122,7 @@ function proposeCheckpoint(replicas: Replicas, partition: Partition): void {
     const fields = { partitionId, reason: error.message };
     replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });
   };
-  const deadlineMs = nowMs(replicas) + outcomeElectionTimeoutsMax * tickMs * electionTicks;
+  const deadlineMs = nowMs(replicas) + outcomeElectionTimeoutsMax * replicas.settings.electionMs;
   const wait = new Wait(made, failed, { deadlineMs, signal: undefined });
   underWay.add(partition);
   partition.checkpoints.isProposed = true;

@@ -95,6 +95,5 @@ async function votersWith(
 }
 
 function limits(replicas: Replicas): WaitLimits {
-  const { tickMs, electionTicks } = replicas.settings;
-  return limitsOf(replicas, { timeoutMs: waitElections * tickMs * electionTicks });
+  return limitsOf(replicas, { timeoutMs: waitElections * replicas.settings.electionMs });
 }

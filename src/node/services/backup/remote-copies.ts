@@ -93,7 +93,7 @@ export async function holdThere(
 
 /** @returns the function that ends the loan */
 function keepRenewing(services: Services, peer: NodeId, request: LoanName): () => void {
-  const { clock, tickMs, electionTicks } = services.settings;
+  const { clock, electionMs } = services.settings;
   const tell = (topic: Topic<LoanName, void>): void => {
     callPeer(services.peers, peer, {
       topic,
@@ -103,7 +103,7 @@ function keepRenewing(services: Services, peer: NodeId, request: LoanName): () =
       services.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
     });
   };
-  const pauseMs = renewalRounds * electionTicks * tickMs;
+  const pauseMs = renewalRounds * electionMs;
   const renew = (): void => {
     if (services.node.state !== 'running') return;
     tell(renewTopic);
@@ -238,13 +238,11 @@ async function lend(
 }
 
 function renewedLoan(services: Services, peer: NodeId, name: LoanName): Loan {
-  const { clock, tickMs, electionTicks } = services.settings;
+  const { clock, electionMs } = services.settings;
   const loan = services.backups.loans.get(`${name.partitionId} ${peer}`);
   if (loan?.loanId !== name.loanId) throw notHeld(services, name);
   loan.expiry?.cancel();
-  loan.expiry = clock.setTimer(loanRounds * electionTicks * tickMs, () =>
-    endLoan(services, peer, name),
-  );
+  loan.expiry = clock.setTimer(loanRounds * electionMs, () => endLoan(services, peer, name));
   return loan;
 }
 

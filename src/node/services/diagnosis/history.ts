@@ -5,7 +5,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
 import { hasContact } from '../../peers/contact.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
-import { electionMsOf, nowMs } from '../../shared/context.ts';
+import { nowMs } from '../../shared/context.ts';
 import type { Services } from '../state/context.ts';
 import type { Awaited, Delay } from '../state/diagnosis.ts';
 import { thresholds } from './thresholds.ts';
@@ -17,7 +17,7 @@ export function tickHistory(services: Services, latenessMs: number): void {
   const totalMs = services.replicas.wal.blockedMs?.() ?? 0;
   const storeMs = Math.max(0, totalMs - history.storeBlockedMs);
   history.storeBlockedMs = totalMs;
-  if (latenessMs >= electionMsOf(services))
+  if (latenessMs >= services.settings.electionMs)
     history.blocked = {
       atMs: nowMs(services),
       forMs: latenessMs,
@@ -106,7 +106,7 @@ function delaysOf(
     const last = before?.get(awaited);
     delays ??= new Map();
     if (last !== undefined && index < last.targetIndex)
-      delays.set(awaited, { ...last, waitedMs: last.waitedMs + electionMsOf(services) });
+      delays.set(awaited, { ...last, waitedMs: last.waitedMs + services.settings.electionMs });
     else delays.set(awaited, { targetIndex, waitedMs: 0, formerMs: last?.waitedMs ?? 0 });
   };
   const { commitIndex, lastIndex } = raft.log;

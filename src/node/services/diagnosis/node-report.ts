@@ -10,7 +10,7 @@ import type {
   NodeReport,
   RangeChangeReport,
 } from '../../shared/api/diagnosis.ts';
-import { electionMsOf, nowMs } from '../../shared/context.ts';
+import { nowMs } from '../../shared/context.ts';
 import { metersJson } from '../../shared/telemetry/state.ts';
 import type { Services } from '../state/context.ts';
 import { errorReport } from './replica-report.ts';
@@ -33,7 +33,7 @@ export function nodeReport(services: Services): NodeReport {
     failure: services.node.failure && errorReport(services.node.failure),
     wallMs: settings.clock.wallMs(),
     uptimeMs: msSince(services, history.startedAtMs),
-    electionMs: electionMsOf(services),
+    electionMs: services.settings.electionMs,
     replicaCount: replicas.length,
     leaderCount: replicas.filter((each) => isLeading(services.replicas, each)).length,
     meters: metersJson(services.replicas),

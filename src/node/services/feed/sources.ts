@@ -51,7 +51,7 @@ const searchMsMax = 2_147_483_647;
 export async function nextPage(services: Services, cursor: Cursor): Promise<readonly Entry[]> {
   const { partitionId, nextIndex: fromIndex } = cursor;
   const { signal, deadlineMs } = limitsOf(services.replicas, cursor.options, searchMsMax);
-  const electionMs = services.settings.tickMs * services.settings.electionTicks;
+  const { electionMs } = services.settings;
   const request = { partitionId, fromIndex, waitMs: feedLimits.waitElections * electionMs };
   const patientUntilMs = nowMs(services) + request.waitMs;
   for (let attempt = 0; ; attempt++) {
@@ -96,11 +96,10 @@ function noteServed(services: Services, partitionId: PartitionId, entries: reado
 export async function isReached(services: Services, cursor: Cursor): Promise<boolean> {
   const { partitionId, nextIndex: fromIndex } = cursor;
   const limits = limitsOf(services.replicas, cursor.options, searchMsMax);
-  const { tickMs, electionTicks } = services.settings;
   const request = {
     partitionId,
     fromIndex,
-    waitMs: feedLimits.waitElections * tickMs * electionTicks,
+    waitMs: feedLimits.waitElections * services.settings.electionMs,
   };
   for (let attempt = 0; nowMs(services) < limits.deadlineMs; attempt++) {
     checkPartition(services, partitionId);

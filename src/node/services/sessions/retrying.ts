@@ -65,7 +65,7 @@ export async function insist(
 ): Promise<Answer> {
   const { to, mayForward, limits } = errand;
   const payload = ledgerPayload(request);
-  const electionMs = services.settings.tickMs * services.settings.electionTicks;
+  const { electionMs } = services.settings;
   let attemptMs = firstAttemptElectionTimeouts * electionMs;
   let wasUncertain = false;
   let handedOverMs: number | undefined;

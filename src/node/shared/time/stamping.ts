@@ -24,8 +24,7 @@ export function mayStamp(shared: Shared): boolean {
   const { start } = shared.time;
   if (start === undefined || start.hasStamped) return true;
   if (start.disputedMs !== undefined && !start.isCompared) {
-    const { tickMs, electionTicks } = shared.settings;
-    start.heldUntilMs ??= nowMs(shared) + holdElections * tickMs * electionTicks;
+    start.heldUntilMs ??= nowMs(shared) + holdElections * shared.settings.electionMs;
     if (nowMs(shared) < start.heldUntilMs) return false;
   }
   start.hasStamped = true;
