@@ -11,7 +11,7 @@ import { checkedRead } from './replica/calls/arguments.ts';
 import { queryThere } from './replica/calls/remote.ts';
 import { notOffered, queryHere, refused } from './replica/calls/requests.ts';
 import { defersToLeader } from './replica/lag/lagging.ts';
-import { noLeader } from './replica/proposals/errors.ts';
+import { noLeader } from './replica/leadership/errors.ts';
 import { routedVersion } from './replica/ranges/fence.ts';
 import { leaderNode, partitionOf } from './replica/replicas.ts';
 import type { Partition } from './replica/state/partition.ts';

@@ -3,7 +3,7 @@
 import type { KommanderError } from '../base/errors.ts';
 import type { Host } from './host.ts';
 import { failCalls } from './peers/calls.ts';
-import { failCallers } from './replica/loop/failure.ts';
+import { failCallers } from './replica/failure.ts';
 
 /**
  * Stops the node: its callers get an error, and it stops sending, so that other nodes take over.

@@ -20,22 +20,16 @@ import { setMembers } from './control/members/set-members.ts';
 import { hasLeft } from './control/roster/adoption.ts';
 import type { Host } from './host.ts';
 import { openHost } from './opening.ts';
-import {
-  checkedKey,
-  checkedOptions,
-  checkedRead,
-  checkedWrite,
-  checkOpen,
-  limitsOf,
-  type WriteArguments,
-} from './replica/calls/arguments.ts';
+import type { WriteArguments } from './replica/calls/arguments.ts';
+import { checkedKey, checkedRead, checkedWrite } from './replica/calls/arguments.ts';
 import { isServedHere, transferThere } from './replica/calls/remote.ts';
 import { checkServing, readHere, writeHere } from './replica/calls/requests.ts';
 import { submitLeaderWait, submitTransfer } from './replica/leadership/leadership.ts';
-import { membershipProposal } from './replica/leadership/membership.ts';
+import { membershipProposal } from './replica/membership/changes.ts';
 import { checkRoom } from './replica/memory/admission.ts';
+import { partitionMoved } from './replica/proposals/errors.ts';
 import { submitProposal } from './replica/proposals/proposals.ts';
-import { partitionMoved, routedVersion } from './replica/ranges/fence.ts';
+import { routedVersion } from './replica/ranges/fence.ts';
 import { isLeading, leaderNode, partitionOf } from './replica/replicas.ts';
 import { holdLog } from './replica/snapshots/retention.ts';
 import { deliveredIndex } from './replica/state/ledger.ts';
@@ -65,6 +59,7 @@ import type {
 } from './shared/api/node.ts';
 import type { NodeOptions } from './shared/api/options.ts';
 import { badArgument } from './shared/bad-argument.ts';
+import { checkedOptions, checkOpen, limitsOf } from './shared/call-options.ts';
 import { writeProbe } from './shared/telemetry/probes.ts';
 import { warnOfCheckpointOptions } from './shared/unknown-options.ts';
 import { type Wait, waited } from './shared/wait.ts';

@@ -34,7 +34,7 @@ import { ownReplicaId } from './peers/members.ts';
 import { Outbox } from './peers/outbox.ts';
 import { attachHost, enterCluster, newPresence, type Presence } from './presence.ts';
 import { restoreAll } from './replaying.ts';
-import { stopPartition } from './replica/loop/failure.ts';
+import { stopPartition } from './replica/failure.ts';
 import { runTurn } from './replica/loop/ready-loop.ts';
 import { measureMemory } from './replica/memory/measuring.ts';
 import { failUnsent } from './replica/proposals/forwarded.ts';

@@ -14,12 +14,13 @@ import type { Host } from './host.ts';
 import { expireCalls } from './peers/calls.ts';
 import { tickComparisons } from './replica/comparison/schedule.ts';
 import { tickSurveys } from './replica/lag/surveys.ts';
-import { checkVoters } from './replica/leadership/two-voters.ts';
 import { tickLedgers } from './replica/ledger/expiry.ts';
 import { sweepPartitions, tickPartitions } from './replica/loop/partition-ticks.ts';
 import { observeMassEvent, sumUpMassEvents } from './replica/mass-events.ts';
+import { checkVoters } from './replica/membership/two-voters.ts';
 import { tickMemory } from './replica/memory/measuring.ts';
 import { proposeDueCheckpoints } from './replica/snapshots/checkpoints.ts';
+import { askForSizes } from './replica/snapshots/quota.ts';
 import { tickSnapshotReceives } from './replica/snapshots/receiving.ts';
 import { compactBehindFollowers } from './replica/snapshots/retention.ts';
 import { tickSnapshotSends } from './replica/snapshots/sending.ts';
@@ -94,7 +95,7 @@ function tickAll(host: Host, stall: DiskStall, latenessMs: number): void {
   checkVoters(host.replicas);
   tickBalance(host.control, latenessMs);
   tickLedgers(host.replicas);
-  tickMemory(host.replicas);
+  if (tickMemory(host.replicas)) askForSizes(host.replicas);
   expireCalls(host.peers);
   retryWrite(host.replicas);
   if (host.node.state === 'running' || host.node.state === 'closing') {

@@ -6,7 +6,6 @@ import { decode } from '../base/codec.ts';
 import { harmless } from '../base/shown-json.ts';
 import { mapCommandCodec, type RangeStep, rangeStepCodec } from '../cluster/map-format.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
-import { type LedgerEntry, ledgerEntryCodec } from '../node/replica/ledger/entries.ts';
 import { baseDescriptor } from '../node/replica/snapshots/stored.ts';
 import { firstRangeState } from '../node/replica/state/ranges.ts';
 import {
@@ -15,6 +14,7 @@ import {
   storedMap,
   storedRoster,
 } from '../node/shared/formats/genesis-record.ts';
+import { type LedgerEntry, ledgerEntryCodec } from '../node/shared/formats/ledger-entries.ts';
 import {
   checkRestored,
   decodeMetadata,

@@ -30,7 +30,7 @@ import {
 import {
   decodeLeaderQuestion,
   encodeLeaderQuestion,
-} from '../../src/node/replica/leadership/members-answer.ts';
+} from '../../src/node/replica/membership/members-answer.ts';
 import {
   type BackupFrame,
   type BackupManifest,
@@ -273,7 +273,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'leader-question',
-    covers: ['node/replica/leadership/members-answer.ts#decodeLeaderQuestion'],
+    covers: ['node/replica/membership/members-answer.ts#decodeLeaderQuestion'],
     form: 'bytes',
     samples: [encodeLeaderQuestion({ settles: true, successor: 'b' })],
     decode: decodeLeaderQuestion,

@@ -1,14 +1,14 @@
 // The decoders of sessions and tickets.
 
 import { enter } from '../../src/node/replica/ledger/bookkeeping.ts';
+import { decodeLedger, encodeLedger } from '../../src/node/replica/ledger/ledger-format.ts';
+import { newLedger } from '../../src/node/replica/state/ledger.ts';
 import {
   decodeLedgerRequest,
   type LedgerRequest,
   ledgerPayload,
   noCommands,
-} from '../../src/node/replica/ledger/entries.ts';
-import { decodeLedger, encodeLedger } from '../../src/node/replica/ledger/ledger-format.ts';
-import { newLedger } from '../../src/node/replica/state/ledger.ts';
+} from '../../src/node/shared/formats/ledger-entries.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 const data = Uint8Array.of(1, 2, 3);
@@ -38,7 +38,7 @@ export const ledgerDecoders: readonly Decoder[] = [
   decoderOf({
     ...shared,
     name: 'ledger-request',
-    covers: ['node/replica/ledger/entries.ts#decodeLedgerRequest'],
+    covers: ['node/shared/formats/ledger-entries.ts#decodeLedgerRequest'],
     samples: requests.map((request) => ledgerPayload(request).data),
     decode: decodeLedgerRequest,
     encode: (request) => ledgerPayload(request).data,

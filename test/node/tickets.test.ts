@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { ledgerPayload } from '../../src/node/replica/ledger/entries.ts';
 import { ticketLimits } from '../../src/node/replica/ledger/judging.ts';
 import type { WriteOptions } from '../../src/node/shared/api/calls.ts';
+import { ledgerPayload } from '../../src/node/shared/formats/ledger-entries.ts';
 import { encodePayload } from '../../src/node/shared/formats/payload.ts';
 import { describeEntry } from '../../src/offline/inspection.ts';
 import { EntryKind, proposedEntry } from '../../src/raft/types.ts';

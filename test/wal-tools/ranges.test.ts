@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
 import { openNode } from '../../src/node/node.ts';
-import { storedData } from '../../src/node/replica/snapshots/stream.ts';
+import { storedData } from '../../src/node/shared/state-stream.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { KeyKind, partitionKey } from '../../src/wal/rocksdb/keys.ts';
 import { fileSnapshots, finishedFacts } from '../../src/wal/snapshots/snapshot-files.ts';

@@ -71,3 +71,8 @@ const retryElectionTimeouts = 10;
 export function retryAtMs(shared: Shared): number {
   return nowMs(shared) + retryElectionTimeouts * shared.settings.electionMs;
 }
+
+/** Whether the node has stopped or is past its last write. */
+export function isHostStopped(shared: Shared): boolean {
+  return shared.node.isDrained || shared.node.state === 'failed' || shared.node.state === 'closed';
+}

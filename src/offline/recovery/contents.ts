@@ -6,7 +6,6 @@ import { assert, must } from '../../base/assert.ts';
 import { decode, encode } from '../../base/codec.ts';
 import { rangeStepCodec } from '../../cluster/map-format.ts';
 import { encodeSystemState, type SystemState } from '../../cluster/system-state.ts';
-import { ledgerEntryCodec } from '../../node/replica/ledger/entries.ts';
 import {
   type GapTable,
   gapsOf,
@@ -15,6 +14,7 @@ import {
   originalIndex,
   withGap,
 } from '../../node/shared/formats/gaps.ts';
+import { ledgerEntryCodec } from '../../node/shared/formats/ledger-entries.ts';
 import {
   type DecodedPayload,
   decodePayload,

@@ -6,7 +6,6 @@ import type { Roster } from '../../cluster/roster.ts';
 import { decodeSystemState, type SystemState } from '../../cluster/system-state.ts';
 import { isBehind, nextStart, storedStarts } from '../../node/control/formation/starts.ts';
 import { findStarts } from '../../node/control/formation/untimed-starts.ts';
-import { storedData } from '../../node/replica/snapshots/stream.ts';
 import {
   type Admission,
   clusterIdOf,
@@ -23,6 +22,7 @@ import {
   type NamedSnapshot,
   partOf,
 } from '../../node/shared/formats/snapshot-descriptor.ts';
+import { storedData } from '../../node/shared/state-stream.ts';
 import { storedTime } from '../../node/shared/time/marks.ts';
 import { checksumAfter } from '../../ports/checksum.ts';
 import type { Timestamp } from '../../ports/clock.ts';

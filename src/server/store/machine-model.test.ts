@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Random, seededRandom } from '../../base/random.ts';
 import { hashEnd, keyRange } from '../../cluster/hash-ranges.ts';
-import { openStateStream } from '../../node/replica/snapshots/stream.ts';
+import { openStateStream } from '../../node/shared/state-stream.ts';
 import type { SnapshotData } from '../../ports/state-machine.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../testing/snapshot-bytes.ts';
 import { commandEntryType, encodeCommand, keyValueLimits } from './command.ts';

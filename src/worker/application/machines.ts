@@ -6,9 +6,9 @@ import { checkAccepted } from '../../node/calls.ts';
 import { applicationMachine } from '../../node/opening-partitions.ts';
 import { areFreeing } from '../../node/replica/memory/admission.ts';
 import { askedMax, usedBy } from '../../node/replica/memory/state-sizes.ts';
-import { joined } from '../../node/replica/snapshots/stream.ts';
 import type { EventHub } from '../../node/shared/events.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
+import { joined } from '../../node/shared/state-stream.ts';
 import type { MemoryNeeds } from '../../ports/memory-gauge.ts';
 import type {
   KeyRange,

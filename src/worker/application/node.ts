@@ -4,11 +4,8 @@
 import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf } from '../../cluster/partition-map.ts';
-import {
-  checkedKey,
-  checkedOptions,
-  type WriteArguments,
-} from '../../node/replica/calls/arguments.ts';
+import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
+import { checkedKey } from '../../node/replica/calls/arguments.ts';
 import {
   type Owner,
   typedPartition,
@@ -23,6 +20,7 @@ import type {
 } from '../../node/shared/api/node.ts';
 import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
+import { checkedOptions } from '../../node/shared/call-options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
 import type { Telemetry } from '../../node/shared/telemetry/state.ts';
 import { aborted } from '../../node/shared/wait.ts';

@@ -2,7 +2,8 @@
 // callbacks or streams, and the signals of all.
 
 import type { Host } from '../../node/host.ts';
-import { partitionMoved, routedVersion } from '../../node/replica/ranges/fence.ts';
+import { partitionMoved } from '../../node/replica/proposals/errors.ts';
+import { routedVersion } from '../../node/replica/ranges/fence.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
 import { deliveredIndex } from '../../node/replica/state/ledger.ts';
 import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';

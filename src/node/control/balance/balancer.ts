@@ -3,12 +3,12 @@
 import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import { type MapCommand, nextMap } from '../../../cluster/map-commands.ts';
 import type { Topic } from '../../peers/calls.ts';
-import { checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { BalanceMethods } from '../../shared/api/balance.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
 import { awaitFinished } from '../map/changing.ts';
 import { checkNoEarlierMember, commitMap, persistently, refreshMap } from '../map/committing.ts';
 import type { Call } from '../members/leader-calls.ts';

@@ -14,7 +14,7 @@ import type { Topic } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
 import { ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitTransfer } from '../../replica/leadership/leadership.ts';
-import { hasCaughtUp } from '../../replica/leadership/readmitting.ts';
+import { hasCaughtUp } from '../../replica/membership/readmitting.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { waited } from '../../shared/wait.ts';
 import { backgroundCall, type Found, roundTripLimits } from '../members/leader-calls.ts';

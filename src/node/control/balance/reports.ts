@@ -11,7 +11,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import { isJoint } from '../../../raft/membership.ts';
 import { priorityMax } from '../../../raft/state.ts';
 import { callPeer, type Topic } from '../../peers/calls.ts';
-import type { LeaderAnswer } from '../../replica/leadership/members-answer.ts';
+import type { LeaderAnswer } from '../../replica/membership/members-answer.ts';
 import { isLeading } from '../../replica/replicas.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { isDiskFull } from '../../replica/storage/queue.ts';

@@ -5,7 +5,7 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberCountMax, memberNamed, type Roster, withMember } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { features, releaseRefusal } from '../../peers/features.ts';
-import { membershipRefused } from '../../replica/leadership/membership.ts';
+import { membershipRefused } from '../../replica/membership/changes.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
 import { readmitCommand } from '../formation/admissions.ts';

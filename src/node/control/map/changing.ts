@@ -15,7 +15,7 @@ import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/par
 import type { PartitionId } from '../../../ports/wal.ts';
 import { nodesOf } from '../../peers/members.ts';
 import { backOff } from '../../peers/retry.ts';
-import { checkedKey, checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
+import { checkedKey } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type {
   PartitionChange,
@@ -24,6 +24,7 @@ import type {
   PartitionMethods,
 } from '../../shared/api/map.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';

@@ -12,7 +12,7 @@ import {
   encodeLeaderQuestion,
   type LeaderAnswer,
   type LeaderQuestion,
-} from '../../replica/leadership/members-answer.ts';
+} from '../../replica/membership/members-answer.ts';
 import { sendProposal } from '../../replica/proposals/proposals.ts';
 import { leaderNode } from '../../replica/replicas.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';

@@ -18,7 +18,7 @@ import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { membershipProposal } from '../../replica/leadership/membership.ts';
+import { membershipProposal } from '../../replica/membership/changes.ts';
 import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';

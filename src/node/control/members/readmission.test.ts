@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../../host.ts';
-import { hasCaughtUp } from '../../replica/leadership/readmitting.ts';
+import { hasCaughtUp } from '../../replica/membership/readmitting.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 
 test('a learner has not caught up before it has stored the present members', () => {

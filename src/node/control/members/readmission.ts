@@ -10,7 +10,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 import { releaseRefusal } from '../../peers/features.ts';
-import { formerReplicas } from '../../replica/leadership/readmission-step.ts';
+import { formerReplicas } from '../../replica/membership/readmission-step.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { ReadmissionResult } from '../../shared/api/node.ts';
 import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';

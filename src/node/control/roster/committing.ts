@@ -5,7 +5,7 @@ import type { KommanderError } from '../../../base/errors.ts';
 import { encodeRoster, lineageMax, type Roster } from '../../../cluster/roster.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import { holdRefusal, obstaclesOf, peerLacks } from '../../peers/features.ts';
-import { membershipRefused } from '../../replica/leadership/membership.ts';
+import { membershipRefused } from '../../replica/membership/changes.ts';
 import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';

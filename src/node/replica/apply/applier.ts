@@ -17,10 +17,11 @@ import { payloadType } from '../../shared/formats/payload.ts';
 import { descriptorOf, storedName } from '../../shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../shared/formats/system-types.ts';
 import { compareAtCheckpoint, noteChanged } from '../comparison/schedule.ts';
-import { settleMembershipWaits } from '../leadership/membership.ts';
-import { noteVotersChanged } from '../leadership/two-voters.ts';
-import { failCallersOfRemoved } from '../loop/failure.ts';
+import { failCallersOfRemoved } from '../failure.ts';
+import { settleMembershipWaits } from '../membership/changes.ts';
+import { noteVotersChanged } from '../membership/two-voters.ts';
 import { replayCountMax } from '../memory/fitting.ts';
+import { countBeforePause, runDuePause } from '../pauses.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
@@ -37,7 +38,6 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { markIfWorking, resumeApplying, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
-import { countBeforePause, runDuePause } from './pauses.ts';
 import { trimCache } from './tail-cache.ts';
 
 /** Queues the committed entries of a `Ready`. */

@@ -1,37 +1,28 @@
 // Checks what callers pass to the methods of a node. They may be written in JavaScript, so types are checked too.
 
-import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { KommanderError } from '../../../base/errors.ts';
 import { listOf } from '../../../base/plain-object.ts';
 import type { WriteOptions } from '../../shared/api/calls.ts';
-import type {
-  ProposalInput,
-  ReadOptions,
-  ReplicateOptions,
-  WaitOptions,
-} from '../../shared/api/node.ts';
+import type { ProposalInput, ReadOptions } from '../../shared/api/node.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
-import { nowMs } from '../../shared/context.ts';
+import {
+  checkedOptions,
+  checkOpen,
+  limitsOf,
+  noOptions,
+  retryingMs,
+} from '../../shared/call-options.ts';
+import { commandsMax } from '../../shared/formats/ledger-entries.ts';
 import { type OutgoingPayload, typeBytes, typeBytesMax } from '../../shared/formats/payload.ts';
 import { reservedPrefix } from '../../shared/formats/system-types.ts';
 import { checkOptionNames } from '../../shared/unknown-options.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
-import { commandsMax } from '../ledger/entries.ts';
 import { notEncoded } from '../proposals/errors.ts';
 import { copiedPayload } from '../proposals/staging.ts';
 import { checkFreshness, type Freshness } from '../reads/consistency.ts';
 import type { Replicas } from '../state/context.ts';
-import { checkedOnce, type Once } from './write-options.ts';
-
-/** A checked write. Its data is copied, so it can be submitted again. */
-export interface Write extends WaitLimits {
-  readonly payloads: readonly OutgoingPayload[];
-  readonly isBatch: boolean;
-  readonly mayForward: boolean;
-  readonly key: string | Uint8Array | undefined;
-  readonly once: Once | undefined;
-  readonly isFreeing: boolean;
-  trace: WaitLimits['trace'];
-}
+import type { Write } from '../state/proposals.ts';
+import { checkedOnce } from './write-options.ts';
 
 /** A type and data, or a list of entries; then the options. */
 export type WriteArguments = [
@@ -136,51 +127,6 @@ export function checkedRead(replicas: Replicas, given: ReadOptions | undefined):
 export function checkedKey(key: unknown, argument = 'key'): string | Uint8Array {
   if (typeof key === 'string' || key instanceof Uint8Array) return key;
   throw badArgument(argument, key);
-}
-
-/** @throws INVALID_ARGUMENT */
-export function limitsOf(
-  replicas: Replicas,
-  options: WaitOptions,
-  defaultMs: number = replicas.settings.proposalTimeoutMs,
-): WaitLimits {
-  const { timeoutMs = defaultMs, signal } = options;
-  const isTime = typeof timeoutMs === 'number' && timeoutMs >= 1 && timeoutMs <= 2_147_483_647;
-  if (!isTime) throw badArgument('timeoutMs', timeoutMs);
-  return { deadlineMs: nowMs(replicas) + timeoutMs, signal: signal ?? undefined };
-}
-
-/** The default time for all attempts of a request that may be repeated. */
-export function retryingMs({ settings }: Replicas): number {
-  return Math.min(6 * settings.proposalTimeoutMs, 2_147_483_647);
-}
-
-const noOptions = {};
-
-/**
- * Checks options from JavaScript callers. As in `fetch`, null means none. @throws INVALID_ARGUMENT
- */
-export function checkedOptions<Options extends ReplicateOptions>(
-  given: Options | null | undefined,
-): Partial<Options> {
-  if (given === undefined || given === null) return noOptions;
-  if (typeof given !== 'object') throw badArgument('options', given);
-  const { forward, signal } = given;
-  if (forward !== undefined && typeof forward !== 'boolean') throw badArgument('forward', forward);
-  const isSignal = typeof signal?.aborted === 'boolean' && 'addEventListener' in signal;
-  if (!isSignal && (signal ?? undefined) !== undefined) throw badArgument('signal', signal);
-  return given;
-}
-
-/** @throws NODE_CLOSED, or why the node has failed */
-export function checkOpen(replicas: Replicas): void {
-  if (replicas.node.failure !== undefined) throw withoutEffect(replicas.node.failure);
-  if (replicas.node.state === 'forming' || replicas.node.state === 'running') return;
-  throw new KommanderError('this node is closing or closed; the call had no effect', {
-    code: 'NODE_CLOSED',
-    details: { nodeId: replicas.settings.nodeId },
-    mayHaveCommitted: false,
-  });
 }
 
 function tooLarge(bytes: number, bytesMax: number): KommanderError {

@@ -2,18 +2,31 @@
 
 import { block, flag, optional, record, whole } from '../../../base/codec.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { checkOpen, limitsOf, restMs } from '../../shared/call-options.ts';
+import { decodeLedgerRequest, ledgerPayload } from '../../shared/formats/ledger-entries.ts';
 import { noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
-import { decodeLedgerRequest, ledgerPayload } from '../ledger/entries.ts';
 import { receiptCodec } from '../ledger/ledger-format.ts';
 import type { Attempt } from '../ledger/submitting.ts';
-import { askHere } from '../ledger/submitting.ts';
+import { submitAttempt } from '../ledger/submitting.ts';
 import { checkForwardedSizes } from '../proposals/forwarded.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
-import { limitsOf } from './arguments.ts';
-import { type Addressed, addressed, restMs } from './remote.ts';
+import type { Addressed } from './remote.ts';
+import { addressed } from './remote.ts';
+import { checkServing } from './requests.ts';
+
+export async function askHere(
+  replicas: Replicas,
+  partition: Partition,
+  attempt: Attempt,
+): Promise<Outcome> {
+  checkOpen(replicas);
+  checkServing(replicas, partition);
+  const { result } = await submitAttempt(replicas, partition, attempt);
+  return result as Outcome;
+}
 
 export async function askThere(
   replicas: Replicas,

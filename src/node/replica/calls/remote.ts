@@ -22,7 +22,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { earlierMember, peerLacks } from '../../peers/features.ts';
 import type { CommitResult } from '../../shared/api/calls.ts';
-import { nowMs } from '../../shared/context.ts';
+import { limitsOf, restMs } from '../../shared/call-options.ts';
 import {
   type PackedResult,
   packedResult,
@@ -30,15 +30,16 @@ import {
   unpackResults,
 } from '../../shared/formats/results.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
+import { isStaying } from '../appending/refusals.ts';
 import { cannotStore, defersToLeader, mayAskLeader, noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
-import { isStaying } from '../proposals/refusals.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
 import type { Freshness } from '../reads/consistency.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import { checkedRead, checkedWrite, limitsOf, type Write } from './arguments.ts';
+import type { Write } from '../state/proposals.ts';
+import { checkedRead, checkedWrite } from './arguments.ts';
 import { queryHere, type RoutedRead, writeHere } from './requests.ts';
 
 export interface Addressed {
@@ -243,7 +244,3 @@ export const transferTopic: Topic<RemoteTransfer, NodeId, Replicas> = {
       submitTransfer(replicas, ledPartition(replicas, partitionId), to, wait),
     ),
 };
-
-export function restMs(replicas: Replicas, { deadlineMs }: WaitLimits): number {
-  return Math.max(1, Math.floor(deadlineMs - nowMs(replicas)));
-}

@@ -10,9 +10,10 @@ import type { CommitResult, ReadResult } from '../../shared/api/node.ts';
 import { readProbe } from '../../shared/telemetry/probes.ts';
 import type { Probe } from '../../shared/telemetry/state.ts';
 import { Wait, waited } from '../../shared/wait.ts';
-import { noReplica, notLeader } from '../proposals/errors.ts';
+import { notLeader } from '../leadership/errors.ts';
+import { noReplica, partitionMoved } from '../proposals/errors.ts';
 import { submitProposal } from '../proposals/proposals.ts';
-import { isAtVersion, partitionMoved } from '../ranges/fence.ts';
+import { isAtVersion } from '../ranges/fence.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
 import { knownIndex } from '../reads/consistency.ts';
 import {
@@ -24,8 +25,9 @@ import {
 } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
+import type { Write } from '../state/proposals.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
-import type { Read, Write } from './arguments.ts';
+import type { Read } from './arguments.ts';
 
 export interface RoutedRead extends Read {
   readonly rangeVersion: number;

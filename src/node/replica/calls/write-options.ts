@@ -2,15 +2,8 @@
 
 import type { WriteOptions } from '../../shared/api/calls.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
-import { ticketMsMax } from '../ledger/entries.ts';
-
-/** How a write is made to take effect once. */
-export interface Once {
-  readonly idempotencyKey: string | undefined;
-  readonly sequence: number;
-  /** Undefined unless it opens a ticket. */
-  readonly ticketMs: number | undefined;
-}
+import { ticketMsMax } from '../../shared/formats/ledger-entries.ts';
+import type { Once } from '../state/proposals.ts';
 
 const keyBytesMax = 255;
 const defaultTicketMs = 60_000;

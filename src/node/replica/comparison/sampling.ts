@@ -5,19 +5,18 @@ import { block, flag, optional, record, text, variant, whole } from '../../../ba
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/calls.ts';
-import { nowMs } from '../../shared/context.ts';
-import { messageText } from '../../shared/wording.ts';
-import { addPause, cancelPause } from '../apply/pauses.ts';
-import { observeMassEvent } from '../mass-events.ts';
-import { stateBytesOf } from '../memory/state-sizes.ts';
-import { isHostStopped } from '../snapshots/snapshots.ts';
+import { isHostStopped, nowMs } from '../../shared/context.ts';
 import {
   appendAll,
   closeStateStream,
   openStateStream,
   StateStreamError,
   slicingSink,
-} from '../snapshots/stream.ts';
+} from '../../shared/state-stream.ts';
+import { messageText } from '../../shared/wording.ts';
+import { observeMassEvent } from '../mass-events.ts';
+import { stateBytesOf } from '../memory/state-sizes.ts';
+import { addPause, cancelPause } from '../pauses.ts';
 import type { Pause } from '../state/apply.ts';
 import { comparisonsOf, type Sample, type Sampling } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';

@@ -4,11 +4,11 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PeerCall } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
-import { noLeader } from '../proposals/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { hasReplica } from '../state/partition.ts';
+import { noLeader } from './errors.ts';
 
 /**
  * Calls the partition's leader, with a topic that others refuse with NOT_LEADER. Each peer is tried at most once.

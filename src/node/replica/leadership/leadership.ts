@@ -9,12 +9,12 @@ import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { Wait } from '../../shared/wait.ts';
 import { observeMassEvent } from '../mass-events.ts';
-import { noLeader } from '../proposals/errors.ts';
 import { isLeading, leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { heartbeatGapTicks } from '../ticks/pacing.ts';
 import { markDirty, sendMessage, watch } from '../turns.ts';
+import { noLeader } from './errors.ts';
 
 /**
  * After a disk failure, transfers the leadership of every partition that this node leads. Without that, the

@@ -3,16 +3,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MalformedBytesError } from '../../../base/bytes.ts';
-import { newApplying } from '../state/apply.ts';
-import { deliveredIndex, type Ledger, newLedger } from '../state/ledger.ts';
-import { absorb, decidedMax, enter, resultBytesMax } from './bookkeeping.ts';
 import {
   decodeLedgerRequest,
   type LedgerEntry,
   ledgerPayload,
   noCommands,
   ticketMsMax,
-} from './entries.ts';
+} from '../../shared/formats/ledger-entries.ts';
+import { newApplying } from '../state/apply.ts';
+import { deliveredIndex, type Ledger, newLedger } from '../state/ledger.ts';
+import { absorb, decidedMax, enter, resultBytesMax } from './bookkeeping.ts';
 import { decodeLedger, encodeLedger } from './ledger-format.ts';
 
 const commands = [{ type: 'p', data: Uint8Array.of(0xff) }];

@@ -5,6 +5,14 @@ import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { timestampAfter } from '../../../time/timestamp.ts';
 import {
+  bytesOfCommands,
+  type Decision,
+  type Expiry,
+  type LedgerEntry,
+  type LedgerRequest,
+  type WriteId,
+} from '../../shared/formats/ledger-entries.ts';
+import {
   countSession,
   type EntryPlace,
   keyPrefix,
@@ -12,14 +20,6 @@ import {
   newLedger,
   type Receipt,
 } from '../state/ledger.ts';
-import {
-  bytesOfCommands,
-  type Decision,
-  type Expiry,
-  type LedgerEntry,
-  type LedgerRequest,
-  type WriteId,
-} from './entries.ts';
 import { ticketName } from './ticket-names.ts';
 
 /** Decisions that a ledger remembers. To forget one early is safe: a ticket that is not open cannot be decided. */

@@ -2,15 +2,20 @@
 // monotonic clock, from when this replica had them: a wall clock that jumps, or a restart, never shortens it.
 
 import { isKommanderError } from '../../../base/errors.ts';
+import { limitsOf } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
-import { limitsOf } from '../calls/arguments.ts';
+import {
+  type Expiry,
+  type LedgerRequest,
+  ledgerPayload,
+  noCommands,
+} from '../../shared/formats/ledger-entries.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Ledger } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { isOverdue, sightingOf } from './deadlines.ts';
-import { type Expiry, type LedgerRequest, ledgerPayload, noCommands } from './entries.ts';
-import { askHere } from './submitting.ts';
+import { submitAttempt } from './submitting.ts';
 
 /** Ticks between two looks. */
 const reviewTicks = 4;
@@ -98,7 +103,7 @@ async function proposeExpiry(
   request: Expiry | LedgerRequest,
 ): Promise<void> {
   try {
-    await askHere(replicas, partition, {
+    await submitAttempt(replicas, partition, {
       request,
       payload: ledgerPayload(request),
       rangeVersion: partition.ranging.applied.version,

@@ -4,9 +4,9 @@
 import { crc32 } from 'node:zlib';
 import { encodeShared } from '../../../base/codec.ts';
 import { isAvailable } from '../../peers/features.ts';
+import { type Commands, commandsCodec, type WriteId } from '../../shared/formats/ledger-entries.ts';
 import type { Replicas } from '../state/context.ts';
 import { keyPrefix, ownerOf } from '../state/ledger.ts';
-import { type Commands, commandsCodec, type WriteId } from './entries.ts';
 import { jsonTail } from './json-tail.ts';
 
 type Content = Commands & { readonly kind: 'write' | 'prepare' };

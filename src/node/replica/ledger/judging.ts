@@ -1,10 +1,19 @@
 // The leader decides what a request becomes in the log: itself, or an entry without effect. It judges by the applied
 // ledger, so a request waits while the log may hold an entry about its session or ticket that is not applied yet.
 
+import {
+  bytesOfCommands,
+  type Expiry,
+  type LedgerEntry,
+  type LedgerRequest,
+  noCommands,
+  type WriteId,
+} from '../../shared/formats/ledger-entries.ts';
 import type { Replicas } from '../state/context.ts';
 import {
   clientPrefix,
   countSession,
+  hasReceipt,
   isInUse,
   keyPrefix,
   type Ledger,
@@ -13,14 +22,6 @@ import {
 } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { isOverdue } from './deadlines.ts';
-import {
-  bytesOfCommands,
-  type Expiry,
-  type LedgerEntry,
-  type LedgerRequest,
-  noCommands,
-  type WriteId,
-} from './entries.ts';
 import { checkSessionsAvailable } from './first-use.ts';
 import { tooManySessions, tooManyTickets } from './ledger-errors.ts';
 
@@ -78,15 +79,6 @@ export function judge(
   if (!ledger.writes.has(id.session)) checkSessionRoom(replicas, partition, id);
   if (request.kind === 'prepare') checkTicketRoom(partition, bytesOfCommands(request));
   return request;
-}
-
-/** Whether this write, or a later one of its session, has taken effect. */
-export function hasReceipt(
-  ledger: Ledger | undefined,
-  { session, sequence }: Pick<WriteId, 'session' | 'sequence'>,
-): boolean {
-  const last = ledger?.writes.get(session)?.id;
-  return last !== undefined && last.sequence >= sequence;
 }
 
 function judgeDecision(

@@ -12,6 +12,12 @@ import {
   versioned,
   whole,
 } from '../../../base/codec.ts';
+import {
+  commandsCodec,
+  commandsMax,
+  decisions,
+  writeIdCodec,
+} from '../../shared/formats/ledger-entries.ts';
 import { packedResult } from '../../shared/formats/results.ts';
 import {
   type EntryPlace,
@@ -21,7 +27,6 @@ import {
   type Ticket,
 } from '../state/ledger.ts';
 import { keep, receiptsOf } from './bookkeeping.ts';
-import { commandsCodec, commandsMax, decisions, writeIdCodec } from './entries.ts';
 
 /** The tickets follow it, and then the receipts, up to the end of the part. */
 interface Head extends Pick<Ledger, 'index' | 'horizon' | 'placeholders'> {

@@ -5,6 +5,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { Hashes } from '../../../cluster/hash-ranges.ts';
 import type { SnapshotData } from '../../../ports/state-machine.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
+import type { LedgerEntry } from '../../shared/formats/ledger-entries.ts';
 import { payloadTimestamp } from '../../shared/formats/payload.ts';
 import { packResult } from '../../shared/formats/results.ts';
 import {
@@ -12,15 +13,14 @@ import {
   partOf,
   type SnapshotDescriptor,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { storedData } from '../../shared/state-stream.ts';
 import { damagedBase, openStored } from '../snapshots/stored.ts';
-import { storedData } from '../snapshots/stream.ts';
 import type { Replicas } from '../state/context.ts';
 import { type EntryPlace, isInUse, type Ledger, type Outcome } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import { nextTurn } from '../turns.ts';
 import { absorb, enter, halfOf } from './bookkeeping.ts';
 import { sightingOf } from './deadlines.ts';
-import type { LedgerEntry } from './entries.ts';
 import { ledgerOf, releaseClaim } from './judging.ts';
 import { decodeLedger, encodeLedger } from './ledger-format.ts';
 

@@ -5,7 +5,7 @@ import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../ra
 import { nowMs } from '../../shared/context.ts';
 import { cannotStore, needsSurvey } from '../lag/lagging.ts';
 import { expireLeaderWaits, repeatHandOver } from '../leadership/leadership.ts';
-import { advanceReadmissions } from '../leadership/readmitting.ts';
+import { advanceReadmissions } from '../membership/readmitting.ts';
 import { timedOut } from '../proposals/errors.ts';
 import { expireProposals } from '../proposals/proposals.ts';
 import { awaitsPromise } from '../reads/promises.ts';

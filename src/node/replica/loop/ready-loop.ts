@@ -4,9 +4,9 @@
 
 import { hasReady, takeReady } from '../../../raft/raft.ts';
 import { Role } from '../../../raft/types.ts';
+import { drainProposals } from '../appending/appending.ts';
 import { enqueueApply, runApplier } from '../apply/applier.ts';
 import { noteSoftState } from '../leadership/leadership.ts';
-import { drainProposals } from '../proposals/appending.ts';
 import { rerouteQueue } from '../proposals/proposals.ts';
 import { askForReads, noteReadState } from '../reads/reads.ts';
 import { startSnapshotSend } from '../snapshots/sending.ts';

@@ -13,7 +13,6 @@ import { fullnessMarks, fullnessOf, usesOf } from '../../shared/memory/limits.ts
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Shortage } from '../state/memory.ts';
-import { askForSizes } from './quota.ts';
 import { askMachines, holdsState, stateTotals } from './state-sizes.ts';
 
 /** Election timeouts for which a notice holds. A full node may stand still for several while it collects garbage. */
@@ -38,8 +37,8 @@ export const shortageTopic: Topic<Notice | undefined, void, Replicas> = {
   answer: (replicas, notice, from) => noteShortage(replicas, from, notice),
 };
 
-/** Called at every tick. An idle node measures once per election timeout. */
-export function tickMemory(replicas: Replicas): void {
+/** Called at every tick. An idle node measures once per election timeout. @returns whether it has measured */
+export function tickMemory(replicas: Replicas): boolean {
   const { memory, settings } = replicas;
   const { tickCount } = replicas.node;
   for (const [nodeId, { heardAtTick }] of memory.shortages) {
@@ -50,9 +49,9 @@ export function tickMemory(replicas: Replicas): void {
   const isRound = tickCount % settings.electionTicks === 0;
   const isChanged =
     memory.appliedEntries !== replicas.meters.appliedEntries || memory.phase !== phaseOf(replicas);
-  if (!isRound && !isChanged) return;
+  if (!isRound && !isChanged) return false;
   measureMemory(replicas, isRound);
-  askForSizes(replicas);
+  return true;
 }
 
 function phaseOf({ memory: { status }, snapshots, comparisons }: Replicas): MemoryNeeds['phase'] {

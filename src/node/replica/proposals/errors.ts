@@ -2,35 +2,15 @@
 // them applies.
 
 import { KommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { nodesOf } from '../../peers/members.ts';
-import { formingReason } from '../../shared/forming-reason.ts';
+import { noLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';
 import { missedRemovalOf, type Partition } from '../state/partition.ts';
-
-export function notLeader(replicas: Replicas, partition: Partition): KommanderError {
-  const leader = leaderNode(replicas, partition);
-  return new KommanderError(
-    `this node does not lead partition ${partition.id}; ${leader === undefined ? 'no leader is known now' : `ask "${leader}"`}`,
-    { code: 'NOT_LEADER', details: { partitionId: partition.id, leader } },
-  );
-}
-
-/** @param advice what follows the reason; the default suits every call */
-export function noLeader(
-  replicas: Replicas,
-  partition: Partition,
-  advice = 'try again',
-): KommanderError {
-  const reason = formingReason(replicas) ?? `partition ${partition.id} has no known leader now`;
-  return new KommanderError(`${reason}; ${advice}`, {
-    code: 'NO_LEADER',
-    details: { partitionId: partition.id },
-  });
-}
 
 /** The same for a write. */
 export function unledWrite(replicas: Replicas, partition: Partition): KommanderError {
@@ -122,5 +102,12 @@ export function outcomeUnknown(partition: Partition, why: string): KommanderErro
   return new KommanderError(
     `the outcome of a write in partition ${partition.id} is unknown: ${why}; it may have committed`,
     { code: 'OUTCOME_UNKNOWN', details: { partitionId: partition.id } },
+  );
+}
+
+export function partitionMoved(partitionId: PartitionId): KommanderError {
+  return new KommanderError(
+    `partition ${partitionId} does not own these keys now, because of a split or merge; the call had no effect, ask partitionOf again or use route`,
+    { code: 'PARTITION_MOVED', details: { partitionId } },
   );
 }

@@ -8,21 +8,21 @@ import { decodeRoster } from '../../../cluster/roster.ts';
 import { decodeReadmission } from '../../../cluster/system-state.ts';
 import type { Frame, NodeId, ProposeItem, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { decodeLedgerRequest, type LedgerRequest } from '../../shared/formats/ledger-entries.ts';
 import {
   type OutgoingPayload,
   outgoingPayloadFrom,
   typeText,
 } from '../../shared/formats/payload.ts';
 import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
-import { answerMembers, decodeLeaderQuestion } from '../leadership/members-answer.ts';
-import { decodeLedgerRequest, type LedgerRequest } from '../ledger/entries.ts';
-import { partitionMoved } from '../ranges/fence.ts';
+import { notLeader } from '../leadership/errors.ts';
+import { answerMembers, decodeLeaderQuestion } from '../membership/members-answer.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
-import { diskFull, dropped, notLeader, outcomeUnknown } from './errors.ts';
+import { diskFull, dropped, outcomeUnknown, partitionMoved } from './errors.ts';
 import { answerRefusal } from './forwarding.ts';
 import { awaitApplied, refuse, release, submitProposal } from './proposals.ts';
 

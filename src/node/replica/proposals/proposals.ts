@@ -12,7 +12,7 @@ import type { CommitResult } from '../../shared/api/node.ts';
 import { nowMs } from '../../shared/context.ts';
 import { type OutgoingPayload, payloadTimestamp } from '../../shared/formats/payload.ts';
 import { defersToLeader } from '../lag/lagging.ts';
-import { partitionMoved } from '../ranges/fence.ts';
+import { notLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -24,8 +24,8 @@ import {
   diskFull,
   lost,
   neverTaken,
-  notLeader,
   outcomeUnknown,
+  partitionMoved,
   queueFull,
   timedOut,
 } from './errors.ts';

@@ -4,7 +4,6 @@
 
 import { must } from '../../../base/assert.ts';
 import { decode, encode } from '../../../base/codec.ts';
-import { KommanderError } from '../../../base/errors.ts';
 import { partitionBusy } from '../../../cluster/map-commands.ts';
 import { type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
 import { layOutRun } from '../../../ports/run.ts';
@@ -33,13 +32,6 @@ export function isAtVersion(
 ): boolean {
   if (isChanging || applied.isReleased) return false;
   return applied.version === version && applied.sealedFor === undefined;
-}
-
-export function partitionMoved(partitionId: PartitionId): KommanderError {
-  return new KommanderError(
-    `partition ${partitionId} does not own these keys now, because of a split or merge; the call had no effect, ask partitionOf again or use route`,
-    { code: 'PARTITION_MOVED', details: { partitionId } },
-  );
 }
 
 /** Whether the leader must apply more of its log before it knows the range. */

@@ -10,7 +10,7 @@ import { offerSnapshot } from '../../../raft/raft.ts';
 import type { AppendEntries, Entry } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer } from '../../peers/calls.ts';
-import { limitsOf } from '../calls/arguments.ts';
+import { limitsOf } from '../../shared/call-options.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';

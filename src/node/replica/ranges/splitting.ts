@@ -10,22 +10,22 @@ import { seedLog } from '../../../raft/raft.ts';
 import { type ConfState, type Entry, emptyConfState, type Snapshot } from '../../../raft/types.ts';
 import { isAvailable } from '../../peers/features.ts';
 import { backOff } from '../../peers/retry.ts';
-import { nowMs, retryAtMs } from '../../shared/context.ts';
+import { isHostStopped, nowMs, retryAtMs } from '../../shared/context.ts';
 import {
   borrowedPart,
   encodeDescriptor,
   isBorrowed,
   type SnapshotDescriptor,
 } from '../../shared/formats/snapshot-descriptor.ts';
-import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
-import { isHostStopped, takePostponedSnapshot } from '../snapshots/snapshots.ts';
-import { isStoreFailure, sweepSnapshots } from '../snapshots/stored.ts';
 import {
   closeStateStream,
   openStateStream,
   type StateStream,
   StateStreamError,
-} from '../snapshots/stream.ts';
+} from '../../shared/state-stream.ts';
+import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
+import { takePostponedSnapshot } from '../snapshots/snapshots.ts';
+import { isStoreFailure, sweepSnapshots } from '../snapshots/stored.ts';
 import { type WrittenSnapshot, writeState } from '../snapshots/writing.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';

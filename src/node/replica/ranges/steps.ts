@@ -4,11 +4,11 @@
 import { must } from '../../../base/assert.ts';
 import type { RangeStep } from '../../../cluster/map-format.ts';
 import type { Entry } from '../../../raft/types.ts';
+import { isHostStopped } from '../../shared/context.ts';
 import { originalEntry } from '../../shared/formats/gaps.ts';
 import { moveOf } from '../feed/moves.ts';
 import { ledgerAfterSplit } from '../ledger/replica.ts';
 import { settleApplied } from '../proposals/proposals.ts';
-import { isHostStopped } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueCommit } from '../storage/queue.ts';

@@ -6,12 +6,12 @@ import { type Consistency, consistencies } from '../../../ports/calls.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { nowMs } from '../../shared/context.ts';
+import { ageMs } from '../../shared/time/moments.ts';
 import { Wait } from '../../shared/wait.ts';
 import { readFloor } from '../lag/lagging.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { tryLease } from './lease.ts';
-import { ageMs } from './moments.ts';
 import { hasRoom, submitRead } from './reads.ts';
 
 /** How recent the state must be. */

@@ -9,10 +9,10 @@ import { hasCommittedInTerm } from '../../../raft/read-index.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
 import { nowMs } from '../../shared/context.ts';
+import { ageMs, momentOf } from '../../shared/time/moments.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Lease } from '../state/reads.ts';
-import { ageMs, momentOf } from './moments.ts';
 import { promiseMs, promiseMsMax, promiseTopic } from './promises.ts';
 
 /** The voters are asked at most so often within one lease, so that one lost request does not interrupt it. */

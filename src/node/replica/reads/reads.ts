@@ -13,10 +13,11 @@ import { callPeer } from '../../peers/calls.ts';
 import { peerHas } from '../../peers/features.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
 import { nowMs } from '../../shared/context.ts';
+import { momentOf } from '../../shared/time/moments.ts';
 import { type Wait, type WaitLimits, Waits, waited } from '../../shared/wait.ts';
 import { defersToLeader } from '../lag/lagging.ts';
+import { noLeader, notLeader } from '../leadership/errors.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
-import { noLeader, notLeader } from '../proposals/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { deliveredIndex } from '../state/ledger.ts';
@@ -25,7 +26,6 @@ import type { ReadRound, Reads } from '../state/reads.ts';
 import { releaseNotices } from '../ticks/pacing.ts';
 import { guard, markDirty, watch } from '../turns.ts';
 import { tryLease } from './lease.ts';
-import { momentOf } from './moments.ts';
 
 /**
  * Unanswered read-index requests of one partition. Further reads wait and share the next request.

@@ -1,9 +1,8 @@
 // Reads the pieces of a snapshot for sending, into reusable buffers.
 
 import { readMarginBytes, type SnapshotReader } from '../../../ports/snapshot-store.ts';
+import { pieceBytesMax } from '../../shared/state-stream.ts';
 
-/** Size of one piece in bytes. */
-export const pieceBytesMax = 262_144;
 /** Bytes sent to one peer and not yet acknowledged. */
 export const peerWindowBytes = 1_048_576;
 /** Buffers kept for reuse: as many as one peer's window can hold. */

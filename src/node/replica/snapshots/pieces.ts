@@ -1,10 +1,6 @@
 // What sending a stored snapshot needs on either node, the leader (`snapshot-sending.ts`) or a member that sends on
 // its behalf (`snapshot-serving.ts`): the rate limit, the piece message, and the handling of unreadable snapshots.
 
-import { nowMs } from '../../shared/context.ts';
-import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
-import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
-import type { Replicas } from '../state/context.ts';
 import { crc32 } from 'node:zlib';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { SnapshotReader } from '../../../ports/snapshot-store.ts';
@@ -15,8 +11,14 @@ import {
   type SnapshotIdentity,
   type SnapshotPieceItem,
 } from '../../../ports/transport.ts';
+import { nowMs } from '../../shared/context.ts';
+import type { NamedSnapshot } from '../../shared/formats/snapshot-descriptor.ts';
+import { storedName } from '../../shared/formats/snapshot-descriptor.ts';
+import { pieceBytesMax } from '../../shared/state-stream.ts';
+import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { giveBack, pieceBytesMax, type ReadPiece } from './piece-buffers.ts';
+import type { ReadPiece } from './piece-buffers.ts';
+import { giveBack } from './piece-buffers.ts';
 import { discarded, isStoreFailure } from './stored.ts';
 
 /**

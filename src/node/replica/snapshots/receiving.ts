@@ -14,7 +14,7 @@ import type {
 import { Lane, type NodeId, type SnapshotPieceItem } from '../../../ports/transport.ts';
 import { refuseSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
-import { nowMs, retryAtMs } from '../../shared/context.ts';
+import { isHostStopped, nowMs, retryAtMs } from '../../shared/context.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
@@ -22,15 +22,15 @@ import {
   receivedPlace,
   type SnapshotDescriptor,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { pieceBytesMax } from '../../shared/state-stream.ts';
 import { mergeTimestamp } from '../../shared/time/stamping.ts';
 import { isLending } from '../ranges/loans.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
-import { peerWindowBytes, pieceBytesMax } from './piece-buffers.ts';
+import { peerWindowBytes } from './piece-buffers.ts';
 import { isSame, transmit } from './pieces.ts';
-import { isHostStopped } from './snapshots.ts';
 import { discarded, isNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
 
 /** Size limit of a snapshot that a node accepts. */

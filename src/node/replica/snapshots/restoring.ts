@@ -13,6 +13,7 @@ import {
   type SnapshotDescriptor,
   storedName,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { storedData } from '../../shared/state-stream.ts';
 import { restoreLedger } from '../ledger/replica.ts';
 import { restorePacing } from '../memory/fitting.ts';
 import { emptyMachine } from '../ranges/range-machine.ts';
@@ -21,7 +22,6 @@ import type { Partition } from '../state/partition.ts';
 import { durableIndexOf } from './bases.ts';
 import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
-import { storedData } from './stream.ts';
 
 /**
  * Queues a snapshot from the leader, which has replaced the log, for the state machine, behind everything that is

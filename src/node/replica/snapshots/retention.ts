@@ -3,7 +3,7 @@
 // lacks. The leader writes the index that all members have stored into the checkpoint entry, and every replica
 // respects it.
 
-import { assert, must } from '../../../base/assert.ts';
+import { must } from '../../../base/assert.ts';
 import { ByteReader } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -11,8 +11,7 @@ import { compactLog } from '../../../raft/raft.ts';
 import { type Entry, type LogIndex, Role } from '../../../raft/types.ts';
 import type { LogHold, LogKeeper } from '../../shared/api/node.ts';
 import { originalIndex } from '../../shared/formats/gaps.ts';
-import { encodeNumber } from '../../shared/formats/meta.ts';
-import { decodePayload, OutgoingPayload } from '../../shared/formats/payload.ts';
+import { decodePayload } from '../../shared/formats/payload.ts';
 import { isFarAhead, otherHistory, storedFrom } from '../feed/positions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -49,18 +48,6 @@ function trailingBytesIndex(replicas: Replicas, { retention }: Partition): LogIn
   const isLight = ({ bytes }: Mark): boolean =>
     appliedBytes - bytes <= replicas.settings.trailingBytes;
   return (marks.find(isLight) ?? must(marks.at(-1), 'there is always one mark')).index;
-}
-
-/**
- * Builds the leader's checkpoint entry, which carries the index that every member is known to have stored.
- */
-export function stampedCheckpoint({ raft }: Partition, type: Uint8Array): OutgoingPayload {
-  assert(raft.role === Role.leader, 'only a leader knows what its peers have stored');
-  let storedIndex = raft.log.lastIndex;
-  for (const { matchIndex } of raft.progress.values()) {
-    storedIndex = Math.min(storedIndex, matchIndex);
-  }
-  return new OutgoingPayload(type, encodeNumber(storedIndex));
 }
 
 /**

@@ -14,11 +14,12 @@ import {
 import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { pieceBytesMax } from '../../shared/state-stream.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotSend } from '../state/transfers.ts';
 import { guard, markDirty } from '../turns.ts';
-import { peerWindowBytes, pieceBytesMax, readPiece } from './piece-buffers.ts';
+import { peerWindowBytes, readPiece } from './piece-buffers.ts';
 import {
   closeReader,
   isSame,

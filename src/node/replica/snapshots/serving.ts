@@ -5,10 +5,11 @@
 
 import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports/transport.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
+import { pieceBytesMax } from '../../shared/state-stream.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotServe } from '../state/transfers.ts';
-import { peerWindowBytes, pieceBytesMax, readPiece } from './piece-buffers.ts';
+import { peerWindowBytes, readPiece } from './piece-buffers.ts';
 import {
   closeReader,
   isSame,

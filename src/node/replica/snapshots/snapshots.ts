@@ -9,13 +9,19 @@ import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { LogBase } from '../../../ports/wal.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { ConfState, LogIndex, Snapshot, Term } from '../../../raft/types.ts';
-import { nowMs, retryAtMs } from '../../shared/context.ts';
+import { isHostStopped, nowMs, retryAtMs } from '../../shared/context.ts';
 import {
   encodeDescriptor,
   ownName,
   type SnapshotDescriptor,
   storedName,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import {
+  closeStateStream,
+  openStateStream,
+  type StateStream,
+  StateStreamError,
+} from '../../shared/state-stream.ts';
 import { ledgerBytes } from '../ledger/replica.ts';
 import { isLending } from '../ranges/loans.ts';
 import type { Replicas } from '../state/context.ts';
@@ -25,7 +31,6 @@ import { enqueueBase } from '../storage/queue.ts';
 import { markDirty } from '../turns.ts';
 import { allowCompaction } from './retention.ts';
 import { holdSnapshot, isStoreFailure, sweepSnapshots } from './stored.ts';
-import { closeStateStream, openStateStream, type StateStream, StateStreamError } from './stream.ts';
 import { leaveSlot, type SnapshotSource, takeSlot, writeState } from './writing.ts';
 
 /** The log position of a snapshot, and what else describes the state there. */
@@ -213,13 +218,6 @@ async function write(
   if (written === undefined) return undefined;
   partition.snapshots.names.add(name);
   return encodeDescriptor({ ...written, ...place.descriptor });
-}
-
-/** Whether the node has stopped or is past its last write. */
-export function isHostStopped(replicas: Replicas): boolean {
-  return (
-    replicas.node.isDrained || replicas.node.state === 'failed' || replicas.node.state === 'closed'
-  );
 }
 
 /** Makes a stored snapshot the log's base, and the one that peers get. */

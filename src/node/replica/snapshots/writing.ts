@@ -6,10 +6,10 @@ import {
   type NamedSnapshot,
   type SnapshotPart,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { appendAll, type StateStream, slicingSink } from '../../shared/state-stream.ts';
 import type { Replicas } from '../state/context.ts';
 import { nextTurn, takingTurns } from '../turns.ts';
 import { discarded } from './stored.ts';
-import { appendAll, type StateStream, slicingSink } from './stream.ts';
 
 /** Snapshots that a node writes at a time; each has an open file and a buffer in memory. */
 const writesMax = 4;

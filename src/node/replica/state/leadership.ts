@@ -1,9 +1,6 @@
-// The state that a partition keeps for its leader and its members.
+// The state that a partition keeps for its leader.
 
-import { LazyMap } from '../../../base/lazy-collections.ts';
-import type { MembershipResult } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { LogIndex, Term } from '../../../raft/types.ts';
 import { Waits } from '../../shared/wait.ts';
 
 export interface Leadership {
@@ -15,47 +12,6 @@ export interface Leadership {
   found: NodeId | undefined;
 }
 
-/** What the leader has told a replica that will never get the entry of its removal. */
-export interface MissedRemoval {
-  readonly members: readonly NodeId[];
-  /** The end of the replica's log at that time. Only a member gets entries, so a log that ends elsewhere was added again. */
-  readonly lastIndex: LogIndex;
-  readonly lastTerm: Term;
-}
-
-/** When the node next looks for partitions with two voters. */
-export interface VoterCheck {
-  /** Undefined: no members have changed since the last time. */
-  dueTick: number | undefined;
-  hasWarned: boolean;
-}
-
-export interface Membership {
-  missedRemoval: MissedRemoval | undefined;
-  /**
-   * Callers whose change was applied at this position, and whose group must still leave the joint configuration.
-   */
-  readonly waits: Waits<MembershipResult, { readonly index: LogIndex; readonly term: Term }>;
-  /** The commit index at the last check for readmissions; undefined on followers. */
-  readmissionCommitIndex: LogIndex | undefined;
-  /** The empty entry that this leader has appended to learn when a quorum knows the members at `confIndex`. */
-  settling:
-    | { readonly term: Term; readonly confIndex: LogIndex; readonly index: LogIndex }
-    | undefined;
-  /** How often in a row each peer denied what it had acknowledged to this leader, and when last. */
-  readonly denials: LazyMap<NodeId, { readonly count: number; readonly tick: number }>;
-}
-
 export function newLeadership(): Leadership {
   return { waits: new Waits(), reported: undefined, found: undefined };
-}
-
-export function newMembership(): Membership {
-  return {
-    waits: new Waits(),
-    missedRemoval: undefined,
-    readmissionCommitIndex: undefined,
-    settling: undefined,
-    denials: new LazyMap(),
-  };
 }

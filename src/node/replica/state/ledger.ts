@@ -6,8 +6,13 @@ import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
+import type {
+  Commands,
+  Decision,
+  TicketTerms,
+  WriteId,
+} from '../../shared/formats/ledger-entries.ts';
 import type { PackedResult } from '../../shared/formats/results.ts';
-import type { Commands, Decision, TicketTerms, WriteId } from '../ledger/entries.ts';
 import type { Applying } from './apply.ts';
 
 /** Where an entry stands. After a split or merge, this may be the log of another partition. */
@@ -168,4 +173,13 @@ export function newLedgerWork(): LedgerWork {
     sessionCount: 0,
     sightings: new WeakMap(),
   };
+}
+
+/** Whether this write, or a later one of its session, has taken effect. */
+export function hasReceipt(
+  ledger: Ledger | undefined,
+  { session, sequence }: Pick<WriteId, 'session' | 'sequence'>,
+): boolean {
+  const last = ledger?.writes.get(session)?.id;
+  return last !== undefined && last.sequence >= sequence;
 }

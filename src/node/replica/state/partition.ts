@@ -25,15 +25,12 @@ import type { NodeSettings } from '../../shared/options.ts';
 import { type Applying, newApplying } from './apply.ts';
 import type { Feeding } from './feed.ts';
 import { type Lag, newLag } from './lag.ts';
-import {
-  type Leadership,
-  type Membership,
-  type MissedRemoval,
-  newLeadership,
-  newMembership,
-} from './leadership.ts';
+import type { Leadership } from './leadership.ts';
+import { newLeadership } from './leadership.ts';
 import type { Ledger } from './ledger.ts';
 import type { LogPages } from './log-pages.ts';
+import type { Membership, MissedRemoval } from './membership.ts';
+import { newMembership } from './membership.ts';
 import type { Pace } from './pacing.ts';
 import { newProposals, type Proposals } from './proposals.ts';
 import { newQuiet, type Quiet } from './quiet.ts';

@@ -11,12 +11,10 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { persistently } from '../../control/map/committing.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
 import { restoreApplied } from '../../replica/apply/applier.ts';
-import { addPause, cancelPause } from '../../replica/apply/pauses.ts';
-import { checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
-import { restMs } from '../../replica/calls/remote.ts';
 import { checkServing, notOffered } from '../../replica/calls/requests.ts';
 import { replicaNodes } from '../../replica/comparison/verdicts.ts';
 import { handLeadershipOver } from '../../replica/leadership/handing-over.ts';
+import { addPause, cancelPause } from '../../replica/pauses.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { isLending } from '../../replica/ranges/loans.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
@@ -29,6 +27,7 @@ import { enqueueCommit } from '../../replica/storage/queue.ts';
 import type { CommitResult } from '../../shared/api/calls.ts';
 import type { Comparison, RebuildOptions } from '../../shared/api/comparison.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { checkedOptions, checkOpen, limitsOf, restMs } from '../../shared/call-options.ts';
 import {
   encodeDescriptor,
   rebuiltName,

@@ -4,8 +4,6 @@ import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { persistently } from '../../control/map/committing.ts';
 import { isUnknownCall } from '../../peers/calls.ts';
-import { checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
-import { restMs } from '../../replica/calls/remote.ts';
 import {
   compareTopic,
   earlierRelease,
@@ -17,6 +15,7 @@ import { callLeader } from '../../replica/leadership/leader-calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import type { Comparison, Verification } from '../../shared/api/comparison.ts';
+import { checkedOptions, checkOpen, limitsOf, restMs } from '../../shared/call-options.ts';
 import type { Services } from '../state/context.ts';
 
 /** Partitions that are compared at a time. */

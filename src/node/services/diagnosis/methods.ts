@@ -5,7 +5,7 @@ import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shownMember } from '../../control/roster/adoption.ts';
 import { readPeerClocks } from '../../control/time/peer-clocks.ts';
-import { checkedKey, checkOpen } from '../../replica/calls/arguments.ts';
+import { checkedKey } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type {
   DiagnosisMethods,
@@ -16,6 +16,7 @@ import type {
   ReplicaReport,
 } from '../../shared/api/diagnosis.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { checkOpen } from '../../shared/call-options.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
 import type { Services } from '../state/context.ts';
 import { explainPartition } from './answers.ts';

@@ -6,7 +6,6 @@ import { isRetired } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { backOff } from '../../peers/retry.ts';
-import { checkedOptions, checkOpen } from '../../replica/calls/arguments.ts';
 import { keysMoved, moveOf } from '../../replica/feed/moves.ts';
 import {
   aheadEntriesMax,
@@ -14,11 +13,12 @@ import {
   otherHistory,
   storedFrom,
 } from '../../replica/feed/positions.ts';
-import { applicationEntries } from '../../replica/ledger/entries.ts';
 import { stepIn } from '../../replica/ranges/fence.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../shared/api/feed.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
+import { checkedOptions, checkOpen } from '../../shared/call-options.ts';
 import { gapsOf, originalEntry, originalIndex } from '../../shared/formats/gaps.ts';
+import { applicationEntries } from '../../shared/formats/ledger-entries.ts';
 import { aborted } from '../../shared/wait.ts';
 import type { Services } from '../state/context.ts';
 import { type Cursor, checkPartition, isReached, nextPage } from './sources.ts';

@@ -9,7 +9,6 @@ import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { obstaclesOf, peerHas } from '../../peers/features.ts';
 import { backOff } from '../../peers/retry.ts';
-import { checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
 import {
   feedLimits,
   type PageAnswer,
@@ -26,6 +25,7 @@ import { lowestHold } from '../../replica/snapshots/retention.ts';
 import { isLagging } from '../../replica/state/lag.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
+import { checkOpen, limitsOf } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
 import { gapsOf, originalIndex } from '../../shared/formats/gaps.ts';
 import { formingReason } from '../../shared/forming-reason.ts';

@@ -1,6 +1,12 @@
 // Writes and reads by key. Every attempt looks up the owner anew, and goes to this node's replica or, without one, to the
 // leader.
 
+import { isKommanderError } from '../../../base/errors.ts';
+import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { persistently } from '../../control/map/committing.ts';
+import type { WriteArguments } from '../../replica/calls/arguments.ts';
+import { checkedKey, checkedRead, checkedWrite } from '../../replica/calls/arguments.ts';
 import {
   isReadHere,
   isServedHere,
@@ -10,22 +16,12 @@ import {
 } from '../../replica/calls/remote.ts';
 import type { RoutedRead } from '../../replica/calls/requests.ts';
 import { queryHere, readAndUse, routedRead, writeHere } from '../../replica/calls/requests.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import { persistently } from '../../control/map/committing.ts';
-import {
-  checkedKey,
-  checkedRead,
-  checkedWrite,
-  type Write,
-  type WriteArguments,
-} from '../../replica/calls/arguments.ts';
 import { checkRoom } from '../../replica/memory/admission.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { Replicas } from '../../replica/state/context.ts';
 import type { Partition } from '../../replica/state/partition.ts';
+import type { Write } from '../../replica/state/proposals.ts';
 import type { ReadOptions } from '../../shared/api/calls.ts';
 import type { Route, RoutedAnswer, RoutedCommit } from '../../shared/api/routing.ts';
 import { badArgument } from '../../shared/bad-argument.ts';

@@ -14,7 +14,7 @@ import {
 } from '../../../typed/machine.ts';
 import { resultOf } from '../../../typed/outcome.ts';
 import { TableReader } from '../../../typed/table-reader.ts';
-import { partitionMoved } from '../../replica/ranges/fence.ts';
+import { partitionMoved } from '../../replica/proposals/errors.ts';
 import type { CommitResult, ReadOptions, WriteOptions } from '../../shared/api/calls.ts';
 import type { KommanderNode } from '../../shared/api/node.ts';
 import type { Route } from '../../shared/api/routing.ts';

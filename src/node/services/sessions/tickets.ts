@@ -5,16 +5,11 @@ import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { persistently } from '../../control/map/committing.ts';
 import type { Topic } from '../../peers/calls.ts';
-import {
-  checkedOptions,
-  checkedRead,
-  limitsOf,
-  retryingMs,
-} from '../../replica/calls/arguments.ts';
-import { type Addressed, addressed, isReadHere, restMs } from '../../replica/calls/remote.ts';
+import { checkedRead } from '../../replica/calls/arguments.ts';
+import type { Addressed } from '../../replica/calls/remote.ts';
+import { addressed, isReadHere } from '../../replica/calls/remote.ts';
 import { readAndUse } from '../../replica/calls/requests.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
-import { noCommands } from '../../replica/ledger/entries.ts';
 import { ticketDecided, unknownTicket } from '../../replica/ledger/ledger-errors.ts';
 import { tableSizeMax } from '../../replica/ledger/ledger-format.ts';
 import { homeOfTicket } from '../../replica/ledger/ticket-names.ts';
@@ -24,6 +19,8 @@ import type { Receipt } from '../../replica/state/ledger.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import type { OpenTicket, TicketMethods } from '../../shared/api/tickets.ts';
+import { checkedOptions, limitsOf, restMs, retryingMs } from '../../shared/call-options.ts';
+import { noCommands } from '../../shared/formats/ledger-entries.ts';
 import { checkOptionNames } from '../../shared/unknown-options.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import type { Services } from '../state/context.ts';

@@ -17,7 +17,6 @@ import {
   peerLacks,
   usedFeatures,
 } from '../../peers/features.ts';
-import { checkedOptions, checkOpen, limitsOf } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import type {
@@ -27,6 +26,7 @@ import type {
   UpgradeStatus,
   WayBack,
 } from '../../shared/api/upgrade.ts';
+import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import type { Services } from '../state/context.ts';

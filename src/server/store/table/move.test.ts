@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../../base/random.ts';
 import { hashEnd, keyRange } from '../../../cluster/hash-ranges.ts';
-import { openStateStream } from '../../../node/replica/snapshots/stream.ts';
+import { openStateStream } from '../../../node/shared/state-stream.ts';
 import { bytesOfSnapshot } from '../../../testing/snapshot-bytes.ts';
 import { commandEntryType, encodeCommand } from '../command.ts';
 import { KeyValueMachine } from '../machine.ts';

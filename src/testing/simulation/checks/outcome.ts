@@ -2,7 +2,7 @@
 // and that a healed cluster comes to rest: one leader per partition, equal replicas, new writes (liveness).
 
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
-import { applicationEntries, ledgerEntryIn } from '../../../node/replica/ledger/entries.ts';
+import { applicationEntries, ledgerEntryIn } from '../../../node/shared/formats/ledger-entries.ts';
 import { replayCrashReport } from '../../../offline/replay.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

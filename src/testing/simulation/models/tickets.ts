@@ -3,9 +3,9 @@
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { type Decision, ticketMsMax } from '../../../node/replica/ledger/entries.ts';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { OpenTicket } from '../../../node/shared/api/tickets.ts';
+import { type Decision, ticketMsMax } from '../../../node/shared/formats/ledger-entries.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import { oneOf } from '../plan/options.ts';

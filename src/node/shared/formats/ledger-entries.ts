@@ -17,13 +17,8 @@ import {
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { CommittedEntry, ProposalInput } from '../../../ports/state-machine.ts';
 import { type Entry, EntryKind, type LogIndex } from '../../../raft/types.ts';
-import {
-  decodePayload,
-  OutgoingPayload,
-  payloadTimestamp,
-  typeText,
-} from '../../shared/formats/payload.ts';
-import { isSystemType, reservedPrefix, systemTypes } from '../../shared/formats/system-types.ts';
+import { decodePayload, OutgoingPayload, payloadTimestamp, typeText } from './payload.ts';
+import { isSystemType, reservedPrefix, systemTypes } from './system-types.ts';
 
 /** Commands in one entry. */
 export const commandsMax = 16_384;

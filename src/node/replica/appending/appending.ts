@@ -1,29 +1,36 @@
 // Moves queued proposals into the leader's log. They stay in the queue until the core has taken them, so that each caller gets
 // exactly one answer even if the core throws.
 
+import { assert } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { entryOverheadBytes } from '../../../raft/log.ts';
 import { hasRoomFor, propose } from '../../../raft/raft.ts';
 import type { ProposeOutcome } from '../../../raft/replication.ts';
 import { Role } from '../../../raft/types.ts';
+import { effectsOf, type LedgerEntry, ledgerPayload } from '../../shared/formats/ledger-entries.ts';
+import { encodeNumber } from '../../shared/formats/meta.ts';
 import { OutgoingPayload } from '../../shared/formats/payload.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { mayStamp } from '../../shared/time/stamping.ts';
-import { proposeMembershipChange } from '../leadership/membership.ts';
-import { effectsOf, type LedgerEntry, ledgerPayload } from '../ledger/entries.ts';
 import { claim, dropClaims, judge, ledgerOf, mustWait } from '../ledger/judging.ts';
+import { proposeMembershipChange } from '../membership/changes.ts';
+import { diskFull, dropped } from '../proposals/errors.ts';
+import { answerAppended } from '../proposals/forwarding.ts';
+import {
+  awaitApplied,
+  isAbandoned,
+  refuse,
+  release,
+  rerouteQueue,
+} from '../proposals/proposals.ts';
+import { layOutStaged } from '../proposals/staging.ts';
 import { isFenced, proposeStep } from '../ranges/fence.ts';
-import { stampedCheckpoint } from '../snapshots/retention.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { noteAppended } from '../ticks/pacing.ts';
-import { diskFull, dropped } from './errors.ts';
-import { answerAppended } from './forwarding.ts';
-import { awaitApplied, isAbandoned, refuse, release, rerouteQueue } from './proposals.ts';
 import { checkAppendable } from './refusals.ts';
-import { layOutStaged } from './staging.ts';
 
 /** The first proposals of the queue, which are appended together. */
 interface Batch {
@@ -167,4 +174,16 @@ function append(
   let timestamp = replicas.time.hybrid.now(payloads.length);
   for (const payload of payloads) payload.timestamp = timestamp++;
   return propose(partition.raft, layOutStaged(payloads));
+}
+
+/**
+ * Builds the leader's checkpoint entry, which carries the index that every member is known to have stored.
+ */
+function stampedCheckpoint({ raft }: Partition, type: Uint8Array): OutgoingPayload {
+  assert(raft.role === Role.leader, 'only a leader knows what its peers have stored');
+  let storedIndex = raft.log.lastIndex;
+  for (const { matchIndex } of raft.progress.values()) {
+    storedIndex = Math.min(storedIndex, matchIndex);
+  }
+  return new OutgoingPayload(type, encodeNumber(storedIndex));
 }

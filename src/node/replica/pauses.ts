@@ -1,10 +1,10 @@
 // Lets other components work on a replica's state at one exact index: the applier pauses there until the work is done.
 
-import type { Entry, LogIndex } from '../../../raft/types.ts';
-import type { Applying, Pause } from '../state/apply.ts';
-import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
-import { scheduleTurn } from '../turns.ts';
+import type { Entry, LogIndex } from '../../raft/types.ts';
+import type { Applying, Pause } from './state/apply.ts';
+import type { Replicas } from './state/context.ts';
+import type { Partition } from './state/partition.ts';
+import { scheduleTurn } from './turns.ts';
 
 /** The caller bounds the number of its pauses, and cancels one that it no longer waits for. */
 export function addPause(replicas: Replicas, partition: Partition, pause: Pause): void {

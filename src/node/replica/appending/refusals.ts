@@ -4,9 +4,10 @@ import { KommanderError } from '../../../base/errors.ts';
 import { ConfChangeKind, decodeConfChange } from '../../../raft/conf-change.ts';
 import type { Raft } from '../../../raft/raft.ts';
 import { EntryKind, payloadOf, type ReplicaId } from '../../../raft/types.ts';
-import { hasReceipt } from '../ledger/judging.ts';
-import { isAtVersion, partitionMoved } from '../ranges/fence.ts';
+import { partitionMoved } from '../proposals/errors.ts';
+import { isAtVersion } from '../ranges/fence.ts';
 import type { Replicas } from '../state/context.ts';
+import { hasReceipt } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 

@@ -19,7 +19,7 @@ import { nodesOf } from '../../peers/members.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
 import { nowMs } from '../../shared/context.ts';
 import { Wait, type WaitLimits } from '../../shared/wait.ts';
-import { notLeader } from '../proposals/errors.ts';
+import { notLeader } from '../leadership/errors.ts';
 import { submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

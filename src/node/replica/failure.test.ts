@@ -3,9 +3,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { impostorOf } from '../../../../test/support/impostor.ts';
-import { nodeCluster, text } from '../../../../test/support/node-cluster.ts';
-import { isKommanderError } from '../../../base/errors.ts';
+import { impostorOf } from '../../../test/support/impostor.ts';
+import { nodeCluster, text } from '../../../test/support/node-cluster.ts';
+import { isKommanderError } from '../../base/errors.ts';
 
 test('two leaders of one term stop the replica that sees both, and nothing else', async () => {
   await using cluster = nodeCluster({ partitions: 2 });

@@ -1,8 +1,7 @@
 // Streams a state machine's state into a stored snapshot and back, one piece in memory at a time.
 
-import type { SnapshotReader, SnapshotWriter } from '../../../ports/snapshot-store.ts';
-import type { SnapshotData } from '../../../ports/state-machine.ts';
-import { pieceBytesMax } from './piece-buffers.ts';
+import type { SnapshotReader, SnapshotWriter } from '../../ports/snapshot-store.ts';
+import type { SnapshotData } from '../../ports/state-machine.ts';
 
 /** The state machine failed while it produced its state; `cause` is what it threw. */
 export class StateStreamError extends Error {}
@@ -167,3 +166,6 @@ export async function joined(
   }
   return bytes;
 }
+
+/** Size of one piece in bytes. */
+export const pieceBytesMax = 262_144;

@@ -1,15 +1,15 @@
 // Stops a replica after a failure. Waiting callers get an error, and the cause is logged with its
 // crash report.
 
-import { isKommanderError, KommanderError, withoutEffect } from '../../../base/errors.ts';
-import { keepCrashReport } from '../crash-reports/crash-report.ts';
-import { noReplica, outcomeUnknown } from '../proposals/errors.ts';
-import { failProposals, failUnforwarded } from '../proposals/proposals.ts';
-import { failReads } from '../reads/reads.ts';
-import type { Replicas } from '../state/context.ts';
-import { wakeFeeds } from '../state/feed.ts';
-import type { Partition } from '../state/partition.ts';
-import { watch } from '../turns.ts';
+import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
+import { keepCrashReport } from './crash-reports/crash-report.ts';
+import { noReplica, outcomeUnknown } from './proposals/errors.ts';
+import { failProposals, failUnforwarded } from './proposals/proposals.ts';
+import { failReads } from './reads/reads.ts';
+import type { Replicas } from './state/context.ts';
+import { wakeFeeds } from './state/feed.ts';
+import type { Partition } from './state/partition.ts';
+import { watch } from './turns.ts';
 
 /** Stops a replica after a failed internal check or a failure of the state machine. */
 export function stopPartition(replicas: Replicas, partition: Partition, cause: unknown): void {

@@ -1,0 +1,28 @@
+// The errors of calls that need a leader.
+
+import { KommanderError } from '../../../base/errors.ts';
+import { formingReason } from '../../shared/forming-reason.ts';
+import { leaderNode } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+
+export function notLeader(replicas: Replicas, partition: Partition): KommanderError {
+  const leader = leaderNode(replicas, partition);
+  return new KommanderError(
+    `this node does not lead partition ${partition.id}; ${leader === undefined ? 'no leader is known now' : `ask "${leader}"`}`,
+    { code: 'NOT_LEADER', details: { partitionId: partition.id, leader } },
+  );
+}
+
+/** @param advice what follows the reason; the default suits every call */
+export function noLeader(
+  replicas: Replicas,
+  partition: Partition,
+  advice = 'try again',
+): KommanderError {
+  const reason = formingReason(replicas) ?? `partition ${partition.id} has no known leader now`;
+  return new KommanderError(`${reason}; ${advice}`, {
+    code: 'NO_LEADER',
+    details: { partitionId: partition.id },
+  });
+}

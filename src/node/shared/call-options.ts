@@ -1,0 +1,57 @@
+// Checks what all calls of a node have in common: their options, their time limits, and that the node is open.
+
+import { KommanderError, withoutEffect } from '../../base/errors.ts';
+import type { ReplicateOptions, WaitOptions } from './api/node.ts';
+import { badArgument } from './bad-argument.ts';
+import type { Shared } from './context.ts';
+import { nowMs } from './context.ts';
+import type { WaitLimits } from './wait.ts';
+
+export const noOptions = {};
+
+/**
+ * Checks options from JavaScript callers. As in `fetch`, null means none. @throws INVALID_ARGUMENT
+ */
+export function checkedOptions<Options extends ReplicateOptions>(
+  given: Options | null | undefined,
+): Partial<Options> {
+  if (given === undefined || given === null) return noOptions;
+  if (typeof given !== 'object') throw badArgument('options', given);
+  const { forward, signal } = given;
+  if (forward !== undefined && typeof forward !== 'boolean') throw badArgument('forward', forward);
+  const isSignal = typeof signal?.aborted === 'boolean' && 'addEventListener' in signal;
+  if (!isSignal && (signal ?? undefined) !== undefined) throw badArgument('signal', signal);
+  return given;
+}
+
+/** @throws INVALID_ARGUMENT */
+export function limitsOf(
+  shared: Shared,
+  options: WaitOptions,
+  defaultMs: number = shared.settings.proposalTimeoutMs,
+): WaitLimits {
+  const { timeoutMs = defaultMs, signal } = options;
+  const isTime = typeof timeoutMs === 'number' && timeoutMs >= 1 && timeoutMs <= 2_147_483_647;
+  if (!isTime) throw badArgument('timeoutMs', timeoutMs);
+  return { deadlineMs: nowMs(shared) + timeoutMs, signal: signal ?? undefined };
+}
+
+/** The default time for all attempts of a request that may be repeated. */
+export function retryingMs({ settings }: Shared): number {
+  return Math.min(6 * settings.proposalTimeoutMs, 2_147_483_647);
+}
+
+/** @throws NODE_CLOSED, or why the node has failed */
+export function checkOpen(shared: Shared): void {
+  if (shared.node.failure !== undefined) throw withoutEffect(shared.node.failure);
+  if (shared.node.state === 'forming' || shared.node.state === 'running') return;
+  throw new KommanderError('this node is closing or closed; the call had no effect', {
+    code: 'NODE_CLOSED',
+    details: { nodeId: shared.settings.nodeId },
+    mayHaveCommitted: false,
+  });
+}
+
+export function restMs(shared: Shared, { deadlineMs }: WaitLimits): number {
+  return Math.max(1, Math.floor(deadlineMs - nowMs(shared)));
+}
