@@ -27,7 +27,8 @@ export function snapshotDataOf(bytes: Uint8Array, pieceBytes?: number): Snapshot
   };
 }
 
-function joined(pieces: readonly Uint8Array[]): Uint8Array {
+/** Copies the pieces into one new buffer. */
+export function joined(pieces: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.byteLength, 0));
   let at = 0;
   for (const piece of pieces) {

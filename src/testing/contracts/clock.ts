@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import type { Clock } from '../../ports/clock.ts';
-import type { ContractRunner } from './runner.ts';
+import { type ContractRunner, type Rule, rulesOf } from './runner.ts';
 
 /** A clock to try out. */
 export interface ClockSubject {
@@ -35,16 +35,7 @@ export function clockContract(
   open: () => Promise<ClockSubject>,
   options: ClockContractOptions = {},
 ): void {
-  const rule = (name: string, body: (subject: ClockSubject) => Promise<void>): void => {
-    runner.test(name, async () => {
-      const subject = await open();
-      try {
-        await body(subject);
-      } finally {
-        await subject.dispose?.();
-      }
-    });
-  };
+  const rule = rulesOf(runner, open);
   defineTime(rule);
   defineTimers(rule);
   defineCancelling(rule);
@@ -52,9 +43,7 @@ export function clockContract(
   if (options.standsStill === true) defineInstants(rule);
 }
 
-type Rule = (name: string, body: (subject: ClockSubject) => Promise<void>) => void;
-
-function defineTime(rule: Rule): void {
+function defineTime(rule: Rule<ClockSubject>): void {
   rule('monotonic time never goes back', async ({ clock, until }) => {
     let lastMs = clock.monotonicMs();
     let looks = 0;
@@ -83,7 +72,7 @@ function defineTime(rule: Rule): void {
   });
 }
 
-function defineTimers(rule: Rule): void {
+function defineTimers(rule: Rule<ClockSubject>): void {
   rule('a timer never fires before its time', async ({ clock, until }) => {
     const early: string[] = [];
     let fired = 0;
@@ -144,7 +133,7 @@ function defineTimers(rule: Rule): void {
   });
 }
 
-function defineCancelling(rule: Rule): void {
+function defineCancelling(rule: Rule<ClockSubject>): void {
   rule('a cancelled timer does not fire', async ({ clock, until }) => {
     let fired = 0;
     for (const delayMs of [0, 1, 2]) clock.setTimer(delayMs, () => fired++).cancel();
@@ -180,7 +169,7 @@ function defineCancelling(rule: Rule): void {
   });
 }
 
-function defineDeferring(rule: Rule): void {
+function defineDeferring(rule: Rule<ClockSubject>): void {
   rule('a deferred callback runs once, and not inside of defer', async ({ clock, until }) => {
     const ran: string[] = [];
     let inside = 0;
@@ -244,7 +233,7 @@ function defineDeferring(rule: Rule): void {
   });
 }
 
-function defineInstants(rule: Rule): void {
+function defineInstants(rule: Rule<ClockSubject>): void {
   rule('timers of one instant fire in the order they were set', async ({ clock, until }) => {
     const fired: string[] = [];
     clock.setTimer(10, () => fired.push('a'));

@@ -6,7 +6,7 @@ import { isNodeId, parseEndpoint } from '../../base/endpoint.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../../ports/discovery.ts';
 import { silentObserver } from '../../ports/observer.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import type { ContractRunner } from './runner.ts';
+import { type ContractRunner, type Rule, rulesOf } from './runner.ts';
 
 /** Something that happens to nodes: one comes, moves, goes. */
 export interface DiscoveryStep {
@@ -37,26 +37,16 @@ export function discoveryContract(
   runner: ContractRunner,
   open: () => Promise<DiscoverySubject>,
 ): void {
-  const rule = (name: string, body: (subject: DiscoverySubject) => Promise<void>): void => {
-    runner.test(name, async () => {
-      const subject = await open();
-      try {
-        await body(subject);
-      } finally {
-        await subject.discovery.close();
-        await subject.dispose?.();
-      }
-    });
-  };
+  const withSubject = rulesOf(runner, open);
+  const rule: Rule<DiscoverySubject> = (name, body) =>
+    withSubject(name, (subject) => body(subject).finally(() => subject.discovery.close()));
 
   rule('open reports everything that is known', async (subject) => {
-    const reports = await opened(subject);
-    await reports.until(subject.expected);
+    await opened(subject);
   });
 
   rule('every report names well-formed nodes, each once', async (subject) => {
     const reports = await opened(subject);
-    await reports.until(subject.expected);
     for (const step of subject.steps ?? []) await reports.after(step);
     for (const nodes of reports.heard) {
       for (const { nodeId, endpoint } of nodes) {
@@ -70,20 +60,17 @@ export function discoveryContract(
 
   rule('every change is reported, with everything that is known then', async (subject) => {
     const reports = await opened(subject);
-    await reports.until(subject.expected);
     for (const step of subject.steps ?? []) await reports.after(step);
   });
 
   rule('a report that was given stays as it is', async (subject) => {
     const reports = await opened(subject);
-    await reports.until(subject.expected);
     for (const step of subject.steps ?? []) await reports.after(step);
     assert.deepEqual(reports.heard, reports.copies);
   });
 
   rule('nothing is reported after close', async (subject) => {
     const reports = await opened(subject);
-    await reports.until(subject.expected);
     await subject.discovery.close();
     const count = reports.heard.length;
     for (const { happen } of subject.steps ?? []) {
@@ -117,6 +104,7 @@ interface Reports {
   after(step: DiscoveryStep): Promise<void>;
 }
 
+/** Opens the discovery, and waits until it has reported the expected nodes. */
 async function opened(subject: DiscoverySubject): Promise<Reports> {
   const heard: (readonly DiscoveredNode[])[] = [];
   const copies: (readonly DiscoveredNode[])[] = [];
@@ -145,6 +133,7 @@ async function opened(subject: DiscoverySubject): Promise<Reports> {
     wake();
   };
   await subject.discovery.open(changed, contextOf(subject));
+  await reports.until(subject.expected);
   return reports;
 }
 

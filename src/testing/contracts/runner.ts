@@ -4,3 +4,23 @@
 export interface ContractRunner {
   test(name: string, body: () => Promise<void>): unknown;
 }
+
+/** Registers one test of a contract. The body gets a subject of its own. */
+export type Rule<Subject> = (name: string, body: (subject: Subject) => Promise<void>) => void;
+
+/** Rules that each get a fresh subject from `open`, and dispose of it even if the test fails. */
+export function rulesOf<Subject extends { dispose?(): Promise<void> }>(
+  runner: ContractRunner,
+  open: () => Promise<Subject>,
+): Rule<Subject> {
+  return (name, body) => {
+    runner.test(name, async () => {
+      const subject = await open();
+      try {
+        await body(subject);
+      } finally {
+        await subject.dispose?.();
+      }
+    });
+  };
+}

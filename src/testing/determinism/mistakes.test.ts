@@ -1,13 +1,13 @@
 // Each way to test a machine names the clock, randomness and a read that changes the state, and lets correct machines pass.
 
-import { defineMachine, type Machine } from '../../typed/machine.ts';
-import { checkMachine } from '../contracts/state-machine/check-machine.ts';
-import { simulate } from '../simulation/run/simulate.ts';
-import { stateMachineContract } from '../contracts/state-machine/contract.ts';
 import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 import type { StateMachine } from '../../ports/state-machine.ts';
+import { defineMachine, type Machine } from '../../typed/machine.ts';
+import { checkMachine } from '../contracts/state-machine/check-machine.ts';
+import { stateMachineContract } from '../contracts/state-machine/contract.ts';
+import { simulate } from '../simulation/run/simulate.ts';
 
 interface State {
   items: number[];

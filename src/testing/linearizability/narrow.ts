@@ -24,28 +24,28 @@ export function narrow<State, Input, Output>(
   search: Search<State, Input, Output>,
   tryRun: (search: Search<State, Input, Output>) => boolean | undefined,
 ): NarrowedHistory<Input, Output> {
-  /** Horizons: up to `legal` the history is linearizable, up to `illegal` it is not. */
-  let legal = search.legalHorizon;
+  /** Cutoffs: up to `legal` the history is linearizable, up to `illegal` it is not. */
+  let legal = search.legalCutoff;
   let illegal = search.task.requiredCount;
-  /** An order of everything up to the horizon `orderedTo`. */
+  /** An order of everything up to the cutoff `orderedTo`. */
   let prefix: readonly HistoryOperation<Input, Output>[] = [];
   let orderedTo = 0;
   // Most searches get stuck right there, so that is tried first.
-  let horizon = legal + 1 < illegal ? legal + 1 : legal;
+  let cutoff = legal + 1 < illegal ? legal + 1 : legal;
   while (orderedTo + 1 < illegal) {
-    const cut = openSearch(taskOf(model, history, horizon));
+    const cut = openSearch(taskOf(model, history, cutoff));
     const isLegal = tryRun(cut);
     if (isLegal === undefined) break;
     if (isLegal) {
-      legal = horizon;
-      orderedTo = horizon;
+      legal = cutoff;
+      orderedTo = cutoff;
       prefix = placedOrder(cut);
     } else {
-      illegal = horizon;
-      legal = Math.max(legal, cut.legalHorizon);
+      illegal = cutoff;
+      legal = Math.max(legal, cut.legalCutoff);
     }
-    horizon = Math.floor((legal + illegal) / 2);
+    cutoff = Math.floor((legal + illegal) / 2);
   }
-  const stuck = must(operationsByReturn(history)[illegal - 1], 'a horizon is a number of returns');
+  const stuck = must(operationsByReturn(history)[illegal - 1], 'a cutoff is a number of returns');
   return { prefix, stuck, isNarrowed: orderedTo + 1 === illegal };
 }

@@ -54,8 +54,8 @@ export interface Search<State, Input, Output> {
   kind: Kind | undefined;
   /** The operation to try next, or the ends of the list. */
   cursor: number;
-  /** Everything that returns before the return of this rank could be placed: the horizon is at least so far. */
-  legalHorizon: number;
+  /** Everything that returns before the return of this rank could be placed: the cutoff is at least so far. */
+  legalCutoff: number;
   /** The most required operations that were placed at once. */
   placedCountMax: number;
   /** Operations that were looked at and records of the memo that were compared, so far. */
@@ -87,7 +87,7 @@ export function openSearch<State, Input, Output>(
     ...{ placedRequiredCount: 0, depth: 0 },
     ...{ stack: array(), stackStates: array(), stackLastWords: array() },
     ...{ kind: Kind.readOnly, cursor: firstCall(events, Kind.readOnly) },
-    ...{ legalHorizon: 0, placedCountMax: 0, work: 0 },
+    ...{ legalCutoff: 0, placedCountMax: 0, work: 0 },
   };
   tryRemember(search.memo, search.now);
   if (marks !== undefined && isHopelessFrom(marks, markOfState(marks, state, states))) {
@@ -146,7 +146,7 @@ function tryPlaceNext<State, Input, Output>(search: Search<State, Input, Output>
     search.cursor = next[operation] as number;
   }
   const rank = search.task.returnRank[returnNode - events.returnOffset] as number;
-  search.legalHorizon = Math.max(search.legalHorizon, rank);
+  search.legalCutoff = Math.max(search.legalCutoff, rank);
   return false;
 }
 

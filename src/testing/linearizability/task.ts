@@ -1,4 +1,4 @@
-// What a search has to place: of one key's operations those that return up to a horizon. The horizon is a number of
+// What a search has to place: of one key's operations those that return up to a cutoff. The cutoff is a number of
 // returns; the whole history has as many as it has operations of known outcome. Operations that were called by then
 // and return later, or never, may be placed or left out.
 
@@ -22,14 +22,14 @@ export interface Task<State, Input, Output> {
 /** Different operations that are told apart; more of them are each taken for unique, which is right and only slower. */
 const distinctOperationsMax = 512;
 
-/** @param horizon 0 … the number of operations of known outcome */
+/** @param cutoff 0 … the number of operations of known outcome */
 export function taskOf<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
   history: readonly HistoryOperation<Input, Output>[],
-  horizon: number,
+  cutoff: number,
 ): Task<State, Input, Output> {
   const byCall = operationsByCall(history);
-  const byReturn = operationsByReturn(history).slice(0, horizon);
+  const byReturn = operationsByReturn(history).slice(0, cutoff);
   const rankOf = new Map(byReturn.map((operation, rank) => [operation, rank]));
   const endsAt = byReturn.at(-1)?.returnedAt ?? Number.NEGATIVE_INFINITY;
   const required = byCall.filter((operation) => rankOf.has(operation));

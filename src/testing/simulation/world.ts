@@ -11,6 +11,7 @@ import type { NodeOptions } from '../../node/shared/api/options.ts';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import type { Raft } from '../../raft/recording.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
 import type { VirtualClock } from '../virtual-clock.ts';
 import type { Coverage } from './plan/coverage.ts';
@@ -26,7 +27,7 @@ import type { Fleet } from './records/fleet.ts';
 import type { Ranges } from './records/ranges.ts';
 import type { ReplicaWatch, Safety } from './records/safety.ts';
 import type { Trial, TrialView } from './records/trial.ts';
-import { ViolationError } from './records/violation.ts';
+import { asViolation, ViolationError } from './records/violation.ts';
 import type { WatchedLog } from './records/watched-log.ts';
 import type { MachineFate, WatchedMachine } from './records/watched-machine.ts';
 
@@ -266,12 +267,17 @@ export function openLives(world: World): Life[] {
   return lives;
 }
 
+/** The core of a process's replica; undefined if the process is not open or lacks the partition. */
+export function raftOf(life: Life | undefined, partitionId: PartitionId): Raft | undefined {
+  return life?.host?.replicas.partitions.get(partitionId)?.raft;
+}
+
 /** The leader of the highest term. */
 export function leaderOf(world: World, partitionId: PartitionId): Life | undefined {
   let found: Life | undefined;
   let foundTerm = -1;
   for (const life of openLives(world)) {
-    const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
+    const raft = raftOf(life, partitionId);
     if (raft?.role !== Role.leader || raft.currentTerm <= foundTerm) continue;
     found = life;
     foundTerm = raft.currentTerm;
@@ -291,6 +297,25 @@ export function tellMoment(
 /** Every error that a caller gets must be a KommanderError. */
 export function checkTyped(world: World, error: unknown): void {
   if (!isKommanderError(error)) world.violation ??= notTyped(error);
+}
+
+/** Makes a call inside a process, and checks only that a failure is a KommanderError. */
+export function callNode(
+  world: World,
+  life: Life | undefined,
+  call: (node: KommanderNode) => Promise<unknown>,
+): void {
+  life?.clock.input(() => {
+    if (life.node !== undefined)
+      call(life.node).catch((error: unknown) => checkTyped(world, error));
+  });
+}
+
+/** A handler for rejected promises that ends the run with a violation. */
+export function failRun(world: World): (error: unknown) => void {
+  return (error) => {
+    world.violation ??= asViolation(error);
+  };
 }
 
 export function notTyped(error: unknown): ViolationError {

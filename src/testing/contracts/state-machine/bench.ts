@@ -1,18 +1,13 @@
 // What the rules of the state machine contract work with: machines under test, and entries that are drawn from a seed.
 
-import { type Random } from '../../../base/random.ts';
-import { seededRandom } from '../../../base/random.ts';
-import { type CommittedEntry } from '../../../ports/state-machine.ts';
-import { type SnapshotBytes } from '../../../ports/state-machine.ts';
-import { type StateMachine } from '../../../ports/state-machine.ts';
-import { type LogIndex } from '../../../raft/types.ts';
-import { jsonCodec } from '../../../typed/json-codec.ts';
-import { instanceOf } from '../../../typed/machine.ts';
-import { type Machine as TypedMachine } from '../../../typed/machine.ts';
-import { type Specimen } from '../../determinism/differences.ts';
-import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
-import { snapshotDataOf } from '../../snapshot-bytes.ts';
 import assert from 'node:assert/strict';
+import { type Random, seededRandom } from '../../../base/random.ts';
+import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../../ports/state-machine.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import { jsonCodec } from '../../../typed/json-codec.ts';
+import { instanceOf, type Machine as TypedMachine } from '../../../typed/machine.ts';
+import type { Specimen } from '../../determinism/differences.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 
 /** What a proposer would write: the type and the data of an entry. */
 export interface SampleCommand {

@@ -1,27 +1,17 @@
 // The first test of a typed machine: without a node, it finds what would let replicas differ, and bugs in `apply`.
 
+import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';
 import { badArgument } from '../../../node/shared/bad-argument.ts';
-import { type CommittedEntry } from '../../../ports/state-machine.ts';
-import { type StateMachine } from '../../../ports/state-machine.ts';
-import { type LogIndex } from '../../../raft/types.ts';
-import { type MachineQueries } from '../../../typed/definition.ts';
-import { instanceOf } from '../../../typed/machine.ts';
-import { type Machine } from '../../../typed/machine.ts';
-import { findChangingRead } from '../../determinism/changing-reads.ts';
-import { findWritingRead } from '../../determinism/changing-reads.ts';
-import { type Read } from '../../determinism/changing-reads.ts';
-import { dependenceText } from '../../determinism/dependence.ts';
-import { findDependence } from '../../determinism/dependence.ts';
-import { type Replay } from '../../determinism/dependence.ts';
-import { differenceOf } from '../../determinism/differences.ts';
-import { type Specimen } from '../../determinism/differences.ts';
-import { shown } from '../../determinism/differences.ts';
-import { specimenOf } from '../../determinism/differences.ts';
+import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
+import type { LogIndex } from '../../../raft/types.ts';
+import type { MachineQueries } from '../../../typed/definition.ts';
+import { instanceOf, type Machine } from '../../../typed/machine.ts';
+import { findChangingRead, findWritingRead, type Read } from '../../determinism/changing-reads.ts';
+import { dependenceText, findDependence, type Replay } from '../../determinism/dependence.ts';
+import { differenceOf, type Specimen, shown, specimenOf } from '../../determinism/differences.ts';
 import { withDisguises } from '../../determinism/disguises.ts';
-import { restoreOf } from './bench.ts';
-import { snapshotOf } from './bench.ts';
-import assert from 'node:assert/strict';
+import { restoreOf, snapshotOf } from './bench.ts';
 
 /** What `checkMachine` tries. */
 export interface MachineCheck<State, Command, Queries = unknown> {

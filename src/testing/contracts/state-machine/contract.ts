@@ -12,7 +12,7 @@ import { dependenceText, findDependence } from '../../determinism/dependence.ts'
 import { shown } from '../../determinism/differences.ts';
 import { withDisguises } from '../../determinism/disguises.ts';
 import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
-import type { ContractRunner } from '../runner.ts';
+import { type ContractRunner, rulesOf } from '../runner.ts';
 import {
   applied,
   type Bench,
@@ -54,17 +54,12 @@ export function stateMachineContract<Machine extends StateMachine>(
   options: StateMachineContractOptions = {},
 ): void {
   const { seeds = [1, 2, 3], commandsPerSeed = 200, snapshots = true, ranges = false } = options;
+  const withSubject = rulesOf(runner, open);
   for (const seed of seeds) {
-    const rule = (name: string, body: (bench: Bench) => Promise<void>): void => {
-      runner.test(`${name} (seed ${seed})`, async () => {
-        const subject = await open();
-        try {
-          await body(benchOf(subject, { seed, commandCount: commandsPerSeed }));
-        } finally {
-          await subject.dispose?.();
-        }
-      });
-    };
+    const rule: Rule = (name, body) =>
+      withSubject(`${name} (seed ${seed})`, (subject) =>
+        body(benchOf(subject, { seed, commandCount: commandsPerSeed })),
+      );
     defineApply(rule);
     defineClients(rule);
     defineFigures(rule);

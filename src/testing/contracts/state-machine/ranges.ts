@@ -61,21 +61,11 @@ export function defineRanges(rule: Rule): void {
     const given = (await source.machine.snapshotRange?.(upper)) ?? [];
     await restoreOf(restored.machine, await bytesOfSnapshot(given));
     await source.machine.restoreRange?.(upper, undefined);
-    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a split');
-    assert.equal(
-      await digestOf(copied.machine),
-      await digestOf(restored.machine),
-      'the digests of a split differ',
-    );
+    await expectSame(copied, restored, 'a split');
     await copied.machine.copyRange(lower, source.machine, otherFirstIndex);
     const rest = snapshotDataOf(await snapshotOf(source.machine));
     await restored.machine.restoreRange?.(lower, rest, otherFirstIndex);
-    assert.deepStrictEqual(await copied.state(), await restored.state(), 'in a merge');
-    assert.equal(
-      await digestOf(copied.machine),
-      await digestOf(restored.machine),
-      'the digests of a merge differ',
-    );
+    await expectSame(copied, restored, 'a merge');
   });
 }
 
@@ -89,4 +79,10 @@ async function checkDigest(bench: Bench, { machine }: Trial, which: string): Pro
     await digestOf(restored),
     `the digest ${which} is not that of its snapshot`,
   );
+}
+
+async function expectSame(one: Trial, other: Trial, change: string): Promise<void> {
+  assert.deepStrictEqual(await one.state(), await other.state(), `in ${change}`);
+  const digests = [await digestOf(one.machine), await digestOf(other.machine)];
+  assert.equal(digests[0], digests[1], `the digests of ${change} differ`);
 }

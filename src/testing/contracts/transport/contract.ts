@@ -6,7 +6,7 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { type Frame, Lane, noClusterId, questionBytesMax } from '../../../ports/transport.ts';
 import { payloadOf } from '../../../raft/types.ts';
-import type { ContractRunner } from '../runner.ts';
+import { type ContractRunner, type Rule, rulesOf } from '../runner.ts';
 import { type TransportBench, type TransportSubject, transportBench } from './bench.ts';
 import { appendFrame, numberedFrame, plainFrame, sampleItems } from './sample-frames.ts';
 
@@ -19,18 +19,12 @@ export function transportContract(
   runner: ContractRunner,
   open: () => Promise<TransportSubject>,
 ): void {
-  const rule: Rule = (name, body) => {
-    runner.test(name, async () => {
-      const subject = await open();
+  const withSubject = rulesOf(runner, open);
+  const rule: Rule<TransportBench> = (name, body) =>
+    withSubject(name, (subject) => {
       const bench = transportBench(subject);
-      try {
-        await body(bench);
-      } finally {
-        await bench.close();
-        await subject.dispose?.();
-      }
+      return body(bench).finally(() => bench.close());
     });
-  };
 
   questionRules((name, body) =>
     rule(name, async (bench) => {
@@ -40,11 +34,12 @@ export function transportContract(
 
   rule('frames arrive in order per lane, in both directions', async (bench) => {
     const [a, b] = await bench.connected('a', 'b');
-    // The lane of snapshots may be connected only when it is first used.
-    for (const [sender, peer] of [
+    const directions = [
       [a, 'b'],
       [b, 'a'],
-    ] as const)
+    ] as const;
+    // The lane of snapshots may be connected only when it is first used.
+    for (const [sender, peer] of directions)
       while (!sender.transport.send(peer, Lane.snapshot, numberedFrame(0))) await bench.turn();
     for (let number = 1; number <= 200; number++) {
       for (const lane of Object.values(Lane)) {
@@ -54,10 +49,7 @@ export function transportContract(
       if (number % 50 === 0) await bench.turn();
     }
     const expected = Array.from({ length: 200 }, (_, i) => i + 1);
-    for (const [receiver, sender] of [
-      [a, 'b'],
-      [b, 'a'],
-    ] as const) {
+    for (const [receiver, sender] of directions) {
       for (const lane of Object.values(Lane)) {
         const numbersOf = (): number[] =>
           receiver
@@ -65,8 +57,7 @@ export function transportContract(
             .map(({ timestamp }) => timestamp)
             .filter((number) => number > 0);
         await receiver.until(() => numbersOf().length === 200);
-        const numbers = numbersOf();
-        assert.deepEqual(numbers, expected, `from ${sender}, ${lane}`);
+        assert.deepEqual(numbersOf(), expected, `from ${sender}, ${lane}`);
       }
     }
   });
@@ -310,9 +301,7 @@ export function transportContract(
 
   rule('an endpoint that is taken cannot be listened at', async (bench) => {
     const a = await bench.node({ nodeId: 'a' });
-    await assert.rejects(bench.node({ nodeId: 'b', listen: a.endpoint }), (error) =>
-      isKommanderError(error, 'TRANSPORT_FAILED'),
-    );
+    await assert.rejects(bench.node({ nodeId: 'b', listen: a.endpoint }), isTransportFailure);
   });
 
   rule('close is idempotent, and a closed transport neither sends nor receives', async (bench) => {
@@ -341,9 +330,7 @@ export function transportContract(
     await transport.close();
     await transport.close();
     assert.equal(transport.send('b', Lane.control, numberedFrame(1)), false);
-    await assert.rejects(bench.open(transport, { nodeId: 'a' }), (error) =>
-      isKommanderError(error, 'TRANSPORT_FAILED'),
-    );
+    await assert.rejects(bench.open(transport, { nodeId: 'a' }), isTransportFailure);
   });
 
   rule('a transport that is closed while it opens leaves its address to others', async (bench) => {
@@ -357,16 +344,14 @@ export function transportContract(
     await transport.close();
     const peer = await bench.node({ nodeId: 'b', listen });
     const outcome = await opening;
-    assert.ok(outcome === 'opened' || isKommanderError(outcome, 'TRANSPORT_FAILED'));
+    assert.ok(outcome === 'opened' || isTransportFailure(outcome));
     transport.setPeer('b', peer.endpoint);
     assert.equal(transport.send('b', Lane.control, numberedFrame(1)), false);
   });
 }
 
-type Rule = (name: string, body: (bench: TransportBench) => Promise<void>) => void;
-
 /** For transports that have `ask`. */
-function questionRules(rule: Rule): void {
+function questionRules(rule: Rule<TransportBench>): void {
   const question = Uint8Array.of(0, 1, 255);
 
   rule(
@@ -448,4 +433,8 @@ function questionRules(rule: Rule): void {
       }
     },
   );
+}
+
+function isTransportFailure(error: unknown): boolean {
+  return isKommanderError(error, 'TRANSPORT_FAILED');
 }

@@ -1,7 +1,6 @@
 // One sample of every frame item and of every message between replicas, with every field set: what a transport must
 // carry. They are records over the unions, so that a new kind does not compile until it has a sample.
 
-import { must } from '../../../base/assert.ts';
 import { layOutRun } from '../../../ports/run.ts';
 import type { Frame, FrameItem } from '../../../ports/transport.ts';
 import {
@@ -32,6 +31,7 @@ export function sampleEntries(options: {
   return proposed.map((entry, i) => ({ index: firstIndex + i, term, ...entry }));
 }
 
+const firstTerm = { from: 1, to: 2, term: 1 } as const;
 const envelope = { from: 2_147_483_647, to: 1, term: 9_007_199_254_740_991 } as const;
 
 /** One message of every type. */
@@ -216,46 +216,19 @@ function isEntry(value: object): value is Entry {
 
 /** The heartbeat of partition `partitionId` whose commit index is `number`: a frame that tests can tell from others. */
 export function numberedFrame(number: number, partitionId = 1): Frame {
-  return {
-    timestamp: number,
-    items: [
-      {
-        kind: 'raft',
-        partitionId,
-        message: {
-          type: 'heartbeat',
-          from: 1,
-          to: 2,
-          term: 1,
-          leaderCommit: number,
-          readRound: undefined,
-        },
-      },
-    ],
+  const message: PeerMessage = {
+    type: 'heartbeat',
+    ...firstTerm,
+    leaderCommit: number,
+    readRound: undefined,
   };
+  return { timestamp: number, items: [{ kind: 'raft', partitionId, message }] };
 }
 
 /** An append of one entry of `bytes` payload bytes. */
 export function appendFrame(index: LogIndex, bytes: number): Frame {
   const entries = sampleEntries({ firstIndex: index, term: 1, count: 1, bytes });
-  const [first] = entries;
-  return {
-    timestamp: must(first, 'one entry was made').index,
-    items: [
-      {
-        kind: 'raft',
-        partitionId: 1,
-        message: {
-          type: 'appendEntries',
-          from: 1,
-          to: 2,
-          term: 1,
-          prevLogIndex: index - 1,
-          prevLogTerm: 0,
-          entries,
-          leaderCommit: 0,
-        },
-      },
-    ],
-  };
+  const position = { prevLogIndex: index - 1, prevLogTerm: 0, leaderCommit: 0 };
+  const message: PeerMessage = { type: 'appendEntries', ...firstTerm, ...position, entries };
+  return { timestamp: index, items: [{ kind: 'raft', partitionId: 1, message }] };
 }

@@ -21,7 +21,7 @@ import {
   proposedEntry,
   type Term,
 } from '../../../raft/types.ts';
-import type { ContractRunner } from '../runner.ts';
+import { type ContractRunner, type Rule, rulesOf } from '../runner.ts';
 import {
   contentsOf,
   emptyModel,
@@ -63,9 +63,16 @@ export function walContract(
   factory: WalPlaceFactory,
   options: WalContractOptions = {},
 ): void {
-  const define = (name: string, body: (store: Store) => Promise<void>): void => {
-    runner.test(name, () => withStore(factory, body));
-  };
+  const withPlace = rulesOf(runner, async () => {
+    const place = await factory();
+    return { place, dispose: () => place.remove() };
+  });
+  const definePlace: Rule<WalPlace> = (name, body) => withPlace(name, ({ place }) => body(place));
+  const define: Rule<Store> = (name, body) =>
+    definePlace(name, async (place) => {
+      const store = await openStore(place);
+      await body(store).finally(() => store.wal.close());
+    });
   defineRecords(define);
   defineTruncation(define);
   defineBase(define);
@@ -73,7 +80,7 @@ export function walContract(
   definePartitions(define);
   defineReads(define);
   defineSnapshots(define);
-  defineLife(define, (name, body) => runner.test(name, () => withPlace(factory, body)));
+  defineLife(define, definePlace);
   const { seeds = Array.from({ length: 20 }, (_, i) => i + 1), batchesPerSeed = 60 } = options;
   for (const seed of seeds) {
     define(`random batches and restarts keep exactly what was written (seed ${seed})`, (store) =>
@@ -82,50 +89,33 @@ export function walContract(
   }
 }
 
-type Define = (name: string, body: (store: Store) => Promise<void>) => void;
-
 /** An open store that can be restarted. */
 interface Store {
   wal: Wal;
   contents: WalContents;
+  /** What the store must hold after the batches of `writeBoth`. */
+  readonly model: WalModel;
   /** Closes the store and opens it again. */
   reopen(): Promise<WalContents>;
 }
 
-async function withPlace(
-  factory: WalPlaceFactory,
-  body: (place: WalPlace) => Promise<void>,
-): Promise<void> {
-  const place = await factory();
-  try {
-    await body(place);
-  } finally {
-    await place.remove();
-  }
-}
-
-function withStore(factory: WalPlaceFactory, body: (store: Store) => Promise<void>): Promise<void> {
-  return withPlace(factory, async (place) => {
-    const wal = place.wal();
-    const store: Store = {
-      wal,
-      contents: await wal.open(),
-      async reopen() {
-        await store.wal.close();
-        store.wal = place.wal();
-        store.contents = await store.wal.open();
-        return store.contents;
-      },
-    };
-    try {
-      await body(store);
-    } finally {
+async function openStore(place: WalPlace): Promise<Store> {
+  const wal = place.wal();
+  const store: Store = {
+    wal,
+    contents: await wal.open(),
+    model: emptyModel(),
+    async reopen() {
       await store.wal.close();
-    }
-  });
+      store.wal = place.wal();
+      store.contents = await store.wal.open();
+      return store.contents;
+    },
+  };
+  return store;
 }
 
-function defineRecords(define: Define): void {
+function defineRecords(define: Rule<Store>): void {
   define('a new store is empty', async ({ contents }) => {
     assert.deepEqual(contents, { partitions: [], meta: new Map() });
   });
@@ -136,7 +126,7 @@ function defineRecords(define: Define): void {
       ...numbered([proposedEntry(EntryKind.confChange, bytesOf('change'))], { index: 4, term: 2 }),
       ...entriesFrom(5, 2, ['e']),
     ];
-    await store.wal.write(batchOf(part(1, { entries: written })));
+    await write(store, { entries: written });
     assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 6 }), written.map(factsOf));
     await store.reopen();
     assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 6 }), written.map(factsOf));
@@ -150,14 +140,12 @@ function defineRecords(define: Define): void {
     'hard state is stored with the entries of its batch, and the last one counts',
     async (store) => {
       const hardState = { term: 7, votedFor: 3, commitIndex: 1 };
-      await store.wal.write(
-        batchOf(part(1, { hardState: { term: 6, votedFor: undefined, commitIndex: 0 } })),
-      );
-      await store.wal.write(batchOf(part(1, { hardState, entries: entriesFrom(1, 7, ['a']) })));
+      await write(store, { hardState: { term: 6, votedFor: undefined, commitIndex: 0 } });
+      await write(store, { hardState, entries: entriesFrom(1, 7, ['a']) });
       const { partitions } = await store.reopen();
       assert.deepEqual(partitions[0]?.hardState, hardState);
       assert.equal(partitions[0]?.lastIndex, 1);
-      await store.wal.write(batchOf(part(1, { hardState: { ...hardState, votedFor: undefined } })));
+      await write(store, { hardState: { ...hardState, votedFor: undefined } });
       const [again] = (await store.reopen()).partitions;
       assert.deepEqual(again?.hardState, { ...hardState, votedFor: undefined });
     },
@@ -197,7 +185,7 @@ function defineRecords(define: Define): void {
     const large = new Uint8Array(1_048_576).map((_, i) => (i * 7 + (i >>> 8)) & 0xff);
     const payloads = [new Uint8Array(0), large, new Uint8Array(0)];
     const proposed = payloads.map((bytes) => proposedEntry(EntryKind.normal, bytes));
-    await store.wal.write(batchOf(part(1, { entries: numbered(proposed, { index: 1, term: 1 }) })));
+    await write(store, { entries: numbered(proposed, { index: 1, term: 1 }) });
     await store.reopen();
     const read = await readLog(store.wal, 1, { from: 1, end: 4 });
     assert.deepEqual(
@@ -207,13 +195,13 @@ function defineRecords(define: Define): void {
   });
 
   define('a batch without content stores nothing', async (store) => {
-    await store.wal.write(batchOf(part(1, {})));
+    await write(store, {});
     await store.wal.write(batchOf());
     assert.deepEqual(await store.reopen(), { partitions: [], meta: new Map() });
   });
 }
 
-function defineTruncation(define: Define): void {
+function defineTruncation(define: Rule<Store>): void {
   const cases: readonly { readonly name: string; readonly cut: LogIndex }[] = [
     { name: 'inside a run', cut: 7 },
     { name: 'at the border of two runs', cut: 6 },
@@ -225,126 +213,99 @@ function defineTruncation(define: Define): void {
     define(
       `an entry that conflicts ${name} removes what is stored from there on`,
       async (store) => {
-        const model = await threeRuns(store);
-        await writeBoth(store, model, batchOf(part(1, { entries: entriesFrom(cut, 9, ['new']) })));
-        await checkAll(store, model);
-        await store.reopen();
-        await checkAll(store, model);
+        await threeRuns(store);
+        await write(store, { entries: entriesFrom(cut, 9, ['new']) });
+        await checkRestart(store);
         const more = entriesFrom(cut + 1, 9, ['after', 'that']);
-        await writeBoth(store, model, batchOf(part(1, { entries: more })));
-        await store.reopen();
-        await checkAll(store, model);
+        await write(store, { entries: more });
+        await checkRestart(store);
       },
     );
   }
 
   define('a run that was cut twice holds what was below the lower cut', async (store) => {
-    const model = await threeRuns(store);
+    await threeRuns(store);
     for (const cut of [10, 8, 7]) {
-      await writeBoth(
-        store,
-        model,
-        batchOf(part(1, { entries: entriesFrom(cut, 20 - cut, ['x', 'y']) })),
-      );
+      await write(store, { entries: entriesFrom(cut, 20 - cut, ['x', 'y']) });
     }
-    await checkAll(store, model);
-    await store.reopen();
-    await checkAll(store, model);
+    await checkRestart(store);
   });
 
   define('the parts of a batch are carried out in their order', async (store) => {
-    const model = emptyModel();
     const first = part(1, { entries: entriesFrom(1, 1, ['a', 'b', 'c', 'd', 'e']) });
     const second = part(1, { entries: entriesFrom(3, 2, ['C']) });
     const third = part(1, { entries: entriesFrom(4, 2, ['D', 'E']) });
-    await writeBoth(store, model, batchOf(first, second, third));
-    await checkAll(store, model);
-    await store.reopen();
-    await checkAll(store, model);
+    await writeBoth(store, batchOf(first, second, third));
+    await checkRestart(store);
   });
 
   define('a gap between stored and new entries is refused and changes nothing', async (store) => {
-    const model = await threeRuns(store);
-    const gap = part(1, { entries: entriesFrom(17, 9, ['gap']) });
-    await assert.rejects(store.wal.write(batchOf(gap)));
-    await checkAll(store, model);
-    await store.reopen();
-    await checkAll(store, model);
+    await threeRuns(store);
+    await refused(store, { entries: entriesFrom(17, 9, ['gap']) });
+    await checkRestart(store);
   });
 
   define('a batch is stored as a whole or not at all', async (store) => {
-    const model = await threeRuns(store);
+    await threeRuns(store);
     const good = part(2, { entries: entriesFrom(1, 1, ['good']), hardState: vote(5) });
     const better = part(1, { entries: entriesFrom(3, 9, ['better']) });
     const bad = part(3, { entries: entriesFrom(2, 1, ['gap']) });
     const batch = { ...batchOf(good, better, bad), meta: new Map([['a', bytesOf('x')]]) };
     await assert.rejects(store.wal.write(batch));
-    await checkAll(store, model);
-    await store.reopen();
-    await checkAll(store, model);
+    await checkRestart(store);
   });
 
   define('entries up to the base are settled: a write over them is refused', async (store) => {
-    const model = await threeRuns(store);
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(8, 2) })));
-    await assert.rejects(store.wal.write(batchOf(part(1, { entries: entriesFrom(8, 9, ['x']) }))));
-    await writeBoth(store, model, batchOf(part(1, { entries: entriesFrom(9, 9, ['x']) })));
-    await store.reopen();
-    await checkAll(store, model);
+    await threeRuns(store);
+    await write(store, { base: baseAt(8, 2) });
+    await refused(store, { entries: entriesFrom(8, 9, ['x']) });
+    await write(store, { entries: entriesFrom(9, 9, ['x']) });
+    await checkRestart(store);
   });
 
   define('terms never fall along the log', async (store) => {
-    const model = await threeRuns(store);
-    await assert.rejects(store.wal.write(batchOf(part(1, { entries: entriesFrom(16, 2, ['x']) }))));
-    await checkAll(store, model);
+    await threeRuns(store);
+    await refused(store, { entries: entriesFrom(16, 2, ['x']) });
+    await checkAll(store);
   });
 }
 
-function defineBase(define: Define): void {
+function defineBase(define: Rule<Store>): void {
   define('a base inside the log keeps the entries around it', async (store) => {
-    const model = await threeRuns(store);
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(8, 2, 'state') })));
-    await checkAll(store, model);
+    await threeRuns(store);
+    await write(store, { base: baseAt(8, 2, 'state') });
+    await checkAll(store);
     const [partition] = (await store.reopen()).partitions;
     assert.deepEqual(partition?.base, baseAt(8, 2, 'state'));
     assert.equal(partition?.lastIndex, 15);
-    await checkAll(store, model);
+    await checkAll(store);
   });
 
   define('a base from the leader inside the log removes all entries', async (store) => {
-    const model = await threeRuns(store);
-    await writeBoth(
-      store,
-      model,
-      batchOf(part(1, { base: baseAt(8, 5), resetLog: true, hardState: vote(5) })),
-    );
+    await threeRuns(store);
+    await write(store, { base: baseAt(8, 5), resetLog: true, hardState: vote(5) });
     assert.equal((await store.reopen()).partitions[0]?.lastIndex, 8);
-    await checkAll(store, model);
-    await writeBoth(store, model, batchOf(part(1, { entries: entriesFrom(9, 5, ['i', 'j']) })));
-    await store.reopen();
-    await checkAll(store, model);
+    await checkAll(store);
+    await write(store, { entries: entriesFrom(9, 5, ['i', 'j']) });
+    await checkRestart(store);
   });
 
   define('a base from the leader at the compaction mark brings its own term', async (store) => {
-    const model = await threeRuns(store);
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(8, 2), compactThroughIndex: 8 })));
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(8, 5), resetLog: true })));
-    await store.reopen();
-    await checkAll(store, model);
-    await writeBoth(store, model, batchOf(part(1, { entries: entriesFrom(9, 5, ['i']) })));
-    await store.reopen();
-    await checkAll(store, model);
+    await threeRuns(store);
+    await write(store, { base: baseAt(8, 2), compactThroughIndex: 8 });
+    await write(store, { base: baseAt(8, 5), resetLog: true });
+    await checkRestart(store);
+    await write(store, { entries: entriesFrom(9, 5, ['i']) });
+    await checkRestart(store);
   });
 
   define(
     'a base beyond the log removes all entries, and the log continues after it',
     async (store) => {
-      const model = await threeRuns(store);
+      await threeRuns(store);
       const entries = entriesFrom(101, 6, ['a', 'b']);
-      await writeBoth(store, model, batchOf(part(1, { base: baseAt(100, 6), entries })));
-      await checkAll(store, model);
-      await store.reopen();
-      await checkAll(store, model);
+      await write(store, { base: baseAt(100, 6), entries });
+      await checkRestart(store);
       await assert.rejects(
         store.wal.read({ partitionId: 1, fromIndex: 15, endIndex: 16, bytesMax: 1 }),
       );
@@ -352,10 +313,9 @@ function defineBase(define: Define): void {
   );
 
   define('a base at the last entry is inside the log', async (store) => {
-    const model = await threeRuns(store);
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(15, 3) })));
-    await store.reopen();
-    await checkAll(store, model);
+    await threeRuns(store);
+    await write(store, { base: baseAt(15, 3) });
+    await checkRestart(store);
     assert.equal(store.contents.partitions[0]?.compactedIndex, 0);
   });
 
@@ -373,93 +333,63 @@ function defineBase(define: Define): void {
   });
 
   define('a base that moves back is refused unless the log is reset', async (store) => {
-    const model = await threeRuns(store);
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(8, 2) })));
-    await assert.rejects(store.wal.write(batchOf(part(1, { base: baseAt(7, 2) }))));
-    await checkAll(store, model);
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(7, 2), resetLog: true })));
-    await store.reopen();
-    await checkAll(store, model);
+    await threeRuns(store);
+    await write(store, { base: baseAt(8, 2) });
+    await refused(store, { base: baseAt(7, 2) });
+    await checkAll(store);
+    await write(store, { base: baseAt(7, 2), resetLog: true });
+    await checkRestart(store);
   });
 
   define('a log can begin far behind index 2^32', async (store) => {
-    const model = emptyModel();
     const start = 0x1_0000_0000 - 3;
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(start, 4) })));
+    await write(store, { base: baseAt(start, 4) });
     for (let index = start + 1; index < start + 13; index += 2) {
       const entries = entriesFrom(index, 4, ['a', 'b']);
-      await writeBoth(store, model, batchOf(part(1, { entries })));
+      await write(store, { entries });
     }
-    await writeBoth(
-      store,
-      model,
-      batchOf(part(1, { entries: entriesFrom(start + 10, 5, ['over']) })),
-    );
-    await store.reopen();
-    await checkAll(store, model);
+    await write(store, { entries: entriesFrom(start + 10, 5, ['over']) });
+    await checkRestart(store);
   });
 }
 
-function defineCompaction(define: Define): void {
+function defineCompaction(define: Rule<Store>): void {
   for (const throughIndex of [1, 4, 5, 7, 10, 14, 15]) {
     define(`compaction through entry ${throughIndex} of 15 keeps the rest`, async (store) => {
-      const model = await threeRuns(store);
+      await threeRuns(store);
       const term = Math.ceil(throughIndex / 5);
-      const write = part(1, {
-        base: baseAt(throughIndex, term),
-        compactThroughIndex: throughIndex,
-      });
-      await writeBoth(store, model, batchOf(write));
-      await checkAll(store, model);
-      await store.reopen();
-      await checkAll(store, model);
+      await write(store, { base: baseAt(throughIndex, term), compactThroughIndex: throughIndex });
+      await checkRestart(store);
       const entries = entriesFrom(16, 3, ['p', 'q']);
-      await writeBoth(store, model, batchOf(part(1, { entries })));
-      await store.reopen();
-      await checkAll(store, model);
-      await assert.rejects(
-        store.wal.read({
-          partitionId: 1,
-          fromIndex: throughIndex,
-          endIndex: 17,
-          bytesMax: Number.POSITIVE_INFINITY,
-        }),
-        (error) => isKommanderError(error, 'INVALID_ARGUMENT'),
-      );
+      await write(store, { entries });
+      await checkRestart(store);
+      await assert.rejects(readLog(store.wal, 1, { from: throughIndex, end: 17 }), isInvalid);
     });
   }
 
   define('compaction beyond the base is refused; below the mark it does nothing', async (store) => {
-    const model = await threeRuns(store);
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(8, 2), compactThroughIndex: 7 })));
-    await assert.rejects(store.wal.write(batchOf(part(1, { compactThroughIndex: 9 }))));
-    await writeBoth(store, model, batchOf(part(1, { compactThroughIndex: 3 })));
-    await store.reopen();
-    await checkAll(store, model);
+    await threeRuns(store);
+    await write(store, { base: baseAt(8, 2), compactThroughIndex: 7 });
+    await refused(store, { compactThroughIndex: 9 });
+    await write(store, { compactThroughIndex: 3 });
+    await checkRestart(store);
   });
 
   define(
     'truncation inside a run that is half compacted keeps what lies between',
     async (store) => {
-      const model = await threeRuns(store);
-      await writeBoth(
-        store,
-        model,
-        batchOf(part(1, { base: baseAt(7, 2), compactThroughIndex: 7 })),
-      );
-      await writeBoth(store, model, batchOf(part(1, { entries: entriesFrom(9, 8, ['n']) })));
-      await store.reopen();
-      await checkAll(store, model);
-      await writeBoth(store, model, batchOf(part(1, { entries: entriesFrom(8, 9, ['m']) })));
-      await store.reopen();
-      await checkAll(store, model);
+      await threeRuns(store);
+      await write(store, { base: baseAt(7, 2), compactThroughIndex: 7 });
+      await write(store, { entries: entriesFrom(9, 8, ['n']) });
+      await checkRestart(store);
+      await write(store, { entries: entriesFrom(8, 9, ['m']) });
+      await checkRestart(store);
     },
   );
 }
 
-function definePartitions(define: Define): void {
+function definePartitions(define: Rule<Store>): void {
   define('partitions never mix, whatever their numbers', async (store) => {
-    const model = emptyModel();
     const ids = [0, 1, 2, 0xff, 0x100, 0x1_0000, 0x7fff_ffff];
     for (let round = 0; round < 4; round++) {
       const parts = ids.map((id) =>
@@ -468,21 +398,19 @@ function definePartitions(define: Define): void {
           entries: entriesFrom(round * 2 + 1, round + 1, [`${id}/${round}`, `${id}`]),
         }),
       );
-      await writeBoth(store, model, batchOf(...parts));
+      await writeBoth(store, batchOf(...parts));
     }
     const entries = entriesFrom(2, 9, ['cut']);
-    await writeBoth(store, model, batchOf(part(0x100, { entries })));
-    await writeBoth(store, model, batchOf(part(1, { base: baseAt(99, 9) })));
-    await checkAll(store, model);
-    await store.reopen();
-    await checkAll(store, model);
+    await writeBoth(store, batchOf(part(0x100, { entries })));
+    await write(store, { base: baseAt(99, 9) });
+    await checkRestart(store);
   });
 }
 
-function defineReads(define: Define): void {
+function defineReads(define: Rule<Store>): void {
   define('a read gives at least one entry, and then as many as fit', async (store) => {
     const entries = entriesFrom(1, 1, ['12345', '123', '', '12', '1234567890']);
-    await store.wal.write(batchOf(part(1, { entries })));
+    await write(store, { entries });
     const lengths = async (fromIndex: LogIndex, bytesMax: number): Promise<number[]> => {
       const range = { partitionId: 1, fromIndex, endIndex: 6, bytesMax };
       return (await store.wal.read(range)).map(payloadBytes);
@@ -498,7 +426,7 @@ function defineReads(define: Define): void {
 
   define('a read ends at its limit wherever the batches ended', async (store) => {
     const entries = entriesFrom(1, 1, ['12345', '123', '', '12', '1234567890', '1']);
-    for (const entry of entries) await store.wal.write(batchOf(part(1, { entries: [entry] })));
+    for (const entry of entries) await write(store, { entries: [entry] });
     const counts = async (bytesMax: number): Promise<number[]> => {
       const reads = entries.map(({ index: fromIndex }) =>
         store.wal.read({ partitionId: 1, fromIndex, endIndex: 7, bytesMax }),
@@ -511,8 +439,8 @@ function defineReads(define: Define): void {
   });
 
   define('every range within and across runs can be read', async (store) => {
-    const model = await threeRuns(store);
-    const facts = (model.partitions.get(1)?.entries ?? []).map(factsOf);
+    await threeRuns(store);
+    const facts = (store.model.partitions.get(1)?.entries ?? []).map(factsOf);
     for (let from = 1; from <= 15; from++) {
       for (let end = from + 1; end <= 16; end++) {
         const read = await factsOfLog(store.wal, 1, { from, end });
@@ -525,7 +453,7 @@ function defineReads(define: Define): void {
     const payload = 'x'.repeat(1_000);
     for (let index = 1; index < 3_000; index += 100) {
       const entries = entriesFrom(index, 1, Array<string>(100).fill(payload));
-      await store.wal.write(batchOf(part(1, { entries })));
+      await write(store, { entries });
     }
     for (let fromIndex = 1; fromIndex <= 3_000; ) {
       const range = { partitionId: 1, fromIndex, endIndex: 3_001, bytesMax: 700_500 };
@@ -545,26 +473,21 @@ function defineReads(define: Define): void {
       { partitionId: 2, fromIndex: 1, endIndex: 2 },
     ];
     for (const range of ranges) {
-      await assert.rejects(store.wal.read({ ...range, bytesMax: 100 }), (error) =>
-        isKommanderError(error, 'INVALID_ARGUMENT'),
-      );
+      await assert.rejects(store.wal.read({ ...range, bytesMax: 100 }), isInvalid);
     }
   });
 
   define('reads work while a batch is being written', async (store) => {
-    const model = await threeRuns(store);
+    await threeRuns(store);
     const entries = entriesFrom(12, 9, ['n', 'o']);
     const writing = store.wal.write({ ...batchOf(part(1, { entries })), sync: true });
-    const facts = (model.partitions.get(1)?.entries ?? []).map(factsOf);
+    const facts = (store.model.partitions.get(1)?.entries ?? []).map(factsOf);
     assert.deepEqual(await factsOfLog(store.wal, 1, { from: 1, end: 12 }), facts.slice(0, 11));
     await writing;
   });
 }
 
-function defineLife(
-  define: Define,
-  definePlace: (name: string, body: (place: WalPlace) => Promise<void>) => void,
-): void {
+function defineLife(define: Rule<Store>, definePlace: Rule<WalPlace>): void {
   define('figures count one sync per synced batch and none for the others', async (store) => {
     assert.equal(store.wal.stats().syncCount, 0);
     const parts = [1, 2, 3].map((id) => part(id, { entries: entriesFrom(1, 1, ['abc', 'def']) }));
@@ -583,21 +506,21 @@ function defineLife(
     await threeRuns(store);
     await store.wal.close();
     await store.wal.close();
-    const isClosed = (error: unknown): boolean => isKommanderError(error, 'NODE_CLOSED');
+
     const range = { partitionId: 1, fromIndex: 1, endIndex: 2, bytesMax: 1 };
     await assert.rejects(store.wal.write(batchOf(part(1, { hardState: vote(9) }))), isClosed);
     await assert.rejects(store.wal.read(range), isClosed);
   });
 
   define('a write that was handed over before the close is finished', async (store) => {
-    const model = await threeRuns(store);
+    await threeRuns(store);
     const batch = batchOf(part(1, { entries: entriesFrom(12, 9, ['late']) }));
-    writeToModel(model, batch);
+    writeToModel(store.model, batch);
     const writing = store.wal.write(batch);
     await store.wal.close();
     await writing;
     await store.reopen();
-    await checkAll(store, model);
+    await checkAll(store);
   });
 
   definePlace('a store that is open cannot be opened a second time', async (place) => {
@@ -616,9 +539,7 @@ function defineLife(
 
   definePlace('a store that was never opened refuses writes and can be closed', async (place) => {
     const wal = place.wal();
-    await assert.rejects(wal.write(batchOf(part(1, { hardState: vote(1) }))), (error) =>
-      isKommanderError(error, 'NODE_CLOSED'),
-    );
+    await assert.rejects(wal.write(batchOf(part(1, { hardState: vote(1) }))), isClosed);
     await wal.close();
   });
 
@@ -638,6 +559,9 @@ function defineLife(
   );
 }
 
+const isInvalid = (error: unknown): boolean => isKommanderError(error, 'INVALID_ARGUMENT');
+const isClosed = (error: unknown): boolean => isKommanderError(error, 'NODE_CLOSED');
+
 function pick(wal: Wal): { writeCount: number; syncCount: number; entryCount: number } {
   const { writeCount, syncCount, entryCount } = wal.stats();
   return { writeCount, syncCount, entryCount };
@@ -648,35 +572,50 @@ async function runRandomBatches(
   run: { readonly seed: number; readonly batchCount: number },
 ): Promise<void> {
   const random = seededRandom(run.seed);
-  const model = emptyModel();
   for (let i = 0; i < run.batchCount; i++) {
-    await writeBoth(store, model, randomBatch(random, model));
+    await writeBoth(store, randomBatch(random, store.model));
     if (random.below(8) === 0) await store.reopen();
-    if (random.below(3) === 0) await checkAll(store, model);
+    if (random.below(3) === 0) await checkAll(store);
   }
   await store.reopen();
-  assert.deepEqual(store.contents, contentsOf(model));
-  await checkAll(store, model);
+  assert.deepEqual(store.contents, contentsOf(store.model));
+  await checkAll(store);
 }
 
 /** Partition 1 with runs of terms 1, 2 and 3: entries 1 … 5, 6 … 10 and 11 … 15. */
-async function threeRuns(store: Store): Promise<WalModel> {
-  const model = emptyModel();
+async function threeRuns(store: Store): Promise<void> {
   for (const term of [1, 2, 3]) {
     const texts = [1, 2, 3, 4, 5].map((i) => `term ${term} entry ${i}`);
     const entries = entriesFrom(term * 5 - 4, term, texts);
-    await writeBoth(store, model, batchOf(part(1, { entries })));
+    await write(store, { entries });
   }
-  return model;
 }
 
-async function writeBoth(store: Store, model: WalModel, batch: WalBatch): Promise<void> {
+async function writeBoth(store: Store, batch: WalBatch): Promise<void> {
   await store.wal.write(batch);
-  writeToModel(model, batch);
+  writeToModel(store.model, batch);
+}
+
+/** Writes to partition 1 of the store and of its model. */
+function write(store: Store, content: Partial<PartitionWrite>): Promise<void> {
+  return writeBoth(store, batchOf(part(1, content)));
+}
+
+/** The store must refuse this write to partition 1. */
+function refused(store: Store, content: Partial<PartitionWrite>): Promise<void> {
+  return assert.rejects(store.wal.write(batchOf(part(1, content))));
+}
+
+/** Compares the store with its model before and after a restart. */
+async function checkRestart(store: Store): Promise<void> {
+  await checkAll(store);
+  await store.reopen();
+  await checkAll(store);
 }
 
 /** Checks every entry, and what `open` said if nothing was written since. */
-async function checkAll(store: Store, model: WalModel): Promise<void> {
+async function checkAll(store: Store): Promise<void> {
+  const { model } = store;
   for (const [partitionId, partition] of model.partitions) {
     const range = { from: partition.compactedIndex + 1, end: lastIndexOf(partition) + 1 };
     if (range.from === range.end) continue;
@@ -703,14 +642,14 @@ function readLog(
   return wal.read({ partitionId, fromIndex, endIndex, bytesMax: Number.POSITIVE_INFINITY });
 }
 
-function part(partitionId: PartitionId, write: Partial<PartitionWrite>): PartitionWrite {
+function part(partitionId: PartitionId, content: Partial<PartitionWrite>): PartitionWrite {
   return {
     hardState: undefined,
     base: undefined,
     resetLog: false,
     entries: [],
     compactThroughIndex: undefined,
-    ...write,
+    ...content,
     partitionId,
   };
 }

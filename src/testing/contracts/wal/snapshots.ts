@@ -10,20 +10,13 @@ import {
   type SnapshotStore,
 } from '../../../ports/snapshot-store.ts';
 import type { Wal } from '../../../ports/wal.ts';
-
-/** An open store that can be restarted. */
-interface Store {
-  wal: Wal;
-  reopen(): Promise<unknown>;
-}
+import type { Rule } from '../runner.ts';
 
 /** Lengths around those that a store may cut a snapshot into. */
 const lengths = [0, 1, 65_535, 65_536, 65_537, 262_144, 262_145, 1_000_003];
 
 /** Names and runs the tests. */
-export function defineSnapshots(
-  define: (name: string, body: (store: Store) => Promise<void>) => void,
-): void {
+export function defineSnapshots(define: Rule<{ wal: Wal; reopen(): Promise<unknown> }>): void {
   define('a new store has no snapshots', async ({ wal }) => {
     assert.deepEqual(await wal.snapshots.list(), []);
     assert.equal(await wal.snapshots.resume('none'), undefined);
@@ -193,11 +186,7 @@ async function readAll(
   facts: SnapshotFacts,
 ): Promise<Uint8Array> {
   const reader = await snapshots.open(name, facts);
-  try {
-    return await allOf(reader, facts.byteLength);
-  } finally {
-    await reader.close();
-  }
+  return allOf(reader, facts.byteLength).finally(() => reader.close());
 }
 
 async function allOf(reader: SnapshotReader, byteLength: number): Promise<Uint8Array> {

@@ -7,7 +7,7 @@ import type { ObservedEvent } from '../../../ports/observer.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, streamOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
-import { checkTyped, type Life, openLives, type World } from '../world.ts';
+import { callNode, type Life, openLives, type World } from '../world.ts';
 
 /** Whether the machines of this process give digests, and the run has not switched comparisons off. */
 export function isCompared({ settings }: World, { machines }: Life): boolean {
@@ -26,15 +26,11 @@ export function keepVerifying(world: World): void {
     time.setTimer(1 + random.below(gapMs), verify);
     const lives = openLives(world).filter((life) => isCompared(world, life));
     if (lives.length === 0) return;
-    const { node, clock } = oneOf(random, lives);
+    const life = oneOf(random, lives);
     const timeoutMs = oneOf(random, [100, 3_000]);
-    clock.input(() => {
-      node?.verify(undefined, { timeoutMs }).then(
-        ({ outcome }) => {
-          if (outcome === 'equal') world.coverage.verifiedEqual += 1;
-        },
-        (error: unknown) => checkTyped(world, error),
-      );
+    callNode(world, life, async (node) => {
+      const { outcome } = await node.verify(undefined, { timeoutMs });
+      if (outcome === 'equal') world.coverage.verifiedEqual += 1;
     });
   }
   time.setTimer(1 + random.below(gapMs), verify);

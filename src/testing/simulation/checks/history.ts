@@ -107,13 +107,8 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
   const applied = new Map<string, AppliedWrite>();
   for (const { partitionId, order } of world.safety.partitions.values()) {
     for (const [index, { content, isAnswered, moment, result }] of order.entries) {
-      applied.set(writeName(world, partitionId, content), {
-        partitionId,
-        index,
-        moment,
-        isAnswered,
-        result,
-      });
+      const write = { partitionId, index, moment, isAnswered, result };
+      applied.set(writeName(world, partitionId, content), write);
     }
   }
   let count = 0;
@@ -128,17 +123,7 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
     if (!entry.isAnswered) return [neverTold({ ...write, client })];
     const seen = callUsers('the output of a write', () => output(entry.result));
     const { index, moment: returnedAt } = entry;
-    return [
-      {
-        partitionId: entry.partitionId,
-        object,
-        index,
-        client,
-        input,
-        output: seen,
-        calledAt,
-        returnedAt,
-      },
-    ];
+    const row = { object, index, client, input, output: seen, calledAt, returnedAt };
+    return [{ ...row, partitionId: entry.partitionId }];
   });
 }

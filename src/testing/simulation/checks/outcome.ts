@@ -19,7 +19,7 @@ import {
 } from '../records/applied-order.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type Life, openLives, partitionIds, type Unrest, type World } from '../world.ts';
+import { type Life, openLives, partitionIds, raftOf, type Unrest, type World } from '../world.ts';
 import { fleetUnrest } from './fleet-at-rest.ts';
 import { awaitsExpiry } from './ledger.ts';
 import { rangesUnrest } from './ranges-at-rest.ts';
@@ -102,7 +102,7 @@ function replicasOf(
   partitionId: PartitionId,
 ): { readonly life: Life; readonly raft: RaftState }[] {
   return openLives(world).flatMap((life) => {
-    const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
+    const raft = raftOf(life, partitionId);
     return raft === undefined ? [] : [{ life, raft }];
   });
 }
@@ -161,7 +161,7 @@ export async function checkStoredLog(
   life: Life,
   partitionId: PartitionId,
 ): Promise<void> {
-  const log = life.host?.replicas.partitions.get(partitionId)?.raft.log;
+  const log = raftOf(life, partitionId)?.log;
   // This would find damage that was not noticed yet.
   if (life.host === undefined || log === undefined || life.seat.expected === 'damaged') return;
   const { order } = partitionRecord(world.safety, partitionId);

@@ -8,7 +8,7 @@ import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf, streamOf } from '../plan/options.ts';
-import { leaderOf, rangesOf, type Unrest, type World } from '../world.ts';
+import { leaderOf, raftOf, rangesOf, type Unrest, type World } from '../world.ts';
 
 /** All nodes have this label, except the fourth. */
 const label = 'fast';
@@ -77,6 +77,6 @@ function flawOf(world: World, { partitionId, placement }: MapEntry): string | un
 }
 
 function votersOf(world: World, partitionId: PartitionId): NodeId[] {
-  const raft = leaderOf(world, partitionId)?.host?.replicas.partitions.get(partitionId)?.raft;
+  const raft = raftOf(leaderOf(world, partitionId), partitionId);
   return raft?.confState.voters.flatMap((id) => world.safety.nodeIdOf(id) ?? []) ?? [];
 }

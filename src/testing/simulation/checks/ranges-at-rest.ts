@@ -5,7 +5,15 @@ import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isMember } from '../../../raft/membership.ts';
-import { type Life, leaderOf, openLives, rangesOf, type Unrest, type World } from '../world.ts';
+import {
+  type Life,
+  leaderOf,
+  openLives,
+  raftOf,
+  rangesOf,
+  type Unrest,
+  type World,
+} from '../world.ts';
 import { placementUnrest } from './placement.ts';
 import { countsIn } from './tally.ts';
 
@@ -30,8 +38,7 @@ export function rangesUnrest(world: World): Unrest | undefined {
 function replicaUnrest(world: World, life: Life, partitionId: PartitionId): string | undefined {
   const { map, counts, keylessCounts } = rangesOf(world);
   const partition = life.host?.replicas.partitions.get(partitionId);
-  const members = leaderOf(world, partitionId)?.host?.replicas.partitions.get(partitionId)?.raft
-    .confState;
+  const members = raftOf(leaderOf(world, partitionId), partitionId)?.confState;
   const found = countsIn(life.machines.get(partitionId)?.tally?.counts ?? new Map());
   if (partition !== undefined && isRetired(map, partitionId))
     return 'keeps a partition that has left the map';

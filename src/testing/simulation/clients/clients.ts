@@ -20,8 +20,16 @@ import {
 } from '../plan/options.ts';
 import { contentOf } from '../records/applied-order.ts';
 import { partitionRecord } from '../records/safety.ts';
-import { asViolation, callUsers, ViolationError } from '../records/violation.ts';
-import { type Life, notTyped, openLives, type Rush, type World } from '../world.ts';
+import { callUsers, ViolationError } from '../records/violation.ts';
+import {
+  failRun,
+  type Life,
+  notTyped,
+  openLives,
+  type Rush,
+  raftOf,
+  type World,
+} from '../world.ts';
 import { drawWay, ownerOf, readBy, type Way, writeBy } from './ways.ts';
 
 /** What a client saw of one operation. */
@@ -145,14 +153,9 @@ export function rush(
     const done = isRead
       ? read(world, clients, { ...turn, operation })
       : write(world, clients, { ...turn, operation });
-    done.then(
-      () => {
-        clients.busyCount -= 1;
-      },
-      (error: unknown) => {
-        world.violation ??= asViolation(error);
-      },
-    );
+    done.then(() => {
+      clients.busyCount -= 1;
+    }, failRun(world));
   }
 }
 
@@ -295,7 +298,7 @@ async function read(
       noteRead(world, clients, { machine, operation });
       return callUsers('the output of a read', () => operation.output(machine));
     });
-    const role = life.host?.replicas.partitions.get(reading.partitionId)?.raft.role;
+    const role = raftOf(life, reading.partitionId)?.role;
     return { ...reading, isFollower: role !== Role.leader };
   });
   if (outcome.kind !== 'done') return;

@@ -3,8 +3,8 @@
 import type { Random } from '../../../base/random.ts';
 import { skipElectionTimeout } from '../../../raft/raft.ts';
 import { oneOf } from '../plan/options.ts';
-import { beginLater, endLife } from '../processes/lives.ts';
-import { leaderOf, openLives, partitionIds, type World } from '../world.ts';
+import { restartLife } from '../processes/lives.ts';
+import { leaderOf, openLives, partitionIds, raftOf, type World } from '../world.ts';
 import { disturbLinks, pairsBetween, someMs, transfer } from './interventions.ts';
 
 export function desert(world: World, random: Random): void {
@@ -26,13 +26,12 @@ export function desert(world: World, random: Random): void {
   disturbLinks(world, pairs, 'cut', forMs);
   if (way === 'restart') {
     for (const life of others) {
-      endLife(world, life, 'power');
-      beginLater(world, life.seat, 0);
+      restartLife(world, life, 'power', 0);
     }
     // One of them campaigns early, as a node with many partitions does after its start.
     const { seat } = oneOf(random, others);
     world.time.setTimer(random.unit() * 0.2 * world.settings.electionMs, () => {
-      const raft = seat.life?.host?.replicas.partitions.get(partitionId)?.raft;
+      const raft = raftOf(seat.life, partitionId);
       if (raft !== undefined) seat.life?.clock.input(() => skipElectionTimeout(raft));
     });
   } else if (way !== 'cut') {

@@ -8,15 +8,16 @@ import type { ReplicaId } from '../../../raft/types.ts';
 import type { FaultKind } from '../plan/fault-kinds.ts';
 import { oneOf } from '../plan/options.ts';
 import type { PlannedFault } from '../plan/schedule.ts';
-import { syncMsHealthy } from '../platform/disk.ts';
+import { type CrashKind, syncMsHealthy } from '../platform/disk.ts';
 import { healthyLink, type LinkQuality } from '../platform/network.ts';
-import { beginLater, emptySeat, endLife } from '../processes/lives.ts';
+import { beginLater, emptySeat, endLife, restartLife } from '../processes/lives.ts';
 import {
   checkTyped,
   isSpared,
   type Life,
   leaderOf,
   partitionIds,
+  raftOf,
   type Seat,
   seatOf,
   type World,
@@ -29,6 +30,8 @@ import {
   disturbLinks,
   fillDisk,
   linkFault,
+  pairsBetween,
+  poll,
   separate,
   setAllLinks,
   someMs,
@@ -37,18 +40,10 @@ import {
   transfer,
 } from './interventions.ts';
 import { changeMembers } from './membership.ts';
-import {
-  alternate,
-  comeback,
-  divide,
-  duel,
-  looksMax,
-  lostWord,
-  transferToCatchingUp,
-} from './moments.ts';
+import { alternate, comeback, divide, duel, lostWord, tryTransferToCatchingUp } from './moments.ts';
 import { ambush } from './range-ambush.ts';
 import { createOrRemove, mergeRanges, moveReplicas, place, splitRange } from './range-changes.ts';
-import { isExpendable, rotInTransfer, tryRot } from './rot.ts';
+import { isExpendable, tryRot, tryRotInTransfer } from './rot.ts';
 import { trials } from './trials/trials.ts';
 
 /** Nodes lose power and restart while separated from the others, without the data that they lost. */
@@ -61,8 +56,7 @@ export function powerLossBehindSplit(
   for (const nodeId of nodeIds) {
     const { life } = seatOf(world, nodeId);
     if (life === undefined) continue;
-    endLife(world, life, 'power');
-    beginLater(world, life.seat, random.below(50));
+    restartLife(world, life, 'power', random.below(50));
   }
 }
 
@@ -94,8 +88,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   crash(world, random) {
     const life = someLife(world, random);
     if (life === undefined) return;
-    endLife(world, life, random.below(2) === 0 ? 'kill' : 'power');
-    beginLater(world, life.seat, downMs(world, random));
+    restartLife(world, life, random.below(2) === 0 ? 'kill' : 'power', downMs(world, random));
   },
 
   crashInWrite(world, random) {
@@ -104,18 +97,12 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     const phase = oneOf(random, ['beforeWrite', 'beforeSync', 'beforeAnswer'] as const);
     const kind = random.below(3) === 0 ? 'kill' : 'power';
     const pauseMs = downMs(world, random);
-    life.seat.disk.crashInWrite(phase, () => {
-      // Not within a call of the process that dies.
-      world.time.defer(() => {
-        if (life.seat.life !== life) return;
+    life.seat.disk.crashInWrite(phase, () =>
+      dieSoon(world, life, { kind, pauseMs }, () => {
         world.log.note('dies-in-write', { nodeId: life.seat.nodeId }, { phase });
-        if (phase === 'beforeWrite') world.coverage.crashBeforeWrite += 1;
-        if (phase === 'beforeSync') world.coverage.crashBeforeSync += 1;
-        if (phase === 'beforeAnswer') world.coverage.crashBeforeAnswer += 1;
-        endLife(world, life, kind);
-        beginLater(world, life.seat, world.isOver ? 0 : pauseMs);
-      });
-    });
+        world.coverage[crashStates[phase]] += 1;
+      }),
+    );
   },
 
   restart(world, random) {
@@ -123,21 +110,15 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     if (life?.node === undefined) return;
     const { node, seat } = life;
     const pauseMs = downMs(world, random);
+    const end = (): void => {
+      if (seat.life === life) restartLife(world, life, 'kill', pauseMs);
+    };
     life.clock.input(() => {
-      node.close().then(
-        () => {
-          if (seat.life !== life) return;
-          endLife(world, life, 'kill');
-          beginLater(world, seat, pauseMs);
-        },
-        (error: unknown) => {
-          // The store did not close in time: its operator ends the process.
-          world.log.note('close-failed', { nodeId: seat.nodeId }, { error: String(error) });
-          if (seat.life !== life) return;
-          endLife(world, life, 'kill');
-          beginLater(world, seat, pauseMs);
-        },
-      );
+      node.close().then(end, (error: unknown) => {
+        // The store did not close in time: its operator ends the process.
+        world.log.note('close-failed', { nodeId: seat.nodeId }, { error: String(error) });
+        end();
+      });
     });
   },
 
@@ -147,19 +128,17 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     const state = linkFault(random);
     const direction = oneOf(random, ['both', 'both', 'in', 'out'] as const);
     const reached = random.below(3) === 0 ? [oneOf(random, others)] : others;
-    const pairs = reached.flatMap((other): [NodeId, NodeId][] => [
-      ...(direction === 'in' ? [] : ([[nodeId, other]] as [NodeId, NodeId][])),
-      ...(direction === 'out' ? [] : ([[other, nodeId]] as [NodeId, NodeId][])),
-    ]);
+    const pairs = pairsBetween(world, [nodeId]).filter(([from, to]) =>
+      from === nodeId
+        ? direction !== 'in' && reached.includes(to)
+        : direction !== 'out' && reached.includes(from),
+    );
     disturbLinks(world, pairs, state, someMs(world, random));
   },
 
   split(world, random) {
-    separate(
-      world,
-      random,
-      world.settings.nodeIds.filter(() => random.below(2) === 0),
-    );
+    const left = world.settings.nodeIds.filter(() => random.below(2) === 0);
+    separate(world, random, left);
   },
 
   alternate(world, random) {
@@ -254,7 +233,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   transfer(world, random) {
     const partitionId = somePartition(world, random);
     if (random.below(3) === 0) {
-      transferToCatchingUp(world, partitionId, looksMax);
+      poll(world, () => tryTransferToCatchingUp(world, partitionId));
       return;
     }
     const life = leaderOrAny(world, random, partitionId);
@@ -295,17 +274,8 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     const stepsBefore = work === 'apply' ? random.below(20) : random.below(3);
     const kind = random.below(3) === 0 ? 'kill' : 'power';
     const pauseMs = downMs(world, random);
-    const die = (life: Life): void => {
-      // Not within a call of the process that dies.
-      world.time.defer(() => {
-        if (life.seat.life !== life) return;
-        if (work === 'apply') world.coverage.crashInApply += 1;
-        if (work === 'restore') world.coverage.crashInRestore += 1;
-        if (work === 'snapshot') world.coverage.crashInSnapshot += 1;
-        endLife(world, life, kind);
-        beginLater(world, life.seat, world.isOver ? 0 : pauseMs);
-      });
-    };
+    const die = (life: Life): void =>
+      dieSoon(world, life, { kind, pauseMs }, () => world.coverage[crashStates[work]]++);
     world.machineTroubles.push({ work, fate: 'dies', stepsBefore, die });
   },
 
@@ -335,9 +305,9 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
       setAllLinks(world, away, 'up');
       if (isSpared(world)) return;
       for (const seat of world.seats.values()) {
-        if (seat.life === undefined) continue;
-        endLife(world, seat.life, 'power');
-        beginLater(world, seat, late.includes(seat.nodeId) ? lateMs : random.below(50));
+        const { life, nodeId } = seat;
+        if (life)
+          restartLife(world, life, 'power', late.includes(nodeId) ? lateMs : random.below(50));
       }
     });
   },
@@ -345,34 +315,45 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
   rot(world, random) {
     const when = oneOf(random, ['sent', 'sent', 'down', 'any'] as const);
     if (when === 'sent') {
-      rotInTransfer(world, looksMax);
+      poll(world, () => tryRotInTransfer(world));
       return;
     }
     const seat = seatToLose(world, random);
     if (seat === undefined) return;
-    if (when === 'down' && seat.life !== undefined) {
-      endLife(world, seat.life, 'kill');
-      beginLater(world, seat, downMs(world, random));
-    }
+    if (when === 'down' && seat.life !== undefined)
+      restartLife(world, seat.life, 'kill', downMs(world, random));
     tryRot(world, seat);
   },
 
-  duel(world, random) {
-    duel(world, random, oneOf(random, partitionIds(world)));
-  },
-
-  comeback(world, random) {
-    comeback(world, random, oneOf(random, partitionIds(world)));
-  },
-
-  divide(world, random) {
-    divide(world, random, oneOf(random, partitionIds(world)));
-  },
-
-  lostWord(world, random) {
-    lostWord(world, random, oneOf(random, partitionIds(world)));
-  },
+  duel: (world, random) => duel(world, random, oneOf(random, partitionIds(world))),
+  comeback: (world, random) => comeback(world, random, oneOf(random, partitionIds(world))),
+  divide: (world, random) => divide(world, random, oneOf(random, partitionIds(world))),
+  lostWord: (world, random) => lostWord(world, random, oneOf(random, partitionIds(world))),
 };
+
+/** The state of the coverage that a crash in each phase of a write, or in each work of a machine, counts. */
+const crashStates = {
+  beforeWrite: 'crashBeforeWrite',
+  beforeSync: 'crashBeforeSync',
+  beforeAnswer: 'crashBeforeAnswer',
+  apply: 'crashInApply',
+  restore: 'crashInRestore',
+  snapshot: 'crashInSnapshot',
+} as const;
+
+/** Ends a process in the next step, since the present step is a call of that process. */
+function dieSoon(
+  world: World,
+  life: Life,
+  { kind, pauseMs }: { readonly kind: CrashKind; readonly pauseMs: number },
+  onDeath: () => void,
+): void {
+  world.time.defer(() => {
+    if (life.seat.life !== life) return;
+    onDeath();
+    restartLife(world, life, kind, world.isOver ? 0 : pauseMs);
+  });
+}
 
 /** Somebody reads a log: a part of it is held, later a smaller one, and then nothing. */
 function holdForAWhile(world: World, random: Random, life: Life, partitionId: PartitionId): void {
@@ -390,7 +371,7 @@ function holdForAWhile(world: World, random: Random, life: Life, partitionId: Pa
     });
   };
   attempt(() => {
-    const log = life.host?.replicas.partitions.get(partitionId)?.raft.log;
+    const log = raftOf(life, partitionId)?.log;
     if (life.node === undefined || log === undefined) return;
     const length = log.lastIndex - log.compactedIndex;
     const fromIndex = log.compactedIndex + 1 + Math.floor(fraction * length);
@@ -420,7 +401,7 @@ function someSeat(world: World, random: Random): Seat {
 
 /** The voter that has least of the leader's log: it must be brought up to date before it can take over. */
 function furthestBehind(world: World, leader: Life, partitionId: PartitionId): NodeId | undefined {
-  const raft = leader.host?.replicas.partitions.get(partitionId)?.raft;
+  const raft = raftOf(leader, partitionId);
   if (raft === undefined) return undefined;
   const matchOf = (id: ReplicaId): number => raft.progress.get(id)?.matchIndex ?? 0;
   const others = raft.confState.voters.filter((id) => id !== raft.id);

@@ -6,7 +6,7 @@ import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { WantedRole } from '../../../cluster/wanted-members.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { FleetFaultKind } from '../plan/fault-kinds.ts';
-import { oneOf, streamOf } from '../plan/options.ts';
+import { anyOf, oneOf, streamOf } from '../plan/options.ts';
 import { beginLater, beginLife, emptySeat, endLife, loseSeat } from '../processes/lives.ts';
 import { storedCommitIndex } from '../records/durable-view.ts';
 import { isAnchor, type Order, setWish } from '../records/fleet.ts';
@@ -45,10 +45,8 @@ export const fleetChanges: Readonly<
       fleetOf(world).wishes.get(nodeId)?.role === 'voter';
     const nodeIds = candidates(world, random);
     const former = anyOf(random, nodeIds.filter(isVoter));
-    const next = anyOf(
-      random,
-      nodeIds.filter((nodeId) => !isVoter(nodeId)),
-    );
+    const others = nodeIds.filter((nodeId) => !isVoter(nodeId));
+    const next = anyOf(random, others);
     if (former !== undefined && next !== undefined)
       tryOrder(world, 'replace', { [former]: 'removed', [next]: 'voter' });
   },
@@ -79,10 +77,8 @@ export const fleetChanges: Readonly<
   loseDisk(world, random) {
     const { wishes, entrances, firstNodes } = fleetOf(world);
     const seats = [...wishes.keys()].map((nodeId) => seatOf(world, nodeId));
-    const seat = anyOf(
-      random,
-      seats.filter((each) => mayLoseDisk(world, each)),
-    );
+    const expendable = seats.filter((each) => mayLoseDisk(world, each));
+    const seat = anyOf(random, expendable);
     if (seat === undefined) return;
     if (seat.life !== undefined) endLife(world, seat.life, 'power');
     emptySeat(world, seat, random);
@@ -124,10 +120,6 @@ export function splitFounders(world: World): void {
   disturbLinks(world, pairsBetween(world, some), 'cut', random.below(8 * electionMs));
 }
 
-function anyOf<Value>(random: Random, values: readonly Value[]): Value | undefined {
-  return values.length === 0 ? undefined : oneOf(random, values);
-}
-
 function spareSeats(world: World): Seat[] {
   const { wishes } = fleetOf(world);
   return [...world.seats.values()].filter(({ nodeId, isLost }) => isLost && !wishes.has(nodeId));
@@ -136,10 +128,8 @@ function spareSeats(world: World): Seat[] {
 function moveSeat(world: World, random: Random, seat: Seat): void {
   const taken = [...world.seats.values()].map(({ endpoint }) => endpoint);
   const all = Array.from({ length: endpointCount }, (_, place) => endpointAt(place));
-  seat.endpoint = oneOf(
-    random,
-    all.filter((endpoint) => !taken.includes(endpoint)),
-  );
+  const free = all.filter((endpoint) => !taken.includes(endpoint));
+  seat.endpoint = oneOf(random, free);
   world.log.note('moved', { nodeId: seat.nodeId }, { endpoint: seat.endpoint });
 }
 

@@ -7,9 +7,10 @@ import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.
 import type { NodeId } from '../../../ports/transport.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import { noteWishes } from '../checks/voter-count.ts';
-import { oneOf } from '../plan/options.ts';
+import { anyOf, oneOf } from '../plan/options.ts';
 import type { OpenCall, Order } from '../records/fleet.ts';
 import {
+  callNode,
   checkTyped,
   fleetOf,
   type Life,
@@ -108,18 +109,14 @@ function listOf(roles: ReadonlyMap<NodeId, WantedRole>): WantedMembers {
 }
 
 function someLife(world: World): Life | undefined {
-  const lives = openLives(world);
-  return lives.length === 0 ? undefined : oneOf(fleetOf(world).random, lives);
+  return anyOf(fleetOf(world).random, openLives(world));
 }
 
 function advanceReadmission(world: World, seat: Seat): void {
   const { disks, configurations, entrances } = fleetOf(world);
   if (seat.isLost) return;
   if (disks.get(seat.replicaId) !== seat.durable) {
-    const asked = someLife(world);
-    asked?.clock.input(() => {
-      asked.node?.readmit(seat.nodeId).catch((error: unknown) => checkTyped(world, error));
-    });
+    callNode(world, someLife(world), (node) => node.readmit(seat.nodeId));
     return;
   }
   const replicas = [...configurations.values()].flatMap(({ confState }) => membersOf(confState));

@@ -5,7 +5,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { oneOf } from '../plan/options.ts';
 import type { LinkState } from '../platform/network.ts';
-import { checkTyped, type Life, partitionIds, type Seat, type World } from '../world.ts';
+import { callNode, type Life, partitionIds, type Seat, type World } from '../world.ts';
 
 /** Nothing passes between these nodes and the others for a while. */
 export function separate(world: World, random: Random, left: readonly NodeId[]): void {
@@ -24,9 +24,7 @@ export function pairsBetween(world: World, left: readonly NodeId[]): [NodeId, No
 }
 
 export function askForCheckpoint(world: World, life: Life, partitionId: PartitionId): void {
-  life.clock.input(() => {
-    life.node?.checkpoint(partitionId).catch((error: unknown) => checkTyped(world, error));
-  });
+  callNode(world, life, (node) => node.checkpoint(partitionId));
 }
 
 export function somePartition(world: World, random: Random): PartitionId {
@@ -38,14 +36,9 @@ export function transfer(
   life: Life,
   { partitionId, to }: { readonly partitionId: PartitionId; readonly to: NodeId },
 ): void {
-  life.clock.input(() => {
-    life.node?.transferLeadership(partitionId, to).then(
-      () => {
-        world.coverage.transferDone += 1;
-      },
-      (error: unknown) => checkTyped(world, error),
-    );
-  });
+  callNode(world, life, (node) =>
+    node.transferLeadership(partitionId, to).then(() => world.coverage.transferDone++),
+  );
 }
 
 export function fillDisk(world: World, random: Random, { disk }: Seat): void {
@@ -74,22 +67,24 @@ export function linkFault(random: Random): LinkState {
   return oneOf(random, ['silent', 'cut'] as const);
 }
 
-export function disturbLinks(
-  world: World,
-  pairs: readonly (readonly [NodeId, NodeId])[],
-  state: LinkState,
-  forMs: number,
-): void {
+export function disturbLinks(world: World, pairs: Pairs, state: LinkState, forMs: number): void {
+  setLinks(world, pairs, state);
+  world.time.setTimer(forMs, () => setLinks(world, pairs, 'up'));
+}
+
+/** Directed links, each from one node to another. */
+type Pairs = readonly (readonly [NodeId, NodeId])[];
+
+export function setLinks(world: World, pairs: Pairs, state: LinkState): void {
   for (const [from, to] of pairs) world.network.setLink(from, to, state);
-  world.time.setTimer(forMs, () => {
-    for (const [from, to] of pairs) world.network.setLink(from, to, 'up');
-  });
 }
 
 export function setAllLinks(world: World, nodeId: NodeId, state: LinkState): void {
-  for (const other of world.settings.nodeIds) {
-    if (other === nodeId) continue;
-    world.network.setLink(nodeId, other, state);
-    world.network.setLink(other, nodeId, state);
-  }
+  setLinks(world, pairsBetween(world, [nodeId]), state);
+}
+
+/** Calls `tryAct` every 10 ms until it returns true, at most `looksLeft` times and only until the faults end. */
+export function poll(world: World, tryAct: (isLast: boolean) => boolean, looksLeft = 200): void {
+  if (world.isOver || looksLeft === 0 || tryAct(looksLeft === 1)) return;
+  world.time.setTimer(10, () => poll(world, tryAct, looksLeft - 1));
 }

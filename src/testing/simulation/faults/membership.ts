@@ -9,7 +9,16 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex } from '../../../raft/types.ts';
 import { oneOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
-import { checkTyped, type Life, leaderOf, openLives, type Seat, type World } from '../world.ts';
+import {
+  callNode,
+  checkTyped,
+  type Life,
+  leaderOf,
+  openLives,
+  raftOf,
+  type Seat,
+  type World,
+} from '../world.ts';
 
 /** Fewer voters are not asked for: a partition of one loses its quorum with the first crash. */
 export const votersMin = 2;
@@ -24,7 +33,7 @@ export function changeMembers(
   partitionId: PartitionId,
   leader: Life,
 ): void {
-  const raft = leader.host?.replicas.partitions.get(partitionId)?.raft;
+  const raft = raftOf(leader, partitionId);
   if (raft === undefined) return;
   const { nodeIds } = world.settings;
   const voters = namesOf(world, raft.confState.voters);
@@ -70,11 +79,7 @@ export function changeVoters(
   if (leader === undefined) return;
   const changes = placesOf(world.settings.nodeIds, { voters, learners: [] });
   world.wantedVoters.push({ partitionId, voters });
-  leader.clock.input(() => {
-    leader.node
-      ?.changeMembership(partitionId, changes)
-      .catch((error: unknown) => checkTyped(world, error));
-  });
+  callNode(world, leader, (node) => node.changeMembership(partitionId, changes));
 }
 
 /** The nodes without a bare majority of the new voters: often a majority of the former ones. */
@@ -119,11 +124,8 @@ function checkNotChanged(
   },
 ): void {
   const { partitionId, wanted, asked, confIndex } = change;
-  if (!isKommanderError(error)) {
-    checkTyped(world, error);
-    return;
-  }
-  const raft = asked.host?.replicas.partitions.get(partitionId)?.raft;
+  if (!isKommanderError(error)) return checkTyped(world, error);
+  const raft = raftOf(asked, partitionId);
   if (error.mayHaveCommitted || asked.clock.isDead || raft === undefined) return;
   if (raft.confIndex <= confIndex) return;
   const { voters, votersOutgoing, learners } = raft.confState;
@@ -166,21 +168,9 @@ function drawMembers(random: Random, nodeIds: readonly NodeId[], now: Members): 
     const wasMember = isMember(nodeId);
     voters.delete(nodeId);
     learners.delete(nodeId);
-    switch (
-      oneOf(
-        random,
-        wasMember ? (['voter', 'learner', 'none'] as const) : (['voter', 'learner'] as const),
-      )
-    ) {
-      case 'voter':
-        voters.add(nodeId);
-        break;
-      case 'learner':
-        learners.add(nodeId);
-        break;
-      case 'none':
-        break;
-    }
+    const role = oneOf(random, wasMember ? ['voter', 'learner', 'none'] : ['voter', 'learner']);
+    if (role === 'voter') voters.add(nodeId);
+    if (role === 'learner') learners.add(nodeId);
   }
   return { voters: [...voters].sort(), learners: [...learners].sort() };
 }

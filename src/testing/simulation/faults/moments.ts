@@ -9,38 +9,36 @@ import { quorumSize } from '../../../raft/quorum.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { oneOf } from '../plan/options.ts';
 import type { LinkState } from '../platform/network.ts';
-import { beginLater, endLife } from '../processes/lives.ts';
-import { type Life, leaderOf, type Moment, type MomentListener, type World } from '../world.ts';
+import { restartLife } from '../processes/lives.ts';
+import {
+  type Life,
+  leaderOf,
+  type Moment,
+  type MomentListener,
+  raftOf,
+  type World,
+} from '../world.ts';
 import {
   askForCheckpoint,
   disturbLinks,
   pairsBetween,
+  poll,
   setAllLinks,
+  setLinks,
   transfer,
 } from './interventions.ts';
 import { changeVoters, isAnythingLost, votersMin } from './membership.ts';
 
-/** How often a voter that gets a snapshot is looked for, and in which milliseconds. */
-export const looksMax = 200;
-const lookMs = 10;
-
 /** Hands leadership to the first voter that gets a snapshot, while it does. */
-export function transferToCatchingUp(
-  world: World,
-  partitionId: PartitionId,
-  looksLeft: number,
-): void {
-  if (world.isOver || looksLeft === 0) return;
+export function tryTransferToCatchingUp(world: World, partitionId: PartitionId): boolean {
   const leader = leaderOf(world, partitionId);
-  const raft = leader?.host?.replicas.partitions.get(partitionId)?.raft;
+  const raft = raftOf(leader, partitionId);
   const isCatchingUp = (id: ReplicaId): boolean => raft?.progress.get(id)?.state === 'snapshot';
   const id = raft?.confState.voters.find(isCatchingUp);
   const to = id === undefined ? undefined : world.safety.nodeIdOf(id);
-  if (leader !== undefined && to !== undefined) {
-    transfer(world, leader, { partitionId, to });
-    return;
-  }
-  world.time.setTimer(lookMs, () => transferToCatchingUp(world, partitionId, looksLeft - 1));
+  if (leader === undefined || to === undefined) return false;
+  transfer(world, leader, { partitionId, to });
+  return true;
 }
 
 interface Alternation {
@@ -150,7 +148,7 @@ function makeDecisive(world: World, nodeId: NodeId, rival: NodeId): void {
   const others = nodeIds.filter((other) => other !== nodeId && other !== rival);
   const majority = [nodeId, ...others].slice(0, quorumSize(nodeIds.length));
   for (const other of nodeIds) setAllLinks(world, other, 'up');
-  for (const [from, to] of pairsBetween(world, majority)) world.network.setLink(from, to, 'cut');
+  setLinks(world, pairsBetween(world, majority), 'cut');
 }
 
 /**
@@ -168,14 +166,12 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
   const companionCount = Math.floor((nodeIds.length - 1) / 2) - 1;
   const companions = [...others.slice(start), ...others].slice(0, companionCount);
   const pairs = pairsBetween(world, [nodeId, ...companions]);
-  const setLinks = (state: LinkState): void => {
-    for (const [from, to] of pairs) world.network.setLink(from, to, state);
-  };
+
   const againMs = random.below(2 * electionMs);
   const readMs = random.below(electionMs / 2);
-  const knownIndex = leader.host?.replicas.partitions.get(partitionId)?.raft.log.commitIndex ?? 0;
+  const knownIndex = raftOf(leader, partitionId)?.log.commitIndex ?? 0;
   const rush = { random, partitionId, countMax: rushMax };
-  setLinks('cut');
+  setLinks(world, pairs, 'cut');
   world.rush({ ...rush, nodeId, isReading: false });
   atNext(world, { moment: 'elected', partitionId }, (successorId) => {
     const successor = leaderOf(world, partitionId);
@@ -185,8 +181,8 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
     world.time.setTimer(readMs, () => {
       if (!world.isOver) world.rush({ ...rush, nodeId, isReading: true });
     });
-    whenCompacted(world, { partitionId, index: knownIndex + 1, looksLeft: looksMax }, () => {
-      setLinks('up');
+    whenCompacted(world, { partitionId, index: knownIndex + 1 }, () => {
+      setLinks(world, pairs, 'up');
       world.time.setTimer(againMs, () => {
         const present = leaderOf(world, partitionId);
         if (world.isOver || present === undefined) return;
@@ -199,23 +195,16 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
 /** Calls `then` when the leader has compacted the entry at `index`, or has not for too long. */
 function whenCompacted(
   world: World,
-  awaited: {
-    readonly partitionId: PartitionId;
-    readonly index: LogIndex;
-    readonly looksLeft: number;
-  },
+  { partitionId, index }: { readonly partitionId: PartitionId; readonly index: LogIndex },
   then: () => void,
 ): void {
-  const { partitionId, index, looksLeft } = awaited;
-  if (world.isOver) return;
-  const log = leaderOf(world, partitionId)?.host?.replicas.partitions.get(partitionId)?.raft.log;
-  if (looksLeft === 0 || (log !== undefined && log.compactedIndex >= index)) {
-    then();
-    return;
-  }
-  world.time.setTimer(lookMs, () =>
-    whenCompacted(world, { ...awaited, looksLeft: looksLeft - 1 }, then),
-  );
+  const tryAct = (isLast: boolean): boolean => {
+    const compactedIndex = raftOf(leaderOf(world, partitionId), partitionId)?.log.compactedIndex;
+    const isDue = isLast || (compactedIndex ?? 0) >= index;
+    if (isDue) then();
+    return isDue;
+  };
+  poll(world, tryAct, 201);
 }
 
 /**
@@ -252,12 +241,12 @@ function leaveBehind(
     nodeId,
   }: { readonly partitionId: PartitionId; readonly leader: Life; readonly nodeId: NodeId },
 ): void {
-  const lastIndex = leader.host?.replicas.partitions.get(partitionId)?.raft.log.lastIndex ?? 0;
+  const lastIndex = raftOf(leader, partitionId)?.log.lastIndex ?? 0;
   const at = { random, partitionId, nodeId: leader.seat.nodeId };
   setAllLinks(world, nodeId, 'cut');
   world.rush({ ...at, isReading: false, countMax: rushMax });
   askForCheckpoint(world, leader, partitionId);
-  whenCompacted(world, { partitionId, index: lastIndex + 1, looksLeft: looksMax }, () =>
+  whenCompacted(world, { partitionId, index: lastIndex + 1 }, () =>
     setAllLinks(world, nodeId, 'up'),
   );
 }
@@ -270,7 +259,7 @@ function leaveBehind(
 export function divide(world: World, random: Random, partitionId: PartitionId): void {
   const { nodeIds, electionMs } = world.settings;
   const leader = leaderOf(world, partitionId);
-  const confState = leader?.host?.replicas.partitions.get(partitionId)?.raft.confState;
+  const confState = raftOf(leader, partitionId)?.confState;
   if (leader === undefined || confState === undefined || isAnythingLost(world)) return;
   const others = nodeIds.filter((nodeId) => nodeId !== leader.seat.nodeId);
   const left = [leader.seat.nodeId, ...others].slice(0, Math.floor((nodeIds.length - 1) / 2));
@@ -283,9 +272,7 @@ export function divide(world: World, random: Random, partitionId: PartitionId): 
     disturbLinks(world, pairs, 'cut', apartMs);
     atNext(world, { moment: 'joint', partitionId }, () => {
       world.time.setTimer(dieMs, () => {
-        if (world.isOver) return;
-        endLife(world, leader, 'kill');
-        beginLater(world, leader.seat, dieMs);
+        if (!world.isOver) restartLife(world, leader, 'kill', dieMs);
       });
     });
   });

@@ -7,7 +7,7 @@ import type { MemberRole } from '../../../cluster/member-plan.ts';
 import type { KommanderNode, WaitOptions } from '../../../node/shared/api/node.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { drawFactor, drawPlacement } from '../checks/placement.ts';
-import { oneOf } from '../plan/options.ts';
+import { anyOf, oneOf } from '../plan/options.ts';
 import { keylessIds } from '../records/ranges.ts';
 import { checkTyped, isFixed, openLives, rangesOf, type World } from '../world.ts';
 
@@ -93,8 +93,7 @@ function order(
   call: (node: KommanderNode, limits: WaitOptions) => Promise<unknown>,
 ): void {
   const ranges = rangesOf(world);
-  const lives = openLives(world);
-  const life = lives.length === 0 ? undefined : oneOf(random, lives);
+  const life = anyOf(random, openLives(world));
   const node = life?.node;
   if (life === undefined || node === undefined) return;
   const timeoutMs = oneOf(random, [1, 5, 20]) * world.settings.electionMs;

@@ -5,9 +5,6 @@
 import { openLives, type Seat, seatOf, type World } from '../world.ts';
 import { mayLose } from './membership.ts';
 
-/** Milliseconds between two looks at what is being sent. */
-const lookMs = 10;
-
 /**
  * Flips a bit of a stored snapshot of a node, with a name that begins with `beginning`.
  *
@@ -20,18 +17,17 @@ export function tryRot(world: World, seat: Seat, beginning?: string): boolean {
 }
 
 /** Lets the first snapshot rot that is about to be sent: where its leader has it, or the member that is asked for it. */
-export function rotInTransfer(world: World, looksLeft: number): void {
-  if (world.isOver || looksLeft === 0) return;
+export function tryRotInTransfer(world: World): boolean {
   for (const { seat, host } of openLives(world)) {
     for (const { source, stored } of host?.replicas.snapshots.sends.values() ?? []) {
       const sender = source === undefined ? seat : seatOf(world, source);
       if (stored === undefined || !isExpendable(world, sender)) continue;
       // Whoever has the same state may call it otherwise behind partition and index.
       const [beginning] = /^p\d+-i\d+-/.exec(stored.name) ?? [];
-      if (tryRot(world, sender, beginning)) return;
+      if (tryRot(world, sender, beginning)) return true;
     }
   }
-  world.time.setTimer(lookMs, () => rotInTransfer(world, looksLeft - 1));
+  return false;
 }
 
 /** Whether a node's data may go. */

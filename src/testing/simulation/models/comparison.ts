@@ -193,8 +193,7 @@ async function expectNoticed(story: Story, group: Group): Promise<void> {
   const way = oneOf(run.random, ways);
   stain(story, stained, partitionId);
   if (way === 'noticedOnDemand') await node.verify(partitionId, patience);
-  if (way === 'noticedAtCheckpoint')
-    await insist(run, () => node.checkpoint(partitionId, patience));
+  if (way === 'noticedAtCheckpoint') await retry(run, () => node.checkpoint(partitionId, patience));
   if (way === 'noticedAfterWrite' && !(await tryWrite(story, group))) return;
   const endMs = run.nowMs() + (way === 'noticedAfterWrite' ? 60_000 : comparisonDelayMs / 5);
   while (!members.every((each) => reportsDifference(each)) && run.nowMs() < endMs)
@@ -225,7 +224,7 @@ async function tryWrite({ run, writes }: Story, { partitionId, members }: Group)
   const key = keys.find((each) => node.partitionOf(each) === partitionId);
   if (key === undefined) return false;
   const written = newWrite({ run, writes }, run.random, { key });
-  await insist(run, () => {
+  await retry(run, () => {
     written.callCount += 1;
     return send(node, written, { way: 'route', retry: true, ...patience });
   });
@@ -259,7 +258,7 @@ async function repair({ run }: Story, { partitionId, members }: Group): Promise<
     if (stainOf(member) === stainOf(trusted)) continue;
     const { node } = oneOf(run.random, members);
     const { nodeId } = member.node;
-    await insist(run, () => node.rebuild(partitionId, { nodeId, from, ...patience }));
+    await retry(run, () => node.rebuild(partitionId, { nodeId, from, ...patience }));
     run.check(
       stainOf(member) === stainOf(trusted),
       'A rebuilt replica has the state of the trusted one',
@@ -275,7 +274,7 @@ function isOnlyVoter({ node }: Process, partitionId: PartitionId): boolean {
   return node.isLeader(partitionId) && status?.confState.voters.length === 1;
 }
 
-async function insist(run: ModelRun<Counter>, call: () => Promise<unknown>): Promise<void> {
+async function retry(run: ModelRun<Counter>, call: () => Promise<unknown>): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
       await call();

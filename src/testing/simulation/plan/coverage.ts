@@ -43,6 +43,32 @@ export const trialStates = {
   manyPartitions: 'a cluster had more than 256 partitions',
 } as const;
 
+/** States of a cluster whose nodes join, leave and move. */
+export const fleetStates = {
+  founded: 'nodes without a list of members formed a cluster',
+  founderJoined: 'a node that was ready to form the cluster joined it instead',
+  joinedAsVoter: 'a node was admitted to become a voter',
+  joinedAsLearner: 'a node was admitted to become a learner',
+  joinedAsNone: 'a node was admitted without replicas',
+  joinRepeated: 'a node gave up joining, and was started again',
+  nameJoinedAgain: 'a node was admitted under the name of a removed one',
+  roleSet: 'a member was promoted or demoted',
+  nodeRemoved: 'a node was removed',
+  nodeLeft: 'a node left by its own call',
+  nodeReplaced: 'one call replaced a voter by another node',
+  listSet: 'a list of all wanted members was carried out',
+  removedWhileDown: 'the roster dropped a node that was down',
+  removedStopped: 'a running node learned of its removal and stopped',
+  removedNotOpened: 'the directory of a removed node did not open',
+  readmittedByJoin: 'a node with an emptied disk and the option join was readmitted',
+  moveCommitted: 'the new endpoint of a node was committed',
+  movedTogether: 'several nodes moved at once',
+  callRepeated: 'the operator repeated a change of the members',
+  callsOverlapped: 'several changes of the members were under way at once',
+  callsContested: 'two callers wanted different roles for one node',
+  questionLost: 'a question or its answer was lost',
+} as const;
+
 const clusterStates = {
   leaderElected: 'a leader was elected',
   electedAgainstDivergence: 'a leader was elected while another replica had entries that it lacks',
@@ -109,38 +135,18 @@ const clusterStates = {
   verifiedEqual: 'verify found all replicas equal among faults',
   replicaWoken: 'a sleeping replica woke up',
   crashAsleep: 'a node crashed while replicas of it slept',
-  founded: 'nodes without a list of members formed a cluster',
-  founderJoined: 'a node that was ready to form the cluster joined it instead',
-  joinedAsVoter: 'a node was admitted to become a voter',
-  joinedAsLearner: 'a node was admitted to become a learner',
-  joinedAsNone: 'a node was admitted without replicas',
-  joinRepeated: 'a node gave up joining, and was started again',
-  nameJoinedAgain: 'a node was admitted under the name of a removed one',
-  roleSet: 'a member was promoted or demoted',
-  nodeRemoved: 'a node was removed',
-  nodeLeft: 'a node left by its own call',
-  nodeReplaced: 'one call replaced a voter by another node',
-  listSet: 'a list of all wanted members was carried out',
-  removedWhileDown: 'the roster dropped a node that was down',
-  removedStopped: 'a running node learned of its removal and stopped',
-  removedNotOpened: 'the directory of a removed node did not open',
-  readmittedByJoin: 'a node with an emptied disk and the option join was readmitted',
-  moveCommitted: 'the new endpoint of a node was committed',
-  movedTogether: 'several nodes moved at once',
-  callRepeated: 'the operator repeated a change of the members',
-  callsOverlapped: 'several changes of the members were under way at once',
-  callsContested: 'two callers wanted different roles for one node',
-  questionLost: 'a question or its answer was lost',
 } as const;
 
 export type CoverageState =
   | keyof typeof clusterStates
+  | keyof typeof fleetStates
   | keyof typeof rangeStates
   | keyof typeof trialStates;
 
 /** Interesting states, and what each one is. */
 export const coverageStates: Readonly<Record<CoverageState, string>> = {
   ...clusterStates,
+  ...fleetStates,
   ...rangeStates,
   ...trialStates,
 };

@@ -27,27 +27,23 @@ export interface SimulatedAddress {
   readonly key?: string;
 }
 
+interface SimulatedWrite<Input, Output> {
+  /** The write as the sequential model knows it. */
+  readonly input: Input;
+  readonly type: string;
+  readonly data: Uint8Array;
+  /** Turns the result of `apply` into the output that the model knows. */
+  readonly output: (result: unknown) => Output;
+}
+
 /** What a client does next. The workload draws it; the run carries it out and writes down what the client saw. */
 export type SimulatedOperation<Input, Output, Machine extends StateMachine> = SimulatedAddress &
   (
-    | {
-        readonly kind: 'write';
-        /** For the model. */
-        readonly input: Input;
-        readonly type: string;
-        readonly data: Uint8Array;
-        /** What the client sees of what `apply` returned. */
-        readonly output: (result: unknown) => Output;
-      }
+    | ({ readonly kind: 'write' } & SimulatedWrite<Input, Output>)
     | {
         readonly kind: 'batch';
         /** Written as one proposal; for the model they are writes of their own that were called together. */
-        readonly writes: readonly {
-          readonly input: Input;
-          readonly type: string;
-          readonly data: Uint8Array;
-          readonly output: (result: unknown) => Output;
-        }[];
+        readonly writes: readonly SimulatedWrite<Input, Output>[];
       }
     | {
         readonly kind: 'read';
@@ -246,6 +242,11 @@ export function oneOf<Value>(random: Random, values: readonly Value[]): Value {
   const value = values[random.below(Math.max(1, values.length))];
   if (value === undefined) throw invalid('faults', 'has an empty list to choose from');
   return value;
+}
+
+/** Like `oneOf`, but an empty list gives undefined and draws nothing. */
+export function anyOf<Value>(random: Random, values: readonly Value[]): Value | undefined {
+  return values.length === 0 ? undefined : oneOf(random, values);
 }
 
 function whole(argument: string, value: number, min: number, max: number): number {

@@ -2,7 +2,7 @@
 // its faults off (swarm testing: what never happens together with something else is not hidden by it) and draws the
 // strength of the others.
 
-import { type CoverageState, rangeStates, trialStates } from './coverage.ts';
+import { type CoverageState, fleetStates, rangeStates, trialStates } from './coverage.ts';
 import { type FaultKind, fixedPartitionFaults } from './fault-kinds.ts';
 
 export interface FaultProfile {
@@ -86,8 +86,26 @@ const alwaysPromised: readonly CoverageState[] = [
   'readByFollower',
 ];
 
+const crashStates: readonly CoverageState[] = [
+  'crashBeforeWrite',
+  'crashBeforeSync',
+  'crashBeforeAnswer',
+  'unsyncedLost',
+  'unsyncedKept',
+  'tornTail',
+  'writeFailed',
+];
+
+const restartStates: readonly CoverageState[] = [
+  'restoredEntries',
+  'machineBehind',
+  'machineAhead',
+  'crashInRestore',
+  'crashInSnapshot',
+  'machineFailed',
+];
+
 const swarmPromises: readonly CoverageState[] = [
-  ...alwaysPromised,
   'electedAgainstDivergence',
   'oldTermOnQuorum',
   'truncation',
@@ -100,13 +118,7 @@ const swarmPromises: readonly CoverageState[] = [
   'learnerPromoted',
   'changeForwarded',
   'leaderRemoved',
-  'crashBeforeWrite',
-  'crashBeforeSync',
-  'crashBeforeAnswer',
-  'unsyncedLost',
-  'unsyncedKept',
-  'tornTail',
-  'writeFailed',
+  ...crashStates,
   'timerLate',
   'messageDuplicated',
   'messageReordered',
@@ -115,15 +127,10 @@ const swarmPromises: readonly CoverageState[] = [
   'unknownTookEffect',
   'leaderForgotten',
   'clockJumped',
-  'restoredEntries',
+  ...restartStates,
   'automaticCheckpoint',
   'compactionHeld',
-  'machineBehind',
-  'machineAhead',
   'crashInApply',
-  'crashInRestore',
-  'crashInSnapshot',
-  'machineFailed',
   'logOnlyCompacted',
   'logOnlyHeld',
 ];
@@ -136,8 +143,8 @@ function profile(parts: Partial<FaultProfile> & Pick<FaultProfile, 'weights'>): 
     trailingEntries: [0, 20, 4_096],
     checkpointEntries: [0, 20, 200, 250_000],
     snapshotPadding: [0],
-    promises: alwaysPromised,
     ...parts,
+    promises: [...alwaysPromised, ...(parts.promises ?? [])],
   };
 }
 
@@ -181,27 +188,15 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     },
     noiseMax: 20,
     promises: [
-      ...alwaysPromised,
-      'crashBeforeWrite',
-      'crashBeforeSync',
-      'crashBeforeAnswer',
-      'unsyncedLost',
-      'unsyncedKept',
-      'tornTail',
+      ...crashStates,
       'damageFound',
-      'writeFailed',
       'diskFull',
       'storeReopened',
       'openRefused',
       'diskStall',
       'wipedRefused',
-      'restoredEntries',
-      'machineBehind',
-      'machineAhead',
+      ...restartStates,
       'crashInApply',
-      'crashInRestore',
-      'crashInSnapshot',
-      'machineFailed',
       'rotRestored',
     ],
   }),
@@ -220,7 +215,6 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       wipe: 3,
     },
     promises: [
-      ...alwaysPromised,
       'jointConfiguration',
       'jointAtCrash',
       'leaderRemoved',
@@ -251,20 +245,14 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     checkpointEntries: [0, 5, 30],
     snapshotPadding: [0, 400_000],
     promises: [
-      ...alwaysPromised,
       'snapshotInstalled',
       'snapshotFromMember',
       'snapshotDuringTransfer',
-      'restoredEntries',
+      ...restartStates,
       'automaticCheckpoint',
       'compactionHeld',
-      'machineBehind',
-      'machineAhead',
       'snapshotAhead',
       'restoreInterrupted',
-      'crashInRestore',
-      'crashInSnapshot',
-      'machineFailed',
       'logOnlyCompacted',
       'logOnlyHeld',
       'logOnlySkipped',
@@ -285,7 +273,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       forgetLeader: 4,
       crash: 3,
     },
-    promises: [...alwaysPromised, 'timerLate', 'staleLeader', 'clockJumped', 'diskStall'],
+    promises: ['timerLate', 'staleLeader', 'clockJumped', 'diskStall'],
   }),
   /** Few faults, each at the moment at which it does most harm. */
   moments: profile({
@@ -296,7 +284,6 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     trailingEntries: [0, 0, 3],
     checkpointEntries: [0, 0, 30],
     promises: [
-      ...alwaysPromised,
       'oldTermOnQuorum',
       'truncation',
       'electedAgainstDivergence',
@@ -321,7 +308,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       checkpoint: 6,
     },
     noiseMax: 0,
-    promises: [...alwaysPromised, 'outdatedFailed', 'wipedRefused', 'readmitted'],
+    promises: ['outdatedFailed', 'wipedRefused', 'readmitted'],
   }),
   /** Nodes join, leave and move, among crashes and failures of the network. */
   fleet: profile({
@@ -329,33 +316,11 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     offPercent: 15,
     gapMs: [100, 300, 800],
     promises: [
-      ...alwaysPromised,
       'snapshotInstalled',
       'jointAtCrash',
       'learnerPromoted',
       'readmitted',
-      'founded',
-      'founderJoined',
-      'joinedAsVoter',
-      'joinedAsLearner',
-      'joinedAsNone',
-      'joinRepeated',
-      'nameJoinedAgain',
-      'roleSet',
-      'nodeRemoved',
-      'nodeLeft',
-      'nodeReplaced',
-      'listSet',
-      'removedWhileDown',
-      'removedStopped',
-      'removedNotOpened',
-      'readmittedByJoin',
-      'moveCommitted',
-      'movedTogether',
-      'callRepeated',
-      'callsOverlapped',
-      'callsContested',
-      'questionLost',
+      ...(Object.keys(fleetStates) as CoverageState[]),
     ],
   }),
   /** Partitions are created, split, merged, moved and removed, among faults of all kinds. */
@@ -377,7 +342,6 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     trailingEntries: [0, 3, 4_096],
     checkpointEntries: [0, 5, 30, 250_000],
     promises: [
-      ...alwaysPromised,
       ...(Object.keys(rangeStates) as CoverageState[]),
       'readmitted',
       'machineAhead',
@@ -398,7 +362,6 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     offPercent: 15,
     gapMs: [80, 200, 400],
     promises: [
-      ...alwaysPromised,
       'joinedAsVoter',
       'nodeRemoved',
       'splitDone',
@@ -432,7 +395,6 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     trailingEntries: [0, 3, 20, 4_096],
     checkpointEntries: [10, 30, 60, 250_000],
     promises: [
-      ...alwaysPromised,
       ...(Object.keys(trialStates) as CoverageState[]),
       'joinedAsVoter',
       'nodeRemoved',
@@ -446,7 +408,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   idle: profile({
     weights: { ...commonWeights, lull: 40 },
     gapMs: [150, 400, 1_000],
-    promises: [...alwaysPromised, 'replicaWoken', 'crashAsleep'],
+    promises: ['replicaWoken', 'crashAsleep'],
   }),
   /** Without jumps of wall clocks: one that is set back could hide a suspension. */
   leases: profile({

@@ -123,14 +123,3 @@ function decodeBatch(body: Uint8Array): RocksDbOperation[] {
   }
   return operations;
 }
-
-/** `parts` one behind the other. */
-export function joined(parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.byteLength, 0));
-  let at = 0;
-  for (const part of parts) {
-    bytes.set(part, at);
-    at += part.byteLength;
-  }
-  return bytes;
-}

@@ -16,13 +16,13 @@ import type {
 } from '../../../wal/rocksdb/library.ts';
 import { marksIn } from '../../../wal/rocksdb/recovery.ts';
 import { rocksdbWal } from '../../../wal/rocksdb.ts';
-import { diskFiles } from './disk-files.ts';
+import { joined } from '../../snapshot-bytes.ts';
+import { type DiskFiles, diskFiles } from './disk-files.ts';
 import {
   applyOperations,
   copyRowStore,
   decodeLog,
   encodeBatch,
-  joined,
   newRowStore,
   type RowStore,
   rowsBetween,
@@ -89,6 +89,58 @@ const roomBytes = 2 ** 40;
 /** Milliseconds that a sync of a good disk takes at most. */
 export const syncMsHealthy = 1;
 
+/** The part of a disk that does not depend on the engine of its log. */
+export interface DiskBase
+  extends Omit<SimulatedDisk, 'wal' | 'crash' | 'wipe' | 'image' | 'tryDamage'> {
+  readonly snapshotFiles: DiskFiles;
+  failureCount: number;
+  refusedCount: number;
+  reopenCount: number;
+  isTornFound: boolean;
+  /** The crash that is planned for the next write. */
+  deadly: { readonly phase: WritePhase; readonly die: () => void } | undefined;
+}
+
+export function diskBase(random: Random): DiskBase {
+  const base: DiskBase = {
+    syncMsMax: syncMsHealthy,
+    state: 'good',
+    failureCount: 0,
+    refusedCount: 0,
+    reopenCount: 0,
+    isTornFound: false,
+    deadly: undefined,
+    snapshotFiles: diskFiles({
+      random: seededRandom(random.below(0x7fff_ffff)),
+      state: () => base.state,
+      syncMsMax: () => base.syncMsMax,
+      unsynced: 'chance',
+      failed: () => base[base.state === 'full' ? 'refusedCount' : 'failureCount']++,
+    }),
+    tryRot: (beginning) => base.snapshotFiles.tryRot(beginning),
+    rotten: () => base.snapshotFiles.rotten(),
+    crashInWrite(phase, die) {
+      base.deadly = { phase, die };
+    },
+    heal() {
+      base.state = 'good';
+      base.syncMsMax = syncMsHealthy;
+      base.deadly = undefined;
+    },
+    takeReopenCount() {
+      const count = base.reopenCount;
+      base.reopenCount = 0;
+      return count;
+    },
+    takeTornFound() {
+      const wasFound = base.isTornFound;
+      base.isTornFound = false;
+      return wasFound;
+    },
+  };
+  return base;
+}
+
 interface LogRecord {
   readonly bytes: Uint8Array;
   /** When it reaches the page cache, and when it is synced: for the write that is under way. */
@@ -96,7 +148,7 @@ interface LogRecord {
   readonly syncedAtMs: number;
 }
 
-interface Disk {
+interface Disk extends DiskBase {
   readonly random: Random;
   readonly nowMs: () => number;
   identity: string;
@@ -113,11 +165,6 @@ interface Disk {
   owner: ProcessClock | undefined;
   /** The process that opened it last. */
   lastOwner: ProcessClock | undefined;
-  deadly: { readonly phase: WritePhase; readonly die: () => void } | undefined;
-  tornFound: boolean;
-  failureCount: number;
-  refusedCount: number;
-  reopenCount: number;
 }
 
 export function simulatedDisk(options: {
@@ -127,7 +174,7 @@ export function simulatedDisk(options: {
 }): RocksDbDisk {
   const { random, nowMs, name } = options;
   let storeCount = 0;
-  const disk: Disk = {
+  const disk: Disk = Object.assign(diskBase(random), {
     random,
     nowMs,
     identity: '',
@@ -138,12 +185,8 @@ export function simulatedDisk(options: {
     aside: [],
     owner: undefined,
     lastOwner: undefined,
-    deadly: undefined,
-    tornFound: false,
-    failureCount: 0,
-    refusedCount: 0,
-    reopenCount: 0,
-  };
+  });
+  const { snapshotFiles } = disk;
   const empty = (): void => {
     storeCount += 1;
     // Like the UUID of a real store; its length is what matters to the format.
@@ -154,33 +197,11 @@ export function simulatedDisk(options: {
     disk.aside = [];
   };
   empty();
-  const snapshotFiles = diskFiles({
-    random: seededRandom(random.below(0x7fff_ffff)),
-    state: () => face.state,
-    syncMsMax: () => face.syncMsMax,
-    unsynced: 'chance',
-    failed() {
-      disk[face.state === 'full' ? 'refusedCount' : 'failureCount'] += 1;
-    },
-  });
-  const face: RocksDbDisk = {
-    syncMsMax: syncMsHealthy,
-    state: 'good',
-    get failureCount() {
-      return disk.failureCount;
-    },
-    get refusedCount() {
-      return disk.refusedCount;
-    },
-    takeReopenCount() {
-      const count = disk.reopenCount;
-      disk.reopenCount = 0;
-      return count;
-    },
-    wal: (clock) => rocksdbWal({ path: name, ...face.attach(clock) }),
+  const engine: Omit<RocksDbDisk, keyof DiskBase> = {
+    wal: (clock) => rocksdbWal({ path: name, ...engine.attach(clock) }),
     attach: (clock) => ({
-      library: { open: async () => openStore(disk, face, clock) },
-      directory: directoryOf(disk, face),
+      library: { open: async () => openStore(disk, clock) },
+      directory: directoryOf(disk),
       snapshotFiles: snapshotFiles.attach(clock),
     }),
     crash(kind) {
@@ -188,7 +209,7 @@ export function simulatedDisk(options: {
       disk.owner = undefined;
       disk.deadly = undefined;
       if (disk.closedLog !== undefined) return 'none';
-      return closeLog(disk, kind, face.state === 'failing');
+      return closeLog(disk, kind);
     },
     wipe() {
       empty();
@@ -205,27 +226,12 @@ export function simulatedDisk(options: {
       };
     },
     tryDamage: () => tryDamage(disk),
-    tryRot: (beginning) => snapshotFiles.tryRot(beginning),
-    rotten: () => snapshotFiles.rotten(),
-    crashInWrite(phase, die) {
-      disk.deadly = { phase, die };
-    },
-    heal() {
-      face.state = 'good';
-      face.syncMsMax = syncMsHealthy;
-      disk.deadly = undefined;
-    },
-    takeTornFound() {
-      const wasFound = disk.tornFound;
-      disk.tornFound = false;
-      return wasFound;
-    },
   };
-  return face;
+  return Object.assign(disk, engine);
 }
 
 /** Decides what is left of the log: by the clock for a write under way, by chance for what was not synced. */
-function closeLog(disk: Disk, kind: CrashKind, isFailing: boolean): UnsyncedFate {
+function closeLog(disk: Disk, kind: CrashKind): UnsyncedFate {
   const now = disk.nowMs();
   const written = disk.log.filter((record) => record.writtenAtMs <= now);
   // A sync covers everything before it.
@@ -234,7 +240,11 @@ function closeLog(disk: Disk, kind: CrashKind, isFailing: boolean): UnsyncedFate
   const synced = written.slice(0, syncedCount).map(({ bytes }) => bytes);
   const unsynced = joined(written.slice(syncedCount).map(({ bytes }) => bytes));
   disk.log = [];
-  const fate = fateOf(disk.random, unsynced.byteLength, kind === 'power' || isFailing);
+  const fate = fateOf(
+    disk.random,
+    unsynced.byteLength,
+    kind === 'power' || disk.state === 'failing',
+  );
   const keptBytes =
     fate === 'kept'
       ? unsynced.byteLength
@@ -252,16 +262,16 @@ function fateOf(random: Random, unsyncedBytes: number, isAtRisk: boolean): Unsyn
   return (['lost', 'kept', 'torn', 'torn'] as const)[random.below(4)] ?? 'lost';
 }
 
-function openStore(disk: Disk, face: SimulatedDisk, clock: ProcessClock): RocksDbHandle {
+function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
   if (disk.owner !== undefined && !disk.owner.isDead) {
     throw new KommanderError('the simulated store is open elsewhere', { code: 'WAL_LOCKED' });
   }
-  if (face.state === 'full' && disk.random.below(2) === 0) throw refused(disk);
+  if (disk.state === 'full' && disk.random.below(2) === 0) throw refused(disk);
   if (disk.lastOwner === clock) disk.reopenCount += 1;
   disk.owner = clock;
   disk.lastOwner = clock;
   const { batches, isTorn } = decodeLog(disk.closedLog ?? new Uint8Array(0));
-  if (isTorn) disk.tornFound = true;
+  if (isTorn) disk.isTornFound = true;
   for (const batch of batches) applyOperations(disk.table, batch);
   // What was recovered is in synced files before the store is open.
   disk.closedLog = undefined;
@@ -274,12 +284,12 @@ function openStore(disk: Disk, face: SimulatedDisk, clock: ProcessClock): RocksD
     async write(operations, { sync }) {
       // Like RocksDB: once it has met the end of the disk it writes nothing any more, however much room there is.
       if (isExhausted) throw refused(disk);
-      if (face.state === 'full') {
+      if (disk.state === 'full') {
         isExhausted = true;
         writePart(disk, operations);
         throw refused(disk);
       }
-      await write(disk, face, { clock, rows, operations, sync });
+      await write(disk, { clock, rows, operations, sync });
     },
     scan: (range) => scan(clock, rows, range),
     async close() {
@@ -306,7 +316,6 @@ function writePart(disk: Disk, operations: readonly RocksDbOperation[]): void {
 
 async function write(
   disk: Disk,
-  face: SimulatedDisk,
   batch: {
     readonly clock: ProcessClock;
     readonly rows: RowStore;
@@ -331,8 +340,8 @@ async function write(
   }
   const writtenAtMs = now + disk.random.below(100) / 1_000;
   // The kernel may drop the pages of a sync that fails: then it is unknown what is on the disk.
-  const isSynced = sync && face.state === 'good';
-  const syncMs = disk.random.unit() * face.syncMsMax;
+  const isSynced = sync && disk.state === 'good';
+  const syncMs = disk.random.unit() * disk.syncMsMax;
   const syncedAtMs = writtenAtMs + syncMs;
   disk.log.push({
     bytes,
@@ -372,7 +381,7 @@ function scan(clock: ProcessClock, rows: RowStore, range: RocksDbRange): RocksDb
 /** Of so many writes to a full disk, one finds out only when it has begun: others filled the disk meanwhile. */
 const surprisedOneIn = 4;
 
-function directoryOf(disk: Disk, face: SimulatedDisk): RocksDbDirectory {
+function directoryOf(disk: Disk): RocksDbDirectory {
   return {
     async claim() {},
     async keepLogsAside() {
@@ -397,7 +406,7 @@ function directoryOf(disk: Disk, face: SimulatedDisk): RocksDbDirectory {
       disk.aside = [];
     },
     freeBytes() {
-      if (face.state !== 'full' || disk.random.below(surprisedOneIn) === 0) return roomBytes;
+      if (disk.state !== 'full' || disk.random.below(surprisedOneIn) === 0) return roomBytes;
       disk.refusedCount += 1;
       return 0;
     },

@@ -24,8 +24,8 @@ import {
   isPostponed,
   reportRefusal,
 } from '../../../transport/protocol/handshake.ts';
+import { joined } from '../../snapshot-bytes.ts';
 import type { Coverage } from '../plan/coverage.ts';
-import { joined } from './disk-rows.ts';
 import type { ProcessClock } from './process-clock.ts';
 
 /** `silent`: frames vanish and the sender does not know. `cut`: the connection is reset, and cannot be made again. */
@@ -78,12 +78,12 @@ export interface NetworkOptions {
 
 interface Network extends NetworkOptions {
   readonly ports: Map<NodeId, Port>;
-  readonly links: Map<string, Link>;
+  readonly links: Map<string, NetworkLink>;
   /** Of links for which nothing else was said. */
   quality: LinkQuality;
 }
 
-interface Link {
+interface NetworkLink {
   state: LinkState;
   quality: LinkQuality;
   /** When the last byte that was sent has left. */
@@ -158,7 +158,7 @@ export function simulatedNetwork(options: NetworkOptions): SimulatedNetwork {
   };
 }
 
-function linkOf(network: Network, from: NodeId, to: NodeId): Link {
+function linkOf(network: Network, from: NodeId, to: NodeId): NetworkLink {
   const key = `${from}>${to}`;
   let link = network.links.get(key);
   if (link === undefined) {

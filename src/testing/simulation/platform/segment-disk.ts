@@ -2,17 +2,17 @@
 // those of `disk.ts`, which is the disk of the RocksDB engine.
 
 import { must } from '../../../base/assert.ts';
-import { type Random, seededRandom } from '../../../base/random.ts';
+import type { Random } from '../../../base/random.ts';
 import { type ReadRecord, tryReadRecord } from '../../../wal/segment/record.ts';
 import { segmentWal } from '../../../wal/segment.ts';
 import {
   type CrashKind,
+  type DiskBase,
+  diskBase,
   provenBehind,
   type SimulatedDisk,
-  syncMsHealthy,
   type WritePhase,
 } from './disk.ts';
-import { diskFiles } from './disk-files.ts';
 import type { ProcessClock } from './process-clock.ts';
 import {
   type FileStep,
@@ -25,113 +25,54 @@ import {
 /** So small that segments are sealed, recycled and emptied in a short run. */
 const segmentBytes = 65_536;
 
-interface Deadly {
-  readonly phase: WritePhase;
-  readonly die: () => void;
-}
-
-interface Counts {
-  failures: number;
-  refusals: number;
-}
-
 export function segmentDisk(options: {
   readonly random: Random;
   readonly name: string;
 }): SimulatedDisk {
   const { random, name } = options;
   const files = simulatedFiles(random);
-  const counts: Counts = { failures: 0, refusals: 0 };
-  let deadly: Deadly | undefined;
-  let isTorn = false;
-  const snapshotFiles = diskFiles({
-    random: seededRandom(random.below(0x7fff_ffff)),
-    state: () => face.state,
-    syncMsMax: () => face.syncMsMax,
-    unsynced: 'chance',
-    failed() {
-      counts[face.state === 'full' ? 'refusals' : 'failures'] += 1;
-    },
-  });
-  const takeDeadly = (phase: WritePhase): Deadly | undefined => {
-    if (deadly?.phase !== phase) return undefined;
-    const taken = deadly;
-    deadly = undefined;
-    return taken;
-  };
-  const face: SimulatedDisk = {
-    syncMsMax: syncMsHealthy,
-    state: 'good',
-    get failureCount() {
-      return counts.failures;
-    },
-    get refusedCount() {
-      return counts.refusals;
-    },
-    // It continues when there is room again.
-    takeReopenCount: () => 0,
+  const disk = diskBase(random);
+  const { snapshotFiles } = disk;
+  const engine: Omit<SimulatedDisk, keyof DiskBase> = {
     wal: (clock) =>
       segmentWal({
         path: name,
         segmentBytes,
-        files: files.attach(ownerOf(clock, { random, face, counts, takeDeadly })),
+        files: files.attach(ownerOf(clock, disk, random)),
         snapshotFiles: snapshotFiles.attach(clock),
       }),
     crash(kind: CrashKind) {
       if (kind === 'power') snapshotFiles.losePower();
-      deadly = undefined;
+      disk.deadly = undefined;
       // A file that could not be synced may lose what was written to it, even if only the process ends.
-      if (kind === 'kill' && face.state !== 'failing') return 'none';
+      if (kind === 'kill' && disk.state !== 'failing') return 'none';
       const fate = files.losePower();
-      if (fate === 'torn') isTorn = true;
+      if (fate === 'torn') disk.isTornFound = true;
       return fate;
     },
     wipe() {
       files.wipe();
       snapshotFiles.wipe();
-      isTorn = false;
+      disk.isTornFound = false;
     },
     image() {
       const mounts = [imageOf(files), snapshotFiles.image()];
       return () => {
         for (const mount of mounts) mount();
-        isTorn = false;
+        disk.isTornFound = false;
       };
     },
     tryDamage: () => tryDamage(random, files),
-    tryRot: (beginning) => snapshotFiles.tryRot(beginning),
-    rotten: () => snapshotFiles.rotten(),
-    crashInWrite(phase, die) {
-      deadly = { phase, die };
-    },
-    heal() {
-      face.state = 'good';
-      face.syncMsMax = syncMsHealthy;
-      deadly = undefined;
-    },
-    takeTornFound() {
-      const wasTorn = isTorn;
-      isTorn = false;
-      return wasTorn;
-    },
   };
-  return face;
+  return Object.assign(disk, engine);
 }
 
-function ownerOf(
-  clock: ProcessClock,
-  disk: {
-    readonly random: Random;
-    readonly face: SimulatedDisk;
-    readonly counts: Counts;
-    readonly takeDeadly: (phase: WritePhase) => Deadly | undefined;
-  },
-): FilesOwner {
-  const { random, face, counts, takeDeadly } = disk;
+function ownerOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOwner {
   const dieIn = async (phase: WritePhase): Promise<void> => {
-    const taken = takeDeadly(phase);
-    if (taken === undefined) return;
-    taken.die();
+    const { deadly } = disk;
+    if (deadly?.phase !== phase) return;
+    disk.deadly = undefined;
+    deadly.die();
     await new Promise<never>(() => {});
   };
   // A file that grows is one of zeros that is laid out ahead: that takes as long as a sync.
@@ -139,7 +80,7 @@ function ownerOf(
     new Promise((resolve) => {
       if (step === 'read') clock.defer(resolve);
       else if (step === 'sync' || growthBytes > 0)
-        clock.setTimer(random.unit() * face.syncMsMax, resolve);
+        clock.setTimer(random.unit() * disk.syncMsMax, resolve);
       else clock.setTimer(random.below(100) / 1_000, resolve);
     });
   return {
@@ -150,12 +91,12 @@ function ownerOf(
       if (step === 'write') await dieIn('beforeWrite');
       if (step === 'sync') await dieIn('beforeSync');
       await pause(step, growthBytes);
-      if (face.state === 'full' && growthBytes > 0) {
-        counts.refusals += 1;
+      if (disk.state === 'full' && growthBytes > 0) {
+        disk.refusedCount += 1;
         throw Object.assign(new Error('no space left on the simulated disk'), { code: 'ENOSPC' });
       }
-      if (face.state === 'failing' && step === 'sync') {
-        counts.failures += 1;
+      if (disk.state === 'failing' && step === 'sync') {
+        disk.failureCount += 1;
         throw new Error('the simulated disk could not sync');
       }
     },

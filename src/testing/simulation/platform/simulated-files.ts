@@ -6,6 +6,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import type { Files, StoredFile } from '../../../wal/files/files.ts';
 import { nameError } from '../../../wal/files/memory-files.ts';
+import { joined } from '../../snapshot-bytes.ts';
 
 /** What happened to the bytes that were not synced. */
 export type UnsyncedFate = 'none' | 'lost' | 'kept' | 'torn';
@@ -229,14 +230,4 @@ function grown(content: Uint8Array, byteLength: number): Uint8Array {
   const buffer = new ArrayBuffer(2 * byteLength);
   new Uint8Array(buffer).set(content);
   return new Uint8Array(buffer, 0, byteLength);
-}
-
-function joined(parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.byteLength, 0));
-  let at = 0;
-  for (const part of parts) {
-    bytes.set(part, at);
-    at += part.byteLength;
-  }
-  return bytes;
 }

@@ -15,6 +15,7 @@ import { checkComparisonEvent } from '../checks/comparison.ts';
 import { checkRemoved } from '../checks/fleet.ts';
 import { siteOptions } from '../checks/placement.ts';
 import { checkMaps } from '../checks/ranges.ts';
+import type { CoverageState } from '../plan/coverage.ts';
 import { oneOf, streamOf } from '../plan/options.ts';
 import type { CrashKind } from '../platform/disk.ts';
 import { crashStates } from '../platform/machine-store.ts';
@@ -22,7 +23,7 @@ import { processClock } from '../platform/process-clock.ts';
 import { newDurableView, watchedWal } from '../records/durable-view.ts';
 import { checkDurableQuorum } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type Life, openLives, type Seat, tellMoment, type World } from '../world.ts';
+import { type Life, openLives, raftOf, type Seat, tellMoment, type World } from '../world.ts';
 import { delayedWal } from './delayed-wal.ts';
 import { entranceOptions } from './entrances.ts';
 import { logListeners, machineOf, noteJump, noteMembers } from './machines.ts';
@@ -185,6 +186,12 @@ export function endLife(world: World, life: Life, kind: CrashKind): void {
   world.log.note('end', { nodeId }, { life: life.number, kind, fate });
 }
 
+/** Ends a process, and starts the next one on its seat after `delayMs`. */
+export function restartLife(world: World, life: Life, kind: CrashKind, delayMs: number): void {
+  endLife(world, life, kind);
+  beginLater(world, life.seat, delayMs);
+}
+
 export function beginLater(world: World, seat: Seat, delayMs: number): void {
   world.time.setTimer(delayMs, () => beginLife(world, seat));
 }
@@ -277,6 +284,15 @@ function afterDiskFailure(world: World, seat: Seat): void {
   beginLater(world, seat, 100 + world.random.below(2_000));
 }
 
+/** The events of a node's log that each count one state of the coverage. */
+const countedEvents = new Map<string, CoverageState>([
+  ['checkpoint-made', 'automaticCheckpoint'],
+  ['compaction-held', 'compactionHeld'],
+  ['snapshot-served', 'snapshotFromMember'],
+  ['time-corrected', 'timeCorrected'],
+  ['timer-late', 'timerLate'],
+]);
+
 function observed(world: World, life: Life, event: ObservedEvent): void {
   if (life.clock.isDead) return;
   const { name, level, fields } = event;
@@ -291,9 +307,8 @@ function observed(world: World, life: Life, event: ObservedEvent): void {
     world.coverage.diskFull += 1;
     world.coverage.storeReopened += life.seat.disk.takeReopenCount();
   }
-  if (name === 'checkpoint-made') world.coverage.automaticCheckpoint += 1;
-  if (name === 'compaction-held') world.coverage.compactionHeld += 1;
-  if (name === 'snapshot-served') world.coverage.snapshotFromMember += 1;
+  const counted = countedEvents.get(name);
+  if (counted !== undefined) world.coverage[counted] += 1;
   if (name === 'snapshot-not-read') noteNotRead(world, life, fields);
   if (name === 'snapshot-refused') {
     world.violation ??= new ViolationError(
@@ -310,8 +325,6 @@ function observed(world: World, life: Life, event: ObservedEvent): void {
   }
   // One step may bring several versions.
   if (name === 'map-changed' && world.ranges !== undefined) checkMaps(world, life);
-  if (name === 'time-corrected') world.coverage.timeCorrected += 1;
-  if (name === 'timer-late') world.coverage.timerLate += 1;
   if (name === 'cluster-formed') life.seat.replicaId = Number(fields.replicaId);
   if (name === 'leadership-given-away' && Number(fields.stalledMs) > 0) {
     world.coverage.diskStall += 1;
@@ -330,7 +343,7 @@ function noteNotRead(world: World, life: Life, fields: ObservedEvent['fields']):
     );
     return;
   }
-  const raft = life.host?.replicas.partitions.get(Number(partitionId))?.raft;
+  const raft = raftOf(life, Number(partitionId));
   if (raft?.role === Role.leader) world.coverage.rotSent += 1;
   else world.coverage.rotServed += 1;
 }
@@ -357,7 +370,7 @@ function traced(world: World, life: Life, partitionId: PartitionId, event: Trace
       tellMoment(world, 'handingOver', partitionId, life);
       break;
     case 'transferAborted': {
-      const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
+      const raft = raftOf(life, partitionId);
       // It also ends when it succeeds, or when leadership is lost otherwise.
       if (raft !== undefined && raft.transferElapsed >= raft.config.electionTicks) {
         coverage.transferAborted += 1;
@@ -365,7 +378,7 @@ function traced(world: World, life: Life, partitionId: PartitionId, event: Trace
       break;
     }
     case 'committed': {
-      const raft = life.host?.replicas.partitions.get(partitionId)?.raft;
+      const raft = raftOf(life, partitionId);
       if (raft === undefined) break;
       checkDurableQuorum(world.safety, partitionId, where.nodeId, raft);
       const { pendingConfChangeIndex: changeIndex, log: raftLog } = raft;
@@ -393,7 +406,5 @@ function traced(world: World, life: Life, partitionId: PartitionId, event: Trace
 }
 
 function isTransferring(world: World, partitionId: PartitionId): boolean {
-  return openLives(world).some(
-    ({ host }) => host?.replicas.partitions.get(partitionId)?.raft.transferee !== undefined,
-  );
+  return openLives(world).some((life) => raftOf(life, partitionId)?.transferee !== undefined);
 }

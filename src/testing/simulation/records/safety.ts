@@ -73,6 +73,14 @@ export interface Safety {
   readonly nodeIdOf: (replicaId: ReplicaId) => NodeId | undefined;
 }
 
+/** A replica that has changed, and the records with which it is compared. */
+interface Replica {
+  readonly safety: Safety;
+  readonly record: PartitionRecord;
+  readonly watch: ReplicaWatch;
+  readonly raft: RaftState;
+}
+
 export function newSafety(parts: Omit<Safety, 'partitions'>): Safety {
   return { ...parts, partitions: new Map() };
 }
@@ -140,8 +148,8 @@ export function checkReplica(
     const what = error instanceof Error ? error.message : String(error);
     throw new ViolationError('The invariants of a replica hold', what, partitionId, error);
   }
-  const before = { ...watch, verified: undefined };
-  if (!isLogSame) checkLog(safety, record, watch, raft);
+  const replica = { safety, record, watch, raft };
+  if (!isLogSame) checkLog(replica);
   if (raft.currentTerm < watch.term) {
     throw new ViolationError(
       'A term never moves back',
@@ -149,16 +157,12 @@ export function checkReplica(
       partitionId,
     );
   }
-  checkBelief(safety, record, watch, raft);
-  if (raft.role === Role.leader) checkLeader(safety, record, watch, raft);
-  if (!isCommitSame) checkCommit(record, watch, raft);
-  if (
-    before.role === Role.leader &&
-    raft.role !== Role.leader &&
-    before.commitIndex < record.highestCommit
-  ) {
+  checkBelief(replica);
+  if (raft.role === Role.leader) checkLeader(replica);
+  if (!isCommitSame) checkCommit(replica);
+  const hasSteppedDown = watch.role === Role.leader && raft.role !== Role.leader;
+  if (hasSteppedDown && watch.commitIndex < record.highestCommit)
     safety.coverage.committedByFollowersAlone += 1;
-  }
   watch.term = raft.currentTerm;
   watch.role = raft.role;
   watch.lastIndex = log.lastIndex;
@@ -171,12 +175,7 @@ export function checkReplica(
 }
 
 /** What is on disk was promised: a process knows it, after a restart too. */
-function checkBelief(
-  safety: Safety,
-  record: PartitionRecord,
-  watch: ReplicaWatch,
-  raft: RaftState,
-): void {
+function checkBelief({ safety, record, watch, raft }: Replica): void {
   const disk = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
   if (disk === undefined || disk.term < raft.currentTerm) return;
   const isVoteKnown = disk.votedFor === undefined || disk.votedFor === raft.votedFor;
@@ -189,12 +188,7 @@ function checkBelief(
 }
 
 /** Log matching: the same index and term mean the same entry, behind the same entry. */
-function checkLog(
-  safety: Safety,
-  record: PartitionRecord,
-  watch: ReplicaWatch,
-  raft: RaftState,
-): void {
+function checkLog({ safety, record, watch, raft }: Replica): void {
   const { log } = raft;
   if (log.lastIndex < watch.lastIndex || watch.verified.get(log.lastIndex) !== undefined) {
     safety.coverage.truncation += 1;
@@ -244,12 +238,8 @@ function checkEntry(
   );
 }
 
-function checkLeader(
-  safety: Safety,
-  record: PartitionRecord,
-  watch: ReplicaWatch,
-  raft: RaftState,
-): void {
+function checkLeader(replica: Replica): void {
+  const { safety, record, watch, raft } = replica;
   const { currentTerm: term, log } = raft;
   const { nodeId, life } = watch;
   const known = record.leaders.get(term);
@@ -257,8 +247,8 @@ function checkLeader(
     record.leaders.set(term, { nodeId, life });
     watch.inheritedIndex = log.commitIndex;
     safety.coverage.leaderElected += 1;
-    checkCompleteness(record, watch, raft);
-    checkOwnVote(safety, record, watch, raft);
+    checkCompleteness(replica);
+    checkOwnVote(replica);
     return;
   }
   if (known.nodeId !== nodeId || known.life !== life) {
@@ -278,12 +268,7 @@ function checkLeader(
 }
 
 /** With a vote that a crash could take back, it might lead the same term again with another log. */
-function checkOwnVote(
-  safety: Safety,
-  record: PartitionRecord,
-  watch: ReplicaWatch,
-  raft: RaftState,
-): void {
+function checkOwnVote({ safety, record, watch, raft }: Replica): void {
   const { currentTerm: term, id } = raft;
   const hardState = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
   if (hardState?.term === term && hardState.votedFor === id) return;
@@ -297,7 +282,7 @@ function checkOwnVote(
 }
 
 /** Leader completeness: what was committed in an earlier term is in the log of a leader. */
-function checkCompleteness(record: PartitionRecord, watch: ReplicaWatch, raft: RaftState): void {
+function checkCompleteness({ record, watch, raft }: Replica): void {
   const { log, currentTerm } = raft;
   for (const [index, { term, inTerm }] of record.chosen) {
     if (inTerm >= currentTerm || index < log.compactedIndex) continue;
@@ -310,7 +295,7 @@ function checkCompleteness(record: PartitionRecord, watch: ReplicaWatch, raft: R
   }
 }
 
-function checkCommit(record: PartitionRecord, watch: ReplicaWatch, raft: RaftState): void {
+function checkCommit({ record, watch, raft }: Replica): void {
   const { log, currentTerm } = raft;
   const { partitionId } = record;
   if (log.commitIndex < watch.commitIndex) {
@@ -320,11 +305,8 @@ function checkCommit(record: PartitionRecord, watch: ReplicaWatch, raft: RaftSta
       partitionId,
     );
   }
-  for (
-    let index = Math.max(watch.commitIndex, log.compactedIndex) + 1;
-    index <= log.commitIndex;
-    index++
-  ) {
+  const firstIndex = Math.max(watch.commitIndex, log.compactedIndex) + 1;
+  for (let index = firstIndex; index <= log.commitIndex; index++) {
     const term = must(termAt(log, index), 'what is committed is in the log');
     const known = record.chosen.get(index);
     if (known === undefined) {

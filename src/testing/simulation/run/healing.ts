@@ -14,7 +14,7 @@ import type { Clients } from '../clients/clients.ts';
 import { oneOf } from '../plan/options.ts';
 import { healthyLink } from '../platform/network.ts';
 import { beginLife } from '../processes/lives.ts';
-import { asViolation, ViolationError } from '../records/violation.ts';
+import { ViolationError } from '../records/violation.ts';
 import { type Life, openLives, partitionIds, type World } from '../world.ts';
 
 /** Timeout of a new write or read at the end, in virtual milliseconds. */
@@ -131,20 +131,12 @@ async function checkCompared(world: World): Promise<void> {
 async function checkLogs(world: World): Promise<void> {
   for (const partitionId of sampledIds(world)) {
     for (const life of membersOfPartition(world, partitionId)) {
-      let isRead = false;
-      life.clock.input(() => {
-        checkStoredLog(world, life, partitionId).then(
-          () => {
-            isRead = true;
-          },
-          (error: unknown) => {
-            world.violation ??= asViolation(error);
-          },
-        );
-      });
       const endMs = world.time.monotonicMs() + serviceMs;
-      while (!isRead && world.time.monotonicMs() < endMs) await run(world, 5);
-      if (isRead) continue;
+      const outcome = await outcomeOf(world, { life, endMs }, () =>
+        checkStoredLog(world, life, partitionId),
+      );
+      if (outcome?.status === 'rejected') throw outcome.reason;
+      if (outcome !== undefined) continue;
       throw new ViolationError(
         'Liveness: a healed node reads its log',
         `${life.seat.nodeId} did not within ${serviceMs} ms`,
@@ -157,29 +149,31 @@ async function checkLogs(world: World): Promise<void> {
 /** Calls until it succeeds. @returns why it did not within its time */
 async function tried(
   world: World,
-  { node, clock }: Life,
+  life: Life,
   call: (node: KommanderNode) => Promise<unknown>,
 ): Promise<string | undefined> {
   const endMs = world.time.monotonicMs() + serviceMs;
+  const { node } = life;
   let problem = 'no answer';
   while (world.time.monotonicMs() < endMs && node !== undefined) {
-    let outcome: { readonly error: unknown } | undefined;
-    clock.input(() => {
-      call(node).then(
-        () => {
-          outcome = { error: undefined };
-        },
-        (error: unknown) => {
-          outcome = { error };
-        },
-      );
-    });
-    while (outcome === undefined && world.time.monotonicMs() < endMs) await run(world, 5);
+    const outcome = await outcomeOf(world, { life, endMs }, () => call(node));
     if (outcome === undefined) break;
-    if (outcome.error === undefined) return undefined;
+    if (outcome.status === 'fulfilled') return undefined;
     // A snapshot may have taken the place of the entry on a replica that was behind: then it is not known.
-    problem = outcome.error instanceof Error ? outcome.error.message : inspect(outcome.error);
+    problem = outcome.reason instanceof Error ? outcome.reason.message : inspect(outcome.reason);
     await run(world, 100);
   }
   return problem;
+}
+
+/** Runs `work` in a process, and lets time pass. @returns undefined if `work` has not ended by `endMs` */
+async function outcomeOf(
+  world: World,
+  { life, endMs }: { readonly life: Life; readonly endMs: number },
+  work: () => Promise<unknown>,
+): Promise<PromiseSettledResult<unknown> | undefined> {
+  const outcomes: PromiseSettledResult<unknown>[] = [];
+  life.clock.input(() => void Promise.allSettled([work()]).then((all) => outcomes.push(...all)));
+  while (outcomes.length === 0 && world.time.monotonicMs() < endMs) await run(world, 5);
+  return outcomes[0];
 }

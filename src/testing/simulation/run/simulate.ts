@@ -48,9 +48,11 @@ import { checkSent, newSafety } from '../records/safety.ts';
 import { asViolation, type ViolationError } from '../records/violation.ts';
 import {
   endpointAt,
+  failRun,
   newSeat,
   openLives,
   type Play,
+  raftOf,
   type Seat,
   seatOf,
   type World,
@@ -201,9 +203,7 @@ async function trouble(
   keepVerifying(world);
   const clientCount = world.play?.hasMachine ? 0 : settings.clients;
   for (let client = 0; client < clientCount; client++) {
-    runClient(world, clients, parts.workload, client).catch((error: unknown) => {
-      world.violation ??= asViolation(error);
-    });
+    runClient(world, clients, parts.workload, client).catch(failRun(world));
   }
   await run(world, settings.durationMs);
 }
@@ -273,10 +273,7 @@ function newWorld(
     sending: (from, _to, frame) => {
       try {
         checkMaySend(seatOf(world, from));
-        checkSent(safety, from, frame, (partitionId) => {
-          const host = seats.get(from)?.life?.host;
-          return host?.replicas.partitions.get(partitionId)?.raft;
-        });
+        checkSent(safety, from, frame, (id) => raftOf(seats.get(from)?.life, id));
       } catch (error) {
         // The node that sends must not take it for its own failure.
         world.violation ??= asViolation(error);

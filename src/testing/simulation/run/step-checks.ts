@@ -31,7 +31,7 @@ import {
 } from '../records/safety.ts';
 import { checkStandstill } from '../records/standstill.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type Life, openLives, tellMoment, type World } from '../world.ts';
+import { type Life, openLives, raftOf, tellMoment, type World } from '../world.ts';
 
 /** @throws ViolationError */
 export function checkTouched(world: World): void {
@@ -163,7 +163,7 @@ function noteLeaderStates(
   const record = partitionRecord(world.safety, partitionId);
   for (const other of openLives(world)) {
     if (other === life) continue;
-    const theirs = other.host?.replicas.partitions.get(partitionId)?.raft;
+    const theirs = raftOf(other, partitionId);
     if (theirs === undefined) continue;
     if (theirs.role === Role.leader && theirs.currentTerm < currentTerm) coverage.staleLeader += 1;
     const isOther = lastTerm(theirs.log) < lastTerm(log);

@@ -7,7 +7,7 @@ import { isMember } from '../../../../raft/membership.ts';
 import { Role } from '../../../../raft/types.ts';
 import { oneOf } from '../../plan/options.ts';
 import { ViolationError } from '../../records/violation.ts';
-import { isFixed, type Life, leaderOf, type World } from '../../world.ts';
+import { isFixed, type Life, leaderOf, raftOf, type World } from '../../world.ts';
 import { setAllLinks } from '../interventions.ts';
 import { type Scene, waitUntil } from './health.ts';
 
@@ -63,8 +63,8 @@ async function fallBehindAndReturn(
   { leader, partitionId }: { readonly leader: Life; readonly partitionId: PartitionId },
 ): Promise<void> {
   const { nodeId } = life.seat;
-  const own = life.host?.replicas.partitions.get(partitionId)?.raft;
-  const led = leader.host?.replicas.partitions.get(partitionId)?.raft;
+  const own = raftOf(life, partitionId);
+  const led = raftOf(leader, partitionId);
   if (own === undefined || led === undefined) return;
   const circumstances = (): string =>
     [led.currentTerm, led.role, led.confIndex, world.ranges?.map.version].join();

@@ -6,8 +6,7 @@ import type { FaultKind, TrialKind } from '../../plan/fault-kinds.ts';
 import { oneOf } from '../../plan/options.ts';
 import { beginLife } from '../../processes/lives.ts';
 import type { Trial } from '../../records/trial.ts';
-import { asViolation } from '../../records/violation.ts';
-import type { World } from '../../world.ts';
+import { failRun, type World } from '../../world.ts';
 import { catchUp } from './catch-up.ts';
 import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.ts';
 import { sickNode } from './sick-node.ts';
@@ -35,12 +34,7 @@ export const trials: Readonly<Record<TrialKind, (world: World, random: Random) =
 function trialOf(course: Course, choices: readonly (readonly FaultKind[])[]) {
   return (world: World, random: Random): void => {
     const trial = begin(world, oneOf(random, choices));
-    runCourse(world, { trial, random }, course).then(
-      () => trial.cure(),
-      (error: unknown) => {
-        world.violation ??= asViolation(error);
-      },
-    );
+    runCourse(world, { trial, random }, course).then(() => trial.cure(), failRun(world));
   };
 }
 

@@ -3,7 +3,7 @@
 import { utf8Bytes } from '../../../../base/bytes.ts';
 import type { KommanderNode, WaitOptions } from '../../../../node/shared/api/node.ts';
 import type { RoutedCommit } from '../../../../node/shared/api/routing.ts';
-import type { ModelProcess, ModelRun } from '../support/model.ts';
+import { type ModelProcess, type ModelRun, within } from '../support/model.ts';
 import { expectFault } from '../support/recipe-model.ts';
 
 export const progressCounters = {
@@ -32,14 +32,8 @@ export function put(
 
 /** @returns undefined if a fault explains the failure of `work`, or if the process dies first */
 export function inside<Value>(
-  { clock, end }: ModelProcess,
+  process: ModelProcess,
   work: () => Promise<Value>,
 ): Promise<Value | undefined> {
-  return new Promise((resolve, reject) => {
-    void end.then(() => resolve(undefined));
-    const failed = (error: unknown): undefined => {
-      expectFault(error);
-    };
-    clock.input(() => void work().catch(failed).then(resolve, reject));
-  });
+  return within(process, () => work().catch((error: unknown) => void expectFault(error)));
 }

@@ -123,3 +123,14 @@ export type Answer<Value> =
   | { readonly kind: 'done'; readonly value: Value }
   | { readonly kind: 'failed'; readonly error: KommanderError }
   | { readonly kind: 'lost' };
+
+/** Runs `work` in a process. @returns undefined if the process dies first */
+export function within<Value>(
+  { clock, end }: Pick<ModelProcess, 'clock' | 'end'>,
+  work: () => Promise<Value>,
+): Promise<Value | undefined> {
+  return new Promise((resolve, reject) => {
+    end.then(() => resolve(undefined), reject);
+    clock.input(() => void work().then(resolve, reject));
+  });
+}

@@ -13,7 +13,15 @@ import { waitFor } from '../../run/healing.ts';
 import { type KeyValueSimulation, keyValueProof } from '../../run/key-value-proof.ts';
 import type { Played } from '../../run/simulate.ts';
 import { type Life, openLives, type Play, type Rush, type World } from '../../world.ts';
-import type { Answer, Model, ModelClient, ModelParts, ModelProcess, ModelRun } from './model.ts';
+import {
+  type Answer,
+  type Model,
+  type ModelClient,
+  type ModelParts,
+  type ModelProcess,
+  type ModelRun,
+  within,
+} from './model.ts';
 
 /** The options of one run for `simulate`, and the model's counters, which that run fills. */
 export interface ModelSimulation extends KeyValueSimulation, Played {
@@ -202,14 +210,6 @@ async function answerOf<Value>(work: () => Promise<Value>): Promise<Answer<Value
     if (!isKommanderError(error) || error.code === 'INVALID_ARGUMENT') throw error;
     return { kind: 'failed', error };
   }
-}
-
-/** Runs `work` in a process. @returns undefined if that dies first */
-function within<Value>(life: Life, work: () => Promise<Value>): Promise<Value | undefined> {
-  return new Promise((resolve, reject) => {
-    life.end.then(() => resolve(undefined), reject);
-    life.clock.input(() => void work().then(resolve, reject));
-  });
 }
 
 /** Counts `work` while it runs. It never rejects. */
