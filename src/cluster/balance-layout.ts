@@ -1,4 +1,4 @@
-// What plans of the balancer are made from, and what they consist of.
+// The input and the output of the balancer's plans: the layout of the cluster, and moves.
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { MemberRole } from './member-plan.ts';
@@ -8,11 +8,14 @@ export type MoveKind = 'leader' | 'replica';
 
 export interface LedPartition extends PlacedPartition {
   readonly leader: NodeId;
-  /** Its load as a whole number that ignores noise (`load.ts`); 0 if it is quiet. */
+  /** The partition's load as a whole number that ignores noise (`load.ts`); 0 if it is quiet. */
   readonly heat: number;
-  /** It counts, but cannot be changed now. */
+  /** The partition counts towards the load of its nodes, but cannot be changed now. */
   readonly isFixed: boolean;
-  /** Nodes that it has lately left because of their load. It does not return merely to even things out. */
+  /**
+   * The nodes that the partition has lately left because of their load. It does not return merely
+   * to even out numbers.
+   */
   readonly left: readonly { readonly kind: MoveKind; readonly nodeId: NodeId }[];
 }
 
@@ -24,7 +27,7 @@ export interface Layout {
 
 export interface Move {
   readonly kind: MoveKind;
-  /** As it is before the move. */
+  /** The partition before the move. */
   readonly partition: LedPartition;
   readonly from: NodeId | undefined;
   readonly to: NodeId | undefined;

@@ -1,6 +1,7 @@
-// Plans the moves of the balancer; pure functions. Rules come first. Every other move lowers a sum of squares over the nodes,
-// and raises none before it in this order: load of replicas, number of replicas, load of leaders, number of leaders. So
-// plans come to an end, and never return to a layout (docs/internals/balancer.md).
+// Plans the moves of the balancer; pure functions. Moves that a rule requires come first. Every
+// other move lowers one of four sums of squares over the nodes, and raises no earlier one of them:
+// load of replicas, number of replicas, load of leaders, number of leaders. So plans come to an end
+// and never return to a layout (docs/internals/balancer.md).
 
 import type { NodeId } from '../ports/node-id.ts';
 import {
@@ -33,9 +34,9 @@ type Measure = 'load' | 'number';
 /** The layout after the moves so far. */
 interface Draft extends Nodes {
   readonly movable: Set<LedPartition>;
-  /** Those of `movable` that may break a rule. */
+  /** The movable partitions that may break a rule. */
   readonly unchecked: Record<MoveKind, Set<LedPartition>>;
-  /** Members and placements that need no repair. Many partitions have the same. */
+  /** Combinations of members and placement that need no repair. Many partitions share one. */
   readonly sound: Set<string>;
   readonly tallies: Record<MoveKind, Record<Measure, Tally>>;
 }
@@ -137,7 +138,10 @@ function relief(draft: Draft, partition: LedPartition): Move | undefined {
   };
 }
 
-/** Of a partition's voters, those with the highest claim should lead it. With 0, a node is given no leadership. */
+/**
+ * A partition should be led by one of its voters with the highest claim. A node with claim 0 gets
+ * no leadership.
+ */
 export function claimToLead({ state, electionPriority }: PlacedNode): number {
   return state === 'healthy' ? electionPriority : 0;
 }
@@ -180,7 +184,10 @@ function replicaMove(draft: Draft, partition: LedPartition, change: Repair): Mov
   return { ...move, leader: bestLeader(draft, partition, voters) ?? leader };
 }
 
-/** A move of one of `partitions`, from the fullest node that has one to the emptiest that can take it. */
+/**
+ * Moves one of `partitions` from the fullest node that has one to the emptiest node that can take
+ * it.
+ */
 function evenOut(
   draft: Draft,
   kind: MoveKind,

@@ -94,7 +94,7 @@ export function partitionOfKey(
   return partitionOfHash(ranges, hashOfKey(key, routing));
 }
 
-/** A split hashes every key, and a buffer for each would take most of its time. */
+/** A split hashes every key, and allocating a buffer per key would take most of its time. */
 const scratch = new Uint8Array(256);
 
 /** The hash by which a key is routed: an integer, 0 … 2^32 - 1. */

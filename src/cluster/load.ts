@@ -15,9 +15,11 @@ const averagedElections = 10;
 const bytesPerWrite = 4_096;
 /** The least load that has heat 1, so that a nearly idle cluster is balanced by number alone. */
 const unitLoadMin = 20;
-/** The factor by which the load must differ from its heat before that changes. */
+/** The factor by which the load must differ from the heat before the heat changes. */
 const heatBand = 1.8;
-/** Units of load at which a partition becomes quiet, and at which it stops being so. */
+/**
+ * The units of load below which a partition becomes quiet, and above which it stops being quiet.
+ */
 const quietBand = { below: 0.25, above: 0.6 } as const;
 
 /** The moving average after a sample that covers `elections`. */
@@ -56,11 +58,11 @@ export interface Delays {
 }
 
 export interface Health {
-  /** Samples in a row in which it lagged behind the others. */
+  /** Consecutive samples in which the node lagged behind the others. */
   readonly strikes: number;
-  /** It counts as slow until this time. */
+  /** The node counts as slow until this time. */
   readonly slowUntil: number;
-  /** How long that is after its last bad sample. */
+  /** How long the node counts as slow after its last bad sample. */
   readonly probation: number;
 }
 
@@ -75,7 +77,7 @@ const healthLimits = {
   probationMax: 3_840,
 } as const;
 
-/** What is much slower on this node than on most others, if anything. */
+/** Which delay is much longer on this node than on most others, if any. */
 export function lagOf(
   samples: ReadonlyMap<NodeId, Delays>,
   nodeId: NodeId,

@@ -35,7 +35,10 @@ export type MapCommand =
   | ({ readonly kind: 'advance' } & Pick<RangeChange, 'version' | 'phase'>)
   | { readonly kind: 'cancel'; readonly version: number }
   | { readonly kind: 'place'; readonly partitionId: PartitionId; readonly placement: Placement }
-  /** Sets what is defined; as a default, only what nobody has chosen yet. */
+  /**
+   * Sets the defined fields of the policy. With `isDefault`, sets only fields that nobody has
+   * chosen yet.
+   */
   | ({ readonly kind: 'policy'; readonly isDefault: boolean } & Policy)
   | { readonly kind: 'sites'; readonly sites: readonly Site[] };
 
@@ -93,7 +96,8 @@ function create(map: PartitionMap, command: Command<'create'>, { members }: Rost
   const { voters, learners, placement } = command;
   const partitionId = freeId(map);
   const replicas = [...voters, ...learners];
-  // A removal that has begun would not notice this partition.
+  // A removal that has already begun would miss this partition, so a leaving node gets no replica
+  // of it.
   const staying = members.filter(
     (each) => each.phase !== 'leaving' && replicas.includes(each.replicaId),
   );

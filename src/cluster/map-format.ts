@@ -42,7 +42,7 @@ export type RangeStep =
   | ({ readonly kind: 'split' } & Handover & FirstReplicas)
   /** In the source of a merge: its state is final. */
   | ({ readonly kind: 'seal' } & Handover)
-  /** In the target of a merge: it takes that state, which the source had at this index. */
+  /** In the target of a merge: the target takes the state that the source had at `sourceIndex`. */
   | ({ readonly kind: 'merge'; readonly sourceIndex: number } & Handover);
 
 type Handover = Omit<RangeChange, 'kind' | 'phase'>;

@@ -1,7 +1,8 @@
-// Plans how partitions get the members that are wanted (dissertation 4.2.1, 4.3); pure functions. A new voter is a
-// learner first, and gets its vote when it has caught up. In that step, the voter that it replaces loses its own, so
-// there are never fewer voters than before and than wanted. A plan has no memory: after any interruption, the next one
-// begins with what is true then.
+// Plans how partitions get the wanted members (dissertation 4.2.1, 4.3); pure functions. A new
+// voter is a learner first, and gets its vote when it has caught up. The voter that it replaces
+// loses its vote in the same step, so the number of voters never falls below both the old and the
+// wanted number. A plan has no memory: after an interruption, the next plan starts from the present
+// members.
 
 import { assert } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -32,7 +33,7 @@ export interface PresentMembers extends PartitionMembers {
   readonly returning?: readonly NodeId[];
 }
 
-/** The members when all readmissions are complete. Whoever chooses voters must count with these. */
+/** The members once all readmissions are complete. Any choice of voters must be based on these. */
 export function lastingMembers({
   voters,
   learners,
@@ -64,7 +65,10 @@ export interface MemberWishes {
   readonly isCaughtUp: (partitionId: PartitionId, nodeId: NodeId) => boolean;
 }
 
-/** Learners are added; voters that are connected follow, then the others; the last former voter leaves. */
+/**
+ * The steps are: add learners, promote the connected ones, promote the others, and remove the last
+ * former voter.
+ */
 const partitionStepsMax = 4;
 
 /**
@@ -128,13 +132,14 @@ export function nextMemberStep(
   const leave = (nodeId: NodeId): MembershipChange =>
     change(wanted.learners.includes(nodeId) ? 'addLearner' : 'remove', nodeId);
   if (joining.length === 0) {
-    // Like a voter, a returning one goes only when its substitute votes.
+    // A voter that is being readmitted leaves, like any voter, only when its substitute votes.
     const dismissed = returning.filter((nodeId) => wishes.wanted.has(nodeId));
     return stepOf(present, [...learnerChanges, ...[...leaving, ...dismissed].map(leave)], noNodes);
   }
   if (learnerChanges.length > 0) return stepOf(present, learnerChanges, noNodes);
   const promoted = nextVoters(present, joining, wishes);
-  // While others are missing, each new voter replaces one. Those that are not connected go first.
+  // While some new voters are still learners, each promoted one replaces one old voter. Unreachable
+  // voters go first.
   const isLast = promoted.length === joining.length;
   const newCount = promoted.filter((nodeId) => !returning.includes(nodeId)).length;
   // One voter always stays for a step, so that the leader has a successor before it loses its vote.
@@ -153,8 +158,8 @@ export function nextMemberStep(
 const noNodes: readonly NodeId[] = [];
 
 /**
- * Who gets a vote next: those that have caught up or can do so soon, together. The others do not hold them up; they come
- * when nobody else is left.
+ * The learners that get a vote next, together: those that have caught up or soon can. Slower
+ * learners do not hold them up, and are promoted last.
  */
 function nextVoters(
   { partitionId }: PartitionMembers,
@@ -178,7 +183,7 @@ function wantedMembers(
   const losesWorkingVoter =
     members.voters.length < voters.length &&
     voters.some((nodeId) => isReachable(nodeId) && !members.voters.includes(nodeId));
-  // The caller counts on those that return, so they get their votes first.
+  // The caller relies on the voters that are being readmitted, so they get their votes back first.
   const awaited = losesWorkingVoter ? returning.filter((nodeId) => !wanted.has(nodeId)) : noNodes;
   if (members.voters.length > 0) return lastingMembers({ ...members, returning: awaited });
   throw membersRefused(
@@ -187,7 +192,7 @@ function wantedMembers(
   );
 }
 
-/** Why these voters could not decide anything now; undefined if they could. */
+/** Explains why these voters lack a reachable majority; undefined if they have one. */
 export function missingMajority(
   voters: readonly NodeId[],
   { isReachable }: MemberWishes,

@@ -1,6 +1,6 @@
-// The partition map: which partitions exist, which keys each of them owns, where its replicas should be, and which splits
-// and merges are under way. Partition 0 commits its versions (`map-commands.ts`). Which nodes do hold a partition is decided
-// in that partition's own log.
+// The partition map: which partitions exist, which keys each partition owns, where its replicas
+// should be, and which splits and merges are under way. Partition 0 commits the map's versions
+// (`map-commands.ts`). Each partition's own log decides which nodes really hold it.
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -9,13 +9,13 @@ import type { Hashes, HashRange, KeyRouting } from './hash-ranges.ts';
 
 /** Where the replicas of one partition should be. */
 export interface Placement {
-  /** Its number of voters; 0 for all nodes, undefined for that of the cluster. */
+  /** The number of voters; 0 for all nodes, undefined for the cluster's setting. */
   readonly replicationFactor: number | undefined;
   /** Only nodes with all of these labels should hold it. */
   readonly labels: readonly string[];
 }
 
-/** Where a node is, as it has said last. */
+/** The location that a node has last reported. */
 export interface Site {
   readonly nodeId: NodeId;
   readonly zone: string | undefined;
@@ -60,7 +60,7 @@ export interface RangeChange {
   readonly version: number;
   readonly sourceId: PartitionId;
   readonly targetId: PartitionId;
-  /** What goes from the source to the target. */
+  /** The hashes that pass from the source to the target. */
   readonly range: Hashes;
   /**
    * `aligning`: the source of a merge moves to the nodes of its target; only this phase can be cancelled. `applying`: the
@@ -77,9 +77,9 @@ export interface PartitionMap {
   readonly nextPartitionId: PartitionId;
   /** Ascending, without partition 0. */
   readonly entries: ReadonlyMap<PartitionId, MapEntry>;
-  /** Those of the entries, ascending. Invariant: every hash is in exactly one. */
+  /** The ranges of the entries, ascending. Invariant: every hash is in exactly one range. */
   readonly ranges: readonly HashRange[];
-  /** Invariant: no partition is in two of them. */
+  /** Invariant: no partition takes part in two changes. */
   readonly changes: readonly RangeChange[];
   /** The last partitions that were merged into others. */
   readonly mergedIds: readonly PartitionId[];
@@ -120,7 +120,7 @@ export function firstMap(
   };
 }
 
-/** Entries by id and by hash. Of two with the same id, the later one counts. */
+/** Indexes the entries by id and by hash. If two have the same id, the later one counts. */
 export function indexed(all: readonly MapEntry[]): Pick<PartitionMap, 'entries' | 'ranges'> {
   const sorted = all.toSorted((a, b) => a.partitionId - b.partitionId);
   const entries = new Map(sorted.map((entry) => [entry.partitionId, entry]));
@@ -135,7 +135,10 @@ export function partitionIdsOf({ entries }: PartitionMap): PartitionId[] {
   return [0, ...entries.keys()];
 }
 
-/** Whether the partition was removed or merged into another. False for one that only a later version has. */
+/**
+ * Whether the partition was removed or merged away. False for a partition that only a later version
+ * has.
+ */
 export function isRetired(map: PartitionMap, partitionId: PartitionId): boolean {
   return partitionId > 0 && partitionId < map.nextPartitionId && !map.entries.has(partitionId);
 }

@@ -1,4 +1,5 @@
-// The next change that brings one partition closer to its placement, and what no change can put right; pure functions.
+// Finds the next change that brings one partition closer to its placement, and explains a placement
+// that cannot be met; pure functions.
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { Move } from './balance-layout.ts';

@@ -1,5 +1,6 @@
-// Which nodes should hold one partition: as many as its factor says, with its labels, in different zones. Pure functions,
-// shared by new partitions, changes of the members and the balancer, so that those agree (docs/internals/balancer.md).
+// Chooses the nodes that should hold one partition: as many as its factor says, with its labels, in
+// different zones. New partitions, changes of the members and the balancer all use these pure
+// functions, so their choices agree (docs/internals/balancer.md).
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
@@ -10,7 +11,10 @@ import type { Placement, Policy, Site } from './partition-map.ts';
 export const nodeStates = ['healthy', 'slow', 'unreachable', 'joining', 'leaving'] as const;
 
 export interface PlacedNode extends Site {
-  /** In partition 0. Its voters share the votes of the other partitions, and its learners follow them all. */
+  /**
+   * The node's role in partition 0. The voters of partition 0 share the votes of the other
+   * partitions, and its learners follow all partitions.
+   */
   readonly role: MemberRole;
   readonly state: (typeof nodeStates)[number];
   /** Unreachable for so long that others take its replicas. */
@@ -36,7 +40,7 @@ export type Tally = Map<NodeId, number>;
 
 export interface Nodes {
   readonly nodes: readonly PlacedNode[];
-  /** In how many partitions each of them votes. */
+  /** The number of partitions in which each node votes. */
   readonly votes: Tally;
 }
 
@@ -109,7 +113,7 @@ export function bestVoters(
     Number(node.electionPriority === 0 && !canElect(chosen)),
     neighbourCount(node, chosen),
     Number(!voters.includes(node.nodeId)),
-    // Whoever continues a move chooses the node that has begun to catch up.
+    // An interrupted move continues with the node that has begun to catch up.
     Number(!learners.includes(node.nodeId)),
     Number(node.state === 'unreachable'),
     Number(node.state !== 'healthy'),
@@ -155,8 +159,8 @@ export function lowest<Item>(
 }
 
 /**
- * What roles in the whole cluster mean for one placed partition. A voter that goes is replaced. A node that becomes a voter
- * of the cluster gets a vote here only if one is missing.
+ * Translates changed roles in the whole cluster into roles in one placed partition. A voter that
+ * leaves is replaced. A new voter of the cluster gets a vote here only if the partition lacks one.
  *
  * @param present the nodes with their roles before the change
  */
@@ -170,7 +174,7 @@ export function placedRoles(
   for (const node of present.nodes) {
     const role = wanted.get(node.nodeId);
     if (role === undefined || voters.includes(node.nodeId)) continue;
-    // If it is a learner here, a move or a merge is under way.
+    // If such a node is a learner of this partition, a move or a merge is under way.
     if (role === 'voter' && node.role === 'voter') continue;
     const learns = role === 'learner' && hasLabels(node, partition.labels);
     roles.set(node.nodeId, learns ? 'learner' : 'none');

@@ -1,6 +1,7 @@
-// How nodes without a list of members agree on one genesis record. Raft needs known members, so this is one decision of
-// Paxos (Lamport, "Paxos Made Simple", 2.2), in which every new node is an acceptor. Pure functions; a pledge is durable
-// before another node hears of it.
+// How nodes without a list of members agree on one genesis record. Raft needs known members, so
+// this is one decision of Paxos (Lamport, "Paxos Made Simple", 2.2), in which every new node is an
+// acceptor. The functions are pure. An acceptor's state must be durable before another node hears
+// of it.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../base/bytes.ts';
 import { decodeSystemState, encodeSystemState, type SystemState } from './system-state.ts';
@@ -10,11 +11,14 @@ export interface BallotRecord {
   readonly record: SystemState;
 }
 
-/** What a node without a cluster has stored. */
+/** What a node without a cluster has stored as an acceptor. */
 export interface Pledge {
-  /** Of its data directory. A cluster that has admitted it recognises it by this after a crash. */
+  /**
+   * The nonce of the node's data directory, by which a cluster that has admitted the node
+   * recognises it after a crash.
+   */
   readonly nonce: string;
-  /** It accepts no record of a lower ballot. */
+  /** The acceptor accepts no record of a lower ballot. */
   readonly promised: number;
   /** Invariant: its ballot is at most `promised`. */
   readonly accepted: BallotRecord | undefined;
@@ -31,12 +35,15 @@ export function foundingQuorum(nodes: {
   return Math.max(nodes.expectedCount, Math.floor(nodes.knownCount / 2) + 1);
 }
 
-/** The pledge after a promise; undefined if it is refused. A ballot is promised once, so only one proposer can use it. */
+/**
+ * The acceptor's state after a promise; undefined if it refuses. A ballot is promised once, so only
+ * one proposer can use it.
+ */
 export function afterPrepare(pledge: Pledge, ballot: number): Pledge | undefined {
   return ballot > pledge.promised ? { ...pledge, promised: ballot } : undefined;
 }
 
-/** The pledge after it has accepted a record; undefined if it is refused. */
+/** The acceptor's state after it has accepted a record; undefined if it refuses. */
 export function afterAccept(pledge: Pledge, { ballot, record }: BallotRecord): Pledge | undefined {
   if (ballot < pledge.promised) return undefined;
   return { ...pledge, promised: ballot, accepted: { ballot, record } };

@@ -8,7 +8,7 @@ import type { Timestamp } from '../ports/clock.ts';
 import type { Endpoint, NodeId } from '../ports/node-id.ts';
 import type { ReplicaId } from '../raft/types.ts';
 
-/** By their encoded numbers. */
+/** The phases, in the order of their encoded numbers. */
 const phases = ['member', 'joiningAsVoter', 'joiningAsLearner', 'leaving'] as const;
 export type MemberPhase = (typeof phases)[number];
 
@@ -30,13 +30,13 @@ export interface RosterMember {
 }
 
 export interface Roster {
-  /** 0 as long as it lists the first members in a form that releases without versions can read. */
+  /** 0 while the roster lists the first members in the form that the first release can read. */
   readonly version: number;
   /** The highest replica id that a removed node had; 0 if there is none. Nodes that join get higher ones. */
   readonly removedIdMax: ReplicaId;
   /**
-   * Nonces of directories that the cluster had at version 0, at most `lineageMax`. Clusters that were formed from the same
-   * list of members have the same id; this tells them apart.
+   * Nonces of data directories that the cluster had at version 0, at most `lineageMax`. They tell
+   * apart clusters that were formed from the same list of members, and so have the same id.
    */
   readonly lineage: readonly string[];
   /** Ascending by node id. */
@@ -79,7 +79,10 @@ export function isFormerOf(present: ReplicaId, former: ReplicaId): boolean {
   return former < present && (present - former) % memberCountMax === 0;
 }
 
-/** Whether the replica belongs to a removed node. False for one that only a later version knows. */
+/**
+ * Whether the replica belongs to a removed node. False for a replica that only a later version
+ * knows.
+ */
 export function isRemoved({ members, removedIdMax }: Roster, replicaId: ReplicaId): boolean {
   const isOwner = ({ firstReplicaId }: RosterMember): boolean =>
     firstReplicaId === replicaId || isFormerOf(replicaId, firstReplicaId);
@@ -151,7 +154,7 @@ function nextVersion(
 /** The roster after the entry with `proposed` was applied. */
 export function committedRoster(present: Roster, proposed: Roster): Roster {
   if (proposed.version !== present.version + 1) return present;
-  // Version 0 does not count its readmissions, so the proposer may have missed one.
+  // Readmissions do not raise version 0, so the proposer may have missed one.
   const members = proposed.members.map((member) => {
     const known = memberNamed(present, member.nodeId);
     if (known === undefined || known.replicaId <= member.replicaId) return member;

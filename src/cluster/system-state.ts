@@ -37,7 +37,10 @@ export interface SystemState extends Roster {
 }
 
 const formatVersion = 1;
-/** The format with a versioned roster. Until its roster changes, a cluster keeps the first one, which all releases read. */
+/**
+ * The format with a versioned roster. Until its roster changes, a cluster keeps format 1, which all
+ * releases read.
+ */
 const rosterFormatVersion = 2;
 /** The format for a map that is more than a list of ranges. */
 const mapFormatVersion = 3;
@@ -128,7 +131,7 @@ export function encodeSystemState(state: SystemState): Uint8Array {
   return writer.finish();
 }
 
-/** Whether its ranges say all about the map. */
+/** Whether the list of ranges describes the whole map. */
 function isPlain(map: PartitionMap): boolean {
   if (map.version > 0) return false;
   let lastId = 0;

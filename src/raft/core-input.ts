@@ -1,6 +1,6 @@
-// Everything that can be done to a core, as data: one kind for each verb of `raft.ts` that changes the state, with the
-// same name, as plain JSON values without payloads. Recordings and replays consist of them, so a verb without a kind here
-// cannot be recorded; a test compares the two lists.
+// The inputs of a core as plain JSON values without payloads. Each verb of `raft.ts` that changes
+// the state has one kind with the same name. Recordings and replays consist of these inputs, so a
+// verb without a kind cannot be recorded; a test compares the two lists.
 
 import type {
   EntryRun,

@@ -202,7 +202,8 @@ export function handleRequestVoteResponse(state: RaftState, message: RequestVote
   if (state.role !== counts) return;
   const voter = { index: message.lastLogIndex, term: message.lastLogTerm };
   if (!message.rejected && !covers(state.log, voter)) {
-    // The vote is from before a crash, in which this replica lost the end of its log and forgot the term.
+    // The vote answers a campaign from before a crash, in which this replica lost the end of its
+    // log and forgot the term.
     state.config.trace?.({ type: 'ignored', message, reason: 'staleVote' });
     return;
   }
@@ -214,17 +215,18 @@ export function handleRequestVoteResponse(state: RaftState, message: RequestVote
   } else if (result === 'won' && state.role === Role.preCandidate) {
     campaign(state, 'election');
   } else if (result === 'won' && state.votes.has(state.id)) {
-    // Its own vote is durable, and so is the term. Otherwise it could crash and lead the same term again with another
-    // log.
+    // The replica's own vote and its term are durable by now. Otherwise it could crash and lead the
+    // same term again with another log.
     becomeLeader(state);
     sendAppends(state);
   }
 }
 
 /**
- * Learns the commit index of a voter. Without it a group could lose its leader for ever after a removal: the removed
- * replicas, which know that it is committed, do not campaign. The remaining ones, which do not know, would need votes of
- * the removed ones and would not get them while their own logs are shorter.
+ * Learns the commit index from a voter. Without this, a group could stay leaderless for ever after
+ * a removal. The removed replicas know that the removal is committed, so they do not campaign. The
+ * remaining replicas do not know, so they need the votes of the removed ones, which refuse
+ * candidates with shorter logs.
  */
 function learnCommitted(state: RaftState, known: LogPosition): void {
   const { log } = state;

@@ -109,7 +109,7 @@ export function tryRestore(state: RaftState, snapshot: Snapshot): boolean {
     return ignore(state, index, 'the log has its entries');
   }
   restoreLog(state.log, snapshot);
-  // First without members, so that all progress starts anew: the old one is about entries that are gone.
+  // Dropping all members first resets their progress, which refers to entries that are gone.
   adoptMembers(state, emptyConfState);
   adoptMembers(state, confState);
   state.confIndex = index;

@@ -16,7 +16,7 @@ export interface Inflights {
   bytes: number;
 }
 
-/** Shared: a ring without room is replaced before it is written to. */
+/** This empty ring can be shared, because a full ring is replaced before it is written to. */
 const noRing: number[] = [];
 
 export function newInflights(limits: {

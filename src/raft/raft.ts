@@ -261,7 +261,8 @@ function handleOlderTerm(state: RaftState, message: PeerMessage): void {
   const { from } = message;
   const isTold = state.config.preVote || state.config.checkQuorum;
   if (isTold && isFromLeader(message)) {
-    // The leader steps down, and the next election reaches this replica's term. Otherwise it would stay isolated.
+    // This answer makes the leader step down, and the next election reaches this replica's term.
+    // Otherwise this replica would stay isolated.
     acknowledge(state, from, 0);
   } else if (message.type === 'requestVote' && (isTold || message.preVote)) {
     const { preVote } = message;
@@ -456,7 +457,7 @@ export function reportUnreachable(raft: Raft, peer: ReplicaId): void {
   else handleUnreachable(raft, peer);
 }
 
-/** For a core that got no ticks: it treats `peer` as if it had not heard from it for an election timeout. */
+/** For a core that got no ticks: treats `peer` as silent for a whole election timeout. */
 export function reportSilent(raft: Raft, peer: ReplicaId): void {
   recordInput(raft, { kind: 'reportSilent', peer });
   const progress = raft.progress.get(peer);
@@ -502,12 +503,16 @@ export function offerSnapshot(raft: Raft, peer: ReplicaId): void {
   const progress = raft.progress.get(peer);
   if (raft.role !== Role.leader || progress === undefined || peer === raft.id) return;
   const index = raft.log.storage.snapshot()?.index ?? 0;
-  // A late request: the peer has got there since.
+  // The request is late: the peer has reached the snapshot's index since, or is already receiving
+  // one.
   if (progress.state === 'snapshot' || progress.matchIndex >= index) return;
   trySendSnapshot(raft, peer, progress);
 }
 
-/** Begins an empty log with the state that all first members of its group begin with. A vote of a later term is kept. */
+/**
+ * Starts an empty log from the state that all first members of its group share. A vote of a later
+ * term is kept.
+ */
 export function seedLog(raft: Raft, snapshot: Snapshot): void {
   recordInput(raft, { kind: 'seedLog', snapshot: hollowSnapshot(snapshot) });
   if (raft.log.lastIndex > 0) return;
@@ -524,7 +529,10 @@ export function inheritLeadership(raft: Raft): void {
   leadSeededTerm(raft);
 }
 
-/** The node knows that this replica was removed. It forgets its members, so it campaigns no more; it still votes by its log. */
+/**
+ * The node knows that this replica was removed. The replica forgets its members and so never
+ * campaigns again, but it still grants votes by its log.
+ */
 export function leaveGroup(raft: Raft): void {
   recordInput(raft, { kind: 'leaveGroup' });
   becomeFollower(raft, raft.currentTerm, undefined);
@@ -568,7 +576,10 @@ export function trimLog(raft: Raft, throughIndex: LogIndex): void {
   trimTail(raft.log, throughIndex);
 }
 
-/** Frees what an idle core can do without: applied entries, spare room, and the recording, which begins anew after this. */
+/**
+ * Frees what an idle core can do without: applied entries, spare room, and the recording, which
+ * starts anew.
+ */
 export function shrink(raft: Raft): void {
   const { log, progress, recording } = raft;
   trimTail(log, log.appliedIndex);

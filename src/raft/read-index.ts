@@ -120,7 +120,7 @@ export function handleForwardedReadIndex(state: RaftState, message: ReadIndex): 
   state.config.trace?.({ type: 'ignored', message, reason: 'tooManyReads' });
 }
 
-/** Only then does a leader know the latest commit index (§8). */
+/** A leader knows the latest commit index only once it has committed an entry of its term (§8). */
 export function hasCommittedInTerm(state: RaftState): boolean {
   const term = must(termAt(state.log, state.log.commitIndex), 'the commit index is in the log');
   return term === state.currentTerm;

@@ -1,4 +1,4 @@
-// Puts what a core gets from its random numbers and its store into its recording.
+// Records the random numbers and the store's answers that a core gets.
 
 import type { Random } from '../base/random.ts';
 import type { LogStorage } from './log.ts';

@@ -229,7 +229,7 @@ export function recordPropose(raft: Raft, entries: readonly ProposedEntry[]): vo
   const { words, at } = recording;
   const first = entries[0];
   const bytes = first === undefined ? 0 : first.end - first.start;
-  // Without a branch per entry: this loop visits every entry of the log.
+  // This loop visits every entry of the log, so it avoids a branch per entry.
   let unlike = 0;
   for (let i = 0; i < entries.length; i++) {
     const { kind, start, end } = entries[i] as ProposedEntry;

@@ -111,7 +111,7 @@ export function sendHeartbeats(state: RaftState): void {
   const readRound = reads.rounds.at(-1)?.round;
   for (const [to, progress] of state.progress) {
     if (to === from) continue;
-    // Whoever is probed may have restarted with an older copy of its log.
+    // A peer in state `probe` may have restarted with an older copy of its log.
     const confirmedIndex = progress.state === 'probe' ? 0 : progress.matchIndex;
     const leaderCommit = Math.min(confirmedIndex, log.commitIndex);
     send(state, { type: 'heartbeat', from, to, term, leaderCommit, readRound });

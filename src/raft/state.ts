@@ -139,7 +139,7 @@ export interface RaftState {
 
   // Pending output.
   messages: PeerMessage[];
-  /** To be sent only when the state of now is durable. */
+  /** Messages that may be sent only once the present state is durable. */
   messagesAfterAppend: PeerMessage[];
   readStates: ReadState[];
   /** Synchronous mode: stepped by `advance`. */

@@ -1,4 +1,5 @@
-// A state machine's snapshots in a test: what it gives as one buffer, and a buffer as what it restores from.
+// Converts snapshots for tests: the pieces that a state machine gives into one buffer, and a buffer
+// into the data for `restore`.
 
 import type { SnapshotBytes, SnapshotData } from '../ports/state-machine.ts';
 

@@ -1,12 +1,13 @@
-// A clock that stands still until it is told to move: tests and the simulator run hours in milliseconds, and always
-// in the same order. Timers fire in the order of their times, equal ones in the order in which they were set; deferred
-// callbacks run before any timer that comes after them. Nothing here waits for real input or a real disk.
+// A clock that stands still until it is told to move, so tests and the simulator run hours in
+// milliseconds, always in the same order. Timers fire in the order of their times, and equal timers
+// in the order in which they were set. Deferred callbacks run before any later timer. Nothing here
+// waits for real input or a real disk.
 
 import { assert, must } from '../base/assert.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 import { systemClock } from '../time/system-clock.ts';
 
-/** Callbacks at one instant; more of them mean that the code under test never comes to rest. */
+/** More callbacks at one instant mean that the code under test never comes to rest. */
 const callbacksPerInstantMax = 1_000_000;
 
 /** A `Clock` whose time is moved by hand. */
@@ -36,7 +37,10 @@ export interface VirtualClockOptions {
   readonly monotonicMs?: number;
   /** Milliseconds since 1970 on the wall clock (default 2026-01-01T00:00:00Z). */
   readonly wallMs?: number;
-  /** In `run` and `settle`: called after every callback, once promises have settled. What it throws ends the run. */
+  /**
+   * Called by `run` and `settle` after every callback, once promises have settled. An error that it
+   * throws ends the run.
+   */
   readonly afterStep?: () => void;
 }
 
@@ -53,7 +57,10 @@ export function virtualClock(options: VirtualClockOptions = {}): VirtualClock {
   let timerCount = 0;
   let timersSet = 0;
   let deferred: (() => void)[] = [];
-  /** The deferred callbacks of the present turn, last one first. What they defer comes in the next turn. */
+  /**
+   * The deferred callbacks of the present turn, in reverse order. Callbacks that they defer run in
+   * the next turn.
+   */
   let turn: (() => void)[] = [];
   const heap: ScheduledTimer[] = [];
 
@@ -162,13 +169,16 @@ function endOf(nowMs: number, durationMs: number): number {
   return nowMs + durationMs;
 }
 
-/** Steps between two turns of the real event loop, which has signals to take and other work to do. */
+/**
+ * Steps between two turns of the real event loop, which must still handle signals and other work.
+ */
 const stepsPerTurn = 256;
 let stepCount = 0;
 
 /**
- * Resolves when all promises that can settle without input have settled: a tick that is asked for while promises are
- * answered comes when none is left to be answered. A turn of the real loop would do the same, at five times the cost.
+ * Resolves when all promises that need no input have settled. A tick that is requested from a
+ * microtask runs only when the queue of microtasks is empty. A turn of the real event loop would do
+ * the same, at five times the cost.
  */
 async function promisesSettled(): Promise<void> {
   stepCount += 1;
@@ -176,7 +186,8 @@ async function promisesSettled(): Promise<void> {
     await new Promise<void>((resolve) => systemClock.defer(resolve));
     return;
   }
-  // Whoever calls from within a tick is among promises from here on: the next tick does not come before them.
+  // The caller may run in a tick. After this await it runs in a microtask, so the next tick comes
+  // after all others.
   await Promise.resolve();
   await new Promise<void>((resolve) => process.nextTick(resolve));
 }

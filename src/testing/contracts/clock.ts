@@ -1,6 +1,6 @@
-// What every `Clock` must do, as tests that any runner can run: `clockContract({ test }, factory)`. They ask for order,
-// never for speed: a timer may be late by any amount. What only a clock can promise whose time stands still while code
-// runs (the order of equal timers) is asked of such clocks alone.
+// The contract of `Clock`, as tests for any runner: `clockContract({ test }, factory)`. The tests
+// check order and never speed, so a timer may be late by any amount. The order of equal timers is
+// checked only for clocks whose time stands still while code runs.
 
 import assert from 'node:assert/strict';
 import type { Clock } from '../../ports/clock.ts';
@@ -12,11 +12,11 @@ export interface ClockSubject {
   /** Lets time pass until `isDone()`. May give up with an error after a minute of the clock's time. */
   readonly until: (isDone: () => boolean) => Promise<void>;
   /**
-   * Makes input that already waits for the process when this returns, such as bytes on a socket; `taken` is called when
-   * the process takes it. The rules call it from inside of a timer.
+   * Creates input, such as bytes on a socket, that is already waiting when this returns. `taken` is
+   * called when the process reads the input. The tests call this from inside a timer.
    */
   readonly receive: (taken: () => void) => void;
-  /** Releases what the factory made. Called once, after the rule. */
+  /** Frees what the factory made. Called once, after the test. */
   dispose?(): Promise<void>;
 }
 
@@ -154,7 +154,7 @@ function defineCancelling(rule: Rule<ClockSubject>): void {
     await until(() => fired === 2);
     timer.cancel();
     own.cancel();
-    // Others go on as they were.
+    // Other timers are not affected.
     clock.setTimer(1, () => fired++);
     timer.cancel();
     await until(() => fired === 3);
@@ -278,7 +278,7 @@ function defineInstants(rule: Rule<ClockSubject>): void {
 
 type Waiting = Pick<ClockSubject, 'clock' | 'until'>;
 
-/** Lets at least `durationMs` pass, and then whatever is due. */
+/** Lets at least `durationMs` pass, and then runs whatever is due. */
 async function passed({ clock, until }: Waiting, durationMs: number): Promise<void> {
   let isOver = false;
   clock.setTimer(durationMs, () => {
@@ -289,7 +289,10 @@ async function passed({ clock, until }: Waiting, durationMs: number): Promise<vo
   await until(() => isOver);
 }
 
-/** Cancels a timer in a callback; a slow machine may have fired it before, but never after. */
+/**
+ * Cancels a timer from a callback. On a slow machine the timer may fire before the callback, but
+ * never after it.
+ */
 async function cancelledFrom(
   waiting: Waiting,
   arrange: (cancel: () => void) => unknown,

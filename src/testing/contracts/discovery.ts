@@ -1,5 +1,5 @@
-// What every `Discovery` must do, as tests that any runner can run: `discoveryContract({ test }, factory)`. One that
-// changes brings steps, of which each makes a change; one that never changes has none.
+// The contract of `Discovery`, as tests for any runner: `discoveryContract({ test }, factory)`. The
+// subject of a discovery that can change lists steps, each of which makes one change.
 
 import assert from 'node:assert/strict';
 import { isNodeId, parseEndpoint } from '../../base/endpoint.ts';
@@ -8,23 +8,25 @@ import { silentObserver } from '../../ports/observer.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type ContractRunner, type Rule, rulesOf } from './runner.ts';
 
-/** Something that happens to nodes: one comes, moves, goes. */
+/** A change of the nodes: one comes, moves or goes. */
 export interface DiscoveryStep {
   readonly happen: () => void | Promise<void>;
-  /** What the discovery will know then. */
+  /** The nodes that the discovery must report afterwards. */
   readonly expected: readonly DiscoveredNode[];
 }
 
 /** A discovery to try out, not yet opened. */
 export interface DiscoverySubject {
   readonly discovery: Discovery;
-  /** What it will know when it is open. */
+  /** The nodes that the discovery must report when it is open. */
   readonly expected: readonly DiscoveredNode[];
   /** Changes, in order (default: it never changes). */
   readonly steps?: readonly DiscoveryStep[];
-  /** With what it is opened (default: node `contract` at 127.0.0.1:7999, the system's clock). */
+  /**
+   * The context for `open` (default: node `contract` at 127.0.0.1:7999, with the system's clock).
+   */
   readonly context?: DiscoveryContext;
-  /** Releases what the factory made. Runs after `discovery.close()`. */
+  /** Frees what the factory made. Runs after `discovery.close()`. */
   dispose?(): Promise<void>;
 }
 
@@ -96,7 +98,7 @@ export function discoveryContract(
 
 interface Reports {
   readonly heard: (readonly DiscoveredNode[])[];
-  /** What `heard` was when it came. */
+  /** A copy of each report, made when it arrived. */
   readonly copies: (readonly DiscoveredNode[])[];
   /** Resolves as soon as the last report names exactly `expected`, in any order. */
   until(expected: readonly DiscoveredNode[]): Promise<void>;
@@ -143,7 +145,7 @@ function contextOf({ context }: DiscoverySubject): DiscoveryContext {
   return { self, clock: systemClock, observer: silentObserver };
 }
 
-/** Input that is on its way gets its chance. */
+/** Lets input that is on its way arrive. */
 async function turns({ clock }: DiscoveryContext): Promise<void> {
   for (let count = 0; count < 10; count++) {
     await new Promise<void>((resolve) => clock.defer(resolve));

@@ -6,7 +6,7 @@ import { differenceOf, type Specimen, stepOf } from './differences.ts';
 const remedy =
   'A read runs on one replica only. Copy before you change, for example with toSorted() instead of sort().';
 
-/** What a message calls a read, and the read. What it throws is a refusal. */
+/** A read, with its name for messages. An error that it throws counts as a refusal. */
 export interface Read<Subject> {
   readonly name: string;
   run(subject: Subject): unknown;
@@ -29,9 +29,9 @@ export async function findChangingRead(
 }
 
 /**
- * Also finds a write that happens to change nothing, as sorting an array that is in order does.
+ * Also finds a write that happens to change nothing, such as sorting a sorted array.
  *
- * @param state a typed state, which is of no use afterwards
+ * @param state a typed state, which must not be used afterwards
  */
 export async function findWritingRead(
   state: object,

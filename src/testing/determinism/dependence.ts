@@ -1,5 +1,6 @@
-// Finds out whether a state machine depends on the clock or on randomness: pairs of machines get the same entries in different
-// disguises. Reading a source is no mistake in itself, since a machine may measure its time or balance a tree with it.
+// Finds out whether a state machine depends on the clock or on randomness. Pairs of machines get
+// the same entries, but see different clocks and random numbers. Reading such a source is no
+// mistake in itself, since a machine may measure its own speed or balance a tree with it.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { CommittedEntry, StateMachine } from '../../ports/state-machine.ts';
@@ -8,16 +9,16 @@ import { differenceOf, type Specimen, shown } from './differences.ts';
 import { type Disguise, disguised, newDisguise, type Source } from './disguises.ts';
 
 export interface Dependence {
-  /** What the machines have read. */
+  /** The sources that the machines have read. */
   readonly sources: readonly Source[];
-  /** In what two of them differed; undefined if none did. */
+  /** How two machines differed; undefined if none did. */
   readonly difference: string | undefined;
 }
 
 export interface Replay {
-  /** Fresh ones at each call. */
+  /** Returns fresh copies at each call. */
   entries(): readonly CommittedEntry[];
-  /** What a message calls the entry. */
+  /** Names an entry in messages. */
   nameOf(entry: CommittedEntry): string;
 }
 
@@ -30,7 +31,10 @@ interface Twin {
 /** Further pairs are tried only if a source was read, until one of these bounds is reached. */
 const pairsMax = 16;
 const entriesMax = 10_000;
-/** States of one pair that are compared before the end. A later entry may overwrite a difference. */
+/**
+ * How often the states of a pair are compared before the end, since a later entry may overwrite a
+ * difference.
+ */
 const looksMax = 64;
 
 const remedies = {
@@ -38,9 +42,10 @@ const remedies = {
   randomness: 'Draw random values and ids before the write, and put them into the command.',
 } as const;
 
-/** Only within `withDisguises`. */
+/** Must be called within `withDisguises`. */
 export async function findDependence(specimen: Specimen, replay: Replay): Promise<Dependence> {
-  // The `initial` of a typed machine opens nothing.
+  // A hand-written machine may open files when it is made, which the `initial` of a typed machine
+  // never does.
   const isGentle = instanceOf(specimen.machine()) === undefined;
   const twinOf = async (disguise: Disguise): Promise<Twin> => ({
     disguise,
@@ -93,7 +98,7 @@ async function differenceOfPair(
     const before = readCount();
     const [ours, theirs] = [await outcomeAt(one, at), await outcomeAt(other, at)];
     const isSame = isDeepStrictEqual(ours, theirs);
-    // What a machine does after it has thrown is of no account.
+    // The behaviour of a machine after it has thrown does not matter.
     if (isSame && 'thrown' in ours) return undefined;
     if (!isSame || (readCount() > before && lookCount++ < looksMax))
       found = await look(`after ${replay.nameOf(entry)}`);
@@ -111,7 +116,7 @@ async function outcomeAt(
     const results = await disguised(disguise, () => machine.apply(entries.slice(at, at + 1)));
     return { result: results?.[0] };
   } catch {
-    // The other rules report it, with the true clock.
+    // The other rules report the error, with the true clock.
     return { thrown: true };
   }
 }

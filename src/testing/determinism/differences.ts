@@ -7,13 +7,13 @@ import { bytesOfSnapshot, snapshotDataOf } from '../snapshot-bytes.ts';
 
 /** A kind of machine under test. */
 export interface Specimen {
-  /** Makes one in its first state. */
+  /** Makes a machine in its initial state. */
   machine(): StateMachine;
   /** The state as a value that shares nothing with the machine. */
   state(machine: StateMachine): unknown;
 }
 
-/** A state may refer to itself. */
+/** Bounds the search, because a state may refer to itself. */
 const depthMax = 64;
 /** Bytes that are shown on each side of the first one that differs. */
 const excerptBytes = 30;

@@ -27,7 +27,7 @@ export interface Disguise {
   nowMs: number;
 }
 
-/** One call of a machine. */
+/** One call into a machine. */
 interface Visit {
   readonly disguise: Disguise;
   /** Values stay unique, because the machine may name a directory by them. */
@@ -54,7 +54,9 @@ export function newDisguise(bias: Bias): Disguise {
   return { bias, random, sources: new Map(), readCount: 0, nowMs: Math.floor(share * centuryMs) };
 }
 
-/** Lets `disguised` have its effect until `work` has ended. */
+/**
+ * Replaces the global functions until `work` has ended. `disguised` has an effect only meanwhile.
+ */
 export async function withDisguises<Value>(work: () => Promise<Value>): Promise<Value> {
   if (replaced.userCount++ === 0) replaceSources();
   try {
@@ -135,7 +137,7 @@ function replace(owner: object, key: string, value: unknown): void {
   const before = Object.getOwnPropertyDescriptor(owner, key);
   Reflect.defineProperty(owner, key, { value, writable: true, configurable: true });
   replaced.undoings.push(() => {
-    // The fake timers of a test runner may have taken its place meanwhile.
+    // The fake timers of a test runner may have replaced the function meanwhile.
     if (Reflect.get(owner, key) !== value) return;
     if (before === undefined) Reflect.deleteProperty(owner, key);
     else Reflect.defineProperty(owner, key, before);
@@ -165,7 +167,7 @@ function shareOf({ disguise: { bias, random }, readCount }: Visit): number {
   return bias === 'low' ? 0 : 1 - Number.EPSILON / 2;
 }
 
-/** It never goes back. */
+/** The false time, which never goes back. */
 function timeOf(visit: Visit, realMs: number): number {
   if (visit.isGentle) return realMs + visit.disguise.nowMs;
   visit.disguise.nowMs += Math.floor(shareOf(visit) * dayMs);
@@ -178,7 +180,7 @@ function falseInteger(visit: Visit, real: unknown, given: readonly unknown[]): u
   return Number(min) + Math.floor(shareOf(visit) * (Number(end) - Number(min)));
 }
 
-/** Only its beginning is false, so it stays unique. */
+/** Only the beginning of the id is false, so it stays unique. */
 function falseId(visit: Visit, real: unknown): unknown {
   if (visit.isGentle) return real;
   const first = Math.floor(shareOf(visit) * 0x1_0000_0000);

@@ -1,6 +1,6 @@
-// Is a history linearizable? Every key is searched apart, a piece at a time and in turn, so that one that is hard to
-// decide does not keep an easy one from being found wrong. Time and memory are bounded: what is not decided within
-// them is unknown, never guessed.
+// Decides whether a history is linearizable. The keys are searched separately and take turns, so a
+// hard key does not delay the verdict on an easy one that is illegal. Time and memory are bounded,
+// and a history that is not decided within the bounds is reported as unknown.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -21,13 +21,16 @@ import { operationsByReturn, taskOf } from './task.ts';
 export interface LinearizabilityOptions {
   /** Milliseconds for the whole history, 0 or more (default 10,000). */
   readonly timeLimitMs?: number;
-  /** Bytes, about, for what was tried already, 0 or more (default 268,435,456; the states of the model count by estimate). */
+  /**
+   * The approximate bytes for remembering what was tried, 0 or more (default 268,435,456). The size
+   * of the model's states is estimated.
+   */
   readonly memoBytesMax?: number;
   /** Measures the time (default: the machine's). */
   readonly clock?: Clock;
 }
 
-/** What is known of a history. */
+/** The verdict on a history. */
 export type LinearizabilityResult<Input, Output> =
   | { readonly verdict: 'linearizable' }
   | UndecidedHistory
@@ -39,7 +42,7 @@ export interface UndecidedHistory {
   readonly reason: 'timeLimit' | 'memoLimit';
   /** The key that is not decided, the first one in the history if there are several; undefined for a model without keys. */
   readonly key: string | undefined;
-  /** How many of the key's operations of known outcome could be placed so far, at most. */
+  /** The most operations of known outcome that any tried order of the key could place. */
   readonly placedCount: number;
   /** How many of the key's operations have a known outcome. */
   readonly operationCount: number;
@@ -53,51 +56,55 @@ export interface IllegalHistory<Input, Output> {
   /** Undefined for a model without keys. */
   readonly key: string | undefined;
   /**
-   * The longest part of the key's history that is linearizable, up to just before the return of `stuck`: everything
-   * that returned by then and some of what was under way, in an order in which one copy would have answered the same.
+   * The longest linearizable part of the key's history, in a legal order. It has every operation
+   * that returned before `stuck` did, and some that were under way then.
    */
   readonly prefix: readonly HistoryOperation<Input, Output>[];
   /**
-   * The operation that cannot be placed: cut off just behind its return, the key's history is not linearizable. What
-   * went wrong happened here or before.
+   * The operation that cannot be placed. The key's history is not linearizable if it is cut just
+   * after this operation's return, so the error happened here or earlier.
    */
   readonly stuck: HistoryOperation<Input, Output>;
   /**
-   * False when time or memory ended while the place was looked for: `stuck` is then not the first operation that cannot
-   * be placed, and `prefix` ends somewhere before.
+   * False if time or memory ran out while the history was narrowed. Then an earlier operation than
+   * `stuck` may be the first that cannot be placed, and `prefix` may end earlier.
    */
   readonly isNarrowed: boolean;
   /** All operations of that key, in the order of the history. */
   readonly operations: readonly HistoryOperation<Input, Output>[];
 }
 
-/** Steps of a search between two looks at the clock. Small, for a model's step may take long. */
+/**
+ * Steps of a search between two checks of the clock. The number is small, because a step of the
+ * model may take long.
+ */
 const stepsPerPiece = 256;
 
 /** When to give up. */
 interface Bounds {
   readonly clock: Clock;
-  /** On the clock. */
   readonly endMs: number;
   readonly memoBytesMax: number;
 }
 
-/** What has become of a key. */
+/** The progress of one key's check. */
 interface KeyCheck<State, Input, Output> extends KeyHistory<Input, Output> {
   standing: 'open' | 'linearizable' | UndecidedHistory['reason'];
-  /** From the first piece on until it is over: then its memory is free. */
+  /** Present only while the key is being searched, so that its memory is freed afterwards. */
   search: Search<State, Input, Output> | undefined;
-  /** What the search holds. */
+  /** The memory that the search uses. */
   bytes: number;
   placedCount: number;
 }
 
 /**
- * Decides whether `history` is linearizable: whether every operation can be given one instant between its call and its
- * return, such that one copy of the object, doing them in the order of these instants, would have answered the same.
- * Operations of which one returns when the other is called count as concurrent. What throws in the model is thrown.
+ * Decides whether `history` is linearizable: whether every operation can be given one instant
+ * between its call and its return, such that a single copy of the object would give the same
+ * answers in that order. If one operation returns at the time at which another is called, the two
+ * count as concurrent. An error of the model is thrown on.
  *
- * @throws INVALID_ARGUMENT the history makes no sense (`details.argument` names the operation), or an option does not
+ * @throws INVALID_ARGUMENT an option or the history is invalid (`details.argument` names the
+ * operation)
  */
 export function checkLinearizability<State, Input, Output>(
   model: SequentialModel<State, Input, Output>,
@@ -165,7 +172,7 @@ function close(
   return bytes;
 }
 
-/** @param reason of those that are still open */
+/** @param reason why the open keys are undecided */
 function undecided(
   keys: readonly KeyCheck<unknown, unknown, unknown>[],
   reason: UndecidedHistory['reason'],

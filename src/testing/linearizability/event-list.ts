@@ -1,20 +1,23 @@
-// Calls and returns of the operations of a search that are not placed, as doubly linked lists in the order of their
-// times: the returns of required operations, and the calls of those that change nothing, of those that do, and of
-// optional ones. An operation that was placed is lifted out and can be put back where it was. Calls stand before returns
-// of the same time, so that operations that touch count as concurrent.
+// The calls and returns of the operations that a search has not placed, as doubly linked lists in
+// the order of time. One list has the returns of required operations. Three more have the calls of
+// read-only, changing and optional operations. A placed operation is lifted out and can be put
+// back. Calls come before returns of the same time, so operations that touch count as concurrent.
 
 import { must } from '../../base/assert.ts';
 import type { Task } from './task.ts';
 
-/** What an operation is to a search, in the order in which they are tried. */
+/** The kinds of operations, in the order in which a search tries them. */
 export const Kind = { readOnly: 0, changing: 1, optional: 2 } as const;
 export type Kind = (typeof Kind)[keyof typeof Kind];
 
-/** Nodes are numbers: the call of operation i is i, its return `returnOffset + i`. Each list has one more, its ends. */
+/**
+ * Nodes are numbers: the call of operation i is i, and its return is `returnOffset + i`. Each list
+ * has a sentinel node for its ends.
+ */
 export interface EventList {
   readonly next: Int32Array;
   readonly previous: Int32Array;
-  /** Where the node stands among all events; ends stand behind them all. */
+  /** The position of each node among all events. Sentinels come last. */
   readonly position: Int32Array;
   readonly returnOffset: number;
   readonly returnEnds: number;
@@ -46,7 +49,7 @@ export function kindOf(task: Task<unknown, unknown, unknown>, operation: number)
   return task.isReadOnly[operation] === 1 ? Kind.readOnly : Kind.changing;
 }
 
-/** Takes out the call of an operation, and its return if that counts. */
+/** Takes out the call of an operation, and its return if the operation is required. */
 export function lift(list: EventList, operation: number): void {
   unlink(list, operation);
   const returnNode = list.returnOffset + operation;
@@ -60,12 +63,12 @@ export function putBack(list: EventList, operation: number): void {
   relink(list, operation);
 }
 
-/** The first operation of a kind, or the ends of its list. */
+/** The first operation of a kind, or the sentinel of its list. */
 export function firstCall({ next, callEnds }: EventList, kind: Kind): number {
   return next[callEnds[kind]] as number;
 }
 
-/** The first return, or the ends of the list. */
+/** The first return, or the sentinel of the list. */
 export function firstReturn({ next, returnEnds }: EventList): number {
   return next[returnEnds] as number;
 }

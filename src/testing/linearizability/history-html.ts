@@ -1,5 +1,5 @@
-// A history as one HTML page that needs nothing else: the picture with every operation, the order of the longest
-// linearizable prefix, and what cannot follow. Whatever comes from the history is escaped.
+// Draws a history as one self-contained HTML page: every operation, the order of the longest
+// linearizable prefix, and the operation that cannot follow. All text from the history is escaped.
 
 import { describeOperation, type HistoryOperation, type SequentialModel } from './history.ts';
 import {

@@ -1,5 +1,5 @@
-// A history as text, for a terminal or a failing test's message: a row for every client, an interval for every
-// operation. Of a long history only the part around what is wrong.
+// Draws a history as text, for a terminal or the message of a failing test. Each client has a row,
+// and each operation an interval. A long history is cut to the part around the error.
 
 import type { HistoryOperation, SequentialModel } from './history.ts';
 import {
@@ -40,7 +40,10 @@ export function historyText<State, Input, Output>(
   return [heading, '', ...lines].join('\n');
 }
 
-/** What was called before the stuck one returned, the last ones of these; without one, the first ones of the history. */
+/**
+ * The last operations that were called before the stuck one returned. Without a stuck one, the
+ * first operations of the history.
+ */
 function aroundStuck<Input, Output>(
   operations: readonly HistoryOperation<Input, Output>[],
   stuck: HistoryOperation<Input, Output> | undefined,

@@ -1,13 +1,14 @@
-// What is checked and against what: a history of operations that clients called, perhaps at the same time, and a
-// sequential model that says what one copy of the object would do. Here also: which histories make no sense at all, and
-// how one falls apart into independent ones, by key. A linearizable object is one that acts like one copy (Herlihy and
-// Wing 1990); it is enough that the operations of every key do (their theorem of locality).
+// The input of the checker: a history of operations that clients called, perhaps concurrently, and
+// a sequential model of the object. This file also rejects impossible histories, and splits a
+// history by key. An object is linearizable if it acts like a single copy, and it suffices that
+// each key does (Herlihy and Wing 1990, locality).
 
 import { inspect } from 'node:util';
 import { KommanderError } from '../../base/errors.ts';
 
 /**
- * A sequential specification. States, inputs and outputs are plain data; nothing here may change the ones that it gets.
+ * A sequential specification. States, inputs and outputs are plain data, which these functions must
+ * not change.
  */
 export interface SequentialModel<State, Input, Output> {
   init(): State;
@@ -23,30 +24,32 @@ export interface SequentialModel<State, Input, Output> {
   /** Whether two states are the same (default: whether their `hash` is; without one, whether they are deeply equal). */
   equals?(a: State, b: State): boolean;
   /**
-   * A key that equal states share, for memoisation. By default `JSON.stringify` of the state: a state that it refuses
-   * (cycles, bigints inside) needs a hash, and one that it shows badly (a Map, a Set) is faster with one.
+   * A key that equal states share, for memoisation (default: `JSON.stringify` of the state). A
+   * state with cycles or bigints needs its own hash, and a state with a Map or a Set is checked
+   * faster with one.
    */
   hash?(state: State): string;
   /** Operations with different keys are independent and are checked apart (default: all belong together). */
   keyOf?(input: Input): string;
   /** For pictures and messages (default: `inspect` of input and output). */
   describe?(input: Input, output: Output | undefined): string;
-  /** Makes the search faster where many operations are concurrent; see there. */
+  /** Makes the search faster when many operations are concurrent; see `StateMarks`. */
   readonly marks?: StateMarks<State, Input, Output>;
   /**
-   * Makes the search faster: false when the operation with this output cannot come any more, whatever is done after
-   * `state`. (A read of a list that is only ever appended to, when `state` is longer.)
+   * Makes the search faster. Returns false if no operations after `state` can make this output
+   * possible, for example for a read of an append-only list that is shorter than `state`.
    */
   canStillCome?(state: State, input: Input, output: Output): boolean;
 }
 
 /**
- * What a search may know of an object that every change leaves a mark on: a register's mark is its value, a list's the
- * last element. What changes nothing is placed wherever it fits first; an operation that needs a mark is lost when
- * another one replaced it and nothing is left to bring it back. A search that finds the marks at odds with `step`
- * throws.
+ * Describes an object on which every change leaves a mark: a register's mark is its value, and a
+ * list's mark is its last element. The search places read-only operations wherever they first fit,
+ * and abandons an order in which a needed mark was replaced and cannot come back. It throws if the
+ * marks contradict `step`.
  *
- * Of an operation of unknown outcome (`output` is undefined) these say when and how it has an effect.
+ * For an operation of unknown outcome (`output` is undefined), the functions describe the case that
+ * it takes effect.
  */
 export interface StateMarks<State, Input, Output> {
   /** The mark that a state bears. */
@@ -59,22 +62,25 @@ export interface StateMarks<State, Input, Output> {
    */
   makes(input: Input, output: Output | undefined): string | undefined;
   /**
-   * The only mark with which the operation is not possible; undefined when there is none. Only for an object that is
-   * nothing but its mark: an operation is then possible with the mark that it needs, or with all but the one that it
-   * avoids, or with all; and gives always the same one. Spares a search the operations of unknown outcome whose mark
-   * nobody asks for.
+   * The only mark with which the operation is impossible; undefined if there is none. Define this
+   * only if the mark is the whole state. Each operation must then be possible with the mark that it
+   * needs, with all but the mark that it avoids, or with all marks, and must always make the same
+   * mark. The search then skips operations of unknown outcome whose marks no other operation needs.
    */
   avoids?(input: Input, output: Output | undefined): string | undefined;
 }
 
 /** One operation of one client, as its caller saw it. */
 export interface HistoryOperation<Input, Output> {
-  /** The caller. A client's operations do not overlap. One of unknown outcome may stay open while others follow. */
+  /**
+   * The caller. A client's operations do not overlap, except that one of unknown outcome stays open
+   * while others follow.
+   */
   readonly client: string | number;
   readonly input: Input;
   /**
-   * Undefined when the outcome is not known: it may have taken effect at any time after the call, or never. What is
-   * known to be absent is therefore something else, for example `{ value: undefined }`.
+   * Undefined if the outcome is unknown: the operation may have taken effect at any time after its
+   * call, or never. So an absent value needs another form, such as `{ value: undefined }`.
    */
   readonly output: Output | undefined;
   /** Any monotone measure: position in an event order, or milliseconds. */
@@ -105,7 +111,7 @@ export function checkHistory<Input, Output>(
     let before: HistoryOperation<Input, Output> | undefined;
     for (const at of positions) {
       const operation = history[at] as HistoryOperation<Input, Output>;
-      // One of unknown outcome may stay open for ever.
+      // An operation of unknown outcome may stay open for ever.
       if (before?.returnedAt !== undefined && operation.calledAt < before.returnedAt) {
         const text = `is called while the client's operation of ${before.calledAt} to ${before.returnedAt} is still open`;
         throw malformed(at, operation, text);
@@ -187,7 +193,10 @@ function positionsByClient(
   return byClient;
 }
 
-/** The order in which one client did two operations. It may go on at once after one of unknown outcome. */
+/**
+ * Orders two operations of one client. After an operation of unknown outcome, the client may go on
+ * at once.
+ */
 export function compareTimes(
   a: HistoryOperation<unknown, unknown>,
   b: HistoryOperation<unknown, unknown>,

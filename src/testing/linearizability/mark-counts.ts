@@ -16,7 +16,7 @@ export interface MarkCounts<State> {
   readonly avoids: Int32Array;
   /** By mark: required operations that are not placed and need it. */
   readonly neededCount: number[];
-  /** By mark: optional operations that are not placed and need it. */
+  /** By mark: optional operations that are not placed and need the mark. */
   readonly wantedCount: number[];
   /** By mark: optional operations that are not placed and avoid it. */
   readonly avoidedCount: number[];
@@ -77,7 +77,9 @@ export function isHopelessFrom(counts: MarkCounts<unknown>, present: number): bo
   return counts.neededCount.some((_, mark) => mark !== present && isLost(counts, mark));
 }
 
-/** The same just after `operation` led from a state with the mark `before` to one with the mark `present`. */
+/**
+ * Like `isHopelessFrom`, just after `operation` has changed the mark from `before` to `present`.
+ */
 export function isHopelessAfter(
   counts: MarkCounts<unknown>,
   operation: number,

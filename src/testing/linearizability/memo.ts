@@ -1,22 +1,27 @@
-// Where a search has been. A configuration is the set of operations that are placed and the state that they led to; one
-// that was met before leads nowhere new. Some operations may be left out: of two configurations that differ in them
-// alone, the one that has used fewer can do all that the other can, so that the other counts as met before.
+// Remembers the configurations that a search has visited. A configuration is the set of placed
+// operations and the resulting state, and a second visit leads nowhere new. If two configurations
+// differ only in optional operations, the one that has used fewer can do all that the other can, so
+// the other counts as visited.
 //
-// A hash table in two arrays of integers: chains of records, compared in full.
+// The memo is a hash table in two arrays of integers, with chains of records that are compared in
+// full.
 
-/** What a search holds at one moment. Bits beyond `lastWord` and before `firstWord` are all 0 and all 1. */
+/**
+ * The position of a search. In `required`, all bits before `firstWord` are 1, and all bits after
+ * `lastWord` are 0.
+ */
 export interface Configuration {
-  /** Of `required`, such that equal sets have equal hashes. */
+  /** The hash of `required`. */
   hash: number;
   /** Number of the state. */
   state: number;
-  /** Operations that have to be placed and are, one bit each. */
+  /** One bit for each required operation, set if it is placed. */
   readonly required: Uint32Array;
-  /** The word of the first operation that has to be placed and is not. */
+  /** The word of the first required operation that is not placed. */
   firstWord: number;
-  /** The word of the last one that is placed. */
+  /** The word of the last required operation that is placed. */
   lastWord: number;
-  /** Operations that may be left out and are placed, one bit each. */
+  /** One bit for each optional operation, set if it is placed. */
   readonly optional: Uint32Array;
 }
 
@@ -25,7 +30,7 @@ export interface Memo {
   heads: Int32Array;
   /** Records of `recordWords` integers and the words of both sets. */
   records: Int32Array;
-  /** Integers of `records` that are in use; the first one never is. */
+  /** The used length of `records`. Position 0 holds no record. */
   usedWords: number;
   count: number;
   /** Records that were looked at, as a measure of work. */
@@ -52,7 +57,7 @@ export function memoBytes({ heads, usedWords }: Memo): number {
   return heads.byteLength + usedWords * Int32Array.BYTES_PER_ELEMENT;
 }
 
-/** Keeps `configuration`; false when it, or one that can do all that it can, is kept already. */
+/** Remembers `configuration`. @returns false if a remembered configuration already covers it */
 export function tryRemember(memo: Memo, configuration: Configuration): boolean {
   const hash = mix(configuration.hash ^ Math.imul(configuration.state, 0x9e37_79b1));
   const { records } = memo;
@@ -65,7 +70,10 @@ export function tryRemember(memo: Memo, configuration: Configuration): boolean {
   return true;
 }
 
-/** Whether the record at `at` has the same state and required operations, and no optional one that is not in the other. */
+/**
+ * Whether the record at `at` has the same state and required operations, and a subset of the
+ * optional ones.
+ */
 function covers(records: Int32Array, at: number, configuration: Configuration): boolean {
   const { state, required, firstWord, lastWord, optional } = configuration;
   if (records[at + 2] !== state || records[at + 3] !== firstWord) return false;
@@ -130,7 +138,7 @@ function growHeads(memo: Memo, end: number): void {
   }
 }
 
-/** Spreads an integer over 32 bits; different ones stay different. */
+/** Spreads an integer over 32 bits, without collisions. */
 export function mix(value: number): number {
   let z = value | 0;
   z = Math.imul(z ^ (z >>> 16), 0x21f0_aaad);

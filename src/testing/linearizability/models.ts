@@ -1,13 +1,14 @@
-// Sequential models of the objects that are checked most often. Outputs are wrapped, for an output that is undefined
-// means that the outcome is not known: a read that found nothing answers `{ value: undefined }`, a write `{}`. Values
-// are compared with ===. An output of the wrong shape is a mistake in the recording, and throws.
+// Sequential models of the objects that are checked most often. An undefined output means an
+// unknown outcome, so outputs are wrapped: a read that found nothing answers `{ value: undefined
+// }`, and a write answers `{}`. Values are compared with ===. An output of the wrong shape is a
+// mistake in the recording, and throws.
 
 import { inspect } from 'node:util';
 import { unreachable } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { SequentialModel, StateMarks } from './history.ts';
 
-/** What registers hold; give every write a value of its own, and the history tells the most. */
+/** The value of a register. A history reveals the most if every write has a unique value. */
 export type RegisterValue = string | number | boolean;
 
 export type RegisterInput =
@@ -172,7 +173,7 @@ export interface AppendedList {
   readonly before: AppendedList | undefined;
   readonly value: RegisterValue | undefined;
   readonly length: number;
-  /** Of all values in their order. */
+  /** The hash of all values in their order. */
   readonly hash: number;
 }
 
@@ -232,7 +233,7 @@ function holdsExactly(list: AppendedList, values: readonly RegisterValue[]): boo
   return true;
 }
 
-/** Looks at the last element only; those before were looked at when they were the last ones. */
+/** Compares only the last element, since each earlier element was compared when it was the last. */
 function isBeginning(list: AppendedList, values: readonly RegisterValue[]): boolean {
   return list.length === 0 || values[list.length - 1] === list.value;
 }
@@ -240,7 +241,7 @@ function isBeginning(list: AppendedList, values: readonly RegisterValue[]): bool
 function areEqualLists(a: AppendedList, b: AppendedList): boolean {
   let left: AppendedList | undefined = a;
   let right: AppendedList | undefined = b;
-  // What two lists share is one object.
+  // Lists that share elements share the objects for them.
   while (left !== right) {
     if (left?.value !== right?.value || left?.length !== right?.length) return false;
     left = left?.before;

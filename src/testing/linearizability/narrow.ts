@@ -1,13 +1,13 @@
-// Where does a history that is not linearizable begin not to be? Cutting it off behind one return after the other, it is
-// linearizable up to some return, and from the next one on it is not. That one is found by halving; each cut is searched
-// apart, for what is called or returns later must not count.
+// Finds the first return at which an illegal history stops being linearizable. Cut after any
+// earlier return, the history is linearizable. The return is found by bisection, and each cut is
+// searched separately, because later calls and returns must not count.
 
 import { must } from '../../base/assert.ts';
 import type { HistoryOperation, SequentialModel } from './history.ts';
 import { openSearch, placedOrder, type Search } from './search.ts';
 import { operationsByReturn, taskOf } from './task.ts';
 
-/** What can be placed, and what cannot. */
+/** The operations that can be placed, and the first one that cannot. */
 export interface NarrowedHistory<Input, Output> {
   readonly prefix: readonly HistoryOperation<Input, Output>[];
   readonly stuck: HistoryOperation<Input, Output>;
@@ -30,7 +30,7 @@ export function narrow<State, Input, Output>(
   /** An order of everything up to the cutoff `orderedTo`. */
   let prefix: readonly HistoryOperation<Input, Output>[] = [];
   let orderedTo = 0;
-  // Most searches get stuck right there, so that is tried first.
+  // Most searches get stuck at the very next return, so that return is tried first.
   let cutoff = legal + 1 < illegal ? legal + 1 : legal;
   while (orderedTo + 1 < illegal) {
     const cut = openSearch(taskOf(model, history, cutoff));

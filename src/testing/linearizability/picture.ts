@@ -1,6 +1,7 @@
-// Where everything stands in a picture of a history: a row for every client, columns in the order of calls and returns.
-// What stands left of something else returned before that was called; what overlaps was concurrent. Columns are as wide
-// as the words need, so they are no measure of time.
+// Lays out the picture of a history: a row for every client, and columns in the order of calls and
+// returns. An operation to the left of another returned before the other was called, and
+// overlapping operations were concurrent. Columns are as wide as their labels need, so they are no
+// measure of time.
 
 import { must } from '../../base/assert.ts';
 import type { LinearizabilityResult } from './check.ts';
@@ -13,7 +14,7 @@ import {
 
 /** What a picture may show beside the operations. */
 export interface PictureOptions<Input, Output> {
-  /** What the check said: of an illegal history only the key that is wrong is shown. */
+  /** The verdict of the check. Of an illegal history, only the illegal key is shown. */
   readonly result?: LinearizabilityResult<Input, Output>;
 }
 
@@ -44,7 +45,7 @@ interface Draft<Input, Output> {
 
 interface PictureEvent<Input, Output> {
   readonly draft: Draft<Input, Output>;
-  /** Of the client. */
+  /** The row of the operation's client. */
   readonly row: number;
   readonly isReturn: boolean;
   readonly time: number;

@@ -1,10 +1,11 @@
-// The search for an order in which one copy would have answered as the clients saw it: Wing and Gong 1993, with the
-// memo of Lowe 2017. Operations are placed one after the other; one may be placed next when it was called before the
-// first return of those that must be and are not. When none fits, the last one is taken back.
+// Searches for an order in which a single copy would have answered as the clients saw (Wing and
+// Gong 1993, with the memo of Lowe 2017). Operations are placed one after the other. An operation
+// may come next if it was called before the first return of an unplaced required operation. When
+// none fits, the last one is taken back.
 //
-// At every step first what changes nothing (where it fits it can stay, no other place is better), then what changes the
-// state, last what may be left out. State is one struct, and a search can be run piece by piece. Nothing here looks at
-// the time.
+// Each step tries read-only operations first, since no later place is better for them, then
+// changing operations, and optional ones last. The state is one struct, so a search can run in
+// pieces. This file never reads the clock.
 
 import { assert, must } from '../../base/assert.ts';
 import {
@@ -43,7 +44,7 @@ export interface Search<State, Input, Output> {
   readonly now: Configuration;
   /** How many of the required operations are placed. */
   placedRequiredCount: number;
-  /** How many are placed; the first so many elements of the three arrays of the stack are in use. */
+  /** The number of placed operations, which is the used length of the three arrays of the stack. */
   depth: number;
   /** The operations that are placed, in their order. */
   readonly stack: Int32Array;
@@ -52,7 +53,7 @@ export interface Search<State, Input, Output> {
   readonly stackLastWords: Int32Array;
   /** The kind of operations that is tried now; undefined when it is decided that no order goes on from here. */
   kind: Kind | undefined;
-  /** The operation to try next, or the ends of the list. */
+  /** The operation to try next, or the sentinel of the list. */
   cursor: number;
   /** Everything that returns before the return of this rank could be placed: the cutoff is at least so far. */
   legalCutoff: number;
@@ -135,7 +136,7 @@ function tryPlaceNext<State, Input, Output>(search: Search<State, Input, Output>
   const returnPosition = position[returnNode] as number;
   while (search.kind !== undefined) {
     const operation = search.cursor;
-    // The ends of a list stand behind all.
+    // The sentinel of a list comes after all events.
     if ((position[operation] as number) > returnPosition) {
       if (search.kind === Kind.optional) break;
       search.kind = search.kind === Kind.readOnly ? Kind.changing : Kind.optional;
@@ -160,7 +161,7 @@ function tryPlace<State, Input, Output>(
   const isOptional = operation >= task.requiredCount;
   if (isOptional && !isWorthTrying(search, operation)) return false;
   const state = stateAfter(search, operation);
-  // An optional one that changes nothing can as well be left out.
+  // An optional operation that changes nothing can as well be left out.
   if (state < 0 || (isOptional && state === now.state)) return false;
   const before = now.state;
   push(search, operation, state);
@@ -203,7 +204,7 @@ function isHopeless<State, Input, Output>(
   return !isUnchanged && task.model.canStillCome !== undefined && !canOthersCome(search);
 }
 
-/** Asks the model of the next operations. */
+/** Asks the model whether the next operations can still come. */
 function canOthersCome<State, Input, Output>(search: Search<State, Input, Output>): boolean {
   const { task, events, states, now } = search;
   const state = states.states[now.state] as State;
@@ -219,7 +220,10 @@ function canOthersCome<State, Input, Output>(search: Search<State, Input, Output
   return true;
 }
 
-/** Equal optional operations are placed in the order of their calls, and only where somebody asks for their mark. */
+/**
+ * Equal optional operations are placed in the order of their calls, and only where another
+ * operation needs their mark.
+ */
 function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: number): boolean {
   const { task, now, marks } = search;
   const twin = task.earlierTwin[operation - task.requiredCount] as number;
@@ -231,9 +235,10 @@ function isWorthTrying(search: Search<unknown, unknown, unknown>, operation: num
 }
 
 /**
- * Whether to place an optional operation now can lead to anything that leaving it out cannot, for an object that is
- * nothing but its mark. What fits without it and changes nothing is placed already. So what comes next either needs the
- * new mark, or avoids the present one, or it hides the new mark from all that follow.
+ * Whether placing an optional operation now can help, for an object whose mark is its whole state.
+ * All read-only operations that fit without it are placed already. So it helps only if the next
+ * operation needs the new mark or avoids the present one; any other operation would overwrite the
+ * new mark.
  */
 function isAskedFor<State>(
   { events, now, states }: Search<State, unknown, unknown>,
@@ -311,7 +316,10 @@ function flip({ now, events, task }: Search<unknown, unknown, unknown>, operatio
   now.firstWord = first >>> 5;
 }
 
-/** Takes back what was placed last and could stand elsewhere, and goes on behind it; false when there is nothing. */
+/**
+ * Takes back the last operation that has an alternative, and continues after it.
+ * @returns false if none is left
+ */
 function tryTakeBack(search: Search<unknown, unknown, unknown>): boolean {
   while (search.depth > 0) {
     const operation = pop(search);

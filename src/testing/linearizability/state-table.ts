@@ -1,5 +1,5 @@
-// The states that a search has met, each once and with a number, so that everything else compares numbers. Equal states
-// share a number; the model says which ones are equal.
+// Numbers the states that a search has met, so that the rest of the search compares only numbers.
+// States that the model calls equal share a number.
 
 import { isDeepStrictEqual } from 'node:util';
 import type { SequentialModel } from './history.ts';
@@ -15,7 +15,7 @@ export interface StateTable<State> {
   readonly firstByHash: Map<string, number>;
   hash(state: State): string;
   equals(a: State, b: State): boolean;
-  /** An estimate: a state is taken to be about as large as its hash. */
+  /** An estimate, which assumes that a state is about as large as its hash. */
   bytes: number;
 }
 
@@ -54,7 +54,7 @@ function equalityOf<State>(
 ): (a: State, b: State) => boolean {
   if (model.equals !== undefined) return (a, b) => model.equals?.(a, b) ?? false;
   if (model.hash !== undefined) return () => true;
-  // JSON shows different states alike: undefined fields, NaN, a Map.
+  // Different states can have the same JSON, for example with undefined fields, NaN or a Map.
   return (a, b) => Object.is(a, b) || isDeepStrictEqual(a, b);
 }
 

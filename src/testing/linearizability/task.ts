@@ -1,4 +1,4 @@
-// What a search has to place: of one key's operations those that return up to a cutoff. The cutoff is a number of
+// Selects the operations of one key that a search has to place: those that return up to a cutoff. The cutoff is a number of
 // returns; the whole history has as many as it has operations of known outcome. Operations that were called by then
 // and return later, or never, may be placed or left out.
 
@@ -19,7 +19,10 @@ export interface Task<State, Input, Output> {
   readonly earlierTwin: Int32Array;
 }
 
-/** Different operations that are told apart; more of them are each taken for unique, which is right and only slower. */
+/**
+ * The most distinct operations that are compared for twins. Further ones count as unique, which is
+ * correct but slower.
+ */
 const distinctOperationsMax = 512;
 
 /** @param cutoff 0 … the number of operations of known outcome */
@@ -33,7 +36,7 @@ export function taskOf<State, Input, Output>(
   const rankOf = new Map(byReturn.map((operation, rank) => [operation, rank]));
   const endsAt = byReturn.at(-1)?.returnedAt ?? Number.NEGATIVE_INFINITY;
   const required = byCall.filter((operation) => rankOf.has(operation));
-  // Without an effect and not asked for, a read is of no use.
+  // A read whose answer does not count cannot help, so it is left out.
   const optional = byCall.filter(
     (operation) =>
       !rankOf.has(operation) && operation.calledAt <= endsAt && !isReadOnly(model, operation),
@@ -65,16 +68,16 @@ function operationsByCall<Input, Output>(
 }
 
 /**
- * Of each optional operation, the last equal one before it. Only their calls bound them, so the one that was called
- * first can stand wherever another does: a search tries them in one order, which keeps many lost increments from being
- * many times many orders.
+ * For each optional operation, the last equal operation before it. Optional operations are bounded
+ * only by their calls, so the earlier twin can stand wherever the later one can. Trying twins in
+ * one order keeps many lost increments from multiplying the orders.
  */
 function earlierTwins(
   optional: readonly HistoryOperation<unknown, unknown>[],
   offset: number,
 ): Int32Array {
   const twins = new Int32Array(optional.length).fill(-1);
-  /** The last one of each kind. */
+  /** The latest operation of each set of twins. */
   const lastOnes: number[] = [];
   for (const [at, { input, output }] of optional.entries()) {
     const kind = lastOnes.findIndex((last) => {

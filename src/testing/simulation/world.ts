@@ -1,5 +1,6 @@
-// The state of one simulated cluster: its seats (a disk and the process that runs on it), the time, the network, and what
-// is known of it from outside. `lives.ts` starts and ends the processes.
+// The state of one simulated cluster: its seats, the time, the network, and the records that an
+// observer outside the nodes keeps. A seat is a disk with the process that runs on it.
+// `processes/lives.ts` starts and ends the processes.
 
 import { inspect } from 'node:util';
 import { must } from '../../base/assert.ts';
@@ -31,13 +32,13 @@ import { asViolation, ViolationError } from './records/violation.ts';
 import type { WatchedLog } from './records/watched-log.ts';
 import type { MachineFate, WatchedMachine } from './records/watched-machine.ts';
 
-/** A planned failure of the first state machine that does some work. */
+/** A planned failure, which strikes whichever state machine does this work next. */
 export interface MachineTrouble {
   readonly work: MachineWork;
   readonly fate: Exclude<MachineFate, 'goesOn'>;
-  /** Steps of that work, of whatever machine, that pass before. */
+  /** The steps of this work, in any machine, that succeed before the failure. */
   stepsBefore: number;
-  /** Called when the process of a machine dies there. */
+  /** Ends the process of the machine. */
   readonly die: (life: Life) => void;
 }
 
@@ -49,11 +50,14 @@ export interface Seat {
   readonly disk: SimulatedDisk;
   /** How far its wall clock is from the true one. */
   wallOffsetMs: number;
-  /** Seconds that it counts in a true second. */
+  /** The seconds that its clock counts in a true second. */
   readonly rate: number;
   /** What its disk holds for certain. */
   durable: DurableView;
-  /** What it held before it was emptied or replaced by an older image, and as which replica: acknowledged in good faith, and gone. */
+  /**
+   * What the disk held before it was emptied or replaced by an older image, and for which replica.
+   * Commits that relied on it were correct.
+   */
   durableBefore: { readonly replicaId: ReplicaId; readonly view: DurableView } | undefined;
   life: Life | undefined;
   livesCount: number;
@@ -62,13 +66,13 @@ export interface Seat {
   /** No process is started here: the operator gave up an emptied or damaged disk, or a fleet has no use for the machine now. */
   isLost: boolean;
   /**
-   * The disk was emptied, damaged or replaced by an older image of itself, which was not noticed yet; or the node is being
-   * readmitted (`operator.ts`).
+   * The disk was emptied, damaged or replaced by an older image, and the cluster has not noticed
+   * yet; or the node is being readmitted (`processes/operator.ts`).
    */
   expected: 'wiped' | 'damaged' | 'outdated' | 'readmission' | undefined;
-  /** Its number in every group. */
+  /** The node's replica id in every partition. */
   replicaId: ReplicaId;
-  /** What state machines keep there themselves. */
+  /** The state machines' own stores. */
   readonly machineStores: Map<PartitionId, MachineStore>;
 }
 
@@ -87,27 +91,28 @@ export interface Life {
   readonly sleepers: Set<PartitionId>;
   /** Until when the state machines of some partitions do not answer. */
   readonly stalls: Map<PartitionId, number>;
-  /** Where the last snapshot of a leader made a log begin. */
+  /** The index of the last snapshot that each partition has installed. */
   readonly restoredIndexes: Map<PartitionId, LogIndex>;
   /** Resolved when the process is gone. */
   readonly end: Promise<void>;
   readonly ended: () => void;
-  /** Writes of its disk that had failed before it began. */
+  /** The disk's `failureCount` when this process began. */
   readonly diskFailuresBefore: number;
-  /** Writes and opens that its disk had had no room for. */
+  /** The disk's `refusedCount` when this process began. */
   readonly diskRefusalsBefore: number;
   /** Its node was removed from the cluster and has stopped. */
   isRemoved: boolean;
-  /** There once it is open. */
+  /** Both are undefined until the node is open. */
   host: Host | undefined;
   node: KommanderNode | undefined;
 }
 
 /**
- * `elected`: it leads a new term. `fragile`: a quorum has entries that it inherited, and none of its own term yet
- * (Figure 8). `handingOver`: it begins to hand over leadership. `restored`: it has installed a snapshot, and is about to
- * say so. `changeCommitted`: it leads and has committed a change of the members, which nobody else knows yet. `joint`: it has
- * entered a joint configuration.
+ * A moment of a replica at which a fault may strike. `elected`: it leads a new term. `fragile`: a
+ * quorum has the entries that this leader inherited, but none of its own term (Figure 8).
+ * `handingOver`: it begins a leadership transfer. `restored`: it has installed a snapshot and not
+ * yet answered. `changeCommitted`: it has committed a change of the members, and no other replica
+ * knows yet. `joint`: it has entered a joint configuration.
  */
 export type Moment =
   | 'elected'
@@ -119,8 +124,10 @@ export type Moment =
   | (typeof rangeMoments)[number];
 
 /**
- * `phaseBegun`: it is the first to know a new phase of a split or merge. `stepBegun`, `stepApplied`, `sealed`: it applies an
- * entry of one. `stepStored`: the state after that is on its disk. `released`: it gives up a replica, or gets it back.
+ * The moments of a split or merge. `phaseBegun`: the node is the first to know a new phase.
+ * `stepBegun`, `stepApplied`, `sealed`: a replica applies an entry of the change. `stepStored`: the
+ * resulting state is on its disk. `released`: the node drops the data of a replica, or gets the
+ * replica back.
  */
 export const rangeMoments = [
   'phaseBegun',
@@ -138,12 +145,12 @@ export interface Rush {
   readonly random: Random;
   readonly partitionId: PartitionId;
   readonly nodeId: NodeId;
-  /** They read; otherwise they write. */
+  /** Whether the clients read or write. */
   readonly isReading: boolean;
   readonly countMax: number;
 }
 
-/** The part of a model in a run (`model-play.ts`). */
+/** The part of a model in a run (`models/support/play.ts`). */
 export interface Play {
   /** The model has a state machine of its own, so the workload is left out. */
   readonly hasMachine: boolean;
@@ -181,36 +188,41 @@ export interface World {
   play: Play | undefined;
   readonly random: Random;
   readonly makeMachine: (partitionId: PartitionId) => StateMachine;
-  /** There is no machine of a user whose dependence on the clock would have to be checked. */
+  /** The run has no state machine of a user, so nothing needs the check of determinism. */
   readonly isMachineTrusted: boolean;
   readonly invariant:
     | ((machine: StateMachine, partitionId: PartitionId) => string | undefined)
     | undefined;
-  /** How links are while no fault concerns them. */
+  /** The quality of links between faults. */
   baseQuality: LinkQuality;
-  /** Voters that were asked for: any of them may still come to decide. */
+  /** All sets of voters that were asked for. Any of them may still take effect. */
   readonly wantedVoters: {
     readonly partitionId: PartitionId;
     readonly voters: readonly NodeId[];
   }[];
-  /** What is planned for machines at their work; at most as many as there are such faults in the plan. */
+  /** The planned failures of state machines. The plan of faults bounds their number. */
   machineTroubles: MachineTrouble[];
   /** Partition and node, for each node that was missing in a configuration of the partition. */
   readonly formerMembers: Set<string>;
   /** Partition and node, for each replica that has given the digest of a state which a model had altered. */
   readonly alteredDigests: Set<string>;
-  /** The members have just changed: these machines lose power and come back, apart from the others. */
+  /**
+   * Called after a change of the members: these nodes lose power and restart, cut off from the
+   * others.
+   */
   readonly disturb: (nodeIds: readonly NodeId[]) => void;
   readonly rush: (rush: Rush) => void;
   /** Called when a node comes to a moment at which much can go wrong. */
   readonly momentListeners: Set<MomentListener>;
   /** Processes in which something happened since the last check. */
   readonly touched: Set<Life>;
-  /** Numbers the moments at which clients call and are answered. */
+  /**
+   * The logical time of the history. Every call, answer and applied entry takes the next number.
+   */
   nextMoment: number;
-  /** Until then, clients begin nothing. */
+  /** Clients begin no operation before this time. */
   lullUntilMs: number;
-  /** The one that is under way. */
+  /** The trial that is under way. */
   trial: Trial | undefined;
   /** Since when no wall clock is hours off; infinite while one is. */
   clocksRightSinceMs: number;
@@ -221,7 +233,7 @@ export interface World {
   stepCount: number;
 }
 
-/** What is not yet as it must become after the faults. */
+/** Something that has not settled yet after the faults. */
 export interface Unrest {
   readonly partitionId: PartitionId | undefined;
   readonly what: string;
@@ -255,12 +267,12 @@ export function isFixed({ play }: World, partitionId: PartitionId): boolean {
   return play?.fixedIds.includes(partitionId) === true;
 }
 
-/** The address with this number, from 0. */
+/** The endpoint of the node at this position, counted from 0. */
 export function endpointAt(place: number): Endpoint {
   return `10.0.0.${place + 1}:8101`;
 }
 
-/** Processes that are open. */
+/** The processes whose nodes are open. */
 export function openLives(world: World): Life[] {
   const lives: Life[] = [];
   for (const { life } of world.seats.values()) if (life?.host !== undefined) lives.push(life);

@@ -20,20 +20,21 @@ export interface StateMachineSubject<Machine extends StateMachine = StateMachine
   /** A machine in its first state. Called often: the rules compare machines with each other. */
   machine(): Machine;
   /**
-   * The next valid command, all of whose decisions are drawn from `random`. Commands should meet: write what others
-   * wrote, delete what is there and what is not, hold data of 0 bytes if that is valid.
+   * Draws the next valid command from `random`. Commands should interact: they should overwrite
+   * each other, delete present and absent keys, and have empty data if that is valid.
    *
-   * @param index that the entry will have: larger than those before, with gaps
+   * @param index the index that the entry will have; indexes ascend with gaps
    */
   command(random: Random, index: LogIndex): SampleCommand;
   /**
-   * The state as a value that `deepStrictEqual` can compare, sharing nothing with the machine. Without it states are
-   * compared by the bytes of their snapshots, so these must be equal for equal states.
+   * The state as a value that `deepStrictEqual` can compare and that shares nothing with the
+   * machine. By default, states are compared by the bytes of their snapshots, which must then be
+   * equal for equal states.
    */
   state?(machine: Machine): unknown;
   /** The next query for machines that have `query`. Default: bytes that mean nothing, or a typed machine's queries without an argument. */
   query?(random: Random): Uint8Array;
-  /** Releases what the factory made. Called once, after the rule. */
+  /** Frees what the factory made. Called once, after the test. */
   dispose?(): Promise<void>;
 }
 
@@ -50,7 +51,7 @@ export interface Trial {
   state(): Promise<unknown>;
 }
 
-/** What a rule works with. */
+/** The machines, entries and random numbers of one seed, with which a rule works. */
 export interface Bench {
   readonly specimen: Specimen;
   /** A trial with a machine in its first state. */
@@ -59,7 +60,7 @@ export interface Bench {
   entries(placing?: Placing): CommittedEntry[];
   /** Other valid commands, at later places of the log. */
   otherEntries(): CommittedEntry[];
-  /** A new stream of decisions of the rule itself. */
+  /** A fresh stream of random numbers for the rule's own choices. */
   random(): Random;
   query(random: Random, machine: StateMachine): Uint8Array;
 }
@@ -73,7 +74,7 @@ interface Placing {
 /** First index of `otherEntries`, beyond those of any seed. */
 export const otherFirstIndex = 1_000_000;
 
-/** The bench of one seed. */
+/** The machines, entries and random numbers of one seed, with which a rule works. */
 export function benchOf<Machine extends StateMachine>(
   subject: StateMachineSubject<Machine>,
   options: { readonly seed: number; readonly commandCount: number },
@@ -118,8 +119,8 @@ function anyQuery(random: Random, machine: StateMachine): Uint8Array {
 }
 
 /**
- * Entries as a partition would hand them over: ascending with gaps (the library's own entries take places, too), terms
- * that never fall, data somewhere inside of a buffer that holds other things around it.
+ * Draws entries as a partition would deliver them. Indexes ascend with gaps, where the library's
+ * own entries would be. Terms never fall. The data lies in the middle of a larger buffer.
  */
 function drawEntries(
   subject: Pick<StateMachineSubject, 'command'>,

@@ -1,4 +1,5 @@
-// The first test of a typed machine: without a node, it finds what would let replicas differ, and bugs in `apply`.
+// The first test of a typed machine. Without a node, it finds bugs in `apply` and mistakes that
+// would let replicas differ.
 
 import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';
@@ -59,7 +60,8 @@ export async function checkMachine<State, Command, Result, Queries>(
     nameOf: ({ index }) => `commands[${index - 1}], ${shown(check.commands[index - 1])}`,
   };
   const dependence = await withDisguises(() => findDependence(specimen, replay));
-  // No number of trials shows that a random value never changes the state.
+  // Any use of randomness fails the check, since no number of trials proves that it never changes
+  // the state.
   const isRandom = dependence.sources.some(({ kind }) => kind === 'randomness');
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
   await checkSteps(specimen, replay, (index) => readsOf(check, queries, index));
@@ -97,7 +99,10 @@ function readsOf(check: object, queries: MachineQueries<never>, index: LogIndex)
   ];
 }
 
-/** One replica applies all commands. Beside it, another one is restored again and again. */
+/**
+ * One replica applies all commands. At each stop, it is compared with a replica that was restored
+ * from its last snapshot.
+ */
 async function checkSteps(
   specimen: Specimen,
   replay: Replay,

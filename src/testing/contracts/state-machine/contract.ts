@@ -1,6 +1,7 @@
-// What every `StateMachine` must do, as tests that any runner can run: `stateMachineContract({ test }, factory)`. The
-// rules are what replicas rely on to stay equal: that state and results follow from the entries alone, however these
-// come in batches, and that a snapshot is the whole state. The commands are drawn from seeds, which the names show.
+// The contract of `StateMachine`, as tests for any runner: `stateMachineContract({ test },
+// factory)`. Replicas stay equal only if state and results follow from the entries alone, however
+// the entries are batched, and if a snapshot holds the whole state. The commands are drawn from
+// seeds, which the names of the tests show.
 
 import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';
@@ -102,7 +103,8 @@ function defineApply(rule: Rule): void {
   });
 
   rule('apply returns one result per entry, or nothing', async (bench) => {
-    // The trial checks every batch; what must not happen besides is that it sometimes returns results.
+    // The trial checks each batch. This test adds that either all batches return results or none
+    // does.
     const entries = bench.entries();
     const { results } = await applied(bench, pagesOf(entries, bench.random()));
     assert.ok(
@@ -136,7 +138,7 @@ function defineApply(rule: Rule): void {
       const results: unknown[] = [];
       for (const page of pagesOf(bench.entries({ kind }), bench.random())) {
         await trial.apply(page);
-        // Results may be views: they are used at once.
+        // Results may be views of the entry's data, so they are copied before that is overwritten.
         results.push(...structuredClone(trial.results.splice(0)));
         for (const { data } of page) new Uint8Array(data.buffer).fill(0xa5);
       }
@@ -329,7 +331,7 @@ async function answerTo(machine: StateMachine, query: Uint8Array): Promise<Uint8
   return new Uint8Array(answer);
 }
 
-/** Other bytes, of which many are nearly right. */
+/** Changes, shortens or extends the bytes a little. */
 function garbled(bytes: Uint8Array, random: Random): Uint8Array {
   const garbage = Array.from({ length: random.below(4) }, () => random.below(256));
   const cut = bytes.subarray(
@@ -343,8 +345,8 @@ function garbled(bytes: Uint8Array, random: Random): Uint8Array {
 }
 
 /**
- * Snapshots after no entry, after all of them, and at some places between; each is restored into what `into` gives,
- * which then gets the rest.
+ * Takes snapshots after no entry, after all entries, and at some places between. Each snapshot is
+ * restored into a machine from `into`, which then applies the remaining entries.
  */
 async function tryCuts(bench: Bench, into: () => Trial | Promise<Trial>): Promise<void> {
   const whole = await applied(bench, [bench.entries()]);
@@ -366,7 +368,7 @@ async function expectEqual(actual: Trial, expected: Trial): Promise<void> {
   assert.deepStrictEqual(await actual.state(), await expected.state());
 }
 
-/** Cuts a list into 1 … 20 entries a piece. */
+/** Cuts a list into pages of 1 … 20 items. */
 function pagesOf<Item>(items: readonly Item[], random: Random): Item[][] {
   const pages: Item[][] = [];
   for (let from = 0; from < items.length; ) {
@@ -377,7 +379,7 @@ function pagesOf<Item>(items: readonly Item[], random: Random): Item[][] {
   return pages;
 }
 
-/** Machines that look at the clock must see another time. */
+/** Waits until a machine that reads the clock would see another time. */
 async function wallClockMoved(): Promise<void> {
   const startMs = systemClock.wallMs();
   while (systemClock.wallMs() === startMs) {

@@ -9,13 +9,12 @@ import type { StateMachine } from '../../../ports/state-machine.ts';
 import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
 import { applied, type Rule, restoreOf, snapshotOf } from './bench.ts';
 
-/** `stateBytes` may be so many times too large or too small, give or take `slackBytes`. */
+/** `stateBytes` may be off by this factor, plus `slackBytes`. */
 const sizeFactorMax = 4;
 const slackBytes = 1_024;
-/** Writes that free memory may still count themselves. */
+/** Writes that free memory may still add this much, for example to a counter. */
 const counterBytesMax = 32;
 
-/** Defines the rules. */
 export function defineFigures(rule: Rule): void {
   rule('equal states have equal digests, however they came about', async (bench) => {
     const stepwise = bench.trial();
@@ -81,7 +80,7 @@ export function defineFigures(rule: Rule): void {
   });
 }
 
-/** As a node compares it; undefined if the machine gives none. */
+/** The digest as a node compares it; undefined if the machine gives none. */
 export async function digestOf(machine: StateMachine): Promise<string | undefined> {
   const pieces = await machine.stateDigest?.();
   if (pieces === undefined) return undefined;

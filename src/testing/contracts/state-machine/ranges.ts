@@ -69,7 +69,7 @@ export function defineRanges(rule: Rule): void {
   });
 }
 
-/** Another replica may pass the split or merge by a snapshot. */
+/** The digest must equal that of a replica that has passed the split or merge by a snapshot. */
 async function checkDigest(bench: Bench, { machine }: Trial, which: string): Promise<void> {
   if (machine.stateDigest === undefined) return;
   const restored = bench.trial().machine;

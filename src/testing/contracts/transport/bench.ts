@@ -1,5 +1,5 @@
-// What tests of transports need: nodes that remember what they received and were told, and that wait for it without
-// timing anything. It decides nothing about what is right; the contract does.
+// The bench for tests of transports: nodes that remember what they have received, and that wait for
+// it without timers. The contract decides what is right.
 
 import { assert } from '../../../base/assert.ts';
 import type { NodeCalls } from '../../../ports/calls.ts';
@@ -23,22 +23,22 @@ import { numberedFrame } from './sample-frames.ts';
 export interface TransportSubject {
   /** Makes a transport that is not yet opened. */
   readonly make: () => Transport;
-  /** Where each of them listens: an endpoint with port 0. */
+  /** The endpoint at which each transport listens, with port 0. */
   readonly listen: Endpoint;
   readonly clock: Clock;
   /** Bytes that may wait for one peer and lane: at least 2 MiB. */
   readonly outboxBytesMax: number;
-  /** Releases what the factory made. Runs after all transports were closed. */
+  /** Frees what the factory made. Runs after all transports were closed. */
   dispose?(): Promise<void>;
 }
 
-/** One open transport and everything that it told. */
+/** One open transport, and everything that it has reported. */
 export interface BenchNode {
   readonly transport: Transport;
   readonly endpoint: Endpoint;
   readonly received: { readonly from: NodeId; readonly lane: Lane; readonly frame: Frame }[];
   readonly reachability: { readonly peer: NodeId; readonly isReachable: boolean }[];
-  /** Peers that did not accept it, and why. */
+  /** The peers that have refused this node, and why. */
   readonly refusedBy: { readonly peer: NodeId; readonly code: string }[];
   readonly events: ObservedEvent[];
   frames(from: NodeId, lane: Lane): Frame[];
@@ -48,7 +48,10 @@ export interface BenchNode {
   ask(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;
   /** Changes its identity, as a node does that joins a cluster. */
   join(clusterId: string): void;
-  /** Resolves when `condition` holds; it is asked whenever the transport has told something. */
+  /**
+   * Resolves when `condition` holds. The condition is checked whenever the transport reports
+   * something.
+   */
   until(condition: () => boolean): Promise<void>;
 }
 
@@ -56,9 +59,9 @@ export interface BenchNode {
 export interface NodeWish extends Partial<NodeIdentity> {
   readonly nodeId: NodeId;
   readonly listen?: Endpoint;
-  /** What other programs are answered. */
+  /** Answers the calls of other programs. */
   readonly answers?: Partial<NodeCalls>;
-  /** What nodes that ask are answered. */
+  /** Answers the requests that other nodes make with `Transport.ask`. */
   readonly answer?: TransportContext['answer'];
 }
 
@@ -71,9 +74,12 @@ export interface TransportBench {
   open(transport: Transport, wish: NodeWish): Promise<BenchNode>;
   /** Two nodes that reach each other. */
   connected(first: NodeId, second: NodeId): Promise<readonly [BenchNode, BenchNode]>;
-  /** Lets what is waiting happen. */
+  /** Lets waiting callbacks run. */
   turn(): Promise<void>;
-  /** Resolves when both lanes to `peer` drop what is sent: they can learn of a loss one after the other. */
+  /**
+   * Resolves when all lanes to `peer` drop frames. Lanes can learn of a lost connection one after
+   * the other.
+   */
   untilDropped(node: BenchNode, peer: NodeId): Promise<void>;
   close(): Promise<void>;
 }
@@ -97,7 +103,7 @@ export function transportBench(subject: TransportSubject): TransportBench {
       b.transport.setPeer(first, a.endpoint);
       await a.until(() => a.reachability.at(-1)?.isReachable === true);
       await b.until(() => b.reachability.at(-1)?.isReachable === true);
-      // Some transports learn first that a peer is not there yet; tests look at what comes after.
+      // Some transports first report that a peer is unreachable. Tests look only at later reports.
       a.reachability.splice(0, a.reachability.length - 1);
       b.reachability.splice(0, b.reachability.length - 1);
       return [a, b];

@@ -103,7 +103,7 @@ export function transportContract(
         const sent = (): void => {
           idle.push(bytes.fill(0));
         };
-        // What is full takes it later.
+        // A full outbox accepts the frame later.
         while (!a.transport.send('b', Lane.bulk, { timestamp: number, items }, sent))
           await bench.turn();
         await bench.turn();

@@ -3,7 +3,7 @@
 import { KommanderError } from '../../../base/errors.ts';
 import type { NodeCalls } from '../../../ports/calls.ts';
 
-/** A node that is ready and knows nothing, but for what `answers` says. */
+/** A node that is ready and refuses all calls, except those in `answers`. */
 export function fakeCalls(answers: Partial<NodeCalls> = {}): NodeCalls {
   const refuse = (): never => {
     throw new KommanderError('this transport has no node', {

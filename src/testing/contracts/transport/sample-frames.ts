@@ -1,5 +1,6 @@
-// One sample of every frame item and of every message between replicas, with every field set: what a transport must
-// carry. They are records over the unions, so that a new kind does not compile until it has a sample.
+// One sample of every frame item and of every message between replicas, with every field set. A
+// transport must carry them all. The samples are records over the unions, so a new kind does not
+// compile until it has a sample.
 
 import { layOutRun } from '../../../ports/run.ts';
 import type { Frame, FrameItem } from '../../../ports/transport.ts';
@@ -193,7 +194,8 @@ export const sampleItems: readonly FrameItem[] = [
 ];
 
 /**
- * A frame in a form that deep equality can compare: where a payload lies in memory does not matter, what it holds does.
+ * A frame in a form for deep equality, which compares the content of payloads and not their place
+ * in memory.
  */
 export function plainFrame(frame: Frame): unknown {
   return { timestamp: frame.timestamp, items: frame.items.map((item) => plainValue(item)) };

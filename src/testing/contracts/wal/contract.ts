@@ -1,5 +1,5 @@
-// What every log store must do, as tests: run them against an adapter with `walContract({ test }, factory)`. They use
-// the port only. The random part repeats exactly for a seed, which its name shows.
+// The contract of a log store, as tests for any runner: `walContract({ test }, factory)`. The tests
+// use only the port. The random tests repeat exactly for a seed, which their names show.
 
 import assert from 'node:assert/strict';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -39,8 +39,8 @@ import { defineSnapshots } from './snapshots.ts';
 /** A place where a log store can lie: a directory, a bucket, an object in memory. */
 export interface WalPlace {
   /**
-   * A store on this place, not yet open. What an earlier one wrote and closed is there. A store that lives in memory
-   * gives the same object again.
+   * Makes a store on this place, not yet open. It must find what earlier stores wrote before they
+   * were closed. A store in memory returns the same object again.
    */
   wal(): Wal;
   /** Removes the place. Called once, after every store on it was closed. */
@@ -613,7 +613,9 @@ async function checkRestart(store: Store): Promise<void> {
   await checkAll(store);
 }
 
-/** Checks every entry, and what `open` said if nothing was written since. */
+/**
+ * Compares every entry with the model, and also the result of `open` if nothing was written since.
+ */
 async function checkAll(store: Store): Promise<void> {
   const { model } = store;
   for (const [partitionId, partition] of model.partitions) {

@@ -1,5 +1,6 @@
-// The plainest possible log store, to compare real ones with: an array of entries per partition, and the port's rules
-// written down without any thought of speed. Also random batches that keep the rules.
+// The simplest possible log store, with which real stores are compared: an array of entries per
+// partition, and the rules of the port without regard to speed. This file also draws random batches
+// that keep those rules.
 
 import assert from 'node:assert/strict';
 import type { Random } from '../../../base/random.ts';
@@ -107,7 +108,7 @@ function termAt(partition: ModelPartition, index: LogIndex): Term {
   return entry.term;
 }
 
-/** What `open` must say when the model is what is stored. */
+/** What `open` must return for a store with the content of the model. */
 export function contentsOf(model: WalModel): WalContents {
   const partitions = [...model.partitions]
     .map(([partitionId, partition]) => storedOf(partitionId, partition))

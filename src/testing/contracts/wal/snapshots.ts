@@ -1,4 +1,4 @@
-// What the snapshots of a log store must do, as a part of its contract (`wal-contract.ts`).
+// The part of the log store's contract (`contract.ts`) that concerns snapshots.
 
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
@@ -12,7 +12,7 @@ import {
 import type { Wal } from '../../../ports/wal.ts';
 import type { Rule } from '../runner.ts';
 
-/** Lengths around those that a store may cut a snapshot into. */
+/** Lengths around the sizes of the blocks into which a store may cut a snapshot. */
 const lengths = [0, 1, 65_535, 65_536, 65_537, 262_144, 262_145, 1_000_003];
 
 /** Names and runs the tests. */

@@ -1,5 +1,6 @@
-// The rules of the comparison of replicas: equal states never raise an alarm, whatever happens, and a healed cluster compares all
-// its replicas. Beside the comparisons that nodes begin themselves, an operator asks for one now and then.
+// The rules for comparing replicas: equal states never raise an alarm, and a healed cluster
+// compares all its replicas. Nodes start comparisons themselves, and an operator asks for one now
+// and then.
 
 import type { Verdict } from '../../../node/shared/api/comparison.ts';
 import type { KommanderNode } from '../../../node/shared/api/node.ts';

@@ -1,5 +1,6 @@
-// After a run, gives its entries and reads to fresh machines, to find a dependence on the clock or on randomness, or a read that
-// changes the state. The run itself shows those only by luck, as replicas that differ, and cannot name the cause.
+// Replays the entries and reads of a finished run on fresh state machines, to find a dependence on
+// the clock or on randomness, or a read that changes the state. The run itself reveals such a
+// mistake only by luck, as replicas that differ, and cannot name its cause.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import { systemClock } from '../../../time/system-clock.ts';
@@ -12,12 +13,17 @@ import { type AppliedOrder, entriesOf, resultRule } from '../records/applied-ord
 import { ViolationError } from '../records/violation.ts';
 import type { World } from '../world.ts';
 
-/** Each takes a snapshot. Of more reads of a partition, an even selection is tried. */
+/**
+ * Each tried read costs a snapshot, so a partition with more reads has an even selection of them
+ * tried.
+ */
 const readsMax = 1_000;
-/** A machine that waits for something real is given up after this time. */
+/** Real time after which a state machine that waits for real input is given up. */
 const patienceMs = 1_000;
 
-/** @returns the violation of the run with its cause, or one that the run has missed */
+/**
+ * @returns the violation of the run with its cause added, or a violation that the run has missed
+ */
 export async function withCause(
   world: World,
   reads: readonly SeenRead[],
@@ -50,7 +56,8 @@ async function findMistake(
     if (partitionId === 0) continue;
     const specimen = specimenOf(() => world.makeMachine(partitionId));
     const own = reads.filter((read) => read.partitionId === partitionId);
-    // After a split or merge, the entries alone may be more than a fresh machine takes. Other errors are those of the run.
+    // After a split or merge, a fresh machine may reject entries that rely on the moved state. The
+    // run has already reported all other errors.
     const mistake = await mistakeIn(specimen, order, own).catch(() => undefined);
     if (mistake !== undefined) return mistake;
   }

@@ -1,11 +1,11 @@
-// What a fleet must come to when the faults have ended: nobody is joining or leaving, all nodes have one roster with the
-// real endpoints, and every partition has the members that the operator wants.
+// The state that a fleet must reach after the faults: no node is joining or leaving, all nodes have
+// one roster with the real endpoints, and every partition has the members that the operator wants.
 
 import { isRemoved, type RosterMember } from '../../../cluster/roster.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import { fleetOf, openLives, seatOf, type World } from '../world.ts';
 
-/** What is not yet as it must become, or undefined. */
+/** Describes the first thing that has not settled yet; undefined if all is at rest. */
 export function fleetUnrest(world: World): string | undefined {
   const { roster, calls, configurations } = fleetOf(world);
   if (roster === undefined) return 'no cluster is formed';

@@ -40,7 +40,7 @@ function isGone({ ranges }: World, partitionId: PartitionId): boolean {
   return ranges !== undefined && isRetired(ranges.map, partitionId);
 }
 
-/** Rosters are immutable, so each is compared once. */
+/** Rosters are immutable, so each roster is compared only once. */
 const checkedRosters = new WeakSet<Roster>();
 
 const idRule = 'A replica id is never used again';
@@ -59,7 +59,7 @@ function checkRoster(world: World, seat: Seat, roster: Roster): void {
   checkedRosters.add(roster);
   const known = fleet.rosters.get(version) ?? roster;
   fleet.rosters.set(version, known);
-  // Version 0 does not count its readmissions.
+  // Readmissions change a roster of version 0 without raising its version.
   if (
     version > 0 &&
     !isDeepStrictEqual([known.members, known.removedIdMax], [members, removedIdMax])
@@ -158,7 +158,7 @@ function checkConfiguration(world: World, { id: partitionId, raft }: Partition):
 
 const droppedRule = 'No partition needs the vote of a node that the roster has dropped';
 
-/** Even after a power failure, most voters know that the node has lost its vote. */
+/** Even after a power failure, a quorum of voters must know that the node has lost its vote. */
 function checkSettled({ configurations, disks }: Fleet, { nodeId, replicaId }: RosterMember): void {
   for (const [partitionId, { confState, votedUntil }] of configurations) {
     const index = votedUntil.get(replicaId) ?? 0;
@@ -183,10 +183,10 @@ function checkVoters({ roster, configurations, owners }: Fleet): void {
   }
 }
 
-/** A node says that it was removed. */
+/** Checks a node's claim that it was removed. */
 export function checkRemoved(world: World, { nodeId, replicaId, durable }: Seat): void {
   const { roster, disks } = fleetOf(world);
-  // A directory that never took part has only its name.
+  // A data directory that never took part has no replica id, so it is judged by its node's name.
   const isTrue =
     roster !== undefined &&
     (disks.get(replicaId) === durable
@@ -199,7 +199,7 @@ export function checkRemoved(world: World, { nodeId, replicaId, durable }: Seat)
     );
 }
 
-/** A node sends a frame. @throws ViolationError */
+/** Called for every frame that a node sends. @throws ViolationError */
 export function checkMaySend({ nodeId, life }: Seat): void {
   if (life?.isRemoved !== true) return;
   throw new ViolationError('A removed node that has stopped sends nothing', `${nodeId} does`);

@@ -1,5 +1,6 @@
-// What the clients saw of a run, against the model of what they called. The order of the log is tried first: if the
-// library is right it explains everything, and nothing is left to search. Only when it does not are all orders tried.
+// Checks the history that the clients saw against the sequential model. The order of the log is
+// tried first, because it explains the whole history if the library is right. All other orders are
+// searched only if that one fails.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -29,7 +30,7 @@ type Model = SequentialModel<unknown, unknown, unknown>;
 /** Milliseconds of real time for the comparison with the model. */
 const checkMsMax = 20_000;
 
-/** @returns whether the check came to an end */
+/** @returns whether the check reached a verdict within its time */
 export function checkHistory(
   world: World,
   clients: Clients,
@@ -38,7 +39,7 @@ export function checkHistory(
   const unknown = parts.isUnique ? knownBetter(world, clients) : clients.unknown.map(neverTold);
   const histories = Map.groupBy([...clients.history, ...unknown], (row) => row.object);
   let isChecked = true;
-  // If each object is linearizable, all together are.
+  // The whole history is linearizable if the history of each object is.
   for (const history of histories.values()) {
     const result = callUsers('the model', () => check(parts.model, history, world.safety));
     if (result.verdict === 'unknown') isChecked = false;
@@ -68,9 +69,10 @@ function check(
 }
 
 /**
- * The history as if every write had been called right behind the one before it in the log, and had returned when a state
- * machine first had it. An order that explains this explains the history too. Undefined when the log is at odds with what
- * the clients saw.
+ * Narrows each write to the interval between its predecessor in the log and the moment at which a
+ * state machine first got it. An order that explains the narrowed history also explains the real
+ * one.
+ * @returns undefined if the log contradicts what the clients saw
  */
 function inLogOrder(
   history: readonly SeenOperation[],
@@ -84,7 +86,7 @@ function inLogOrder(
       ordered.push(operation);
       continue;
     }
-    // Moments are whole numbers: between two of them nothing happens.
+    // Moments are whole numbers, so nothing else happens at a half.
     const behindLast = (entries.get(entry.after)?.moment ?? 0) + 0.5;
     const calledAt = Math.max(operation.calledAt, behindLast);
     const returnedAt = Math.min(operation.returnedAt, entry.moment);
@@ -100,8 +102,9 @@ function neverTold({ partitionId, object, client, input, calledAt }: UnknownWrit
 }
 
 /**
- * What the clients were not told, the run knows: a write that was never applied had no effect, and one that was took
- * effect before the first state machine had it. That is more than the clients may rely on, and makes the check quick.
+ * Resolves the writes of unknown outcome from the records of the run: a write that was never
+ * applied had no effect, and an applied write took effect when the first state machine got it.
+ * Clients could not know this, but it makes the check quick.
  */
 function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
   const applied = new Map<string, AppliedWrite>();
@@ -117,7 +120,7 @@ function knownBetter(world: World, clients: Clients): readonly SeenOperation[] {
     const entry = applied.get(writeName(world, partitionId, content));
     if (entry === undefined) return [];
     count += 1;
-    // A row of its own: the client went on without the answer.
+    // The write gets a client of its own, because the real client went on without the answer.
     const client = `unknown ${count}`;
     // A lone replica may store the write and die before `apply` returns; the others then get it in a snapshot.
     if (!entry.isAnswered) return [neverTold({ ...write, client })];

@@ -1,4 +1,5 @@
-// The rules of the sessions and tickets that replicas keep: equal after equal entries, bounded, and forgotten in the end.
+// The rules for the sessions and tickets of replicas: they are equal after equal entries, their
+// number is bounded, and they expire in the end.
 
 import { crc32 } from 'node:zlib';
 import { receiptsOf } from '../../../node/replica/ledger/bookkeeping.ts';
@@ -11,7 +12,7 @@ import type { Life, World } from '../world.ts';
 
 const checkedIndexes = new WeakMap<Ledger, LogIndex>();
 
-/** The end of a run waits for the expiry of sessions that are at most this long. */
+/** The end of a run waits for sessions to expire only if `sessionMs` is at most this. */
 const awaitedSessionMsMax = 3_000;
 
 /** @throws ViolationError */
@@ -31,7 +32,7 @@ export function checkLedger(world: World, { seat }: Life, partition: Partition):
     );
   ledgers.set(ledger.index, checksum);
   const { sessionsMax = Infinity } = world.settings.nodeSettings;
-  // A merge adds two tables.
+  // A merge unites two ledgers, which together may exceed the limit.
   if (ledger.writes.size <= sessionsMax || world.ranges !== undefined) return;
   const keyCount = [...ledger.writes.keys()].filter((name) => name.startsWith(keyPrefix)).length;
   if (keyCount > sessionsMax)
@@ -42,7 +43,7 @@ export function checkLedger(world: World, { seat }: Life, partition: Partition):
     );
 }
 
-/** Without the results, which a replica may lack. */
+/** Leaves out the results of writes, because a replica may lack them. */
 function checksumOf(ledger: Ledger): number {
   let sum = crc32([ledger.horizon, ...ledger.open.keys()].join());
   for (const { place, sinceIndex, id } of receiptsOf(ledger))

@@ -1,5 +1,5 @@
-// What is checked when a run is over: what callers were told against what took effect, the history against the model,
-// and that a healed cluster comes to rest: one leader per partition, equal replicas, new writes (liveness).
+// The checks at the end of a run: callers were told what took effect, and the healed cluster comes
+// to rest with one leader per partition and equal replicas.
 
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import { applicationEntries, ledgerEntryIn } from '../../../node/shared/formats/ledger-entries.ts';
@@ -25,11 +25,11 @@ import { awaitsExpiry } from './ledger.ts';
 import { rangesUnrest } from './ranges-at-rest.ts';
 import { isSleepless } from './sleep.ts';
 
-/** Elections that a healed cluster may take, in election timeouts, and everything that follows from them. */
+/** The election timeouts that a healed cluster may take to elect leaders and catch up. */
 const recoveryElections = 60;
 /** The balancer moves one replica at a time, and pauses after a move that has failed. */
 const balanceElections = 300;
-/** Milliseconds beside that: connections are noticed to be dead, and made again. */
+/** Further milliseconds in which dead connections are noticed and made again. */
 const recoveryMs = 20_000;
 
 /** Waits until the healed cluster is at rest. */
@@ -52,7 +52,7 @@ export async function recover(world: World): Promise<void> {
   }
 }
 
-/** What is not yet as it must become, or undefined. */
+/** Describes the first thing that has not settled yet; undefined if all is at rest. */
 function firstUnrest(world: World): Unrest | undefined {
   for (const seat of world.seats.values()) {
     if (!seat.isLost && seat.life?.host?.node.state !== 'running') {
@@ -107,7 +107,7 @@ function replicasOf(
   });
 }
 
-/** Members of a partition that run, by the leader's word. */
+/** The running members of a partition, according to its leader's configuration. */
 export function membersOfPartition(world: World, partitionId: PartitionId): Life[] {
   const replicas = replicasOf(world, partitionId);
   const leader = replicas.find(({ raft }) => raft.role === Role.leader)?.raft;
@@ -115,7 +115,7 @@ export function membersOfPartition(world: World, partitionId: PartitionId): Life
   return replicas.filter(({ raft }) => isMember(leader.confState, raft.id)).map(({ life }) => life);
 }
 
-/** Replicas that have the same have the same state. */
+/** Checks that all members of each partition have the same state. */
 export async function checkEqualStates(world: World): Promise<void> {
   for (const partitionId of partitionIds(world)) {
     let first: { readonly nodeId: string; readonly state: string } | undefined;
@@ -137,7 +137,9 @@ export async function checkEqualStates(world: World): Promise<void> {
   }
 }
 
-/** A replica that has applied everything was given everything: judged by what its machine got, not by what it says. */
+/**
+ * Checks that a replica's state machine was really given every entry, whatever the replica reports.
+ */
 function checkPlace(
   life: Life,
   place: AppliedPlace | undefined,
@@ -155,14 +157,14 @@ function checkPlace(
 /** Payload bytes that are read from a log in one piece. */
 const logPieceBytes = 1_048_576;
 
-/** The stored log of a member has the same entries as the logs of the others. */
+/** Checks that a member's stored log has the entries that were applied. */
 export async function checkStoredLog(
   world: World,
   life: Life,
   partitionId: PartitionId,
 ): Promise<void> {
   const log = raftOf(life, partitionId)?.log;
-  // This would find damage that was not noticed yet.
+  // Reading would hit damage that the node has not noticed yet.
   if (life.host === undefined || log === undefined || life.seat.expected === 'damaged') return;
   const { order } = partitionRecord(world.safety, partitionId);
   const endIndex = log.lastIndex + 1;
@@ -175,7 +177,7 @@ export async function checkStoredLog(
 }
 
 function checkStoredEntry({ seat }: Life, order: AppliedOrder, entry: Entry): void {
-  // What was given at its index is in a later entry.
+  // The command that was applied at a placeholder's index is stored in a later entry.
   if (ledgerEntryIn(entry)?.kind === 'placeholder') return;
   const contents = new Map<LogIndex, string | undefined>([[entry.index, undefined]]);
   for (const { index, type, data } of applicationEntries(entry))
@@ -197,7 +199,9 @@ async function stateText(machine: StateMachine | undefined): Promise<string | un
   return Buffer.from(await bytesOfSnapshot(source)).toString('latin1');
 }
 
-/** What a replica has recorded of its last inputs leads a fresh core to where it stands; one replica is tried. */
+/**
+ * Checks on one replica that replaying its recorded inputs leads a fresh core to the same state.
+ */
 export function checkRecording(world: World): void {
   const lives = openLives(world);
   const life = lives[world.settings.seed % Math.max(1, lives.length)];
@@ -216,7 +220,7 @@ export function checkRecording(world: World): void {
   );
 }
 
-/** What callers were told against what took effect. */
+/** Compares what callers were told with what took effect. */
 export function checkOutcomes(world: World, clients: Clients, isUnique: boolean): void {
   for (const write of clients.acknowledged) checkAcknowledged(world, write);
   if (!isUnique) return;

@@ -1,5 +1,5 @@
-// The zones and labels of simulated nodes, the placements that are asked for, and what the balancer must make of them
-// when the faults have ended.
+// The zones and labels of simulated nodes, the placements that the operator asks for, and the check
+// that the balancer has met those placements after the faults.
 
 import type { Random } from '../../../base/random.ts';
 import type { MapEntry } from '../../../cluster/partition-map.ts';
@@ -15,7 +15,7 @@ const label = 'fast';
 /** Election timeouts without a move after which the balancer counts as resting. */
 const restElections = 8;
 
-/** The options of a node, the same at every start. */
+/** The options of a node's site. They are the same at every start. */
 export function siteOptions(
   world: World,
   nodeId: NodeId,
@@ -38,8 +38,8 @@ export function drawFactor(world: World, random: Random): number {
 
 export function drawPlacement(world: World, random: Random): PlacementOptions {
   const { isPlaced, votersMin } = rangesOf(world);
-  // Among the voters of partition 0, too few may have the label to survive an emptied disk. A fleet could not remove
-  // the last node that has it.
+  // With emptied disks, too few nodes might have the label to keep a quorum. In a fleet, the last
+  // node with the label could not be removed.
   const hasLabel = votersMin < 3 && world.fleet === undefined && random.below(3) === 0;
   if (!isPlaced || random.below(3) === 0) return {};
   return { replicationFactor: drawFactor(world, random), labels: hasLabel ? [label] : [] };
@@ -67,7 +67,7 @@ function flawOf(world: World, { partitionId, placement }: MapEntry): string | un
   const voters = votersOf(world, partitionId);
   const zoneCount = (nodeIds: readonly NodeId[]): number =>
     new Set(nodeIds.map((nodeId) => siteOptions(world, nodeId).zone ?? nodeId)).size;
-  // While there are too few such nodes, others may stay.
+  // While too few nodes have the labels, voters without them may stay.
   const isMet =
     voters.filter((nodeId) => able.includes(nodeId)).length === Math.min(factor, able.length) &&
     (voters.length <= factor || able.length === 0) &&

@@ -1,5 +1,5 @@
-// Follows each replica through the stages of splits, merges and its release, after every step. They are counted, and told
-// to the faults that wait for them.
+// Follows each replica, after every step, through the stages of splits, merges and the dropping of
+// its data. Each stage is counted, and announced to the faults that wait for it.
 
 import { storedVersion } from '../../../node/replica/ranges/fence.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
@@ -38,7 +38,7 @@ export function noteStage(world: World, life: Life, partition: Partition): void 
   }
 }
 
-/** A snapshot has taken the place of a step. */
+/** Counts a split or merge that a replica has passed by installing a snapshot. */
 function noteSkipped(world: World, { id, ranging }: Partition): void {
   const change = rangesOf(world).changes.get(ranging.applied.version);
   if (change?.kind === 'split' && change.sourceId === id) world.coverage.splitBySnapshot += 1;

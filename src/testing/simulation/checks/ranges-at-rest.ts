@@ -1,5 +1,5 @@
-// What partitions that change must come to when the faults have ended: all changes are finished, every replica has exactly
-// the writes of its keys, and other nodes have nothing of them.
+// The state that changing partitions must reach after the faults: all changes are finished, every
+// replica has exactly the writes of its keys, and no other node has any of those writes.
 
 import { isDeepStrictEqual } from 'node:util';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -17,7 +17,7 @@ import {
 import { placementUnrest } from './placement.ts';
 import { countsIn } from './tally.ts';
 
-/** What is not yet as it must become, or undefined. Every partition has its leader. */
+/** Describes the first thing that has not settled yet. Called once every partition has a leader. */
 export function rangesUnrest(world: World): Unrest | undefined {
   const { map, callCount } = rangesOf(world);
   for (const { kind, sourceId, targetId, phase } of map.changes)
@@ -48,7 +48,7 @@ function replicaUnrest(world: World, life: Life, partitionId: PartitionId): stri
     if (isDeepStrictEqual(found, wanted)) return undefined;
     return `has the writes ${JSON.stringify(found)} instead of ${JSON.stringify(wanted)}`;
   }
-  // Nothing is released before the first change of the map.
+  // No replica drops its data before the first change of the map.
   if (map.version === 0) return undefined;
   if ((partition?.raft.log.lastIndex ?? 0) > 0 && partition?.ranging.applied.isReleased === false)
     return 'has not released its removed replica';

@@ -13,10 +13,10 @@ import { ViolationError } from '../records/violation.ts';
 import { type Life, rangesOf, tellMoment, type World } from '../world.ts';
 import type { Count } from './tally.ts';
 
-/** Maps are immutable, so each is compared once. */
+/** Maps are immutable, so each map is compared only once. */
 const checkedMaps = new WeakSet<PartitionMap>();
 
-/** Checks the map that a node works with, and that of its replica of partition 0. */
+/** Checks the map that a node routes by, and the map in its replica of partition 0. */
 export function checkMaps(world: World, life: Life): void {
   const { host, seat } = life;
   if (host === undefined) return;
@@ -70,7 +70,9 @@ function followMap(world: World, life: Life, map: PartitionMap): void {
   }
 }
 
-/** A replica applies an entry, which by its own state is write number `count` of that hash. */
+/**
+ * Checks an applied entry, which the replica's own state counts as write number `count` of `hash`.
+ */
 export function checkCounted(
   world: World,
   life: Life,
@@ -95,7 +97,10 @@ export function checkCounted(
   );
 }
 
-/** No replica has applied anything after this entry yet, so the newest map is the one of its place. */
+/**
+ * Called when the first replica applies the entry. No later entry is applied yet, so the newest map
+ * decides.
+ */
 function checkOwner(
   world: World,
   { host }: Life,
@@ -114,7 +119,7 @@ function checkOwner(
   );
 }
 
-/** The source of a split deletes the range that it has given. */
+/** Called when the source of a split deletes the range that it has handed over. */
 export function checkForgetting(world: World, { host, seat }: Life, sourceId: PartitionId): void {
   const { map, changes } = rangesOf(world);
   world.coverage[host === undefined ? 'splitAtRestart' : 'splitSeeded'] += 1;
@@ -131,7 +136,10 @@ export function checkForgetting(world: World, { host, seat }: Life, sourceId: Pa
   );
 }
 
-/** A restart would apply a merge again until the state after it is stored. @throws ViolationError */
+/**
+ * Until the merged state is stored, a restart applies the merge again and needs the source.
+ * @throws ViolationError
+ */
 export function checkSourceKept(world: World, { seat }: Life, target: Partition): void {
   const { version } = target.ranging.applied;
   if (storedVersion(target) >= version) return;
@@ -146,7 +154,11 @@ export function checkSourceKept(world: World, { seat }: Life, target: Partition)
   );
 }
 
-/** A restart would have to apply the split again. @throws ViolationError */
+/**
+ * Until the target has stored its own state, a restart applies the split again from the source's
+ * log.
+ * @throws ViolationError
+ */
 export function checkSplitKept(world: World, { seat }: Life, target: Partition): void {
   if (!isBorrowed(target.storage.durableBase)) return;
   const { partitions } = seat.durable;

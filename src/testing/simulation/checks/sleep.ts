@@ -1,5 +1,6 @@
-// What must hold of partitions that sleep (docs/internals/quiet.md). A replica that sleeps wrongly breaks no rule of
-// safety, and the next write or restart hides it, so it is looked for directly.
+// The rules for sleeping partitions (docs/internals/quiet.md). A replica that sleeps wrongly breaks
+// no safety rule, and the next write or restart hides the mistake, so these checks look for it
+// directly.
 
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { ViolationError } from '../records/violation.ts';
@@ -22,7 +23,10 @@ export function checkSleep({ coverage }: World, life: Life, { id, quiet }: Parti
   );
 }
 
-/** Whether a member of a healed partition has yet to fall asleep. Only runs with lulls wait for that. */
+/**
+ * Whether a member of a healed partition has yet to fall asleep. Only runs with lulls wait for
+ * sleep.
+ */
 export function isSleepless({ settings }: World, { host }: Life, partitionId: number): boolean {
   if (partitionId === 0 || (settings.profile.weights.lull ?? 0) === 0) return false;
   return host?.replicas.partitions.get(partitionId)?.quiet.sleep === undefined;

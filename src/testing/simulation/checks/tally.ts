@@ -1,5 +1,6 @@
-// Wraps a user's state machine and counts the writes of each hash. The counts are part of the state: they travel in
-// snapshots, splits and merges. So a state that is lost, old or in the wrong partition shows, whatever the machine is.
+// Wraps a user's state machine and counts the writes of each hash. The counts are part of the
+// state, so they travel in snapshots, splits and merges. With any state machine, they reveal a
+// state that is lost, outdated or in the wrong partition.
 
 import { must } from '../../../base/assert.ts';
 import { block, decode, encode, list, record, whole } from '../../../base/codec.ts';
@@ -22,7 +23,7 @@ export interface Count {
 
 export interface TallyListeners {
   readonly counted: (entry: CommittedEntry, count: Count) => void;
-  /** The machine deletes the range that it has just given for a split. */
+  /** Called when the machine deletes the range that it has just handed over in a split. */
   readonly forgets: () => void;
 }
 
@@ -45,7 +46,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
     return encode(stateCodec, { rows, state });
   }
 
-  /** @returns the machine's own part */
+  /** Adopts the counts in a snapshot. @returns the part that belongs to the wrapped machine */
   async function take(data: SnapshotData): Promise<SnapshotData> {
     const { rows, state } = decode(stateCodec, await data.bytes());
     for (const { hash, count } of rows) counts.set(hash, count);
@@ -92,7 +93,7 @@ export function newTally(world: World, inner: StateMachine, listeners: TallyList
       for (const { hash } of countsIn(counts, range)) counts.delete(hash);
       for (const { hash, count } of countsIn(source.counts, range)) counts.set(hash, count);
       if (inner.copyRange !== undefined) return inner.copyRange(range, source.inner, sourceIndex);
-      // The node's part is tried with every machine.
+      // `copyRange` is emulated, so that the node's side of it is exercised with every machine.
       if (sourceIndex === undefined)
         return inner.restore?.(snapshotDataOf(await bytesOf(source.inner.snapshotRange?.(range))));
       const state = snapshotDataOf(await bytesOf(source.inner.snapshot?.()));

@@ -1,5 +1,6 @@
-// The rule that a partition loses a voter only on request. A split, merge, move or readmission that takes a vote away breaks
-// no rule of Raft, but the next lost disk may then cost the quorum for good.
+// The rule that a partition loses a voter only on request. A split, merge, move or readmission that
+// takes a vote away breaks no rule of Raft, but the next lost disk may then cost the quorum for
+// good.
 
 import { isFormerOf } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -50,13 +51,19 @@ export function checkVoterCount(
   );
 }
 
-/** The voters, and the nodes that get their vote back by a readmission, which their former replica shows as a learner. */
+/**
+ * The nodes that vote, and those that a readmission has made learners until they get their vote
+ * back.
+ */
 function votingNodes(world: World, { voters, learners }: ConfState): Set<NodeId> {
   const readmitted = learners.filter((id) => learners.some((other) => isFormerOf(id, other)));
   return new Set([...voters, ...readmitted].map((id) => world.safety.nodeIdOf(id) ?? `${id}`));
 }
 
-/** The lowest replication factor that the partition has had, or the voters of a partition that it was to be merged into. */
+/**
+ * The lowest replication factor that the partition has had, or the number of voters of a merge's
+ * target, if that is lower.
+ */
 function fewestAskedFor(world: World, partitionId: PartitionId): number {
   if (world.ranges === undefined || partitionId === 0) return Infinity;
   const { maps, changes } = world.ranges;

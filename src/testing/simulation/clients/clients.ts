@@ -1,6 +1,7 @@
-// The clients of a simulated run: each one calls some node, one operation after the other, tries again when it was told
-// that nothing happened, gives up after a while, and writes down what it saw. What it was told is compared with what
-// took effect: an acknowledged write is there, a failed one is not, one of unknown outcome may be.
+// The clients of a simulated run. Each client makes one operation after the other through some
+// node, retries when told that nothing happened, gives up after a while, and records what it saw.
+// Its answers are compared with what took effect: an acknowledged write must be applied, a failed
+// one must not, and one of unknown outcome may be.
 
 import { type ErrorCode, isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
@@ -37,11 +38,11 @@ export interface SeenOperation extends HistoryOperation<unknown, unknown> {
   readonly partitionId: PartitionId;
   /** As in `Way`. */
   readonly object: string;
-  /** Of the entry that a write became. */
+  /** The index of a write's entry. */
   readonly index: LogIndex | undefined;
 }
 
-/** A read of the workload, and the last entry of the machine that it has looked at. */
+/** A read of the workload, with the last entry that the state machine had applied then. */
 export interface SeenRead extends Read<StateMachine> {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
@@ -49,20 +50,19 @@ export interface SeenRead extends Read<StateMachine> {
 
 export interface Clients {
   readonly history: SeenOperation[];
-  /** Acknowledged writes. */
   readonly acknowledged: {
     readonly partitionId: PartitionId;
     readonly index: number;
     readonly content: string;
   }[];
-  /** Writes that were reported as without effect, and those with an unknown outcome. */
+  /** Writes that were reported to have had no effect. */
   readonly failed: {
     readonly partitionId: PartitionId;
     readonly content: string;
     readonly code: string;
   }[];
   readonly unknown: UnknownWrite[];
-  /** Every look at a machine. */
+  /** Every read of a state machine. */
   readonly reads: SeenRead[];
   /** Operations that are under way. */
   busyCount: number;
@@ -92,7 +92,7 @@ export function newClients(): Clients {
   };
 }
 
-/** What tells a write from all others. One that goes by its key may end in any partition. */
+/** Identifies a write in the whole run. A write that is routed by key may end in any partition. */
 export function writeName(world: World, partitionId: PartitionId, content: string): string {
   return world.ranges === undefined ? `${partitionId} ${content}` : content;
 }
@@ -100,7 +100,6 @@ export function writeName(world: World, partitionId: PartitionId, content: strin
 type AnyOperation = SimulatedOperation<unknown, unknown, StateMachine>;
 type AnyWorkload = SimulatedWorkload<unknown, unknown, StateMachine>;
 
-/** What came of one call. */
 type Outcome<Value> =
   | { readonly kind: 'done'; readonly value: Value }
   | { readonly kind: 'noEffect'; readonly code: string; readonly retryable: boolean }
@@ -110,7 +109,7 @@ const attemptsMax = 4;
 /** Milliseconds that a client waits for an answer beyond the time that it gave the node. */
 const graceMs = 200;
 
-/** Works until the run is over or the client has done its part. */
+/** Makes operations until the faults end or the client has made `operationsMax`. */
 export async function runClient(
   world: World,
   clients: Clients,
@@ -132,10 +131,10 @@ export async function runClient(
   }
 }
 
-/** Operations that are drawn at most until there are enough of those that are wanted. */
+/** The most operations that are drawn to find enough of the wanted kind and partition. */
 const drawsMax = 100;
 
-/** Operations that all reach one node at the same time, each from a client of its own. */
+/** Sends many operations to one node at the same time, each from a client of its own. */
 export function rush(
   world: World,
   clients: Clients,
@@ -159,7 +158,7 @@ export function rush(
   }
 }
 
-/** @throws ViolationError the operation is none that a node takes */
+/** @throws ViolationError no node would accept the operation */
 function checkOperation(world: World, operation: AnyOperation): void {
   const { partitions, hasRanges } = world.settings;
   if (hasRanges) {
@@ -181,9 +180,9 @@ function notTaken(what: string): ViolationError {
 interface Turn<Operation> {
   readonly random: Random;
   readonly client: number | string;
-  /** The node that it calls most. */
+  /** The node that the client calls most often. */
   readonly home: NodeId;
-  /** It calls no other one while that one runs. */
+  /** The client calls no other node while its home runs. */
   readonly isHomeOnly?: boolean;
   readonly operation: Operation;
 }
@@ -251,7 +250,7 @@ function resultsOf(value: CommitResult, kind: 'write' | 'batch'): readonly unkno
   return kind === 'batch' ? ((value.result ?? []) as readonly unknown[]) : [value.result];
 }
 
-/** No acknowledged write is lost: it is in the one sequence of applied entries, where its caller was told. */
+/** Checks that an acknowledged write was applied at the index that its caller was told. */
 export function checkAcknowledged(
   world: World,
   write: { readonly partitionId: PartitionId; readonly index: number; readonly content: string },
@@ -324,7 +323,7 @@ interface CallOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Calls some node, its home more often than not, and perhaps another one when nothing happened. */
+/** Calls some node, preferably the client's home, and retries while the call has had no effect. */
 async function attempt<Value>(
   world: World,
   { random, home, isHomeOnly, way }: Turn<unknown> & { readonly way: Way },
@@ -350,7 +349,7 @@ async function attempt<Value>(
 
 function noteRefusal(world: World, way: Way, code: string): void {
   if (code === 'PARTITION_MOVED') world.coverage.partitionMoved += 1;
-  // An id may be too new for the node, or too old.
+  // The node may not know a partition yet, or not any more.
   const mayBeUnknown = world.ranges !== undefined && (way.kind === 'id' || way.kind === 'guess');
   if (code !== 'UNKNOWN_PARTITION' || mayBeUnknown) return;
   throw new ViolationError('A node knows the owner of every key', `not that of ${way.object}`);
@@ -367,7 +366,7 @@ function callOnce<Value>(
   const abortMs = random.below(timeoutMs);
   const options = abort === undefined ? { timeoutMs } : { timeoutMs, signal: abort.signal };
   return new Promise((resolve, reject) => {
-    // The request may lie in the socket of a process that stands still, or die with it.
+    // The request may wait in the socket of a paused process, or be lost with a process that dies.
     const gone: Outcome<Value> = { kind: 'unknown' };
     life.end.then(() => resolve(gone), reject);
     const deadline = world.time.setTimer(timeoutMs + graceMs, () => resolve(gone));
@@ -399,14 +398,17 @@ function callOnce<Value>(
   });
 }
 
-/** What a node says of a call that no node will ever take. */
+/** The errors of calls that no node will ever accept. */
 const workloadErrors: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'ENTRY_TOO_LARGE',
   'RESERVED_TYPE',
 ]);
 
-/** Ticks beyond its time after which an answer is looked for, again and again: a process may have stood still. */
+/**
+ * After a call's timeout, its answer is awaited for a few rounds of so many ticks, since the
+ * process may have been paused.
+ */
 const answerTicks = 5;
 const answerLooksMax = 4;
 

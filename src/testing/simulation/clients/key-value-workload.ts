@@ -1,5 +1,6 @@
-// The workload that the library proves itself with: clients that put, compare and set, delete and read keys of a small
-// key-value machine, alone and in batches. Values come once, so that whatever a client sees tells where it came from.
+// The library's own workload: clients put, compare and set, delete and read the keys of a small
+// key-value machine, alone and in batches. Every value is unique, so a value that a client sees
+// identifies its write.
 
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import type { Random } from '../../../base/random.ts';
@@ -14,7 +15,7 @@ export interface KeyValueMachine
   get(key: string): string | undefined;
 }
 
-/** What an entry says. `id` comes once. */
+/** The content of an entry. `id` is unique. */
 interface Command {
   readonly id: string;
   readonly key: string;
@@ -22,7 +23,7 @@ interface Command {
   readonly expected?: string;
 }
 
-/** Returns for every entry whether it changed something. */
+/** A key-value store whose `apply` returns for each entry whether it took effect. */
 export function keyValueMachine(): KeyValueMachine {
   let values = new Map<string, string>();
   function applyOne({ type, data }: CommittedEntry): boolean {
@@ -64,7 +65,9 @@ async function pairsIn(data: SnapshotData): Promise<[string, string][]> {
 }
 
 export interface KeyValueWorkloadOptions {
-  /** The keys of one partition have its id as their prefix. A batch stays among them. */
+  /**
+   * The keys of one partition have its id as their prefix. A batch uses the keys of one partition.
+   */
   readonly partitions: number;
   /** Keys of one partition. */
   readonly keys: number;
@@ -77,12 +80,14 @@ export interface KeyValueWorkloadOptions {
 type KeyValueOperation = SimulatedOperation<KeyValueInput, KeyValueOutput, KeyValueMachine>;
 type KeyValueWrite = Extract<KeyValueOperation, { kind: 'write' }>;
 
-/** Draws the operations of the clients. To be made anew for every run: it numbers the writes. */
+/**
+ * Draws the operations of the clients. It numbers the writes, so every run needs a new workload.
+ */
 export function keyValueWorkload(
   options: KeyValueWorkloadOptions,
 ): SimulatedWorkload<KeyValueInput, KeyValueOutput, KeyValueMachine> {
   let writeCount = 0;
-  /** Values that were written last, as far as the clients know: what is expected of a key. */
+  /** The value that was last sent for each key, which the next compare-and-set expects. */
   const lastValues = new Map<string, string>();
 
   function next(random: Random, client: number): KeyValueOperation {
@@ -137,7 +142,7 @@ export function keyValueWorkload(
     const id = newId(client);
     // Some values are large, so that limits in bytes are met.
     const isLarge = random.below(100) < options.largePercent;
-    // More than the smallest limit of one append.
+    // A large value exceeds the smallest `appendBytesMax` of a run.
     const value = isLarge ? id.padEnd(1_100 + random.below(1_900), '.') : id;
     lastValues.set(key, value);
     return write(partitionId, 'put', { id, key, value }, { type: 'put', key, value });

@@ -20,12 +20,18 @@ import { keylessIds } from '../records/ranges.ts';
 import { type Life, rangesOf, type World } from '../world.ts';
 
 export interface Way {
-  /** `guess`: the owner at the first attempt, with the option `key`. `query` writes as `route` does. */
+  /**
+   * `guess` calls the owner of the first attempt, with the option `key`. `query` differs from
+   * `route` only in reads.
+   */
   readonly kind: 'id' | 'partitionOf' | 'guess' | 'route' | 'query';
-  /** For a key: its owner when the way was drawn. */
+  /** For a key, this is the partition that owned it when the way was drawn. */
   readonly partitionId: PartitionId;
   readonly key: string;
-  /** Operations on one object are one history: a partition, or a hash wherever it goes. */
+  /**
+   * Operations on one object form one history. An object is a partition, or a hash wherever it
+   * moves.
+   */
   readonly object: string;
   /** How long the reader of a route takes. The range may change meanwhile. */
   readonly readerMs?: number;

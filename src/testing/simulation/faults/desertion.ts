@@ -1,4 +1,5 @@
-// The fault that leases fear: a leader is replaced as quickly as possible, and is the last to learn of it.
+// The worst fault for leases: a leader is replaced as quickly as possible, and is the last node to
+// learn of it.
 
 import type { Random } from '../../../base/random.ts';
 import { skipElectionTimeout } from '../../../raft/raft.ts';
@@ -28,7 +29,8 @@ export function desert(world: World, random: Random): void {
     for (const life of others) {
       restartLife(world, life, 'power', 0);
     }
-    // One of them campaigns early, as a node with many partitions does after its start.
+    // One of the restarted nodes campaigns early, as a node with many partitions does after its
+    // start.
     const { seat } = oneOf(random, others);
     world.time.setTimer(random.unit() * 0.2 * world.settings.electionMs, () => {
       const raft = raftOf(seat.life, partitionId);

@@ -1,5 +1,5 @@
-// What each kind of fault does. Those that last end by themselves; the end of a run ends them all. A fault that cannot
-// happen now (no node runs, no node leads) does nothing.
+// What each kind of fault does. A lasting fault ends by itself, or at the latest with the run. A
+// fault that cannot happen now, for example because no node leads, does nothing.
 
 import type { Random } from '../../../base/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -60,7 +60,7 @@ export function powerLossBehindSplit(
   }
 }
 
-/** Brings a fault about, now. */
+/** Starts a planned fault, unless a trial holds it back. */
 export function happen(world: World, fault: PlannedFault): void {
   if (world.trial !== undefined && !world.trial.companions.includes(fault.kind)) return;
   world.log.note('fault', {}, { number: fault.number, kind: fault.kind });
@@ -289,7 +289,7 @@ const actions: Readonly<Record<FaultKind, (world: World, random: Random) => void
     const { nodeIds } = world.settings;
     const away = oneOf(random, nodeIds);
     const others = nodeIds.filter((nodeId) => nodeId !== away);
-    // Those that come back at once are a quorum only with the one that was away.
+    // The nodes that restart at once form a quorum only together with the node that was away.
     const lateCount = Math.floor((nodeIds.length - 1) / 2);
     const first = random.below(others.length);
     const late = Array.from({ length: lateCount }, (_, i) => others[(first + i) % others.length]);
@@ -355,7 +355,7 @@ function dieSoon(
   });
 }
 
-/** Somebody reads a log: a part of it is held, later a smaller one, and then nothing. */
+/** Acts as a reader of the log, which holds a part of it, then a smaller part, and then nothing. */
 function holdForAWhile(world: World, random: Random, life: Life, partitionId: PartitionId): void {
   const forMs = someMs(world, random);
   const fraction = random.unit();
@@ -376,7 +376,7 @@ function holdForAWhile(world: World, random: Random, life: Life, partitionId: Pa
     const length = log.lastIndex - log.compactedIndex;
     const fromIndex = log.compactedIndex + 1 + Math.floor(fraction * length);
     const hold = life.node.retain(partitionId, fromIndex, 'a simulated reader');
-    // Somebody else has read more of it.
+    // A second reader is further ahead.
     const other = life.node.retain(partitionId, fromIndex + readCount, 'another simulated reader');
     world.time.setTimer(forMs / 2, () => attempt(() => hold.moveTo(fromIndex + readCount)));
     world.time.setTimer(forMs, () => {
@@ -386,11 +386,11 @@ function holdForAWhile(world: World, random: Random, life: Life, partitionId: Pa
   });
 }
 
-/** A process, also one that is opening. */
+/** Draws a process, which may still be opening. */
 function someLife(world: World, random: Random): Life | undefined {
   const lives = [...world.seats.values()].flatMap(({ life }) => life ?? []);
   if (lives.length === 0) return undefined;
-  // Leaders are hit more often than others: most rules are about them.
+  // Leaders are hit more often, because most rules concern them.
   if (random.below(2) === 0) return oneOf(random, lives);
   return leaderOf(world, somePartition(world, random)) ?? oneOf(random, lives);
 }
@@ -399,7 +399,7 @@ function someSeat(world: World, random: Random): Seat {
   return seatOf(world, oneOf(random, world.settings.nodeIds));
 }
 
-/** The voter that has least of the leader's log: it must be brought up to date before it can take over. */
+/** The voter with the shortest matching log, which must catch up before it can take over. */
 function furthestBehind(world: World, leader: Life, partitionId: PartitionId): NodeId | undefined {
   const raft = raftOf(leader, partitionId);
   if (raft === undefined) return undefined;
@@ -418,7 +418,7 @@ function downMs(world: World, random: Random): number {
   return random.below(oneOf(random, [20, 500, 4 * world.settings.electionMs]));
 }
 
-/** A node whose data may be lost, because every partition keeps a quorum without it. */
+/** Draws a node; undefined if some partition would lose its quorum with that node's data. */
 function seatToLose(world: World, random: Random): Seat | undefined {
   const seat = someSeat(world, random);
   return isExpendable(world, seat) ? seat : undefined;

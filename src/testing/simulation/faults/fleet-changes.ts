@@ -1,5 +1,6 @@
-// The planned changes of a fleet: machines start, move and lose their disks, and the operator gets orders. A change is
-// left out if too few voters would be wanted, or if a partition could lose its quorum with a disk.
+// The planned changes of a fleet: nodes start, move and lose their disks, and the operator gets
+// orders. A change is left out if it would leave too few voters, or if a lost disk could then cost
+// a quorum.
 
 import type { Random } from '../../../base/random.ts';
 import type { MemberRole } from '../../../cluster/member-plan.ts';
@@ -14,7 +15,7 @@ import { endpointAt, fleetOf, type Seat, seatOf, type World } from '../world.ts'
 import { disturbLinks, pairsBetween, someMs } from './interventions.ts';
 
 const roles: readonly MemberRole[] = ['voter', 'voter', 'voter', 'learner', 'none'];
-/** Few addresses, so that a node often gets one that another had before. */
+/** Few addresses, so that a node often gets the former address of another node. */
 const endpointCount = 12;
 
 export const fleetChanges: Readonly<
@@ -83,7 +84,8 @@ export const fleetChanges: Readonly<
     if (seat.life !== undefined) endLife(world, seat.life, 'power');
     emptySeat(world, seat, random);
     seat.expected = 'readmission';
-    // With its first options, a lone first member or a founder could form another cluster.
+    // Restarted with its first options, a lone first member or a founder could form a second
+    // cluster.
     const mayStayListed = entrances.get(seat.nodeId) === 'listed' && firstNodes.length > 1;
     if (!mayStayListed || random.below(3) === 0) entrances.set(seat.nodeId, 'voter');
     world.log.note('emptied', { nodeId: seat.nodeId }, { entrance: entrances.get(seat.nodeId) });
@@ -95,7 +97,7 @@ export const fleetChanges: Readonly<
     const fleet = fleetOf(world);
     const percent = oneOf(random, [20, 20, 50, 100]);
     const seats = [...world.seats.values()].filter(({ nodeId, isLost, replicaId }) => {
-      // Listed members meet at their listed addresses.
+      // A listed member must stay at its listed address until it has met the others.
       const isAwaited = fleet.entrances.get(nodeId) === 'listed' && !fleet.disks.has(replicaId);
       return !isLost && !isAwaited && !isAnchor(fleet, nodeId) && random.below(100) < percent;
     });
@@ -109,7 +111,10 @@ export const fleetChanges: Readonly<
   },
 };
 
-/** Founders often begin in two groups. Planned faults would mostly come when the cluster is formed. */
+/**
+ * Often separates the founders into two groups at the start. Planned faults mostly come after the
+ * cluster has formed.
+ */
 export function splitFounders(world: World): void {
   const { seed, electionMs } = world.settings;
   const { firstNodes, entrances } = fleetOf(world);
@@ -133,7 +138,9 @@ function moveSeat(world: World, random: Random, seat: Seat): void {
   world.log.note('moved', { nodeId: seat.nodeId }, { endpoint: seat.endpoint });
 }
 
-/** Members for a new order; sometimes also those whose last one is unfinished. */
+/**
+ * The members that may get a new order. Sometimes they include members with an unfinished order.
+ */
 function candidates(world: World, random: Random): NodeId[] {
   const mayContest = random.below(3) === 0;
   return [...fleetOf(world).wishes]
@@ -178,7 +185,10 @@ function mayLoseDisk(world: World, { nodeId }: Seat): boolean {
   return hasTwoSureVoters(world, [nodeId]);
 }
 
-/** Whether two other nodes vote everywhere, know it, and will go on doing so: they outvote one lost disk. */
+/**
+ * Whether two other nodes vote in every partition, know it, and will go on voting. Two voters
+ * outvote one lost disk.
+ */
 function hasTwoSureVoters(world: World, except: readonly NodeId[]): boolean {
   const { wishes, configurations } = fleetOf(world);
   const sure = [...wishes].filter(([nodeId, { role, isContested }]) => {

@@ -1,5 +1,5 @@
-// The operator of a fleet. It makes the calls of its orders through any node, several at a time, and repeats each until
-// it succeeds. It also readmits members whose disk was emptied.
+// The operator of a fleet. It carries out its orders by calls through any node, several at a time,
+// and repeats each call until it succeeds. It also readmits members whose disks were emptied.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { isFormerOf } from '../../../cluster/roster.ts';
@@ -20,7 +20,10 @@ import {
   type World,
 } from '../world.ts';
 
-/** Election timeouts without faults and calls after which no proposal of an earlier call is on its way. */
+/**
+ * After so many election timeouts without faults and calls, no proposal of an earlier call is still
+ * on its way.
+ */
 const quietElections = 5;
 
 const successes = {
@@ -31,7 +34,7 @@ const successes = {
   setList: 'listSet',
 } as const;
 
-/** Does what is due, from now until the end of the run. */
+/** Carries out the orders that are due, repeatedly until the end of the run. */
 export function operate(world: World): void {
   const { wishes } = fleetOf(world);
   noteWishes(world);
@@ -63,7 +66,7 @@ function call(world: World, order: Order): void {
   const fleet = fleetOf(world);
   const { electionMs } = world.settings;
   const own = [...fleet.wishes].filter(([, wish]) => wish.order === order);
-  // The voter that this order counts on may have lost a contest.
+  // The order may rely on a voter whose role a competing call has changed.
   const contested = [...fleet.wishes].filter(([, wish]) => world.isOver && wish.isContested);
   const roles = new Map([...own, ...contested].map(([nodeId, { role }]) => [nodeId, role]));
   const [first = ''] = roles.keys();
@@ -72,7 +75,7 @@ function call(world: World, order: Order): void {
   const life = isLeave ? seatOf(world, first).life : someLife(world);
   const node = life?.node;
   if (life === undefined || node === undefined) return;
-  // A list would undo what was ordered since.
+  // A complete list would undo the orders that were given since.
   const isList = order.kind === 'setList' && own.length === fleet.wishes.size;
   const wanted = isList ? listOf(roles) : Object.fromEntries(roles);
   const open: OpenCall = (nodeId) => roles.get(nodeId) ?? (isList ? 'removed' : undefined);

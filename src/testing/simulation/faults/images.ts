@@ -1,24 +1,25 @@
-// Restores the machine of a node from an older image: its log store, snapshots, and what state machines keep there. Such a
-// node has forgotten votes and acknowledged entries, and its peers must notice before it takes part.
+// Restores a node from an older image of its disk, with log, snapshots and the stores of state
+// machines. Such a node has forgotten votes and acknowledged entries, and its peers must notice
+// before it takes part.
 
 import { copyMachineStore } from '../platform/machine-store.ts';
 import { beginLater, endLife } from '../processes/lives.ts';
 import type { Seat, World } from '../world.ts';
 import { isExpendable } from './rot.ts';
 
-/** Milliseconds between two looks at whether all others know a later start. */
+/** Milliseconds between two checks whether all other nodes know a later start. */
 const lookMs = 50;
 const looksMax = 400;
 
-/** Everything that a machine without a process has. */
+/** A copy of everything that is stored on a seat. */
 interface MachineImage {
   readonly seat: Seat;
   readonly mount: () => void;
-  /** A readmitted node is another replica, whose directory this is not. */
+  /** After a readmission the node is another replica, to which the image does not belong. */
   readonly replicaId: number;
 }
 
-/** @param seat has no process now */
+/** @param seat must have no running process */
 export function takeImage(seat: Seat): MachineImage {
   const { replicaId, machineStores } = seat;
   const mountDisk = seat.disk.image();
@@ -33,7 +34,7 @@ export function takeImage(seat: Seat): MachineImage {
   return { seat, replicaId, mount };
 }
 
-/** Puts the image in the place of the disk as soon as all other nodes know a later start of this one. */
+/** Replaces the disk by the image as soon as all other nodes know a later start of this node. */
 export function restoreWhenKnown(
   world: World,
   image: MachineImage,
@@ -55,7 +56,9 @@ export function restoreWhenKnown(
   beginLater(world, seat, pauseMs);
 }
 
-/** Whether every other node that has its data would remember the present start of this one after a power failure. */
+/**
+ * Whether every other node would remember this node's present start, even after a power failure.
+ */
 function isStartKnown(world: World, { nodeId, life }: Seat): boolean {
   const startId = life?.host?.node.startId;
   if (startId === undefined) return false;

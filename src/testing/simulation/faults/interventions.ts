@@ -1,4 +1,5 @@
-// What faults are made of: links that are disturbed for a while, and what is asked of the nodes that lead.
+// The building blocks of faults: links that are disturbed for a while, slow or full disks, and
+// calls to leaders.
 
 import type { Random } from '../../../base/random.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -7,7 +8,7 @@ import { oneOf } from '../plan/options.ts';
 import type { LinkState } from '../platform/network.ts';
 import { callNode, type Life, partitionIds, type Seat, type World } from '../world.ts';
 
-/** Nothing passes between these nodes and the others for a while. */
+/** Cuts these nodes off from the others for a while. */
 export function separate(world: World, random: Random, left: readonly NodeId[]): void {
   disturbLinks(world, pairsBetween(world, left), linkFault(random), someMs(world, random));
 }
@@ -49,7 +50,7 @@ export function fillDisk(world: World, random: Random, { disk }: Seat): void {
   });
 }
 
-/** One replica falls behind the others of its node. */
+/** Stalls one state machine, so that its replica falls behind the other replicas of its node. */
 export function stall(
   world: World,
   random: Random,

@@ -1,5 +1,5 @@
-// Changes of the members in a simulated run, and how much may be lost for good: every partition always keeps a quorum
-// of disks that are whole, whatever configuration it is in or on its way to.
+// Changes the members of partitions, and decides which disks may be lost for good: every partition
+// must keep a quorum of intact disks in every configuration that it has or may get.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
@@ -20,12 +20,15 @@ import {
   type World,
 } from '../world.ts';
 
-/** Fewer voters are not asked for: a partition of one loses its quorum with the first crash. */
+/**
+ * The fewest voters that are asked for, since a single voter loses its quorum with the first crash.
+ */
 export const votersMin = 2;
 
 /**
- * Asks for a random change: the leader for what is to be different, or any node for all that is to be. What is passed on
- * may come late, behind another change, and must lead to the members that were looked at here all the same.
+ * Asks for a random change of the members. The leader is asked for the differences, and any other
+ * node for the whole new configuration. A forwarded request may arrive after another change, and
+ * must still lead to the members that were drawn here.
  */
 export function changeMembers(
   world: World,
@@ -82,7 +85,10 @@ export function changeVoters(
   callNode(world, leader, (node) => node.changeMembership(partitionId, changes));
 }
 
-/** The nodes without a bare majority of the new voters: often a majority of the former ones. */
+/**
+ * All nodes except a bare majority of the new voters. They are often a majority of the former
+ * voters.
+ */
 function formerSide(
   nodeIds: readonly NodeId[],
   former: readonly NodeId[],
@@ -95,7 +101,7 @@ function formerSide(
   return nodeIds.filter((nodeId) => !majority.includes(nodeId));
 }
 
-/** A change that was answered has made the members that were asked for. */
+/** Checks that a successful change has led to the members that were asked for. */
 function checkChanged(
   world: World,
   partitionId: PartitionId,
@@ -119,7 +125,10 @@ function checkNotChanged(
     readonly partitionId: PartitionId;
     readonly wanted: Members;
     readonly asked: Life;
-    /** Of the leader's members at that time: a node that is behind may have had the wanted ones before. */
+    /**
+     * The leader's `confIndex` at the call. A node that is behind may have had the wanted members
+     * earlier.
+     */
     readonly confIndex: LogIndex;
   },
 ): void {
@@ -143,7 +152,10 @@ function checkNotChanged(
   );
 }
 
-/** Leaders change members of their own accord: what an operator finds may not be what another one has just asked for. */
+/**
+ * During a readmission leaders change members by themselves, so the result may differ from what was
+ * asked for.
+ */
 function isReadmitting(world: World): boolean {
   return [...world.seats.values()].some(({ expected }) => expected === 'readmission');
 }
@@ -161,7 +173,7 @@ function drawMembers(random: Random, nodeIds: readonly NodeId[], now: Members): 
   const voters = new Set(now.voters);
   const learners = new Set(now.learners);
   const isMember = (nodeId: NodeId): boolean => voters.has(nodeId) || learners.has(nodeId);
-  // One change most of the time; several are one joint step.
+  // Mostly one node changes. Several changes need a joint configuration.
   const count = oneOf(random, [1, 1, 2, 3]);
   for (let i = 0; i < count; i++) {
     const nodeId = oneOf(random, nodeIds);
@@ -175,7 +187,7 @@ function drawMembers(random: Random, nodeIds: readonly NodeId[], now: Members): 
   return { voters: [...voters].sort(), learners: [...learners].sort() };
 }
 
-/** What each node is to be, whatever it is now. */
+/** One change per node that gives it its role in `members`, whatever its present role. */
 function placesOf(nodeIds: readonly NodeId[], members: Members): MembershipChange[] {
   return nodeIds.map((nodeId) => {
     if (members.voters.includes(nodeId)) return { kind: 'addVoter', nodeId };
@@ -217,7 +229,7 @@ function lostSeats(world: World): Set<NodeId> {
   return lost;
 }
 
-/** Voters of every configuration that a replica is in, or that was asked for in this run. */
+/** The voters of every configuration that a replica has now, or that was asked for in this run. */
 function possibleVoters(world: World): (readonly NodeId[])[] {
   const found: (readonly NodeId[])[] = [world.settings.nodeIds];
   for (const { host } of openLives(world)) {
@@ -234,7 +246,7 @@ function halvesOf({ voters, votersOutgoing }: ConfState): (readonly number[])[] 
 }
 
 function namesOf(world: World, replicas: readonly number[]): NodeId[] {
-  // A former number and its successor are one node.
+  // A readmitted node may appear with both its replica ids.
   const names = replicas.map((replica) => world.safety.nodeIdOf(replica) ?? String(replica));
   return [...new Set(names)].sort();
 }

@@ -1,5 +1,6 @@
-// Faults that wait for the moment at which they do most harm: a leader that was just elected, entries that just reached a
-// quorum, an answer on which everything depends. At any other moment most of them would show nothing.
+// Faults that wait for the moment at which they do most harm: a leader was just elected, entries
+// have just reached a quorum, or everything depends on one answer. At any other moment most of
+// these faults would reveal nothing.
 
 import type { Random } from '../../../base/random.ts';
 import type { Timer } from '../../../ports/clock.ts';
@@ -29,7 +30,10 @@ import {
 } from './interventions.ts';
 import { changeVoters, isAnythingLost, votersMin } from './membership.ts';
 
-/** Hands leadership to the first voter that gets a snapshot, while it does. */
+/**
+ * Transfers leadership to a voter that is receiving a snapshot.
+ * @returns whether there is such a voter
+ */
 export function tryTransferToCatchingUp(world: World, partitionId: PartitionId): boolean {
   const leader = leaderOf(world, partitionId);
   const raft = raftOf(leader, partitionId);
@@ -50,8 +54,9 @@ interface Alternation {
 }
 
 /**
- * Cuts the leader off until another one is elected, or nobody for too long; then it is the other one's turn, after its
- * grace, or as soon as it has brought an older term's entries to a quorum and nothing of its own (Figure 8).
+ * Cuts the leader off until another leader is elected or a timeout passes, and then does the same
+ * to the new leader. That happens after a grace period, or as soon as a quorum has its inherited
+ * entries but none of its own term (Figure 8).
  */
 export function alternate(world: World, alternation: Alternation): void {
   const { random, partitionId, rounds, cutOff, state } = alternation;
@@ -80,7 +85,7 @@ export function alternate(world: World, alternation: Alternation): void {
     if (ofPartition !== partitionId || nodeId === leader) return;
     if (moment === 'elected') {
       next = nodeId;
-      // At once means before what the new leader sends can arrive anywhere.
+      // Without grace, the new leader is cut off before any of its messages can arrive.
       if (graceMs === 0) goOn(rounds - 1);
       else wait(graceMs, rounds - 1);
     } else if (moment === 'fragile' && nodeId === next) {
@@ -94,10 +99,13 @@ export function alternate(world: World, alternation: Alternation): void {
 /** Operations that reach a node at once. */
 const rushMax = 10;
 
-/** Election timeouts in which a moment is waited for. */
+/** Election timeouts for which a fault waits for its moment. */
 const momentElections = 8;
 
-/** Calls `then` at the next such moment in the partition, with its node; or without one when it does not come soon. */
+/**
+ * Calls `then` with the node that next reaches the moment in the partition, or with undefined after
+ * a timeout.
+ */
 function atNext(
   world: World,
   awaited: { readonly moment: Moment; readonly partitionId: PartitionId },
@@ -118,8 +126,9 @@ function atNext(
 }
 
 /**
- * Figure 8 of the paper. Two leaders in a row are cut off, each with entries that nobody else has. The first one comes back,
- * leads again and brings its old entries to a quorum; before it has done so with a new one, the second one takes its place.
+ * Figure 8 of the paper. Two leaders in a row are cut off, each with entries that no other node
+ * has. The first one comes back, leads again and brings its old entries to a quorum. Before it can
+ * do so with a new entry, the second one takes its place.
  */
 export function duel(world: World, random: Random, partitionId: PartitionId): void {
   const first = leaderOf(world, partitionId)?.seat.nodeId;
@@ -131,7 +140,7 @@ export function duel(world: World, random: Random, partitionId: PartitionId): vo
       setAllLinks(world, first, 'up');
       return;
     }
-    // Before what the second one sends can arrive.
+    // The links change before any message of the second leader can arrive.
     makeDecisive(world, first, second);
     atNext(world, { moment: 'fragile', partitionId }, () => {
       makeDecisive(world, second, first);
@@ -142,7 +151,10 @@ export function duel(world: World, random: Random, partitionId: PartitionId): vo
   });
 }
 
-/** Leaves `nodeId` a bare majority without `rival`: with the latest entries of these, only it can be elected. */
+/**
+ * Isolates a bare majority with `nodeId` and without `rival`. In it, `nodeId` has the latest
+ * entries and must win.
+ */
 function makeDecisive(world: World, nodeId: NodeId, rival: NodeId): void {
   const { nodeIds } = world.settings;
   const others = nodeIds.filter((other) => other !== nodeId && other !== rival);
@@ -152,9 +164,9 @@ function makeDecisive(world: World, nodeId: NodeId, rival: NodeId): void {
 }
 
 /**
- * A leader and too few followers for a quorum are cut off and take writes. The others replace it and compact their logs, so
- * that it finds a snapshot in the place of its own entries when it is back. Then it is asked to lead again. Meanwhile clients
- * read what it has.
+ * A leader is cut off with a minority and goes on accepting writes, while clients read from it. The
+ * majority replaces it and compacts its logs. When the old leader is back, a snapshot replaces its
+ * entries, and it is then asked to lead again.
  */
 export function comeback(world: World, random: Random, partitionId: PartitionId): void {
   const { nodeIds, electionMs } = world.settings;
@@ -177,7 +189,7 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
     const successor = leaderOf(world, partitionId);
     if (successor !== undefined) askForCheckpoint(world, successor, partitionId);
     if (successorId !== undefined) world.rush({ ...rush, nodeId: successorId, isReading: false });
-    // It may not know yet that it was replaced, and must not answer with what is old.
+    // The old leader may not know yet that it was replaced, and must not answer with stale data.
     world.time.setTimer(readMs, () => {
       if (!world.isOver) world.rush({ ...rush, nodeId, isReading: true });
     });
@@ -192,7 +204,7 @@ export function comeback(world: World, random: Random, partitionId: PartitionId)
   });
 }
 
-/** Calls `then` when the leader has compacted the entry at `index`, or has not for too long. */
+/** Calls `then` when the leader has compacted the entry at `index`, or after a timeout. */
 function whenCompacted(
   world: World,
   { partitionId, index }: { readonly partitionId: PartitionId; readonly index: LogIndex },
@@ -208,8 +220,8 @@ function whenCompacted(
 }
 
 /**
- * The one message that a leader waits for is lost, and the connection stays: the request to take over leadership, or the
- * answer of a replica that has installed a snapshot.
+ * Drops the one message that a leader waits for, without breaking the connection: the request to
+ * take over leadership, or the answer of a replica that has installed a snapshot.
  */
 export function lostWord(world: World, random: Random, partitionId: PartitionId): void {
   const { nodeIds, electionMs } = world.settings;
@@ -218,7 +230,7 @@ export function lostWord(world: World, random: Random, partitionId: PartitionId)
   if (leader === undefined) return;
   const other = oneOf(random, others);
   const moment = oneOf(random, ['handingOver', 'restored'] as const);
-  // Shorter than what the ends of a connection notice.
+  // The silence is too short for the connection to notice.
   const briefMs = 1 + random.below(Math.min(electionMs, 1_000));
   // The request to take over is repeated for an election timeout.
   const forMs = moment === 'handingOver' ? Math.min(2 * briefMs, electionMs) : briefMs;
@@ -231,7 +243,7 @@ export function lostWord(world: World, random: Random, partitionId: PartitionId)
   else leaveBehind(world, random, { partitionId, leader, nodeId: other });
 }
 
-/** Cuts a follower off until the leader has compacted what it lacks. */
+/** Cuts a follower off until the leader has compacted the entries that the follower lacks. */
 function leaveBehind(
   world: World,
   random: Random,
@@ -252,9 +264,10 @@ function leaveBehind(
 }
 
 /**
- * The voters become so few that the removed ones alone were a majority before. As soon as the leader knows that it is so, both
- * sides are cut off from each other and the leader dies: the former majority elects one by the old configuration, which the
- * few that are left must not do by the new one.
+ * Removes so many voters that the removed ones were a majority. As soon as the leader has committed
+ * the change, the two sides are cut apart and the leader dies. The removed majority can elect a
+ * leader by the old configuration, so the remaining voters must not elect one by the new
+ * configuration.
  */
 export function divide(world: World, random: Random, partitionId: PartitionId): void {
   const { nodeIds, electionMs } = world.settings;

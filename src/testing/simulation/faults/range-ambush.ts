@@ -33,7 +33,7 @@ interface Scene {
   readonly partitionId: PartitionId;
 }
 
-/** Election timeouts in which the moment is waited for. */
+/** Election timeouts for which the ambush waits for its moment. */
 const momentElections = 12;
 
 export function ambush(world: World, random: Random): void {

@@ -1,5 +1,5 @@
-// The planned changes of the partitions. Each is one call through any node, by the newest map. It is not repeated: what
-// has begun, the cluster must finish by itself.
+// The planned changes of the partitions. Each change is one call through any node, based on the
+// newest map. The call is not repeated, because the cluster must finish a begun change by itself.
 
 import type { Random } from '../../../base/random.ts';
 import type { HashRange } from '../../../cluster/hash-ranges.ts';
@@ -68,9 +68,9 @@ export function place(world: World, random: Random, partitionId: PartitionId): v
   );
 }
 
-/** Gives a partition other members, whatever else it takes part in. */
+/** Gives a partition other members, even during a split or merge. */
 export function moveReplicas(world: World, random: Random, partitionId: PartitionId): void {
-  // The roles in a fleet are up to its own operator.
+  // In a fleet, only the fleet's operator decides the roles.
   if (world.fleet !== undefined) return place(world, random, partitionId);
   const left = [...world.settings.nodeIds];
   const voterCount = rangesOf(world).votersMin + random.below(2);

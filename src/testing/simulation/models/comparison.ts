@@ -1,5 +1,6 @@
-// Replicas are made to differ by a stain: a key that is put into one state machine without an entry. Stains spread with snapshots
-// and vanish in crashes. Operators rebuild replicas among faults and writes, and at the end until all are equal.
+// Makes replicas differ by a stain, which is a key that is put into one state machine without an
+// entry. Stains spread with snapshots and vanish in crashes. Operators rebuild replicas among
+// faults and writes, and at the end until all replicas are equal.
 
 import { must } from '../../../base/assert.ts';
 import { utf8Bytes } from '../../../base/bytes.ts';
@@ -41,16 +42,16 @@ type Process = ModelProcess<Stainable>;
 interface Stain {
   readonly nodeId: NodeId;
   readonly partitionId: PartitionId;
-  /** Another node has had it, and may give it back. */
+  /** Another node has had the stain, and may send it back in a snapshot. */
   isSpread: boolean;
-  /** Its replica was rebuilt afterwards. */
+  /** The stained replica was rebuilt afterwards. */
   isRemoved: boolean;
 }
 
 interface Story {
   readonly run: ModelRun<Counter>;
   readonly writes: Write[];
-  /** The value of a stain is its place here. */
+  /** The value of a stain is its position in this list. */
   readonly stains: Stain[];
 }
 
@@ -168,7 +169,10 @@ function anyPartition({ node, random }: Process): PartitionId {
   return node.partitionOf(`key${random.below(12)}`);
 }
 
-/** The members by the leader's word: a node that was removed while it was away may not know it. */
+/**
+ * Finds the members through `verify`, since a node that was removed while it was away may not know
+ * of its removal.
+ */
 async function groupsOf(run: ModelRun<Counter>, processes: readonly Process[]): Promise<Group[]> {
   const { node } = must(processes[0], 'a node runs');
   const groups: Group[] = [];
@@ -183,7 +187,7 @@ async function groupsOf(run: ModelRun<Counter>, processes: readonly Process[]): 
   return groups;
 }
 
-/** With one more stain, every replica must report the difference. */
+/** Adds one stain, and expects every replica to report the difference. */
 async function expectNoticed(story: Story, group: Group): Promise<void> {
   const { run } = story;
   const { partitionId, members } = group;
@@ -208,7 +212,7 @@ async function expectNoticed(story: Story, group: Group): Promise<void> {
   );
 }
 
-/** The last one takes a virtual minute, so it is rarer. */
+/** `noticedAfterWrite` takes a virtual minute, so it is drawn less often. */
 const ways = [
   'noticedOnDemand',
   'noticedOnDemand',
@@ -247,7 +251,10 @@ async function expectQuiet({ run }: Story, { partitionId, members }: Group): Pro
   );
 }
 
-/** Rebuilds every replica that differs from the trusted one, which may have a stain itself. */
+/**
+ * Rebuilds every replica that differs from a trusted replica. The trusted one may have a stain
+ * itself.
+ */
 async function repair({ run }: Story, { partitionId, members }: Group): Promise<void> {
   const stainOf = (each: Process): string | undefined => each.machine(partitionId)?.get(stainKey);
   // The only voter cannot be rebuilt.

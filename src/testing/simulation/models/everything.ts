@@ -23,7 +23,10 @@ import { model as tickets } from './tickets.ts';
 const recipeModels = { lock, queue, map, sequence, leaderTask };
 const models: Readonly<Record<string, Model>> = { feed, sessions, tickets, ...recipeModels };
 
-/** The recipe of the seed works in the first one, and the rules of progress in the second. */
+/**
+ * The recipe that the seed has drawn uses the first partition, and the rules of progress use the
+ * second.
+ */
 const fixedIds = [1, 2] as const;
 
 const counters = Object.entries(models).flatMap(([name, each]) =>

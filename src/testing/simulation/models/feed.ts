@@ -1,5 +1,6 @@
-// The model of the change feed: consumers follow the partitions while the key-value clients write. They are slow, give up, and
-// continue on other nodes. What they get is compared with what the state machines got.
+// The model of the change feed: consumers follow the partitions while the key-value clients write.
+// The consumers are slow, give up, and continue on other nodes. The entries that they get are
+// compared with those that the state machines got.
 
 import { assert, must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -94,7 +95,7 @@ async function consume(
   const ending = new AbortController();
   process.clock.setTimer(8 * run.settings.electionMs, () => ending.abort());
   const onMove = (move: KeyMove): void => {
-    // A process that applied it while it was being opened had no listener yet.
+    // A process that applied the move while it was opening had no listener yet.
     if (!truth.logs.get(move.partitionId)?.has(move.index)) note(truth, move);
     take(truth, position, itemOf(move));
     run.count('moves');

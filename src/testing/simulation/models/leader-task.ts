@@ -1,5 +1,6 @@
-// The recipe of the leader task. A run that stops in time has ended before the next begins; only one whose process has stood
-// still is excused, and its token is lower. In the healed cluster the task runs again.
+// The model of the leader task. One run of the task must end before the next begins. Only a run
+// whose process was paused may overlap, and it must have the lower token. In the healed cluster the
+// task must run again.
 
 import type { Model } from './support/model.ts';
 import {
@@ -46,7 +47,7 @@ export const model: Model = recipeModel(counters, (run) => {
       async ({ token, signal }) => {
         const task = { worker, token, steppedAtMs: run.nowMs(), hasStalled: false };
         begin(task);
-        // It takes nearly all the time to stop that it may.
+        // The task uses nearly all the time that it is allowed for stopping.
         for (let restMs = leaseMs / 5; restMs > 0; restMs -= signal.aborted ? stepMs : 0) {
           await worker.sleep(stepMs);
           task.hasStalled = hasStalled(task);

@@ -1,5 +1,6 @@
-// The recipe of the lock. A resource that is used only while `isHeld()` never sees a fencing token go back, whatever wall
-// clocks do and however long a process stands still. And no dead holder keeps the lock for ever.
+// The model of the lock. A resource that is used only while `isHeld()` never sees a fencing token
+// go back, whatever wall clocks do and however long a process is paused. A dead holder does not
+// keep the lock for ever.
 
 import type { Lease } from '../../../recipes/lease.ts';
 import type { Model } from './support/model.ts';

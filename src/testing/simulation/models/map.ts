@@ -1,5 +1,6 @@
-// The recipe of the map. Its values count their own changes by compare-and-set, so an update that is lost shows. Reads are
-// never old, and watchers get every change once, in order, also when they go on in another process.
+// The model of the map. Each value counts its own changes by compare-and-set, so a lost update
+// shows. Reads are never stale, and watchers get every change once and in order, even if they
+// continue in another process.
 
 import type { MapChange } from '../../../recipes/map.ts';
 import type { Model } from './support/model.ts';

@@ -1,5 +1,6 @@
-// The heaps of nodes fill and empty at random moments, as their gauges tell. Clients write data, and make writes that the caller or
-// the state machine marks as freeing. At the end one node is full for a while, and then has room again.
+// The memory gauges of nodes report full and roomy heaps at random moments. Clients make writes
+// that add data, and writes that the caller or the state machine marks as freeing memory. At the
+// end one node is full for a while, and then has room again.
 
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
@@ -43,7 +44,7 @@ const kinds = ['adding', 'adding', 'markedByCaller', 'markedByMachine'] as const
 type Kind = (typeof kinds)[number];
 
 const limitBytes = 1_073_741_824;
-/** Of the heap. A full node can still restore a state. */
+/** Used shares of the heap. A full node can still restore a state. */
 const shares = { full: 0.85, roomy: 0.3 } as const;
 /** A node measures once per election timeout, and its notice must arrive. */
 const noticeElections = 4;
@@ -107,7 +108,7 @@ async function write(story: Story, client: ModelClient): Promise<void> {
   run.count('refused');
   if (answer.error.details.nodeId !== caller) run.count('refusedForPeer');
   run.check(kind === 'adding', freeingRule, () => `${kind}: ${textOf(written)}`);
-  // With that, `callFor` holds the write to having no effect, now or later.
+  // With such an error, `callFor` checks that the write never takes effect.
   run.check(
     !answer.error.mayHaveCommitted,
     'A write that is refused with MEMORY_FULL has no effect, and its error says so',

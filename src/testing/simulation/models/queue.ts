@@ -1,4 +1,5 @@
-// The recipe of the queue. An item has one holder at a time and is done once, and none that was pushed is lost or doubled.
+// The model of the queue. An item has one holder at a time and is done once, and no pushed item is
+// lost or doubled.
 
 import type { Job } from '../../../recipes/queue.ts';
 import type { Model } from './support/model.ts';
@@ -13,7 +14,7 @@ import {
 const counters = { done: 'items that were done', again: 'items that were taken again' };
 
 export const model: Model = recipeModel(counters, (run) => {
-  /** By value. */
+  /** The last holder of each value. */
   const holders = new Map<number, Job<number>>();
   const pushed = new Set<number>();
   const perhapsDone = new Set<number>();

@@ -1,6 +1,6 @@
-// Every process writes and reads a few keys all the time, with every consistency. A write counts from the true moment at
-// which the first replica applied it, which is before anybody was told of it or could read it. So reads that miss no
-// earlier write are linearizable.
+// Every process writes and reads a few keys all the time, with every consistency. A write counts
+// from the true moment at which the first replica applied it, which is before any caller could know
+// or read it. So reads that miss no earlier write are linearizable.
 
 import { must } from '../../../base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
@@ -31,7 +31,7 @@ interface Story {
   readonly keys: readonly string[];
   /** The newest value of each key. A key without one reads as its own name. */
   readonly values: Map<string, string>;
-  /** When each value, which comes once, was overwritten. */
+  /** When each value was overwritten. Values are unique. */
   readonly replacedAtMs: Map<string, number>;
   writeCount: number;
 }

@@ -1,5 +1,5 @@
-// The recipe of the sequence. No number is given twice, a later call gets a higher one, and only calls without an answer
-// leave gaps.
+// The model of the sequence. No number is given twice, a later call gets a higher number, and only
+// unanswered calls leave gaps.
 
 import type { Model } from './support/model.ts';
 import { patience, recipeModel, type Worker } from './support/recipe-model.ts';

@@ -37,13 +37,13 @@ interface Use {
   readonly session: Session;
   readonly sequence: number;
   readonly write: Write;
-  /** When its latest call began. */
+  /** When the latest call for this write began. */
   calledMs: number;
 }
 
 interface Session {
   readonly idempotencyKey: string;
-  /** Ascending by sequence. Two have the same one where a client misuses it. */
+  /** Ascending by sequence. Two uses share a sequence if the client reuses it by mistake. */
   readonly uses: Use[];
 }
 
@@ -96,7 +96,7 @@ function writeRetried(book: Book, client: ModelClient): Promise<void> {
   return attempt(book, client, newWrite(book, client.random));
 }
 
-/** Up to three calls for one write, which may overlap. */
+/** Makes up to three calls, which may overlap, for one write. */
 async function writeKeyed(book: Book, client: ModelClient): Promise<void> {
   const { random } = client;
   const kept = random.below(4) === 0 ? undefined : book.sessions.get(client.id);
@@ -164,7 +164,8 @@ function checkRefusal({ run, uses }: Book, write: Write, code: ErrorCode): void 
   if (code === 'SESSION_EXPIRED') {
     const isSuperseded = others.some((use) => use.sequence > sequence);
     run.count(isSuperseded ? 'superseded' : 'expired');
-    // A slow wall clock makes a write look older than it is, so only the age of the run is a bound.
+    // A slow wall clock makes a write look older than it is, so only the age of the whole run is a
+    // safe bound.
     run.check(
       isSuperseded || mayBeForgotten(run, 0),
       'A session expires only after sessionMs or by a higher sequence',
@@ -173,12 +174,13 @@ function checkRefusal({ run, uses }: Book, write: Write, code: ErrorCode): void 
   }
 }
 
-/** A session is one of a partition: only writes to the same key of the state are certain to meet. */
+/** A session belongs to one partition, so only writes to the same key are certain to meet in it. */
 function checkEffect({ run, uses, startCount }: Book, write: Write, partitionId: number): void {
   const use = uses.get(write);
   if (use === undefined) return;
   const { hasClockFaults, profile, nodeIds, isFleet } = run.settings;
-  // While hybrid clocks agree, the beginning of a call counts. A restart sets one ahead.
+  // While the hybrid clocks agree, the start of a call decides. A restart moves a node's hybrid
+  // clock ahead.
   const mayDisagree =
     hasClockFaults || 'wallJump' in profile.weights || isFleet || startCount > nodeIds.length;
   for (const other of use.session.uses) {

@@ -1,5 +1,5 @@
-// Tickets that clients open, list, commit and roll back through different nodes, racing each other and the deadline. Every
-// answer and every effect shows a decision, and all must show the same one.
+// Clients open, list, commit and roll back tickets through different nodes, racing each other and
+// the deadline. All answers and effects of a ticket must show the same decision.
 
 import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -45,17 +45,20 @@ interface Ticket {
   readonly name: string;
   readonly write: Write;
   readonly partitionId: number;
-  /** On the wall clock. Undefined if no run lasts so long. */
+  /** On the wall clock. Undefined if the deadline is beyond the end of any run. */
   readonly deadlineMs: number | undefined;
-  /** When its call began. After a later correction of the time, a ticket's age counts and not its deadline. */
+  /**
+   * The run's count when the ticket was opened. After a later correction of the time, its age
+   * counts instead of its deadline.
+   */
   readonly timeCorrectionCount: number;
   readonly mayBeSplit: boolean;
-  /** The true time before which nothing can have decided it. */
+  /** The true time before which the ticket cannot have been decided. */
   openUntilMs: number;
   isRollbackAsked: boolean;
   /** Somebody has seen that it is decided. */
   isDecided: boolean;
-  /** By the first error that named it. */
+  /** The decision that the first TICKET_DECIDED error named. */
   decision: string | undefined;
 }
 
@@ -187,7 +190,7 @@ function noteDecided(book: Book, ticket: Ticket, isCommitted: boolean): void {
 
 function checkEffect(book: Book, write: Write, { partitionId, timestamp }: CommittedEntry): void {
   const ticket = book.tickets.get(write);
-  // Nobody has committed it then, which `recording` reports.
+  // Nobody can have committed an unknown ticket, and `recording` reports that effect.
   if (ticket === undefined) return;
   book.run.count('effect');
   if (partitionId !== ticket.partitionId) book.run.count('moved');
@@ -231,7 +234,7 @@ async function checkedList(
   return listed;
 }
 
-/** Deadlines end what is due, and calls the rest. Then nothing is open. */
+/** Checks that no overdue ticket is open, decides the others, and checks that none is left. */
 async function finish(book: Book, processes: readonly ModelProcess[]): Promise<void> {
   const { run } = book;
   const wait = { timeoutMs: 30_000 };

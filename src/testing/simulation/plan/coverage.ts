@@ -1,5 +1,6 @@
-// How often a run reached the states in which Raft systems go wrong. A simulation that never gets there proves nothing:
-// a profile promises some of these states, and a long run of it that misses one fails.
+// Counts how often a run reached the states in which Raft systems go wrong. A simulation that never
+// reaches them proves nothing, so each profile promises some of these states, and a long run that
+// misses one fails.
 
 /** States of partitions that change. */
 export const rangeStates = {

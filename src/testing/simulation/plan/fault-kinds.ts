@@ -1,6 +1,6 @@
 // The kinds of faults and changes that a simulated run can have, and which of them cannot be in one run.
 
-/** Changes of the cluster's nodes (`fleet/`). A run with any of them begins with only some of its nodes. */
+/** Changes of the cluster's nodes. A run with any of them begins with only some of its nodes. */
 export const fleetFaultKinds = {
   join: 'a node with an empty disk joins, perhaps under the name of a removed one',
   remove: 'a node leaves or is removed, sometimes after its machine is gone',
@@ -14,7 +14,9 @@ export const fleetFaultKinds = {
 
 export type FleetFaultKind = keyof typeof fleetFaultKinds;
 
-/** Changes of the partitions (`ranges/`). In a run with any of them, operations go to the owners of their keys. */
+/**
+ * Changes of the partitions. In a run with any of them, operations go to the owners of their keys.
+ */
 export const rangeFaultKinds = {
   splitRange: 'a partition is split',
   mergeRanges: 'two neighbours are merged',
@@ -24,7 +26,9 @@ export const rangeFaultKinds = {
   ambush: 'a fault strikes at a chosen moment of a split, a merge or the release of a replica',
 } as const;
 
-/** Long faults of one node, during which the others are spared, so that progress can be judged (`trials/`). */
+/**
+ * Long faults of one node, during which the other nodes are spared, so that progress can be judged.
+ */
 export const trialKinds = {
   sickNode: 'the disk of a node is full, hangs or is slow, or its state machines stall',
   catchUp: 'a follower with a slow disk comes back among steady writes, and needs a snapshot',
@@ -34,7 +38,7 @@ export const trialKinds = {
 
 export type TrialKind = keyof typeof trialKinds;
 
-/** Faults that are planned: each one begins at a moment and, where it lasts, ends by itself. */
+/** All other faults. Each begins at a planned moment, and a lasting one ends by itself. */
 export const faultKinds = {
   crash: 'a process is killed, or its machine loses power',
   crashInWrite: 'a process dies before a write, between write and sync, or after the sync',
@@ -90,5 +94,8 @@ export const fixedNodeFaults: readonly FaultKind[] = [
   'divide',
 ];
 
-/** Faults that lose a node for good, or count on nobody else changing the members. Partitions that change cannot have them. */
+/**
+ * Faults that lose a node for good, or assume that nothing else changes the members. A run whose
+ * partitions change cannot have them.
+ */
 export const fixedPartitionFaults: readonly FaultKind[] = ['damage', 'rot', 'membership', 'divide'];

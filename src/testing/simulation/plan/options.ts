@@ -1,5 +1,6 @@
-// What a simulated run is made of: the cluster, the user's machine and workload, the faults, the seed. Everything that
-// happens in it follows from these. Also what is drawn from the seed for the cluster itself (ticks, limits).
+// The options of a simulated run: the cluster, the user's state machine and workload, the faults
+// and the seed. They determine everything that happens in the run. The ticks and limits of the
+// nodes are drawn from the seed here.
 
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../../base/errors.ts';
@@ -21,9 +22,9 @@ import { type FaultProfile, type ProfileName, profiles } from './profiles.ts';
 
 /** Where an operation goes. */
 export interface SimulatedAddress {
-  /** In a run whose partitions stay as they are. */
+  /** The partition, in a run whose partitions do not change. */
   readonly partitionId: PartitionId;
-  /** In a run whose partitions change, where it is required: the operation goes to the owner of this key. */
+  /** Required in a run whose partitions change: the operation goes to the owner of this key. */
   readonly key?: string;
 }
 
@@ -36,13 +37,19 @@ interface SimulatedWrite<Input, Output> {
   readonly output: (result: unknown) => Output;
 }
 
-/** What a client does next. The workload draws it; the run carries it out and writes down what the client saw. */
+/**
+ * A client's next operation. The workload draws it, and the run carries it out and records what the
+ * client saw.
+ */
 export type SimulatedOperation<Input, Output, Machine extends StateMachine> = SimulatedAddress &
   (
     | ({ readonly kind: 'write' } & SimulatedWrite<Input, Output>)
     | {
         readonly kind: 'batch';
-        /** Written as one proposal; for the model they are writes of their own that were called together. */
+        /**
+         * Written as one proposal. The model sees separate writes that were called at the same
+         * time.
+         */
         readonly writes: readonly SimulatedWrite<Input, Output>[];
       }
     | {
@@ -55,9 +62,14 @@ export type SimulatedOperation<Input, Output, Machine extends StateMachine> = Si
   );
 
 export interface SimulatedWorkload<Input, Output, Machine extends StateMachine = StateMachine> {
-  /** Draws the next operation of a client (0 … clients - 1) from `random`, and from nothing else. */
+  /**
+   * Draws the next operation of a client (0 … clients - 1). All randomness must come from `random`.
+   */
   next(random: Random, client: number): SimulatedOperation<Input, Output, Machine>;
-  /** No two writes have the same type and data: each is then known to take effect at most once. */
+  /**
+   * Promises that no two writes have the same type and data, so the run can check that each takes
+   * effect at most once.
+   */
   readonly isUnique?: boolean;
 }
 
@@ -89,7 +101,7 @@ export type SimulatedNodeOptions = Partial<
 >;
 
 export interface SimulationOptions<Input, Output, Machine extends StateMachine = StateMachine> {
-  /** Everything random is drawn from it. A whole number, 0 … 2,097,151. */
+  /** Determines all randomness of the run. A whole number, 0 … 2,097,151. */
   readonly seed: number;
   /** 3 … 7 (default 5). They are called a, b, c, … */
   readonly nodes?: number;
@@ -98,14 +110,20 @@ export interface SimulationOptions<Input, Output, Machine extends StateMachine =
   readonly stateMachine: (partitionId: PartitionId) => Machine;
   readonly workload: SimulatedWorkload<Input, Output, Machine>;
   /**
-   * `inMemory` (default): the machine is what `stateMachine` made. `onDisk`: it keeps its state in a simulated store of
-   * its own, by `snapshot` and `restore`, and says with `appliedIndex` how far that is. `mixed`: now this, now that, by
-   * partition. `none`: there are no state machines; the logs are compared as listeners are told of them.
+   * `inMemory` (default): the machines run as `stateMachine` made them. `onDisk`: each machine
+   * keeps its state in a simulated store of its own, by `snapshot` and `restore`, and reports its
+   * `appliedIndex`. `mixed`: each partition gets one of the two. `none`: there are no state
+   * machines, and the entries that listeners get are compared.
    */
   readonly machines?: MachineKind;
-  /** What the operations should look like from outside, if they happened one by one. Default: not compared. */
+  /**
+   * The sequential model with which the clients' history must be linearizable (default: not
+   * checked).
+   */
   readonly model?: SequentialModel<unknown, Input, Output>;
-  /** What must hold of every machine after every batch: says what does not, or undefined. */
+  /**
+   * Called for every machine after every batch. Returns what is wrong with its state, or undefined.
+   */
   readonly invariant?: (machine: Machine, partitionId: PartitionId) => string | undefined;
   /** A profile's name, or one of your own (default `swarm`). */
   readonly faults?: ProfileName | FaultProfile;
@@ -117,13 +135,13 @@ export interface SimulationOptions<Input, Output, Machine extends StateMachine =
   readonly operationsMax?: number;
   /** Only these faults of the plan happen, by their numbers; default: all. */
   readonly onlyFaults?: readonly number[];
-  /** Limits of every node, over those that are drawn from the seed. */
+  /** Options of every node. They replace those that are drawn from the seed. */
   readonly settings?: SimulatedNodeOptions;
   /** Records the whole run: its digest is in the result, and `write` gets every event as a line. */
   readonly record?: { readonly write?: (line: string) => void };
 }
 
-/** The options of a run whose types do not matter any more. */
+/** The options of a run, with the user's types erased. */
 export type AnySimulationOptions = SimulationOptions<unknown, unknown, StateMachine>;
 
 /** What the partitions of a run have (docs/guides/state-machines.md). */
@@ -140,7 +158,10 @@ export interface SimulationSettings {
   readonly isFleet: boolean;
   /** Partitions are created, split, merged or moved. */
   readonly hasRanges: boolean;
-  /** Progress is judged during some faults. Such a run keeps three voters, so that one of them can be sick. */
+  /**
+   * Progress is judged during some faults. Such a run keeps three voters, so that one voter can be
+   * sick.
+   */
   readonly hasTrials: boolean;
   readonly durationMs: number;
   readonly clients: number;
@@ -155,10 +176,13 @@ export interface SimulationSettings {
   readonly machines: MachineKind;
 }
 
-/** With the name of a stream behind it, a seed is still a safe integer. */
+/** Combined with the 32-bit hash of a stream's name, a seed must still be a safe integer. */
 const seedMax = 0x1f_ffff;
 
-/** The stream of randomness called `name` of a run: streams do not disturb each other. */
+/**
+ * The run's stream of random numbers with this name. Drawing from one stream does not affect the
+ * others.
+ */
 export function streamOf(seed: number, name: string): Random {
   whole('seed', seed, 0, seedMax);
   return seededRandom(seed * 0x1_0000_0000 + crc32(name));
@@ -189,7 +213,7 @@ export function settingsOf(options: AnySimulationOptions): SimulationSettings {
     trailingEntries: oneOf(random, profile.trailingEntries),
     proposalTimeoutMs: oneOf(random, [300, 1_000, 3_000]),
     queuedEntriesMax: oneOf(random, [8, 256]),
-    // From a stream of its own: what else a seed draws stays as it was.
+    // A separate stream leaves all other draws of a seed unchanged.
     checkpointEntries: oneOf(streamOf(seed, 'checkpoints'), profile.checkpointEntries),
     snapshotsFrom: oneOf(streamOf(seed, 'snapshots'), ['leader', 'followers'] as const),
     logOnlyCompaction: oneOf(streamOf(seed, 'compaction'), ['slowest', 'checkpoint'] as const),

@@ -1,23 +1,26 @@
-// Which faults a simulated run has, how often, and which states it must reach. Every seed of a profile switches some of
-// its faults off (swarm testing: what never happens together with something else is not hidden by it) and draws the
-// strength of the others.
+// The profiles: which faults a run has, how often, and which states it must reach. Every seed
+// switches some faults of its profile off, so that one fault cannot always hide the effect of
+// another (swarm testing), and draws the strength of the rest.
 
 import { type CoverageState, fleetStates, rangeStates, trialStates } from './coverage.ts';
 import { type FaultKind, fixedPartitionFaults } from './fault-kinds.ts';
 
 export interface FaultProfile {
-  /** How likely each kind is, beside the others; what is absent never happens. */
+  /** The relative frequency of each kind. A kind that is absent never happens. */
   readonly weights: Readonly<Partial<Record<FaultKind, number>>>;
-  /** Of a hundred seeds, how many go without a kind. */
+  /** The percentage of seeds in which a kind is switched off. */
   readonly offPercent: number;
   /** Milliseconds between two faults, on average: drawn from this list for each seed. */
   readonly gapMs: readonly number[];
-  /** Frames per ten thousand that are lost, copied, overtake others or are delayed all the time, at most. */
+  /**
+   * The most frames per ten thousand that are lost, copied, reordered or delayed even between
+   * faults.
+   */
   readonly noiseMax: number;
   /** Values of the node options of these names. */
   readonly trailingEntries: readonly number[];
   readonly checkpointEntries: readonly number[];
-  /** Bytes that snapshots are larger than they need be. */
+  /** Bytes by which snapshots are padded. Each seed draws one value. */
   readonly snapshotPadding: readonly number[];
   /** Clocks are 5 % fast or slow, the most that leases allow, and every process draws its own `tickMs`. */
   readonly hasUnevenClocks?: boolean;
@@ -77,7 +80,7 @@ const fleetWeights = {
   checkpoint: 5,
 } as const;
 
-/** Faults that wait for their moment: between too many others it does not come. */
+/** Faults that wait for their moment, which does not come among too many other faults. */
 const atMoments = { duel: 10, comeback: 10, divide: 5, lostWord: 10 } as const;
 
 const alwaysPromised: readonly CoverageState[] = [
@@ -293,8 +296,8 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     ],
   }),
   /**
-   * Machines are restored from older images. Connections lose nothing, as those of TCP: a node must hear of its later start
-   * before anything else.
+   * Nodes are restored from older images. Connections lose no frames, as with TCP, because a node
+   * must hear of its later start before anything else.
    */
   images: profile({
     weights: {
@@ -410,7 +413,7 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     gapMs: [150, 400, 1_000],
     promises: ['replicaWoken', 'crashAsleep'],
   }),
-  /** Without jumps of wall clocks: one that is set back could hide a suspension. */
+  /** Wall clocks do not jump here, because a clock that is set back could hide a suspension. */
   leases: profile({
     weights: {
       desert: 30,
@@ -429,7 +432,9 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     gapMs: [500, 1_000],
     hasUnevenClocks: true,
   }),
-  /** Everything but older images and changes of the nodes or partitions, and it must reach everything. */
+  /**
+   * All faults except older images and changes of the nodes or partitions, with the most promises.
+   */
   long: profile({
     weights: { ...commonWeights, ...atMoments },
     trailingEntries: [0, 3, 20, 4_096],
@@ -445,6 +450,6 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'readmitted',
     ],
   }),
-  /** No faults at all: what is wrong here is wrong everywhere. */
+  /** No faults at all. */
   calm: profile({ weights: {}, noiseMax: 0 }),
 };

@@ -1,6 +1,6 @@
-// The faults of a run, drawn from the seed before it begins: when each one comes and of what kind. Each has a stream of
-// randomness of its own for everything else, so that leaving one out (when a failing run is made smaller) changes
-// nothing about the others.
+// Draws the time and kind of every fault from the seed before the run begins. Each fault makes its
+// other choices from a random stream of its own, so shrinking a failing run can leave one fault out
+// without changing the others.
 
 import type { Random } from '../../../base/random.ts';
 import {
@@ -13,16 +13,19 @@ import {
 import { oneOf, type SimulationSettings, streamOf } from './options.ts';
 
 export interface PlannedFault {
-  /** Its place in the plan. */
+  /** The fault's position in the plan. */
   readonly number: number;
   readonly atMs: number;
   readonly kind: FaultKind;
   readonly random: Random;
 }
 
-/** Milliseconds in which the cluster forms before the first fault, at most: some seeds disturb that too. */
+/** The latest start of the first fault. Some seeds disturb the cluster while it forms. */
 const quietMsMax = 1_000;
-/** The last part of a run is quiet, so that what is under way shows its effect. */
+/**
+ * The share of a run in which faults begin. The rest is quiet, so that the last faults show their
+ * effects.
+ */
 export const lastPart = 0.95;
 
 export function planFaults(

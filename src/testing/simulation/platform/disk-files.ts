@@ -13,31 +13,33 @@ import {
 
 export interface DiskFiles extends Pick<SimulatedFiles, 'losePower' | 'wipe'> {
   /**
-   * Flips a bit of a snapshot, finished or not, with a name that begins with `beginning`. @returns its name, when there
-   * was one
+   * Flips a bit of a snapshot, finished or not, whose name begins with `beginning`.
+   * @returns its name, if there is one
    */
   tryRot(beginning?: string): string | undefined;
-  /** The snapshots that are there and rotted, as far as is known. */
+  /** The names of the stored snapshots that were corrupted. */
   rotten(): string[];
-  /** Takes an image of files that no process uses. @returns what puts it in their place */
+  /**
+   * Takes an image of the files, which no process may be using.
+   * @returns a function that restores the image
+   */
   image(): () => void;
-  /** The files as a process sees them. A process that is gone does nothing any more. */
+  /** The files as one process sees them. After the process has died, its calls have no effect. */
   attach(clock: Pick<ProcessClock, 'setTimer' | 'defer'>): Files;
 }
 
 export interface DiskFilesOptions {
   readonly random: Random;
-  /** How the disk is now. A full one fails to write, a failing one to sync. */
+  /** The present condition of the disk: writes fail on a full disk, and syncs on a failing one. */
   readonly state: () => 'good' | 'full' | 'failing';
   /** Milliseconds that a sync takes: drawn from [0, `syncMsMax`). 0: nothing takes time. */
   readonly syncMsMax: () => number;
-  /** What a power loss does to what was not synced: what chance wants, or the worst that is allowed. */
+  /** Whether a power loss drops unsynced writes at random, or all of them. */
   readonly unsynced: 'chance' | 'lost';
   /** Called when a write or a sync fails because of the state. */
   readonly failed?: () => void;
 }
 
-/** Makes an empty disk. */
 export function diskFiles(options: DiskFilesOptions): DiskFiles {
   const { random } = options;
   const files = simulatedFiles(random, options.unsynced);
@@ -61,7 +63,7 @@ export function diskFiles(options: DiskFilesOptions): DiskFiles {
     },
     attach: (clock) => ({
       ...files.attach(ownerOf(options, clock)),
-      // The store beside them is locked; as real directories of snapshots, they are not.
+      // Only the log store is locked, not its directory of snapshots, as on a real disk.
       async claim() {},
       async release() {},
     }),
@@ -91,7 +93,7 @@ function ownerOf(
     isDead: false,
     async before(step, growthBytes) {
       const ms = step === 'sync' ? random.unit() * syncMsMax() : random.below(100) / 1_000;
-      // Whatever a disk answers is input: it never comes at once, and never to a process that is gone.
+      // A disk's answer is input, so it never comes synchronously and never reaches a dead process.
       await new Promise<void>((resolve) => {
         if (isTimed) clock.setTimer(ms, resolve);
         else clock.defer(resolve);

@@ -1,5 +1,5 @@
-// What a simulated store holds: rows in key order, and a log of batches in bytes, as RocksDB has them. A batch is one
-// record of the log with a checksum; recovery takes records until the first one that is not whole.
+// The content of a simulated RocksDB: rows in key order, and a log of encoded batches. Each batch
+// is one record with a checksum, and recovery reads records up to the first damaged one.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
@@ -11,7 +11,7 @@ const recordHeaderBytes = 8;
 
 /** Rows by key; keys are compared byte by byte. */
 export interface RowStore {
-  /** The keys as text of one character a byte, ascending. */
+  /** The keys as Latin-1 text, ascending. */
   readonly keys: string[];
   readonly rows: Map<string, RocksDbRow>;
 }
@@ -50,7 +50,6 @@ export function rowsBetween(store: RowStore, from: Uint8Array, end: Uint8Array):
 
 /** The place of the first key that is not below `name`. */
 function placeOf(keys: readonly string[], name: string): number {
-  // Most new keys are the last ones of a partition, and a store has few partitions: still a search is quick.
   let low = 0;
   let high = keys.length;
   while (low < high) {
@@ -84,7 +83,7 @@ export function encodeBatch(operations: readonly RocksDbOperation[]): Uint8Array
   return record.finish();
 }
 
-/** The batches of a log up to the first record that is not whole, and whether there is more behind them. */
+/** The batches of a log up to the first damaged record, and whether bytes follow them. */
 export function decodeLog(log: Uint8Array): {
   readonly batches: readonly (readonly RocksDbOperation[])[];
   readonly isTorn: boolean;

@@ -1,6 +1,7 @@
-// The disk of one simulated node, below the real RocksDB engine: it stands in for the library and for the files. It
-// outlives processes. What was synced stays; what was written and not synced survives the death of a process and may be
-// lost, kept or torn by a power loss; syncs can be slow or fail, the disk can be full, records can rot.
+// The disk of one simulated node. For the real RocksDB engine it stands in for the library and the
+// files. It outlives processes. Synced data stays. Unsynced data survives the death of a process,
+// but a power loss may drop, keep or tear it. Syncs can be slow or fail, the disk can be full, and
+// records can be corrupted.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
@@ -37,31 +38,39 @@ export type WritePhase = 'beforeWrite' | 'beforeSync' | 'beforeAnswer';
 export type CrashKind = 'kill' | 'power';
 
 export interface SimulatedDisk {
-  /** The log store on it as a process sees it. A process that is gone does nothing any more. */
+  /** The log store as one process sees it. After the process has died, its calls have no effect. */
   wal(clock: ProcessClock): Wal;
-  /** The process, or the machine, is gone. */
+  /** Called when the process has died or the machine has lost power. */
   crash(kind: CrashKind): UnsyncedFate;
-  /** An empty disk takes the place of this one. */
+  /** Replaces the disk by an empty one. */
   wipe(): void;
-  /** Takes an image of everything on it, while no process has it. @returns what puts the image in the place of the disk */
+  /**
+   * Takes an image of the whole disk, which no process may be using.
+   * @returns a function that restores the image
+   */
   image(): () => void;
-  /** Lets a record rot that a later sync proves to have been there. @returns whether there was one */
+  /**
+   * Corrupts a record that a later record proves to have been synced.
+   * @returns whether there is such a record
+   */
   tryDamage(): boolean;
   /**
-   * Lets a bit of a stored snapshot rot, with a name that begins with `beginning`. @returns its name, when there was one
+   * Flips a bit of a stored snapshot whose name begins with `beginning`.
+   * @returns its name, if there is one
    */
   tryRot(beginning?: string): string | undefined;
-  /** The snapshots that are there and have rotted. */
+  /** The names of the stored snapshots that were corrupted. */
   rotten(): readonly string[];
-  /** The process dies in its next write, in this phase: `die` is called when it is time. */
+  /** Calls `die` in this phase of the next write. */
   crashInWrite(phase: WritePhase, die: () => void): void;
   /** Ends all faults. Damage remains. */
   heal(): void;
   /** Milliseconds that a sync takes: drawn from [0, `syncMsMax`). */
   syncMsMax: number;
   /**
-   * `full`: nothing is written, and mostly that is known before; else the library meets the end in the middle of a record
-   * and has to be opened again. `failing`: what is written is not surely synced.
+   * `full`: writes are refused, mostly before they begin. Otherwise the library runs out of room in
+   * the middle of a record and must be opened again. `failing`: syncs fail, and written data may be
+   * lost.
    */
   state: 'good' | 'full' | 'failing';
   /** Syncs that failed since the disk was made. */
@@ -70,7 +79,7 @@ export interface SimulatedDisk {
   readonly refusedCount: number;
   /** How often a process opened the store again, since the last call. */
   takeReopenCount(): number;
-  /** A restart found a torn log since the last call. */
+  /** Whether a restart has found a torn log since the last call. */
   takeTornFound(): boolean;
 }
 
@@ -84,7 +93,7 @@ export interface RocksDbDisk extends SimulatedDisk {
   };
 }
 
-/** Bytes that are free while it is not full. */
+/** The free bytes of a disk that is not full. */
 const roomBytes = 2 ** 40;
 /** Milliseconds that a sync of a good disk takes at most. */
 export const syncMsHealthy = 1;
@@ -143,7 +152,7 @@ export function diskBase(random: Random): DiskBase {
 
 interface LogRecord {
   readonly bytes: Uint8Array;
-  /** When it reaches the page cache, and when it is synced: for the write that is under way. */
+  /** When the record reaches the page cache, and when it is synced. Both may lie in the future. */
   readonly writtenAtMs: number;
   readonly syncedAtMs: number;
 }
@@ -152,11 +161,11 @@ interface Disk extends DiskBase {
   readonly random: Random;
   readonly nowMs: () => number;
   identity: string;
-  /** What recovery began with at the last open. */
+  /** The rows that the last open recovered. */
   table: RowStore;
-  /** Records since then. */
+  /** The records that were written since that open. */
   log: LogRecord[];
-  /** How many of them a sync that was answered covers. */
+  /** How many records of `log` an answered sync covers. */
   syncedCount: number;
   /** The log as the last crash or close left it; undefined while a process has the store open. */
   closedLog: Uint8Array | undefined;
@@ -230,7 +239,10 @@ export function simulatedDisk(options: {
   return Object.assign(disk, engine);
 }
 
-/** Decides what is left of the log: by the clock for a write under way, by chance for what was not synced. */
+/**
+ * Decides what a crash leaves of the log. The time decides for a write in flight, and chance for
+ * unsynced records.
+ */
 function closeLog(disk: Disk, kind: CrashKind): UnsyncedFate {
   const now = disk.nowMs();
   const written = disk.log.filter((record) => record.writtenAtMs <= now);
@@ -273,7 +285,7 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
   const { batches, isTorn } = decodeLog(disk.closedLog ?? new Uint8Array(0));
   if (isTorn) disk.isTornFound = true;
   for (const batch of batches) applyOperations(disk.table, batch);
-  // What was recovered is in synced files before the store is open.
+  // RocksDB syncs the recovered data before the open returns.
   disk.closedLog = undefined;
   disk.log = [];
   disk.syncedCount = 0;
@@ -282,7 +294,7 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
   return {
     identity: disk.identity,
     async write(operations, { sync }) {
-      // Like RocksDB: once it has met the end of the disk it writes nothing any more, however much room there is.
+      // Once RocksDB has run out of room, it refuses all writes until it is opened again.
       if (isExhausted) throw refused(disk);
       if (disk.state === 'full') {
         isExhausted = true;
@@ -295,7 +307,7 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
     async close() {
       if (disk.owner !== clock) return;
       disk.owner = undefined;
-      // A clean close syncs what was not.
+      // A clean close syncs all records.
       disk.closedLog = joined(disk.log.map(({ bytes }) => bytes));
       disk.log = [];
     },
@@ -307,7 +319,7 @@ function refused(disk: Disk): KommanderError {
   return new KommanderError('no space left on the simulated disk', { code: 'DISK_FULL' });
 }
 
-/** As much of a record as there is room for: never all of it. */
+/** Writes the beginning of a record, as on a disk that runs out of room. */
 function writePart(disk: Disk, operations: readonly RocksDbOperation[]): void {
   const record = encodeBatch(operations);
   const bytes = record.subarray(0, disk.random.below(record.byteLength));
@@ -339,7 +351,7 @@ async function write(
     return new Promise<never>(() => {});
   }
   const writtenAtMs = now + disk.random.below(100) / 1_000;
-  // The kernel may drop the pages of a sync that fails: then it is unknown what is on the disk.
+  // The kernel may drop the pages of a failed sync, so the content of the disk is unknown then.
   const isSynced = sync && disk.state === 'good';
   const syncMs = disk.random.unit() * disk.syncMsMax;
   const syncedAtMs = writtenAtMs + syncMs;
@@ -378,7 +390,10 @@ function scan(clock: ProcessClock, rows: RowStore, range: RocksDbRange): RocksDb
   };
 }
 
-/** Of so many writes to a full disk, one finds out only when it has begun: others filled the disk meanwhile. */
+/**
+ * One write in so many learns that the disk is full only after it has begun, as if another program
+ * had just filled it.
+ */
 const surprisedOneIn = 4;
 
 function directoryOf(disk: Disk): RocksDbDirectory {
@@ -415,8 +430,8 @@ function directoryOf(disk: Disk): RocksDbDirectory {
 }
 
 /**
- * Flips a bit of a record of the closed log that two whole records follow: the second one's mark proves that the damaged
- * batch was synced, so it must be told apart from a torn end.
+ * Flips a bit of a record in the closed log. The mark of a later record proves that the damaged
+ * batch was synced, so recovery must not take the damage for a torn end.
  */
 function tryDamage(disk: Disk): boolean {
   const log = disk.closedLog;
@@ -439,5 +454,8 @@ function tryDamage(disk: Disk): boolean {
   return true;
 }
 
-/** Records after a damaged one: some of them may be unsynced commit indexes, whose marks prove nothing of the last. */
+/**
+ * The records that must follow a damaged one. Some may be unsynced commit indexes, whose marks
+ * prove nothing.
+ */
 export const provenBehind = 4;

@@ -1,6 +1,7 @@
-// A user's state machine that keeps its state on a simulated disk of its own (`appliedIndex`): it begins each life with
-// what the disk has, writes after every batch or after every entry, syncs when it likes, and may let go of what it has
-// before it restores another state. Everything that the port allows it to do, it does in some run.
+// Runs a user's state machine with its state on a simulated disk of its own (`appliedIndex`). The
+// machine starts from the stored state, writes after every batch or every entry, syncs at random,
+// and may delete its state before it restores another. Some run exercises each behaviour that the
+// port allows.
 
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';
@@ -17,7 +18,7 @@ import {
   writeState,
 } from './machine-store.ts';
 
-/** Where in its work a machine is. */
+/** The operations of a machine in which a fault can strike. */
 export type MachineWork = 'apply' | 'restore' | 'snapshot' | 'appliedIndex';
 
 export interface MachineOnDisk {
@@ -37,7 +38,7 @@ interface Habits {
   readonly syncOneIn: number;
   /** Whether it syncs when it is asked for its index. */
   readonly syncsWhenAsked: boolean;
-  /** Whether it removes what it has before it reads another state. */
+  /** Whether the machine deletes its state before it reads the snapshot to restore. */
   readonly letsGo: boolean;
 }
 
@@ -45,9 +46,9 @@ export function machineOnDisk(options: {
   readonly inner: StateMachine;
   readonly store: MachineStore;
   readonly random: Random;
-  /** Nothing reaches the disk any more when the process is gone. */
+  /** Nothing reaches the disk after the process has died. */
   readonly isDead: () => boolean;
-  /** Called between two steps of its work: it may not come back, or throw. */
+  /** Called between two steps of the machine's work. It may throw or never resolve. */
   readonly pass: (work: MachineWork) => Promise<void>;
   /** A state has reached the disk. */
   readonly written: (state: StoredState) => void;
@@ -56,7 +57,7 @@ export function machineOnDisk(options: {
   const habits = drawHabits(random);
   let opening: Promise<void> | undefined;
 
-  /** What a power loss left, or a kill, is synced before it is reported. */
+  /** Syncs the state that a crash has left before its index is reported. */
   function open(): Promise<void> {
     opening ??= (async () => {
       syncStates(store);

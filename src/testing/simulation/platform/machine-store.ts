@@ -1,5 +1,6 @@
-// What a simulated state machine keeps on a disk of its own: states, each with the index of the last entry in it. It
-// outlives processes. What was synced stays; of what was written since, a power loss leaves the state of one entry.
+// The store of a simulated state machine: a series of states, each with the index of its last
+// entry. It outlives processes. The synced state stays, and a power loss leaves either that state
+// or any later one.
 
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';
@@ -7,9 +8,9 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { CrashKind } from './disk.ts';
 
 export interface StoredState {
-  /** The last entry applied to it; 0 for none. */
+  /** The last entry that was applied to this state; 0 for none. */
   readonly index: LogIndex;
-  /** What the user's machine gave in `snapshot`; undefined for the state that it begins with. */
+  /** The snapshot of the user's machine; undefined for its initial state. */
   readonly bytes: Uint8Array | undefined;
 }
 
@@ -17,27 +18,30 @@ export interface MachineStore {
   synced: StoredState;
   /** Written since, oldest first. */
   unsynced: StoredState[];
-  /** A process or its machine's power went while the present state was that of a machine that had let go of its own. */
+  /**
+   * The last crash came after the machine had deleted its state, and before it had restored
+   * another.
+   */
   isEmptied: boolean;
 }
 
-/** States that are written and not synced: with one more, the store syncs by itself, as databases do. */
+/** With so many unsynced states the store syncs by itself, as databases do. */
 const unsyncedMax = 32;
 
 const noState: StoredState = { index: 0, bytes: undefined };
-/** What a machine leaves that lets go of its state before it has another one. */
+/** The state of a machine that has deleted its data for a restore. It is compared by identity. */
 export const letGo: StoredState = { index: 0, bytes: undefined };
 
 export function newMachineStore(): MachineStore {
   return { synced: noState, unsynced: [], isEmptied: false };
 }
 
-/** What an image of the disk has of it. */
+/** Copies the store for an image of the disk. */
 export function copyMachineStore({ synced, unsynced, isEmptied }: MachineStore): MachineStore {
   return { synced, unsynced: [...unsynced], isEmptied };
 }
 
-/** What a process finds. */
+/** The newest state, synced or not. */
 export function presentState({ synced, unsynced }: MachineStore): StoredState {
   return unsynced.at(-1) ?? synced;
 }
@@ -52,13 +56,12 @@ export function syncStates(store: MachineStore): void {
   store.unsynced = [];
 }
 
-/** The process, or the machine, is gone. */
+/** Called when the process has died or the machine has lost power. */
 export function crashStates(store: MachineStore, random: Random, kind: CrashKind): void {
   const states = [store.synced, ...store.unsynced];
   if (kind === 'power') {
     store.synced = must(states[random.below(states.length)], 'there is what was synced');
     store.unsynced = [];
   }
-  // It had something, or was about to have it.
   store.isEmptied = presentState(store) === letGo;
 }

@@ -1,6 +1,7 @@
-// The network between simulated nodes: real frames through the real codec, over connections that are made, greeted and
-// lost as TCP's are, and links with faults of their own: loss, copies, frames that overtake others, delay, little
-// bandwidth, silence in one direction. What is on its way when its sender dies still arrives.
+// The network between simulated nodes. Real frames pass through the real codec, over connections
+// that are made and lost as with TCP. Each link has its own faults: loss, duplicates, reordering,
+// delay, low bandwidth, and silence in one direction. A frame in flight still arrives after its
+// sender has died.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -79,7 +80,7 @@ export interface NetworkOptions {
 interface Network extends NetworkOptions {
   readonly ports: Map<NodeId, Port>;
   readonly links: Map<string, NetworkLink>;
-  /** Of links for which nothing else was said. */
+  /** The quality of links that were not given one of their own. */
   quality: LinkQuality;
 }
 
@@ -227,7 +228,7 @@ function portAt({ ports }: Network, endpoint: Endpoint): Port | undefined {
   return [...ports.values()].find(({ context }) => context.listen === endpoint);
 }
 
-/** The question and its answer may each be lost, or arrive after the caller has given up. */
+/** The request and its answer may each be lost, or arrive after the caller has given up. */
 function ask(
   network: Network,
   port: Port,
@@ -328,7 +329,10 @@ function isRefused(port: Port, peer: Peer, target: Port): boolean {
   return true;
 }
 
-/** A link changed: connections over it are reset, or their ends find out after a while. */
+/**
+ * Breaks the connections over a disturbed link: at once if it is cut, and after the keep-alive if
+ * it is silent.
+ */
 function disturbConnections(network: Network, a: NodeId, b: NodeId, state: LinkState): void {
   if (state === 'up') return;
   for (const [from, to] of [
@@ -393,7 +397,7 @@ function dispatch(
   let dueMs = link.freeAtMs + quality.delayMs + random.unit() * quality.jitterMs;
   if (happens(random, quality.spikes)) dueMs += random.unit() * quality.spikeMs;
   if (happens(random, quality.overtaking)) {
-    // It takes a way of its own: later ones may arrive before it.
+    // This frame takes another route, so later frames may overtake it.
     dueMs += random.unit() * 20 * (quality.delayMs + quality.jitterMs);
     coverage.messageReordered += 1;
   } else {

@@ -1,7 +1,7 @@
-// The clock of one simulated process: the shared virtual time, seen by a process that can stand still (SIGSTOP, a blocked
-// event loop), that can die, whose oscillator is a little off and whose wall clock is wrong. Everything that happens in
-// a process happens through here; what falls due while it stands still happens when it continues, timers first, as in
-// Node.js.
+// The clock of one simulated process. The process sees the shared virtual time, but it can be
+// paused (SIGSTOP, a blocked event loop) or die, its oscillator is a little off, and its wall clock
+// is wrong. Every event of the process passes through this clock. Events that fall due during a
+// pause happen when it ends, timers first, as in Node.js.
 
 import type { Clock, Timer } from '../../../ports/clock.ts';
 
@@ -10,7 +10,7 @@ export interface ProcessClock extends Clock {
   input(callback: () => void): void;
   /** From now on nothing happens in this process. On a suspended machine, its monotonic clock stops too. */
   pause(how?: { readonly isSuspended: boolean }): void;
-  /** What fell due meanwhile happens now: late timers first, then input. */
+  /** Ends a pause, and runs the late timers and then the waiting input. */
   resume(): void;
   /** Nothing will ever happen in this process again. */
   kill(): void;
@@ -30,7 +30,7 @@ export interface ProcessClockOptions {
   readonly rate: number;
 }
 
-/** A running process, as its clock sees it. */
+/** Makes the clock of a running process. */
 export function processClock(options: ProcessClockOptions): ProcessClock {
   const { time, touched, rate } = options;
   const startMs = time.monotonicMs();

@@ -1,5 +1,5 @@
-// The disk of a simulated node whose log is the segment engine's: the real engine on simulated files. Its faults are
-// those of `disk.ts`, which is the disk of the RocksDB engine.
+// The disk of a simulated node that runs the real segment engine on simulated files. It has the
+// same faults as the disk of the RocksDB engine (`disk.ts`).
 
 import { must } from '../../../base/assert.ts';
 import type { Random } from '../../../base/random.ts';
@@ -75,7 +75,7 @@ function ownerOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOwne
     deadly.die();
     await new Promise<never>(() => {});
   };
-  // A file that grows is one of zeros that is laid out ahead: that takes as long as a sync.
+  // A file grows when zeros are preallocated, which takes as long as a sync.
   const pause = (step: FileStep, growthBytes: number): Promise<void> =>
     new Promise((resolve) => {
       if (step === 'read') clock.defer(resolve);
@@ -107,8 +107,8 @@ function ownerOf(clock: ProcessClock, disk: DiskBase, random: Random): FilesOwne
 }
 
 /**
- * Flips a bit of a record in the segment that is written, with batches behind it of which a later one says that it was
- * synced: it must be told apart from a torn end.
+ * Flips a bit of a record in the newest segment. A later batch proves that the record was synced,
+ * so recovery must not take the damage for a torn end.
  */
 function tryDamage(random: Random, files: SimulatedFiles): boolean {
   const newest = [...files.contents()]
@@ -133,7 +133,7 @@ function recordsOf(bytes: Uint8Array, segmentNumber: number): ReadRecord[] {
   for (let offset = 0; ; ) {
     const record = tryReadRecord(bytes, offset, segmentNumber);
     if (record === undefined) return records;
-    // The mark of an end in good order has no body.
+    // The mark of a clean close has no body.
     if (record.bodyBytes > 0) records.push(record);
     offset = record.endOffset;
   }

@@ -1,5 +1,5 @@
-// Files of one simulated disk, for the engines that keep files of their own. They outlive processes. What was synced
-// stays; of what was written and not synced a power loss leaves any sectors, and of the changes of names the first ones.
+// The files of one simulated disk. They outlive processes. Synced data stays. A power loss keeps
+// any of the unsynced sectors, and a prefix of the unsynced changes to the directory.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -14,35 +14,37 @@ export type UnsyncedFate = 'none' | 'lost' | 'kept' | 'torn';
 /** What a process does with its files. */
 export type FileStep = 'write' | 'sync' | 'read' | 'names';
 
-/** A process that has the files: it decides how long a step takes, whether it fails, and whether it is still there. */
+/** The process that uses the files. It decides how long a step takes and whether the step fails. */
 export interface FilesOwner {
   readonly isDead: boolean;
-  /** Before the step has its effect. Rejects when it fails; does not come back when the process dies in it. */
+  /**
+   * Called before the step takes effect. Rejects if the step fails, and never settles if the
+   * process dies.
+   */
   before(step: FileStep, byteLength: number): Promise<void>;
-  /** After it has had its effect. */
+  /** Called after the step has taken effect. */
   after(step: FileStep): Promise<void>;
 }
 
 export interface SimulatedFiles {
   attach(owner: FilesOwner): Files;
-  /** The machine lost its power. @returns what became of the bytes that were not synced */
+  /** Simulates a power loss. @returns what became of the unsynced bytes */
   losePower(): UnsyncedFate;
   wipe(): void;
-  /** Flips a bit. */
   flipBit(place: { readonly name: string; readonly offset: number; readonly bit: number }): void;
-  /** What a reader sees. */
+  /** The present content of every file, synced or not. */
   contents(): ReadonlyMap<string, Uint8Array>;
-  /** Copies of these files take the place of all that is there, synced. */
+  /** Replaces all files by synced copies of these. */
   restore(contents: ReadonlyMap<string, Uint8Array>): void;
 }
 
 interface SimulatedFile {
   content: Uint8Array;
-  /** As of the last sync. */
+  /** The content at the last sync. */
   synced: Uint8Array;
-  /** Written since. */
+  /** The writes since the last sync. */
   unsynced: { readonly position: number; readonly bytes: Uint8Array }[];
-  /** Writes that are synced. */
+  /** The number of synced writes. */
   syncedCount: number;
 }
 
@@ -53,18 +55,17 @@ const fates: readonly UnsyncedFate[] = ['lost', 'kept', 'torn', 'torn'];
 
 /**
  * Makes an empty disk.
- *
- * @param unsynced what a power loss does to what was not synced: what chance wants, or the worst that is allowed
+ * @param unsynced whether a power loss drops unsynced writes at random, or all of them
  */
 export function simulatedFiles(
   random: Random,
   unsynced: 'chance' | 'lost' = 'chance',
 ): SimulatedFiles {
   let names: Names = new Map();
-  /** As of the last sync of the directory, and every change since. */
+  /** The directory at its last sync, and after every change since. */
   let syncedNames: Names = new Map();
   let changes: Names[] = [];
-  /** Changes that are synced. */
+  /** The number of synced changes. */
   let syncedCount = 0;
   let holder: FilesOwner | undefined;
   const changed = (): void => {
@@ -110,11 +111,11 @@ export function simulatedFiles(
         await owner.after('names');
       },
       async syncNames() {
-        // What changes while the disk works is not covered.
+        // The sync does not cover changes that are made while it runs.
         const covered = new Map(names);
         const coveredCount = syncedCount + changes.length;
         await owner.before('sync', 0);
-        // One that began later may be done already, and covers more.
+        // A sync that began later may have finished already, and covered more.
         if (coveredCount > syncedCount) {
           syncedNames = covered;
           changes = changes.slice(coveredCount - syncedCount);
@@ -159,7 +160,7 @@ export function simulatedFiles(
   };
 }
 
-/** Takes an image of files that no process uses. @returns what puts it in their place */
+/** Takes an image of files that no process uses. @returns a function that restores the image */
 export function imageOf(files: SimulatedFiles): () => void {
   const contents = new Map([...files.contents()].map(([name, bytes]) => [name, bytes.slice()]));
   return () => files.restore(contents);
@@ -183,10 +184,10 @@ function openFile(file: SimulatedFile, owner: FilesOwner): StoredFile {
       await owner.after('write');
     },
     async sync() {
-      // What is written while the disk works is not covered.
+      // The sync does not cover writes that are made while it runs.
       const coveredCount = file.syncedCount + file.unsynced.length;
       await owner.before('sync', 0);
-      // One that began later may be done already, and covers more.
+      // A sync that began later may have finished already, and covered more.
       const newlyCount = Math.max(0, coveredCount - file.syncedCount);
       for (const { position, bytes } of file.unsynced.splice(0, newlyCount)) {
         file.synced = written(file.synced, position, bytes);
@@ -202,7 +203,7 @@ function openFile(file: SimulatedFile, owner: FilesOwner): StoredFile {
   };
 }
 
-/** Of the sectors that were written since the last sync none, all, or any are on the disk. */
+/** Keeps none, all, or a random choice of the sectors that were written since the last sync. */
 function loseUnsynced(file: SimulatedFile, random: Random, fate: UnsyncedFate): void {
   for (const { position, bytes } of file.unsynced) {
     for (let at = 0; at < bytes.byteLength; ) {
@@ -224,7 +225,10 @@ function written(content: Uint8Array, position: number, bytes: Uint8Array): Uint
   return target;
 }
 
-/** The content with zeros behind it: in its own memory while that has room, so that a file grows without being copied. */
+/**
+ * Extends the content with zeros. Spare room in the buffer lets a file grow without a copy at every
+ * write.
+ */
 function grown(content: Uint8Array, byteLength: number): Uint8Array {
   if (byteLength <= content.buffer.byteLength) return new Uint8Array(content.buffer, 0, byteLength);
   const buffer = new ArrayBuffer(2 * byteLength);

@@ -1,9 +1,10 @@
-// Disks that hang, or take their time for every byte: a trial delays the writes of a log store, whatever its engine.
+// Lets a trial delay the writes of a log store of any engine, to simulate a disk that hangs or is
+// slow.
 
 import type { Wal } from '../../../ports/wal.ts';
 import type { Life, World } from '../world.ts';
 
-/** The store, with the delays that a trial wants. */
+/** Wraps the store, if the run has trials. */
 export function delayedWal(world: World, { seat, clock }: Life, wal: Wal): Wal {
   if (!world.settings.hasTrials) return wal;
   return {

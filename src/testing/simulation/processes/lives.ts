@@ -1,5 +1,5 @@
-// The processes of a simulated cluster: how they start on a seat's disk, what they report, and how they end. A process
-// that failed is restarted as an operator would.
+// The processes of a simulated cluster: how they start on a seat's disk, what they report, and how
+// they end. A failed process is restarted, as an operator would do.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
@@ -65,7 +65,10 @@ export function beginLife(world: World, seat: Seat): void {
   });
 }
 
-/** For the newest process on a seat, if the profile has uneven clocks. */
+/**
+ * The clock rate and tick of a seat's newest process; undefined unless the profile has uneven
+ * clocks.
+ */
 function unevenClock({ settings }: World, { nodeId, livesCount }: Seat) {
   if (settings.profile.hasUnevenClocks !== true) return undefined;
   const random = streamOf(settings.seed, `clock ${nodeId} ${livesCount}`);
@@ -178,7 +181,7 @@ export function endLife(world: World, life: Life, kind: CrashKind): void {
   const fate = seat.disk.crash(kind);
   const random = streamOf(world.settings.seed, `stores ${nodeId} ${life.number}`);
   for (const store of seat.machineStores.values()) crashStates(store, random, kind);
-  // What was not synced may be there at the next start: then it counts.
+  // Unsynced batches count only if the next start finds them.
   seat.durable.unsynced = [];
   if (fate === 'lost' || fate === 'torn') world.coverage.unsyncedLost += 1;
   if (fate === 'kept' && kind === 'power') world.coverage.unsyncedKept += 1;
@@ -196,7 +199,7 @@ export function beginLater(world: World, seat: Seat, delayMs: number): void {
   world.time.setTimer(delayMs, () => beginLife(world, seat));
 }
 
-/** The seat's data is gone for good. */
+/** Gives a seat up for good: no process starts on it any more. */
 export function loseSeat(world: World, seat: Seat): void {
   if (seat.life !== undefined) endLife(world, seat.life, 'kill');
   seat.isLost = true;
@@ -220,9 +223,10 @@ function retireSeat(world: World, seat: Seat): void {
 /** Empties the disk of a seat without a process. */
 export function emptySeat(world: World, seat: Seat, random: Random): void {
   seat.disk.wipe();
-  // Its operator may have kept what machines have there. A node refuses that where the partitions change.
+  // The operator may keep the stores of state machines, except where partitions change: a node
+  // refuses that.
   if (random.below(2) === 0 || world.ranges !== undefined) seat.machineStores.clear();
-  // An older image has acknowledged nothing. What was there before it has.
+  // A node on an older image has acknowledged nothing, so the view of its former disk stays.
   if (seat.expected !== 'outdated') {
     seat.durableBefore = { replicaId: seat.replicaId, view: seat.durable };
   }
@@ -230,26 +234,29 @@ export function emptySeat(world: World, seat: Seat, random: Random): void {
   seat.expected = 'wiped';
 }
 
-/** Whether it says of a snapshot that rotted on this seat that it is damaged. */
+/** Whether the error reports a snapshot that the run has corrupted on this seat. */
 export function isRot({ disk }: Seat, error: unknown): boolean {
   if (!isKommanderError(error, 'WAL_CORRUPT')) return false;
   return disk.rotten().some((name) => name === error.details.snapshot);
 }
 
-/** The node cannot continue without that snapshot, so its operator gives it up. */
+/** Gives up a node that cannot continue without its corrupted snapshot. */
 export function noteRotten(world: World, seat: Seat): void {
   world.coverage.rotRestored += 1;
   loseSeat(world, seat);
 }
 
-/** A machine's store that failed once works again when its process is begun anew. */
+/** Restarts a process whose state machine's store has failed. The store works again afterwards. */
 export function afterMachineFailure(world: World, seat: Seat): void {
   world.coverage.machineFailed += 1;
   if (seat.life !== undefined) endLife(world, seat.life, 'kill');
   beginLater(world, seat, 100 + world.random.below(2_000));
 }
 
-/** A node that stopped writing is ended and begun again, as its operator would. */
+/**
+ * Restarts a node that has failed, as its operator would.
+ * @throws ViolationError the run gave it no reason to fail
+ */
 export function replaceFailed(world: World, life: Life): void {
   const { seat, host } = life;
   const failure = host?.node.failure;
@@ -331,7 +338,7 @@ function observed(world: World, life: Life, event: ObservedEvent): void {
   }
 }
 
-/** The sender of a snapshot, or a member that was to send it for the leader, finds it damaged. */
+/** Called when a node finds that a snapshot which it was to send is damaged. */
 function noteNotRead(world: World, life: Life, fields: ObservedEvent['fields']): void {
   const { partitionId, snapshot, error } = fields;
   if (!isKommanderError(error, 'SNAPSHOT_CORRUPT')) return;
@@ -371,7 +378,7 @@ function traced(world: World, life: Life, partitionId: PartitionId, event: Trace
       break;
     case 'transferAborted': {
       const raft = raftOf(life, partitionId);
-      // It also ends when it succeeds, or when leadership is lost otherwise.
+      // The event also reports a transfer that has succeeded, or that ended with the leadership.
       if (raft !== undefined && raft.transferElapsed >= raft.config.electionTicks) {
         coverage.transferAborted += 1;
       }

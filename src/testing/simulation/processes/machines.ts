@@ -1,5 +1,5 @@
-// What the partitions of a simulated node have: a machine in memory, one with a store on the seat, or no machine at all.
-// And what becomes of it: a process may die, or a store fail, in the middle of a machine's work.
+// Gives each partition of a simulated node a state machine in memory, one with a store on the seat,
+// or none at all. In the middle of a machine's work, its process may die or its store may fail.
 
 import { must } from '../../../base/assert.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
@@ -102,7 +102,7 @@ function fateOf(
   },
 ): MachineFate {
   const { partitionId, work, isOnDisk } = at;
-  // What is in memory cannot be read wrongly.
+  // Only a machine with a store can fail; any machine can die.
   const trouble = world.machineTroubles.find(
     (planned) => planned.work === work && (planned.fate === 'dies' || isOnDisk),
   );
@@ -117,7 +117,7 @@ function fateOf(
   return fate;
 }
 
-/** Counts where a machine's store and the log of its node stand to each other at a start. */
+/** Counts at a start whether a machine's store is ahead of its node's log or behind it. */
 function noteOpened(world: World, life: Life, partitionId: PartitionId, index: LogIndex): void {
   const { seat } = life;
   const { coverage, safety } = world;
@@ -133,7 +133,7 @@ function noteOpened(world: World, life: Life, partitionId: PartitionId, index: L
   store.isEmptied = false;
 }
 
-/** Hears what a node without machines tells of its logs. */
+/** The listeners that check the entries of a node without state machines. */
 export function logListeners(world: World, life: Life): NodeListeners {
   const { seat, logs } = life;
   const told = ({ entry }: { readonly entry: CommittedEntry }): void => {
@@ -144,7 +144,7 @@ export function logListeners(world: World, life: Life): NodeListeners {
       log.told(entry, world.nextMoment++);
       world.play?.told(entry);
     } catch (error) {
-      // The node takes it for a listener's own failure.
+      // The node would treat a thrown violation as a failure of the listener.
       if (!(error instanceof ViolationError)) throw error;
       world.violation ??= error;
     }
@@ -161,7 +161,10 @@ export function logListeners(world: World, life: Life): NodeListeners {
   };
 }
 
-/** Members that a configuration does not have: should they come back, the log may begin behind what they know. */
+/**
+ * Notes the nodes that a configuration lacks. If one of them returns, the log may have been
+ * compacted past its entries.
+ */
 export function noteMembers(world: World, partitionId: PartitionId, confState: ConfState): void {
   const members = new Set(membersOf(confState));
   for (const { nodeId, replicaId } of world.seats.values()) {
@@ -169,7 +172,10 @@ export function noteMembers(world: World, partitionId: PartitionId, confState: C
   }
 }
 
-/** A log without a machine begins anew, behind a checkpoint: what is between is lost to its listeners. */
+/**
+ * Called when a log without a state machine skips to a checkpoint. Its listeners miss the entries
+ * in between.
+ */
 export function noteJump(
   world: World,
   life: Life,
@@ -193,7 +199,9 @@ export function noteJump(
   );
 }
 
-/** Counts what becomes of a log without a machine. */
+/**
+ * Counts the compactions of a log without a state machine, and those that a slow member held back.
+ */
 export function noteLogOnly({ coverage }: World, life: Life, partition: Partition): void {
   const log = life.logs.get(partition.id);
   if (log === undefined) return;

@@ -1,5 +1,6 @@
-// The operator of a simulated cluster: a node that is refused because its disk was emptied is readmitted after a while,
-// or given up. Whoever is asked may crash, stand still or be cut off meanwhile; the operator asks again until it is done.
+// The operator of a cluster with fixed nodes. When a node is refused because its disk was emptied,
+// the operator readmits it after a while or gives it up. The node that is asked may crash, pause or
+// be cut off, so the operator asks until the readmission is done.
 
 import { must } from '../../../base/assert.ts';
 import { isFormerOf } from '../../../cluster/roster.ts';
@@ -18,12 +19,12 @@ import {
 } from '../world.ts';
 import { loseSeat } from './lives.ts';
 
-/** Milliseconds between two looks at what became of a readmission. */
+/** Milliseconds between two checks of a readmission. */
 const lookMs = 100;
 /** Of so many emptied nodes one is given up. */
 const givenUpOneIn = 4;
 
-/** A node says that its disk was emptied. */
+/** Called when a node reports that the cluster has refused it. */
 export function noteRefused(world: World, { seat, number }: Life): void {
   if (seat.expected === 'readmission') return;
   if (seat.expected !== 'wiped') {
@@ -34,7 +35,7 @@ export function noteRefused(world: World, { seat, number }: Life): void {
   }
   world.coverage.wipedRefused += 1;
   const random = streamOf(world.settings.seed, `operator ${seat.nodeId} ${number}`);
-  // A merge may wait for any member.
+  // Where partitions change no node is given up, because a merge may wait for any member.
   if (random.below(givenUpOneIn) === 0 && world.ranges === undefined) {
     loseSeat(world, seat);
     return;
@@ -56,7 +57,7 @@ export function noteRefused(world: World, { seat, number }: Life): void {
   world.time.setTimer(random.below(oneOf(random, [10, 1_000, 5_000])), look);
 }
 
-/** The node runs, and no current voter of a partition knows any of its former numbers. */
+/** Whether the node runs, and no member of any partition lists one of its former replica ids. */
 function isReadmitted(world: World, seat: Seat): boolean {
   if (seat.life?.host?.node.state !== 'running') return false;
   return [0, ...partitionIds(world)].every((partitionId) => {

@@ -1,6 +1,6 @@
-// What the state machines of one partition are given, over all replicas and lives: one sequence of entries, the same for
-// everybody, none twice and none left out (state machine safety, Figure 3). A hash chain over it travels in snapshots,
-// so that a state that came in one is compared too.
+// Checks that the state machines of one partition, over all replicas and lives, get the same
+// sequence of entries, with none twice and none left out (state machine safety, Figure 3).
+// Snapshots carry a hash chain over the sequence, so restored states are checked too.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
@@ -11,7 +11,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { ViolationError } from './violation.ts';
 
-/** A place in the sequence: the last entry that was given, and the hash of all up to it. */
+/** A position in the sequence: the last applied entry, and the hash of all entries up to it. */
 export interface AppliedPlace {
   readonly index: LogIndex;
   readonly chain: number;
@@ -24,13 +24,13 @@ export const resultRule =
 
 interface AppliedEntry extends Pick<CommittedEntry, 'term' | 'timestamp' | 'type'> {
   readonly chain: number;
-  /** The entry that was given before it. */
+  /** The index of the previous entry in the sequence. */
   readonly after: LogIndex;
-  /** Type and data, for writes whose data comes once. */
+  /** Type and data, which identify a unique write. */
   readonly content: string;
-  /** When it was first given to a state machine, in the order of the clients' calls. */
+  /** When a state machine first got the entry, on the scale of `World.nextMoment`. */
   readonly moment: number;
-  /** What that state machine returned for it, once it has. */
+  /** What that state machine returned, once `isAnswered` is true. */
   result: unknown;
   isAnswered: boolean;
 }
@@ -38,11 +38,11 @@ interface AppliedEntry extends Pick<CommittedEntry, 'term' | 'timestamp' | 'type
 export interface AppliedOrder {
   readonly partitionId: PartitionId;
   readonly entries: Map<LogIndex, AppliedEntry>;
-  /** The entry that comes after the key. */
+  /** For each index, the index of the next entry in the sequence. */
   readonly next: Map<LogIndex, LogIndex>;
-  /** Checksums of the states that machines gave, or wrote to their disks, by the last entry in them. */
+  /** Checksums of the states that machines gave or stored, by the index of their last entry. */
   readonly states: Map<LogIndex, number>;
-  /** The same for the sessions and tickets beside them. */
+  /** Checksums of the sessions and tickets, by the same index. */
   readonly ledgers: Map<LogIndex, number>;
 }
 
@@ -100,7 +100,7 @@ export function noteApplied(
   return { index, chain };
 }
 
-/** The entries that were given, with fresh data. */
+/** The applied entries, each with a fresh copy of its data. */
 export function entriesOf({ partitionId, entries }: AppliedOrder): CommittedEntry[] {
   return [...entries].map(([index, { term, timestamp, type, content }]) => {
     const data = new Uint8Array(Buffer.from(content.slice(type.length + 1), 'latin1'));
@@ -108,7 +108,7 @@ export function entriesOf({ partitionId, entries }: AppliedOrder): CommittedEntr
   });
 }
 
-/** Where the sequence ends, or how far it goes up to an index. */
+/** The last position of the sequence at or below `throughIndex`. */
 export function lastPlace(
   order: AppliedOrder,
   throughIndex: LogIndex = Number.POSITIVE_INFINITY,
@@ -120,7 +120,7 @@ export function lastPlace(
   return place;
 }
 
-/** A replica has this state behind the entry at `index`. */
+/** Compares a replica's state after the entry at `index` with the states of the other replicas. */
 export function noteState(order: AppliedOrder, index: LogIndex, state: Uint8Array): void {
   const checksum = crc32(state);
   const known = order.states.get(index);
@@ -133,7 +133,7 @@ export function noteState(order: AppliedOrder, index: LogIndex, state: Uint8Arra
   );
 }
 
-/** What a state machine returned for entries: the first answer is kept. */
+/** Keeps the first result of each entry, and compares later results with it. */
 export function noteResults(
   order: AppliedOrder,
   entries: readonly CommittedEntry[],
@@ -165,7 +165,7 @@ function checkSameResult(
   );
 }
 
-/** A replica takes over a state that was taken at `place`. */
+/** Checks the position of a snapshot that a replica restores. */
 export function noteRestored(order: AppliedOrder, place: AppliedPlace): void {
   if (place.index === 0) return;
   const known = order.entries.get(place.index);

@@ -1,5 +1,5 @@
-// What a node's disk must hold: every batch whose sync was acknowledged, as the port's rules say what
-// it does. The rules about durability are checked against this view, never against what a process believes.
+// Tracks what a node's disk must hold: the effect of every batch whose sync was acknowledged. The
+// rules of durability are checked against this view, never against what a process believes.
 
 import type { PartitionId, StoredPartition, Wal, WalBatch } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
@@ -15,13 +15,13 @@ export function newDurableView(): DurableView {
   return { partitions: new Map(), unsynced: [] };
 }
 
-/** The same store, watched: `view` follows what is durable. */
+/** Wraps a store, so that `view` follows its durable content. */
 export function watchedWal(wal: Wal, view: DurableView): Wal {
   return {
     ...wal,
     async open(events) {
       const contents = await wal.open(events);
-      // Recovery has found what survived; nothing more was acknowledged.
+      // After a recovery, the store holds exactly what it reports.
       view.unsynced = [];
       for (const stored of contents.partitions) {
         view.partitions.set(stored.partitionId, withoutData(stored));
@@ -45,14 +45,14 @@ export function watchedWal(wal: Wal, view: DurableView): Wal {
   };
 }
 
-/** The term of the durable entry at `index`; undefined when there is none, or when it is settled below the log. */
+/** The term of the durable entry at `index`; undefined if the entry is missing or compacted. */
 export function durableTerm(stored: StoredPartition, index: LogIndex): Term | undefined {
   if (index > stored.lastIndex || index < stored.compactedIndex) return undefined;
   if (index === stored.compactedIndex) return stored.compactedTerm;
   return stored.termRuns.findLast((run) => run.firstIndex <= index)?.term;
 }
 
-/** Whether the disk has the entry, or a state that has it in it. */
+/** Whether the disk has the entry, or a base that covers it. */
 export function holdsDurably(
   stored: StoredPartition | undefined,
   position: { readonly index: LogIndex; readonly term: Term },

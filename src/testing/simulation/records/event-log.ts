@@ -1,5 +1,6 @@
-// What happened in a simulated run, in order. The last events are always at hand for a report; a recorded run keeps all
-// of them, as lines of NDJSON that are the same, byte for byte, whenever the same seed and options are run again.
+// The events of a simulated run, in order. The last events are always kept for a report. A recorded
+// run writes all events as lines of NDJSON, which are the same byte for byte for the same seed and
+// options.
 
 import { createHash } from 'node:crypto';
 
@@ -14,14 +15,16 @@ export interface SimulationEvent {
 }
 
 export interface EventLog {
-  /** Whether single messages are worth reporting: only in recorded runs. */
+  /** Only a recorded run logs single messages. */
   readonly isRecording: boolean;
   note(
     name: string,
     where?: { readonly nodeId?: string; readonly partitionId?: number },
     fields?: Readonly<Record<string, unknown>>,
   ): void;
-  /** The last events, oldest first; those of one partition and of no partition when one is given. */
+  /**
+   * The last events, oldest first. With `partitionId`, the events of other partitions are left out.
+   */
   last(count: number, partitionId?: number): readonly SimulationEvent[];
   /** Hash over all lines of a recorded run: equal for equal runs. */
   digest(): string;

@@ -14,7 +14,10 @@ import type { DurableView } from './durable-view.ts';
 /** How a node is started: with `members`, with `bootstrapExpect`, or with `join` and this role. */
 export type Entrance = 'listed' | 'founder' | MemberRole;
 
-/** A change that the operator repeats until it has succeeded. It concerns the members whose wishes name it. */
+/**
+ * A change that the operator repeats until it succeeds. It concerns the members whose wishes refer
+ * to it.
+ */
 export interface Order {
   readonly kind: 'setRole' | 'remove' | 'leave' | 'replace' | 'setList';
   /** When the next call is made; infinite while one is under way. */
@@ -27,20 +30,23 @@ export interface Wish {
   role: WantedRole;
   /** Undefined once a call has succeeded. */
   order: Order | undefined;
-  /** An unfinished call wanted something else, and may come last. The wish is then repeated when all is quiet. */
+  /**
+   * An unfinished call asked for another role, and may take effect last. The wish is then repeated
+   * after the faults.
+   */
   isContested: boolean;
   /** Some call has asked for its removal. */
   mayBeRemoved: boolean;
 }
 
-/** A call that is under way: the role that it wants for a node, if any. */
+/** A call that is under way. Returns the role that the call wants for a node, if any. */
 export type OpenCall = (nodeId: NodeId) => WantedRole | undefined;
 
 /** The newest configuration that any replica of a partition has applied. */
 export interface Configuration {
   readonly index: LogIndex;
   readonly confState: ConfState;
-  /** The last one that was not joint. */
+  /** The last configuration that was not joint. */
   readonly plain: ConfState;
   /** The index of the change that made each replica a member. */
   readonly addedAt: ReadonlyMap<ReplicaId, LogIndex>;
@@ -54,7 +60,10 @@ export interface Fleet {
   readonly firstNodes: readonly NodeId[];
   /** The option `bootstrapExpect` of founders. */
   readonly expectedCount: number;
-  /** `anchor`: nodes are given only the address of the first node, which therefore stays as it is. */
+  /**
+   * With `anchor`, discovery reports only the address of the first node, so that node must not
+   * change.
+   */
   readonly discovery: 'names' | 'addresses' | 'anchor';
   readonly entrances: Map<NodeId, Entrance>;
   /** One for each member of `roster`. */
@@ -63,7 +72,7 @@ export interface Fleet {
   /** When the last call ended. */
   calledAtMs: number;
   recordHash: string | undefined;
-  /** The newest one that any node has had; undefined until the cluster is formed. */
+  /** The newest roster that any node has had; undefined until the cluster is formed. */
   roster: Roster | undefined;
   /** By version. */
   readonly rosters: Map<number, Roster>;
@@ -72,7 +81,7 @@ export interface Fleet {
   /** The disk that each replica took part with, also if it was emptied since. */
   readonly disks: Map<ReplicaId, DurableView>;
   readonly configurations: Map<PartitionId, Configuration>;
-  /** The last time at which a call could ask that a node have no vote. */
+  /** For each node, the last time at which a call may have asked to take its vote away. */
   readonly unwantedAtMs: Map<NodeId, number>;
   /** The fewest voters that the target of each merge has had since it began, by the version of the merge. */
   readonly targetCounts: Map<number, number>;
@@ -105,7 +114,10 @@ export function newFleet({ seed, nodeIds, hasTrials }: SimulationSettings): Flee
   };
 }
 
-/** Whether all others depend on this node's address: it is never moved, removed or emptied. */
+/**
+ * Whether all other nodes depend on this node's address. Such a node is never moved, removed or
+ * emptied.
+ */
 export function isAnchor({ discovery, firstNodes }: Fleet, nodeId: NodeId): boolean {
   return discovery === 'anchor' && nodeId === firstNodes[0];
 }

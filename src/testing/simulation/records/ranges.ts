@@ -10,22 +10,22 @@ import { oneOf, type SimulationSettings, streamOf } from '../plan/options.ts';
 /** How many writes each hash has had. */
 export type Counts = Map<number, number>;
 
-/** A state machine that counts the writes of each hash (`tally.ts`). */
+/** A state machine that counts the writes of each hash (`checks/tally.ts`). */
 export interface Tally extends StateMachine {
   readonly counts: Counts;
-  /** The user's. */
+  /** The user's state machine. */
   readonly inner: StateMachine;
   copyRange(range: KeyRange, source: Tally, sourceIndex?: number): Promise<void>;
 }
 
 export interface Ranges {
-  /** The newest one that any node has had. */
+  /** The newest map that any node has had. */
   map: PartitionMap;
   /** By version. */
   readonly maps: Map<number, PartitionMap>;
-  /** All that have begun, by version, ascending. */
+  /** All splits and merges that have begun, by ascending version. */
   readonly changes: Map<number, RangeChange>;
-  /** The fewest voters that are asked for. Disks are emptied only with three. */
+  /** The fewest voters that the operator asks for. Disks are emptied only if this is three. */
   readonly votersMin: number;
   /** Whether placements are asked for, so that the balancer works. */
   readonly isPlaced: boolean;
@@ -33,13 +33,16 @@ export interface Ranges {
   balancedAtMs: number;
   /** The hash by which each write was routed, by its content. */
   readonly hashes: Map<string, number>;
-  /** Of the partitions that own keys, together. */
+  /** The counts of all partitions that own keys, together. */
   readonly counts: Counts;
-  /** Of each partition that was created without keys. */
+  /** The counts of each partition that was created without keys. */
   readonly keylessCounts: Map<PartitionId, Counts>;
-  /** Which write of its hash an entry is, by partition and index. */
+  /** For each entry, by partition and index: its number among the writes of its hash. */
   readonly ordinals: Map<string, number>;
-  /** Only the positions in these two lists travel as queries and answers. */
+  /**
+   * Functions and their results cannot be sent, so queries and answers are positions in these two
+   * lists.
+   */
   readonly queries: ((machine: StateMachine) => unknown)[];
   readonly answers: unknown[];
   /** Calls of the operator that are under way. */

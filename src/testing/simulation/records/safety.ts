@@ -1,6 +1,7 @@
-// The rules that hold over a whole simulated cluster, whatever happens to it (Figure 3 of the paper, and what callers
-// are promised): election safety, leader append-only, log matching, leader completeness, commit monotonicity, one vote
-// per term, nothing acknowledged or committed before it is durable. Checked after every step, on what changed in it.
+// The safety rules of a whole simulated cluster (Figure 3 of the paper, and the promises to
+// callers): election safety, leader append-only, log matching, leader completeness, commit
+// monotonicity, one vote per term, and nothing acknowledged or committed before it is durable.
+// After every step they are checked on whatever that step has changed.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
@@ -51,13 +52,19 @@ export interface ReplicaWatch {
   commitIndex: LogIndex;
   appliedIndex: LogIndex;
   confIndex: LogIndex;
-  /** How much of what it inherited, when it was elected last, a quorum has; at first what it knew to be committed. */
+  /**
+   * How far a quorum has the entries that this leader inherited. It begins at the commit index of
+   * its election.
+   */
   inheritedIndex: LogIndex;
-  /** It leads without a committed entry of its term: what changes next may be nothing but what the others have stored. */
+  /**
+   * The replica leads without a committed entry of its term. It is then checked even if only its
+   * peers' progress changes.
+   */
   isInheriting: boolean;
-  /** Its ticks as a leader when it was looked at last. */
+  /** The leader's tick count at the last check. */
   leaderTicks: number;
-  /** Terms of the entries of its log that were compared with the others'. */
+  /** The terms of the entries that were already compared with other logs. */
   readonly verified: Map<LogIndex, Term>;
 }
 
@@ -121,7 +128,7 @@ export function newReplicaWatch(nodeId: NodeId, life: number, raft: RaftState): 
   };
 }
 
-/** Checks what changed in a replica since the last call. @returns whether anything did */
+/** Checks what has changed in a replica since the last call. @returns whether anything has */
 export function checkReplica(
   safety: Safety,
   partitionId: PartitionId,
@@ -174,7 +181,7 @@ export function checkReplica(
   return true;
 }
 
-/** What is on disk was promised: a process knows it, after a restart too. */
+/** Checks that a replica knows the term and the vote on its disk, also after a restart. */
 function checkBelief({ safety, record, watch, raft }: Replica): void {
   const disk = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
   if (disk === undefined || disk.term < raft.currentTerm) return;
@@ -187,7 +194,7 @@ function checkBelief({ safety, record, watch, raft }: Replica): void {
   );
 }
 
-/** Log matching: the same index and term mean the same entry, behind the same entry. */
+/** Log matching: entries with the same index and term are equal, and so are their predecessors. */
 function checkLog({ safety, record, watch, raft }: Replica): void {
   const { log } = raft;
   if (log.lastIndex < watch.lastIndex || watch.verified.get(log.lastIndex) !== undefined) {
@@ -196,7 +203,7 @@ function checkLog({ safety, record, watch, raft }: Replica): void {
   for (let index = log.lastIndex; index > log.compactedIndex; index--) {
     const term = must(termAt(log, index), 'every entry of the log has a term');
     const previousTerm = must(termAt(log, index - 1), 'the entry before has a term');
-    // Both were compared, one behind the other: so was everything before them.
+    // This entry and its predecessor were compared before, and so were all earlier entries.
     if (watch.verified.get(index) === term && watch.verified.get(index - 1) === previousTerm) break;
     watch.verified.set(index, term);
     const entry = log.tail[index - log.tailFirstIndex];
@@ -226,7 +233,7 @@ function checkEntry(
   }
   const known = terms.get(term);
   if (known === undefined) {
-    // What is not in memory any more cannot be compared by content; its first owner had it in memory.
+    // Only an entry in memory has a checksum. The replica that created the entry had it in memory.
     if (crc !== undefined) terms.set(term, { previousTerm, crc });
     return;
   }
@@ -267,7 +274,10 @@ function checkLeader(replica: Replica): void {
   }
 }
 
-/** With a vote that a crash could take back, it might lead the same term again with another log. */
+/**
+ * If a crash could undo a leader's own vote, the replica might lead the same term again with
+ * another log.
+ */
 function checkOwnVote({ safety, record, watch, raft }: Replica): void {
   const { currentTerm: term, id } = raft;
   const hardState = safety.durable(watch.nodeId).partitions.get(record.partitionId)?.hardState;
@@ -323,7 +333,8 @@ function checkCommit({ record, watch, raft }: Replica): void {
 }
 
 /**
- * What a leader commits is on the disks of a quorum: to be called at the very moment, for the members may change next.
+ * Checks that a committed entry is on the disks of a quorum. Call it at the commit itself, before
+ * the members can change.
  */
 export function checkDurableQuorum(
   safety: Safety,
@@ -351,7 +362,7 @@ export function checkDurableQuorum(
   );
 }
 
-/** Durable before acknowledged: looks at every promise that leaves a node. */
+/** Checks that every vote and acknowledgement in a frame is durable before it leaves its node. */
 export function checkSent(
   safety: Safety,
   from: NodeId,
@@ -372,7 +383,7 @@ export function checkSent(
   }
 }
 
-/** It has forgotten promises, so it makes none. */
+/** A node on an older image has forgotten its promises, so it must make no new ones. */
 function checkOutdated(from: NodeId, partitionId: PartitionId, message: PeerMessage): void {
   const isPromise =
     message.type === 'appendEntriesResponse' ||
@@ -404,10 +415,10 @@ function checkAcknowledgement(
     const what = `${from} answers in term ${message.term}; its disk knows term ${durableTermNumber}`;
     throw new ViolationError(rule, what, partitionId);
   }
-  // Of a later term already: what the leader of then gets is too old to count.
+  // The replica is already in a later term, so the acknowledgement is too old to count.
   if (stored === undefined || durableTermNumber > message.term) return;
   const { index } = message;
-  // While the term is the same nothing that was acknowledged in it is replaced: the log still has it.
+  // Within one term no acknowledged entry is replaced, so the log still has it.
   const isPresent = raft?.currentTerm === message.term;
   const term = isPresent ? termAt(raft.log, index) : durableTerm(stored, index);
   const isThere = index <= Math.max(stored.lastIndex, stored.base.index);
@@ -422,7 +433,7 @@ function checkVote(
 ): void {
   const { from, partitionId, message } = sent;
   const { votes } = partitionRecord(safety, partitionId);
-  // A readmitted node is another replica than the one whose votes its disk forgot.
+  // A readmitted node has a new replica id, so the votes of its former disk do not bind it.
   const key = `${message.from} ${message.term}`;
   const known = votes.get(key);
   if (known !== undefined && known !== message.to) {

@@ -1,6 +1,6 @@
-// A leader may hold up its partition without breaking a rule of safety: it waits for an answer that was lost, or leads a
-// group that it has left. The next election ends that, and in a run with faults there soon is one. So it is looked for
-// after every tick.
+// A leader may hold up its partition without breaking a safety rule: it waits for a lost answer, or
+// leads a group that it has left. The next election hides that, and a run with faults has many
+// elections. So this check runs after every tick.
 
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isVoter } from '../../../raft/membership.ts';

@@ -14,7 +14,7 @@ export interface Trial {
   readonly delays: Map<NodeId, (batch: WalBatch) => number>;
   /** Resolves at the cure. */
   readonly cured: Promise<void>;
-  /** What the cure has to undo. */
+  /** Functions that undo the fault at the cure. */
   readonly remedies: (() => void)[];
   /** Ends the trial and its fault. Idempotent. */
   cure(): void;
@@ -29,7 +29,10 @@ export interface SicknessView {
   readonly isOn: boolean;
   /** Makes the node sick. */
   strike(): void;
-  /** Whether, since then, this node has run as a member, and every partition has had a quorum of healthy nodes. */
+  /**
+   * Whether, since `sinceMs`, this node has run as a member and every partition has had a healthy
+   * quorum.
+   */
   isSoundSince(nodeId: NodeId, sinceMs: number): boolean;
 }
 

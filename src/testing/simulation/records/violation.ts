@@ -1,5 +1,5 @@
-// A rule that a simulated run broke: which one, where, and what was expected. Thrown by the check that finds it; the run
-// ends there and reports it.
+// The error for a rule that a simulated run has broken. The check that finds the violation throws
+// it, and the run ends there with a report.
 
 import { inspect } from 'node:util';
 
@@ -18,7 +18,7 @@ export class ViolationError extends Error {
   }
 }
 
-/** Calls code of the simulation's user. What it throws is an error in that code, not in the cluster. */
+/** Calls code of the simulation's user, and reports what that code throws as the user's mistake. */
 export function callUsers<Value>(what: string, call: () => Value): Value {
   try {
     return call();
@@ -33,7 +33,7 @@ export function callUsers<Value>(what: string, call: () => Value): Value {
   }
 }
 
-/** What was thrown, as the broken rule that it is. */
+/** Turns any thrown value into a violation. */
 export function asViolation(error: unknown): ViolationError {
   if (error instanceof ViolationError) return error;
   const what = error instanceof Error ? (error.stack ?? error.message) : String(error);

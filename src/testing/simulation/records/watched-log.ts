@@ -1,6 +1,6 @@
-// A partition without a state machine inside a simulated node: what listeners are told of its entries is compared with
-// what those of other nodes were told. A restart begins behind the last checkpoint, and a snapshot of the leader leaves
-// out what is before it; between these nothing is left out, and nothing comes twice.
+// Watches a partition without a state machine: the entries that its listeners get are compared with
+// those on other nodes. A restart continues after the last checkpoint, and a leader's snapshot
+// skips the entries before it. Otherwise no entry may be left out or come twice.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -13,14 +13,17 @@ import {
 } from './applied-order.ts';
 
 export interface WatchedLog {
-  /** The process begins to tell of what is behind the base of its log. */
+  /** Called when a new process begins to deliver the entries after the base of its log. */
   begin(baseIndex: LogIndex): void;
   /** @throws ViolationError */
   told(entry: CommittedEntry, moment: number): void;
-  /** The log begins anew, behind a snapshot of the leader: entries before it may still come, and then those behind it. */
+  /**
+   * Called when a leader's snapshot replaces the log. Earlier entries may still be delivered before
+   * those after it.
+   */
   jump(index: LogIndex): void;
   readonly place: AppliedPlace;
-  /** Where it began when it was looked at last, and whether a member that is behind kept it from beginning later. */
+  /** The start of the log at the last check, and whether a slow member held its compaction back. */
   compactedIndex: LogIndex | undefined;
   isHeld: boolean;
 }

@@ -1,6 +1,7 @@
-// A user's state machine inside a simulated replica: every entry that it is given is compared with what other replicas
-// were given, its own invariant is checked after every batch, it may take its time, and its snapshots carry their place
-// and a checksum. It is in memory, or has a disk of its own (`machine-on-disk.ts`).
+// Wraps a user's state machine in a simulated replica. The wrapper compares every entry with those
+// of other replicas, checks the user's invariant after every batch, adds delays, and puts the
+// applied position and a checksum into snapshots. The state is in memory or on a disk of its own
+// (`platform/machine-on-disk.ts`).
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../../base/assert.ts';
@@ -33,13 +34,13 @@ import type { Tally } from './ranges.ts';
 import { callUsers, ViolationError } from './violation.ts';
 
 export interface WatchedMachine {
-  /** What the node gets. */
+  /** The wrapper that the node gets. */
   readonly machine: StateMachine;
-  /** The user's. */
+  /** The user's state machine. */
   readonly inner: StateMachine;
-  /** Around the user's, in a run whose partitions change. */
+  /** Wraps the user's machine in a run whose partitions change. */
   readonly tally: Tally | undefined;
-  /** How far it was given entries. */
+  /** The last entry that the machine was given. */
   readonly place: AppliedPlace;
 }
 
@@ -51,7 +52,7 @@ export type MachineFate = 'goesOn' | 'dies' | 'fails';
 
 export interface WatchOptions {
   readonly inner: StateMachine;
-  /** Around the user's, in a run whose partitions change. */
+  /** Wraps the user's machine in a run whose partitions change. */
   readonly tally: Tally | undefined;
   readonly order: AppliedOrder;
   readonly clock: ProcessClock;
@@ -59,34 +60,37 @@ export interface WatchOptions {
   readonly delayMs: () => number;
   readonly stallEnd: () => Promise<void> | undefined;
   readonly giving: Giving;
-  /** Finds the tally of another machine of this process. Undefined: it copies no ranges. */
+  /**
+   * Finds the tally of another machine of this process. If this is undefined, the machine has no
+   * `copyRange`.
+   */
   readonly tallyOf: ((machine: StateMachine) => Tally | undefined) | undefined;
-  /** Where it keeps its state; undefined for a machine in memory. */
+  /** The machine's own store; undefined for a machine in memory. */
   readonly store: MachineStore | undefined;
-  /** How a machine with a store works is drawn from it. */
+  /** Draws the habits of a machine with a store. */
   readonly random: Random;
   /** What becomes of the machine between two steps of its work. */
   readonly fate: (work: MachineWork) => MachineFate;
-  /** A machine with a store has said for the first time how far it is. */
+  /** Called when a machine with a store first reports its index. */
   readonly opened: (index: LogIndex) => void;
-  /** It gives its state behind this entry. */
+  /** Called when the machine takes a snapshot after this entry. */
   readonly gives: (index: LogIndex) => void;
-  /** A model has changed the state on purpose. */
+  /** Whether a model has changed the state on purpose. */
   readonly isAltered: () => boolean;
-  /** It gives its digest now. */
+  /** Called when the machine computes its digest. */
   readonly digests: () => void;
-  /** Bytes that snapshots are larger than they need be, so that they travel in several pieces. */
+  /** Bytes by which snapshots are padded, so that they travel in several pieces. */
   readonly snapshotPadding: () => number;
-  /** What does not hold of the machine, or undefined. */
+  /** Returns what is wrong with the machine's state, or undefined. */
   readonly invariant: ((inner: StateMachine) => string | undefined) | undefined;
   readonly entriesRestored: (count: number) => void;
   /** The next moment in the order of the clients' calls. */
   readonly nextMoment: () => number;
 }
 
-/** Bytes of a piece of a snapshot that is given in pieces: a small state has several too. */
+/** The size of a piece of a snapshot that is given in pieces. */
 const pieceBytes = 100_000;
-/** Behind a snapshot. */
+/** The checksum follows the snapshot. */
 const checksumBytes = 4;
 
 export function watchedMachine(options: WatchOptions): WatchedMachine {
@@ -109,7 +113,10 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
           },
         });
 
-  /** Splits and merges change a state without an entry, so there the tally compares. */
+  /**
+   * Splits and merges change a state without an entry, so in such runs the tally compares the
+   * states instead.
+   */
   function compareState(index: LogIndex, state: Uint8Array): void {
     if (tally === undefined && !options.isAltered()) noteState(order, index, state);
   }
@@ -166,7 +173,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
 
   async function appliedIndex(): Promise<LogIndex> {
     const index = await must(onDisk, 'a machine in memory is not asked').appliedIndex();
-    // A partition that is added while its node runs is not asked at first.
+    // A partition that is added to a running node may get entries before it is first asked.
     if (!isOpened && place === appliedNothing) {
       isOpened = true;
       place = lastPlace(order, index);
@@ -183,7 +190,10 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     return give({ index, chain }, state);
   }
 
-  /** It looks at the state only after a while, so entries that are applied meanwhile raise an alarm. */
+  /**
+   * The state is read only after a delay, so an entry that is wrongly applied meanwhile raises an
+   * alarm.
+   */
   async function stateDigest(): Promise<SnapshotBytes | undefined> {
     const delayMs = options.delayMs();
     if (delayMs > 0) await pause(delayMs);
@@ -241,7 +251,10 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     checkInvariant();
   }
 
-  /** In two steps, between which the keys are missing. */
+  /**
+   * Deletes the range and restores it in two steps, so that a fault can strike while its keys are
+   * missing.
+   */
   async function restoreRange(
     range: KeyRange,
     data: SnapshotData | undefined,
@@ -270,7 +283,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   }
 
   return {
-    // The node must refuse a machine that lacks one of the two.
+    // The wrapper lacks `snapshot` or `restore` if the user's machine does, so that the node can
+    // refuse it.
     machine: {
       ...passedOn(options.inner),
       apply,
@@ -291,7 +305,10 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
   };
 }
 
-/** What needs no watching: the codec of results, what only describes the state, and the symbols by which the node knows a typed machine. */
+/**
+ * The members that the wrapper passes on unchanged: the codec of results, the methods that only
+ * describe the state, and the symbols of a typed machine.
+ */
 function passedOn(machine: StateMachine): Partial<StateMachine> {
   const keys = ['resultCodec', ...Object.getOwnPropertySymbols(machine)];
   return {

@@ -25,7 +25,7 @@ export async function heal(world: World, clients: Clients): Promise<void> {
   world.isOver = true;
   world.log.note('heal');
   world.trial?.cure();
-  // Faults that end later find links as they should be.
+  // Faults that end later restore this quality.
   world.baseQuality = healthyLink;
   world.machineTroubles = [];
   world.network.heal(healthyLink);
@@ -65,7 +65,10 @@ export async function waitFor(
   }
 }
 
-/** The balancer finishes, and says so. Then it is paused: the last checks need members that stay. */
+/**
+ * Checks that the balancer finishes and reports so. It is then paused, because the last checks need
+ * stable members.
+ */
 async function checkBalancer(world: World): Promise<void> {
   const calls = [
     (node: KommanderNode) => node.setBalance({ paused: false }),
@@ -89,7 +92,10 @@ function sampledIds(world: World): PartitionId[] {
   return ids.length <= 64 ? ids : [...ids.slice(0, 4), ...ids.slice(-8)];
 }
 
-/** Every member of every partition serves: a checkpoint is a write that every state machine understands. */
+/**
+ * Checks that every member serves writes and reads. The write is a checkpoint, which works with
+ * every state machine.
+ */
 async function checkService(world: World): Promise<void> {
   for (const partitionId of [0, ...sampledIds(world)]) {
     for (const life of membersOfPartition(world, partitionId)) {
@@ -127,7 +133,7 @@ async function checkCompared(world: World): Promise<void> {
   }
 }
 
-/** What every member has stored is read, as a restart would. */
+/** Reads every member's stored log, as a restart would. */
 async function checkLogs(world: World): Promise<void> {
   for (const partitionId of sampledIds(world)) {
     for (const life of membersOfPartition(world, partitionId)) {
@@ -146,7 +152,10 @@ async function checkLogs(world: World): Promise<void> {
   }
 }
 
-/** Calls until it succeeds. @returns why it did not within its time */
+/**
+ * Repeats the call until it succeeds.
+ * @returns the last problem, if it has not succeeded in time
+ */
 async function tried(
   world: World,
   life: Life,
@@ -159,7 +168,7 @@ async function tried(
     const outcome = await outcomeOf(world, { life, endMs }, () => call(node));
     if (outcome === undefined) break;
     if (outcome.status === 'fulfilled') return undefined;
-    // A snapshot may have taken the place of the entry on a replica that was behind: then it is not known.
+    // Even now a write may fail, if a snapshot replaces its entry on a replica that was behind.
     problem = outcome.reason instanceof Error ? outcome.reason.message : inspect(outcome.reason);
     await run(world, 100);
   }

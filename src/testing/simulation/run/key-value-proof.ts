@@ -1,6 +1,7 @@
-// The run that the library proves itself with: the key-value machine under a profile's faults. How many nodes, partitions,
-// keys and clients there are, where the machines have their state, and what the clients like to do, is drawn from the seed as well: the states in which rules
-// break need now few keys and many readers, now long logs, now large entries that travel one by one.
+// The library's own simulation: the key-value machine under a profile's faults. The seed also draws
+// the numbers of nodes, partitions, keys and clients, where the machines keep their state, and the
+// mix of operations. Some bugs need few keys and many readers, others long logs, and others large
+// entries that travel one by one.
 
 import { keyRoutings } from '../../../cluster/hash-ranges.ts';
 import {
@@ -18,7 +19,7 @@ import type { ProfileName } from '../plan/profiles.ts';
 
 export type KeyValueSimulation = SimulationOptions<KeyValueInput, KeyValueOutput, KeyValueMachine>;
 
-/** Everything that makes a run of `profile` beside its seed; `over` replaces what it names. */
+/** The options of a run of `profile` with this seed. `over` replaces single options. */
 export function keyValueProof(
   seed: number,
   profile: ProfileName,
@@ -44,7 +45,7 @@ export function keyValueProof(
     readPercent: isHeavy ? 10 : oneOf(random, [10, 35, 60]),
     largePercent: isHeavy || isApart ? 95 : oneOf(random, [2, 2, 30]),
   });
-  // From a stream of its own: what else a seed draws stays as it was.
+  // A separate stream leaves all other draws of a seed unchanged.
   const drawn = oneOf(streamOf(seed, 'machines'), [
     'inMemory',
     'inMemory',
@@ -87,7 +88,7 @@ function everythingProof(seed: number): KeyValueSimulation {
     settings: {
       ...proof.settings,
       tickMs: 40,
-      // What a follower lacks must be more than what the leader sends it at once.
+      // A follower must lack more entries than the leader sends at once.
       appendBytesMax: oneOf(random, [1_024, 4_096]),
       inflightBytesMax: 4_096,
       // At the end, every node follows the feeds of all partitions at once.
@@ -109,7 +110,8 @@ function rangesProof(seed: number, profile: ProfileName): KeyValueSimulation {
     stateMachine: keyValueMachine,
     machines: oneOf(random, ['inMemory', 'onDisk', 'mixed'] as const),
     workload: keyValueWorkload({
-      // Only prefixes here. With few of them, some partitions get no writes.
+      // Here this is only the number of key prefixes. With few prefixes, some partitions get no
+      // writes.
       partitions: oneOf(random, [3, 16]),
       // The keys of a batch must have one hash.
       keys: keyRouting === 'prefix' ? 3 : 1,

@@ -1,5 +1,5 @@
-// What a violation looks like to people: the rule, what was found, where the replicas stand, the last events of the
-// partition, and the command that repeats it.
+// The report of a violation: the rule, what was found, the state of the replicas, and the last
+// events of the partition.
 
 import { partitionSummary } from '../checks/outcome.ts';
 import { eventText } from '../records/event-log.ts';

@@ -1,12 +1,13 @@
-// Makes a failing run smaller: fewer faults, fewer operations, less time, as long as the same rule is broken. Faults have
-// streams of randomness of their own, so that leaving some out leaves the others what they were.
+// Shrinks a failing run to fewer faults, fewer operations and less time, as long as it breaks the
+// same rule. Each fault has its own random stream, so leaving some faults out does not change the
+// others.
 
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import { type AnySimulationOptions, type SimulationOptions, settingsOf } from '../plan/options.ts';
 import { lastPart, planFaults } from '../plan/schedule.ts';
 import { type SimulationResult, simulate } from './simulate.ts';
 
-/** What is left of a run. */
+/** The smallest run found that still breaks the rule. */
 export interface SmallerRun {
   readonly onlyFaults: readonly number[];
   readonly operationsMax?: number;
@@ -23,8 +24,8 @@ const runsMax = 300;
 /**
  * Tries smaller and smaller runs.
  *
- * @param optionsWith makes the options of the run, anew for every try, with what is given replaced
- * @param tell hears of progress
+ * @param optionsWith makes fresh options for every attempt, with the given ones replaced
+ * @param tell gets a line for each smaller run that still fails
  * @throws Error the run does not fail
  */
 export async function shrink<Input, Output, Machine extends StateMachine>(
@@ -72,7 +73,8 @@ type Try = (smaller: Smaller) => Promise<boolean>;
 /** Nothing that comes after the violation can have caused it, unless it was found at the end. */
 async function shrinkTime(first: SimulationResult, best: () => Smaller, fails: Try): Promise<void> {
   const foundMs = Math.ceil(first.virtualMs);
-  // The plan ends before the run does: faults up to here must still be in it.
+  // The plan of faults ends before the run does, and must still include all faults before the
+  // violation.
   const durationMs = Math.ceil((foundMs + 1) / lastPart);
   if (durationMs < best().durationMs) await fails({ ...best(), durationMs });
   for (let halfMs = Math.ceil(best().durationMs / 2); halfMs > 500; ) {

@@ -1,6 +1,7 @@
-// One simulated run from its seed to its verdict: real nodes (host, core, state machines, RocksDB engine, wire codec) of
-// one cluster under one virtual clock, with faults planned from the seed and clients that do what the workload draws.
-// After every step the safety rules are checked; at the end everything heals, and liveness and the history are.
+// One simulated run from its seed to its verdict. Real nodes, with their log engines and wire
+// codec, run under one virtual clock, while planned faults strike and clients do what the workload
+// draws. The safety rules are checked after every step. At the end all faults heal, and liveness
+// and the history are checked.
 
 import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -68,15 +69,21 @@ export interface SimulationResult {
   /** Virtual milliseconds from the beginning to the end of the recovery. */
   readonly virtualMs: number;
   readonly operationCount: number;
-  /** Faults of the plan, by number. */
+  /** The number of planned faults. */
   readonly faultCount: number;
   /** The rule that was broken, if one was, and a report for people. */
   readonly violation: ViolationError | undefined;
   readonly report: string | undefined;
-  /** What the replicas of the partition concerned did last, for `kommander replay`; empty without a violation. */
+  /**
+   * The last inputs of the replicas of the partition concerned, for `kommander replay`; empty
+   * without a violation.
+   */
   readonly evidence: readonly CrashReport[];
   readonly coverage: Coverage;
-  /** Whether the comparison with the model came to an end in its time; undefined without a model or after a violation. */
+  /**
+   * Whether the check of linearizability reached a verdict in time; undefined without a model or
+   * after a violation.
+   */
   readonly isHistoryChecked: boolean | undefined;
   /** Hash of all events of a recorded run. */
   readonly digest: string | undefined;
@@ -95,7 +102,8 @@ export interface Played {
 export async function simulate<Input, Output, Machine extends StateMachine>(
   options: SimulationOptions<Input, Output, Machine>,
 ): Promise<SimulationResult> {
-  // What the workload draws goes to the machines and the model of the same call: no code in between uses it.
+  // The cast is safe, because the simulator only passes the user's values on to the user's own
+  // machines and model.
   return simulateAny(options as unknown as AnySimulationOptions);
 }
 
@@ -149,7 +157,10 @@ function evidenceFor(world: World, { partitionId }: ViolationError): CrashReport
   });
 }
 
-/** Options that no node takes are the caller's mistake, and no fault of the cluster. @throws INVALID_OPTION */
+/**
+ * Reports invalid node options as the caller's mistake, before they can look like a violation.
+ * @throws INVALID_OPTION
+ */
 function checkNodeSettings({ nodeSettings, partitions }: SimulationSettings): void {
   const transport = memoryNetwork().transport();
   const discovery = staticDiscovery({ a: '10.0.0.1:8101' });
@@ -179,7 +190,7 @@ function checkMachines(
   );
 }
 
-/** Clients work and faults happen. */
+/** Runs the part of the simulation in which clients work and faults strike. */
 async function trouble(
   world: World,
   clients: Clients,
@@ -251,7 +262,7 @@ function newWorld(
       if (fleet !== undefined) return [fleet.disks.get(replicaId) ?? []].flat();
       const seat = seats.get(nodeIdOf(replicaId) ?? '');
       if (seat === undefined) return [];
-      // An older image in the place of the disk supports no commit.
+      // An older image that has replaced the disk does not count towards a commit.
       const isPresent = seat.replicaId === replicaId && seat.expected !== 'outdated';
       const present = isPresent ? [seat.durable] : [];
       const before = seat.durableBefore?.replicaId === replicaId ? [seat.durableBefore.view] : [];
@@ -275,7 +286,7 @@ function newWorld(
         checkMaySend(seatOf(world, from));
         checkSent(safety, from, frame, (id) => raftOf(seats.get(from)?.life, id));
       } catch (error) {
-        // The node that sends must not take it for its own failure.
+        // If the violation were thrown, the sending node would treat it as its own failure.
         world.violation ??= asViolation(error);
       }
     },

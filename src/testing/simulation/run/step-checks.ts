@@ -1,5 +1,5 @@
-// What is checked after every step of a simulated run: the replicas of the processes in which something happened, and
-// whether a process or a replica has failed that should not.
+// The checks after every step of a simulated run. They cover the replicas of every process in which
+// something happened, and find processes and replicas that have failed without a reason.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { hasLeft } from '../../../node/control/roster/adoption.ts';
@@ -97,7 +97,7 @@ function isInheriting({ role, log, currentTerm }: RaftState): boolean {
   return role === Role.leader && termAt(log, log.commitIndex) !== currentTerm;
 }
 
-/** Only a snapshot of the leader takes entries that are held: the replica was too far behind to have use for them. */
+/** Only a leader's snapshot may remove held entries, on a replica that was too far behind. */
 function checkHolds({ seat, restoredIndexes }: Life, { id, raft, retention }: Partition): void {
   const { compactedIndex } = raft.log;
   if (compactedIndex === restoredIndexes.get(id)) return;
@@ -137,7 +137,7 @@ function noteStopped(world: World, life: Life, partitionId: number, stopped: Err
   );
 }
 
-/** Counts the states that a leader may be in and that matter. */
+/** Counts a leader's notable states, and announces its moments to the faults that wait for them. */
 function noteLeaderStates(
   world: World,
   life: Life,

@@ -1,5 +1,6 @@
-// A follower is cut off until the leader has compacted what it lacks, and comes back among steady writes. Its disk is half as
-// fast again as the writes, and the state is so large that a checkpoint falls due while it works off the log.
+// A follower is cut off until the leader has compacted the entries that it lacks, and comes back
+// among steady writes. Its disk is 1.5 times as fast as the writes arrive, and the state is so
+// large that a checkpoint falls due while the follower catches up.
 
 import type { PartitionId, WalBatch } from '../../../../ports/wal.ts';
 import { entryBytesOf } from '../../../../raft/log.ts';
@@ -46,7 +47,7 @@ export async function catchUp(world: World, scene: Scene): Promise<void> {
   await fallBehindAndReturn(world, scene, { leader, partitionId });
 }
 
-/** The partitions with keys in which this process follows another. */
+/** The partitions with keys in which this process is a follower. */
 function followedIds(world: World, { host }: Life): PartitionId[] {
   return (world.ranges?.map.ranges ?? [])
     .map(({ partitionId }) => partitionId)

@@ -10,18 +10,18 @@ import { pause } from '../../clients/clients.ts';
 import type { Trial } from '../../records/trial.ts';
 import { type Life, openLives, partitionIds, type World } from '../../world.ts';
 
-/** What the course of a trial is given. */
+/** What the course of a trial works with. */
 export interface Scene {
   readonly trial: Trial;
   readonly random: Random;
-  /** A process without which every partition has a quorum. */
+  /** The process that gets the fault. Every partition has a quorum without it. */
   readonly life: Life;
 }
 
 /** After a power failure, peers need this long to give up their connections to the former process and make new ones. */
 const reconnectionMs = 3_500;
 
-/** Processes that their peers can reach, and that run as members that nobody has asked to go. */
+/** The running members that their peers can reach, and whose removal nobody has asked for. */
 export function steadyLives(world: World): Life[] {
   const nowMs = world.time.monotonicMs();
   return openLives(world).filter(({ host, seat }) => {
@@ -32,7 +32,10 @@ export function steadyLives(world: World): Life[] {
   });
 }
 
-/** Whether every partition has a quorum of steady processes without this node, by the word of each of its members. */
+/**
+ * Whether every partition has a quorum of steady processes without this node, in the configuration
+ * of each member.
+ */
 export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
   const healthy = steadyLives(world).filter(({ seat }) => seat.nodeId !== nodeId);
   const ids = new Set(healthy.map(({ seat }) => seat.replicaId));
@@ -50,7 +53,10 @@ export function hasQuorumsWithout(world: World, nodeId: NodeId): boolean {
   });
 }
 
-/** Looks four times per election timeout. @returns whether it came to hold within that many, and before the trial's end */
+/**
+ * Checks `holds` four times per election timeout.
+ * @returns whether it became true within `elections` and before the end of the trial
+ */
 export async function waitUntil(
   world: World,
   { trial, elections }: { readonly trial: Trial; readonly elections: number },

@@ -1,5 +1,6 @@
-// A node that hears its leaders, but cannot store or apply. The model judges what callers get meanwhile
-// (`models/progress/sick-node.ts`); here it is told for how long the others have been healthy.
+// A node that hears its leaders, but cannot store or apply entries. The model judges what callers
+// get meanwhile (`models/progress/sick-node.ts`). This file tells the model for how long the other
+// nodes have been healthy.
 
 import type { NodeId } from '../../../../ports/transport.ts';
 import { pause } from '../../clients/clients.ts';
@@ -11,7 +12,10 @@ import { hasQuorumsWithout, type Scene, steadyLives, waitUntil } from './health.
 const sicknesses = ['diskStayedFull', 'diskHung', 'diskStayedSlow', 'machinesStalled'] as const;
 type Sickness = (typeof sicknesses)[number];
 
-/** Election timeouts for which a node is sick in a run without a model, and at most with one. */
+/**
+ * Election timeouts for which a node is sick: exactly the first without a model, and at most the
+ * second with one.
+ */
 const sickElections = 20;
 const sickElectionsMax = 200;
 
@@ -21,7 +25,8 @@ export async function sickNode(world: World, scene: Scene): Promise<void> {
   const sickness = oneOf(random, sicknesses);
   const soundSinceMs = new Map<NodeId, number>();
   let isSick = false;
-  // Earlier faults still end by themselves, and partitions are added, so the sickness is renewed at every look.
+  // The end of an earlier fault may cure the node, and new partitions start healthy, so the
+  // sickness is renewed at every check.
   void waitUntil(world, { trial, elections: sickElectionsMax }, () => {
     if (isSick) afflict(world, scene, sickness);
     noteSound(world, nodeId, soundSinceMs);

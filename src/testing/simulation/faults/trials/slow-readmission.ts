@@ -1,5 +1,6 @@
-// A member loses its disk, and the new one is so slow that the member stays a learner for a while. Partitions are merged, split
-// and placed just then. `fleet/voter-count.ts` judges their voters, and the end of the run that all changes finish.
+// A member loses its disk, and its new disk is so slow that it stays a learner for a while.
+// Partitions are merged, split and placed during that time. `checks/voter-count.ts` judges their
+// voters, and the end of the run checks that all changes finish.
 
 import type { Random } from '../../../../base/random.ts';
 import { isFormerOf } from '../../../../cluster/roster.ts';
@@ -17,7 +18,7 @@ export async function slowReadmission(world: World, { trial, random }: Scene): P
   fleetChanges.loseDisk(world, random);
   const seat = [...world.seats.values()].find(({ expected }) => expected === 'readmission');
   if (seat === undefined) return;
-  // Each partition takes its own time, so some are finished before others.
+  // Each write has its own delay, so some partitions finish the readmission before others.
   trial.delays.set(seat.nodeId, ({ writes }) =>
     writes.some(({ partitionId }) => partitionId > 0) ? random.below(3 * settings.electionMs) : 0,
   );

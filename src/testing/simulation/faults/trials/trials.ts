@@ -17,7 +17,10 @@ type Course = (world: World, scene: Scene) => Promise<void>;
 
 const ofRanges = ['splitRange', 'mergeRanges', 'createOrRemove', 'place'] as const;
 const ofPartitions = [...ofRanges, 'transfer', 'checkpoint'] as const;
-/** These often take the healthy quorum away for a while, and with it the verdict. So half of the trials go without them. */
+/**
+ * Changes of the nodes often take the healthy quorum away for a while, and then nothing can be
+ * judged. So half of the trials have none.
+ */
 const ofNodes = [...ofPartitions, 'join', 'setRole', 'remove', 'replace'] as const;
 
 /** Election timeouts in which the cluster must settle. */

@@ -26,7 +26,10 @@ export async function checkLogTime(
   if (Number.isFinite(run.clocksRightSinceMs)) run.count('timely');
 }
 
-/** The same at the end of a run, in which a clock may have been wrong until just now. */
+/**
+ * Checks the time of the log at the end of a run, after waiting out a clock that was wrong until
+ * then.
+ */
 export async function checkLastLogTime(
   run: ProgressRun,
   processes: readonly ModelProcess[],

@@ -1,5 +1,6 @@
-// The rules of progress while one node is sick and every partition has a healthy quorum. Healthy nodes serve their callers. The
-// sick node answers its own, keeps no feed or watch silent, and takes no lock or job that it cannot hand over.
+// The rules of progress while one node is sick and every partition has a healthy quorum. Healthy
+// nodes serve their callers. The sick node answers its own callers, leaves no feed or watch silent,
+// and takes no lock or job that it cannot hand over.
 
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { openRecipes, type Recipes } from '../../../../recipes/recipes.ts';
@@ -18,13 +19,13 @@ interface Ward {
   readonly partitionId: PartitionId;
   readonly sick: Party;
   readonly healthy: Party;
-  /** Of the map, the queue and the lock of this trial. */
+  /** The name of the map, the queue and the lock of this trial. */
   readonly name: string;
   /** Aborted when the rules have been judged. */
   readonly signal: AbortSignal;
 }
 
-/** @param partitionId runs the recipes, for nobody else */
+/** @param partitionId runs the recipes of this trial, and nothing else */
 export async function examineSickNode(
   run: ProgressRun,
   { trial, partitionId }: { readonly trial: SicknessView; readonly partitionId: PartitionId },
@@ -61,7 +62,7 @@ interface Follower {
   hasSpoken: boolean;
 }
 
-/** Pushes an item, and begins a feed and a watch. @returns undefined if the cluster is not ready for that */
+/** Pushes an item, and begins a feed and a watch. @returns undefined if the push fails */
 async function prepare(ward: Ward): Promise<Follower[] | undefined> {
   const { run, healthy, name } = ward;
   const limits = { timeoutMs: boundMs(run) };
@@ -127,7 +128,7 @@ async function checkNotTaken(ward: Ward): Promise<void> {
   const { run, trial, sick, healthy, name, signal, partitionId } = ward;
   const struckMs = run.nowMs();
   await pass(ward, boundMs(run) / 2);
-  // No lease expires within the trial, so one that was taken in vain shows.
+  // No lease expires within the trial, so a lease that was taken in vain stays visible.
   const lease = { leaseMs: 60_000 };
   const got = new Set<string>();
   const take = async (what: string, work: () => Promise<unknown>): Promise<void> => {
@@ -177,7 +178,8 @@ async function checkServed(ward: Ward, process: ModelProcess): Promise<void> {
         throw error;
       });
     const calledMs = run.nowMs();
-    // A call that fails is followed up beyond the other rules, until it is served or too late.
+    // A failing call is repeated until it is served or too late, even after the other rules were
+    // judged.
     while ((await inside<unknown>(process, attempt)) === undefined) {
       if (!trial.isSoundSince(nodeId, calledMs)) break;
       const isInTime = run.nowMs() - calledMs < boundMs(run);

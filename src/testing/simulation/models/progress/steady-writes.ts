@@ -1,4 +1,4 @@
-// The writes among which a follower must catch up. `trials/catch-up.ts` has the rule.
+// The writes among which a follower must catch up. `faults/trials/catch-up.ts` has the rule.
 
 import type { CatchUpView } from '../../records/trial.ts';
 import type { ModelProcess } from '../support/model.ts';

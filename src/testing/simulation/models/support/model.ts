@@ -1,5 +1,6 @@
-// What a model is: one file in `models/` that exports `model`, uses the public API of simulated nodes under faults, and
-// checks the promises of one feature. The simulator's own rules are checked beside it. `model-play.ts` runs it.
+// The interface of a model: a file in `models/` that exports `model`, uses the public API of
+// simulated nodes under faults, and checks the promises of one feature. The simulator's own rules
+// are checked beside the model's. `play.ts` runs a model.
 
 import type { KommanderError } from '../../../../base/errors.ts';
 import type { Random } from '../../../../base/random.ts';
@@ -18,15 +19,20 @@ export interface Model<
   Machine extends StateMachine = StateMachine,
   Counter extends string = string,
 > {
-  /** The profiles that it is made for. The first one is the default. */
+  /** The profiles that the model is made for. The first one is the default. */
   readonly profiles: readonly [ProfileName, ...ProfileName[]];
-  /** What each counter counts. A few short runs of the first profile must reach the first one. */
+  /** Describes each counter. A few short runs of the first profile must raise the first counter. */
   readonly counters: Readonly<Record<Counter, string>>;
-  /** Some seeds then have no state machines, and `applied` gets what listeners are told. */
+  /**
+   * If true, some seeds have no state machines, and `applied` gets the entries that listeners are
+   * told.
+   */
   readonly worksWithoutMachines?: boolean;
   /** Replaces what the seed has drawn for the cluster. */
   cluster?(random: Random): ModelCluster;
-  /** Called once per run, before any node starts. What the model remembers lives in this call. */
+  /**
+   * Called once per run, before any node starts. The model keeps its state in this call's closure.
+   */
   begin(run: ModelRun<Counter>): ModelParts<Machine>;
 }
 
@@ -35,11 +41,14 @@ interface ModelCluster
   readonly settings?: Partial<NodeOptions>;
 }
 
-/** Whatever one of these throws is a violation, unless its process is dead. */
+/** Any error that one of these functions throws is a violation, unless its process is dead. */
 export interface ModelParts<Machine extends StateMachine> {
-  /** Without it, the key-value machine and its clients run, and the model must not write. */
+  /** If this is absent, the key-value machine and its clients run, and the model must not write. */
   stateMachine?(partitionId: PartitionId, nodeId: NodeId): Machine;
-  /** Whether the model has changed this state behind the log's back. Then it may differ, and raise an alarm. */
+  /**
+   * Whether the model has changed this state without an entry. Such a state may differ and raise an
+   * alarm.
+   */
   isAltered?(machine: Machine): boolean;
   /** Further options for every process of this node. */
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
@@ -47,15 +56,19 @@ export interface ModelParts<Machine extends StateMachine> {
   keyOf?(entry: CommittedEntry): string;
   /** The first partitions, whose machines stay in memory and are never split or merged. They need no `keyOf`. */
   readonly fixedIds?: readonly PartitionId[];
-  /** Brings the fault of a trial about, and judges progress meanwhile. It must return soon after the trial has ended. */
+  /**
+   * Starts the fault of a trial, and judges progress meanwhile. It must return soon after the trial
+   * has ended.
+   */
   examine?(trial: TrialView, processes: readonly ModelProcess<Machine>[]): Promise<void>;
   /** Called once per entry, in log order, when the first state machine has applied it. */
   applied?(entry: CommittedEntry, result: unknown): void;
   /** One operation of a client outside the nodes. It is repeated, with pauses, until the faults end. */
   client?(client: ModelClient<Machine>): Promise<void>;
   /**
-   * Runs once in every process, when its node is open: a pause holds it, and a crash ends it. It must stop writing when the
-   * faults end, and return at the latest after `finish`.
+   * Runs once in every process, when its node is open. A pause of the process holds the actor, and
+   * a crash ends it. The actor must stop writing when the faults end, and return at the latest
+   * after `finish`.
    */
   actor?(process: ModelProcess<Machine>): Promise<void>;
   /** The last check, when the healed cluster is at rest. Time passes meanwhile, and it may call the nodes. */
@@ -73,11 +86,13 @@ export interface ModelRun<Counter extends string = string> {
   wallMs(): number;
   /** Since when no wall clock has been hours off; infinite while one is. */
   readonly clocksRightSinceMs: number;
-  /** How often nodes have moved their time. */
+  /** How often nodes have corrected their time. */
   readonly timeCorrectionCount: number;
   /** The key with this number, for the model's writes. */
   key(number: number): string;
-  /** Waits in true time. For clients and `finish`; an actor waits by its process. */
+  /**
+   * Waits in true time. This is for clients and `finish`; an actor uses the `sleep` of its process.
+   */
   sleep(ms: number): Promise<void>;
   count(counter: Counter): void;
   /** Unless `holds`, the run ends after this step with a violation of `rule`. It does not throw. */
@@ -93,7 +108,7 @@ export interface ModelProcess<Machine extends StateMachine = StateMachine> {
   readonly random: Random;
   /** Resolves when the process is dead. */
   readonly end: Promise<void>;
-  /** Resolves when the faults have ended, if the process lives then. */
+  /** Resolves when the faults have ended, if the process is alive then. */
   readonly over: Promise<void>;
   /** Waits by the clock of the process: longer in a pause, for ever after a crash. */
   sleep(ms: number): Promise<void>;
@@ -105,7 +120,7 @@ export interface ModelClient<Machine extends StateMachine = StateMachine> {
   /** No two operations with one id run at the same time. */
   readonly id: number;
   readonly random: Random;
-  /** What a fault wants of this client, if one has sent it. */
+  /** What the client is to do, if a fault has started it. */
   readonly rush: Pick<Rush, 'partitionId' | 'isReading'> | undefined;
   /**
    * Runs `work` in some process, often the same one. INVALID_ARGUMENT and errors without a code are violations.

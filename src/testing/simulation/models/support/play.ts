@@ -1,5 +1,5 @@
-// Runs a model (`model.ts`) in a simulated cluster: makes its state machines, starts its clients and actors, and turns what
-// they throw into violations.
+// Runs a model (`model.ts`) in a simulated cluster: makes its state machines, starts its clients
+// and actors, and turns their errors into violations.
 
 import { must } from '../../../../base/assert.ts';
 import { isKommanderError } from '../../../../base/errors.ts';
@@ -130,7 +130,10 @@ function playOf(stage: Stage): Play {
   };
 }
 
-/** The machine itself is changed, not wrapped: a model may rely on its identity. */
+/**
+ * Replaces `apply` in the machine itself, without a wrapper, because a model may rely on the
+ * machine's identity.
+ */
 function observed(stage: Stage, machine: StateMachine): StateMachine {
   const apply = machine.apply.bind(machine);
   function tell(entries: readonly CommittedEntry[], results: readonly unknown[] | void) {

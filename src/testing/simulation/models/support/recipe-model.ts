@@ -9,7 +9,10 @@ export interface Worker extends ModelProcess {
 }
 
 interface RecipeParts {
-  /** Each is repeated in every process, with pauses, until the faults end and the recipes are closed. */
+  /**
+   * Each step is repeated in every process, with pauses, until the faults end and the recipes are
+   * closed.
+   */
   readonly steps: readonly ((worker: Worker) => Promise<unknown>)[];
   /** The last check, with recipes that are opened anew. */
   finish(workers: readonly [Worker, ...Worker[]]): Promise<void>;
@@ -17,7 +20,9 @@ interface RecipeParts {
 
 /** Short enough to expire in many faults. */
 export const leaseMs = 400;
-/** The wall clock of the recipes jumps forward and back so often. */
+/**
+ * Milliseconds between two jumps of the recipes' wall clock, which goes forward and back in turn.
+ */
 const jumpGapMs = 1_300;
 /** For calls of the last check, which the healed cluster must answer. */
 export const patience = { timeoutMs: 30_000 } as const;
@@ -56,7 +61,8 @@ export function recipeModel<Counter extends string>(
 }
 
 function workerOf(process: ModelProcess): Worker {
-  // The jumps of the profiles are too rare to show that no wall clock makes a lease expire. A holder may give its own up.
+  // The clock jumps of the profiles are too rare to prove that no wall clock makes a lease expire.
+  // A holder may still give up its own lease.
   const phaseMs = process.random.below(2 * jumpGapMs);
   const isAhead = (): boolean =>
     (process.clock.monotonicMs() + phaseMs) % (2 * jumpGapMs) >= jumpGapMs;

@@ -1,5 +1,5 @@
-// What the models of sessions and tickets share: writes with unique commands, a record of the effects that each has had, and
-// the comparison of an answer with that record.
+// What the models that write share: writes with unique commands, a record of each write's effects,
+// and the comparison of an answer with that record.
 
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { must } from '../../../../base/assert.ts';
@@ -17,13 +17,13 @@ export interface Write {
   readonly id: number;
   readonly key: string;
   readonly commandCount: number;
-  /** Its calls, without those that were told that they had no effect. */
+  /** The number of calls for this write, except those that were told that they had no effect. */
   callCount: number;
   readonly effects: Effect[];
 }
 
 interface Effect {
-  /** The true time at which it began. */
+  /** The true time at which its first command was applied. */
   readonly atMs: number;
   readonly entries: CommittedEntry[];
   readonly results: unknown[];
@@ -56,7 +56,10 @@ export function newWrite(
   return write;
 }
 
-/** The parts of a model that record effects. @param onEffect called with the first command of each */
+/**
+ * The parts of a model that record effects.
+ * @param onEffect called with the first command of each effect
+ */
 export function recording(
   run: Run,
   writes: readonly Write[],
@@ -81,7 +84,7 @@ export function recording(
   };
 }
 
-/** No two effects have the same result. */
+/** A key-value machine that returns a different result for every effect. */
 function newMachine(hasCodec: boolean): KeyValueMachine {
   const machine = keyValueMachine();
   const resultCodec = {
@@ -184,13 +187,13 @@ export function checkCommit(run: Run, write: Write, commit: RoutedCommit): void 
   );
 }
 
-/** For the end of a run. */
+/** Checks at the end of a run that every effect has all commands of its write. */
 export function checkWhole(run: Run, write: Write): void {
   const isWhole = write.effects.every(({ entries }) => entries.length === write.commandCount);
   run.check(isWhole, wholeRule, () => textOf(write));
 }
 
-/** Whether `sessionMs` have passed since then on the fastest clock of a simulation. */
+/** Whether the fastest clock of a simulation can have counted `sessionMs` between the two times. */
 export function mayBeForgotten(run: Run, sinceMs: number, atMs: number = run.nowMs()): boolean {
   const sessionMs = must(run.settings.nodeSettings.sessionMs, 'the model sets sessionMs');
   return (atMs - sinceMs) * 1.05 >= sessionMs;
