@@ -10,7 +10,7 @@ export class MalformedBytesError extends Error {
 }
 recogniseCopies(MalformedBytesError, 'MalformedBytesError');
 
-/** Small, because one array that is kept keeps its whole slab. */
+/** A slab is small, because one array that is kept keeps its whole slab alive. */
 const slabBytes = 1_024;
 let slab = new ArrayBuffer(0);
 let slabUsed = 0;
@@ -50,8 +50,8 @@ export function writeVarint(target: Uint8Array, offset: number, value: number): 
   return at;
 }
 
-// Every JavaScript runtime has both, but they are not in the language library, the only one that this folder compiles
-// with.
+// Every JavaScript runtime has both classes, but TypeScript's language library, the only one that
+// this folder compiles with, lacks them.
 declare class TextEncoder {
   encode(text: string): Uint8Array;
 }
@@ -124,7 +124,7 @@ export class ByteReader {
     const low = this.uint32();
     const high = this.uint32();
     if (high > 0x1f_ffff) throw new MalformedBytesError('integer above 2^53 - 1');
-    // V8 would box the sum, and from then on every term and index of every core.
+    // V8 would box a sum, and from then on every term and index of every core.
     return high === 0 ? low : high * 0x1_0000_0000 + low;
   }
 
@@ -295,7 +295,7 @@ export function readUint53(bytes: Uint8Array, offset: number): number {
   return value;
 }
 
-/** The same; undefined when the integer is above 2^53 - 1. */
+/** As `readUint53`, but returns undefined when the integer is above 2^53 - 1. */
 export function tryReadUint53(bytes: Uint8Array, offset: number): number | undefined {
   const high = readUint32(bytes, offset + 4);
   // As in `ByteReader.uint53`.

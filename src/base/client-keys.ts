@@ -1,7 +1,7 @@
 // What the client and the node agree on about idempotency keys.
 
 /**
- * The keys that `kommander/client` makes up for its writes begin with this. It can do without them, so they never get more than
- * half of a partition's sessions.
+ * The prefix of the keys that `kommander/client` makes up for its writes. The client can do without
+ * these keys, so they never get more than half of a partition's sessions.
  */
 export const clientKeyPrefix = '~c~';

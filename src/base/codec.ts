@@ -21,8 +21,9 @@ const sharedBytes = 16_384;
 let shared = new ByteWriter(sharedBytes);
 
 /**
- * As `encode`, for frequent values that are soon dropped: a buffer of its own would cost more than the encoding. The result is
- * a view of a buffer that it shares with others, and keeps alive. `codec` must not call this function.
+ * As `encode`, for frequent values that are soon dropped, where allocating a buffer would cost more
+ * than the encoding. The result is a view of a shared buffer, and keeps that buffer alive. `codec`
+ * must not call this function.
  */
 export function encodeShared<Value>(codec: Pick<Codec<Value>, 'write'>, value: Value): Uint8Array {
   const start = shared.length;
@@ -106,7 +107,10 @@ export function record<Value extends object>(fields: Fields<Value>): Codec<Value
   };
 }
 
-/** The position of its `kind` in one byte, and the fields of that kind; or what a codec for that kind makes of them. */
+/**
+ * A tagged union: the position of the value's `kind` in one byte, and then the fields of that kind,
+ * or what a codec for that kind writes.
+ */
 export function variant<Value extends { readonly kind: string }>(
   kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> | (() => Codec<One>) },
 ): Codec<Value> {

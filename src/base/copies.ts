@@ -1,6 +1,7 @@
-// A process may hold several copies of this package: tsx gives `require` one and `import()` another, and a bundle or a dependency
-// may bring its own. What passes from one copy to another is recognised by the keys of the global symbol registry that are made
-// here. All releases share them, so a key needs a new name if the shape of what it stands for changes.
+// A process may hold several copies of this package: tsx loads one for `require` and another for
+// `import()`, and a bundle or a dependency may bring its own. Objects that cross from one copy to
+// another are recognised by keys of the global symbol registry, which are made here. All releases
+// share these keys, so a key needs a new name if the shape of its objects changes.
 
 /**
  * Makes `instanceof` of a class true also for instances of the same class in other copies. Subclasses are not affected.

@@ -37,7 +37,7 @@ export const errorFields = {
   found: ['string', 'what is there instead'],
   freeBytes: ['number', 'free space of the disk'],
   fingerprint: ['string', 'fingerprint of the key that was shown'],
-  fromIndex: ['number', 'index of the first entry in question'],
+  fromIndex: ['number', 'index of the first entry concerned'],
   holdsMax: ['number', 'the maximum number of holds in a partition'],
   incarnation: ['number', 'the start number of the calling process'],
   index: ['number', 'index of the entry'],
@@ -80,7 +80,7 @@ export const errorFields = {
   timeoutMs: ['number', 'how long the call waited'],
   timestamp: ['number', 'the timestamp'],
   to: ['string', 'the node chosen to lead'],
-  toIndex: ['number', 'index of the last entry in question'],
+  toIndex: ['number', 'index of the last entry concerned'],
   type: ['string', 'type of the entry'],
   url: ['string', 'the requested address'],
   value: ['string', 'the given value'],
@@ -90,7 +90,7 @@ export const errorFields = {
 } as const;
 
 /**
- * The fields of each code. Those with a question mark may be absent. `to=toIndex` is the field `toIndex` under the name
+ * The fields of each code. A field with `?` may be absent. `to=toIndex` is the field `toIndex` under the name
  * `to`.
  */
 export const errorDetailNames = {

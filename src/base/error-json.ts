@@ -1,10 +1,13 @@
 // Errors as JSON. `JSON.stringify` alone leaves out the message and the cause, because they are not enumerable.
 
-/** Levels of causes; it also ends a cycle. */
+/** How many levels of causes are shown. The limit also ends a cycle. */
 export const causeDepthMax = 8;
-/** Errors of an `AggregateError`, which Node.js makes of a failed connection to a name with several addresses. */
+/**
+ * How many errors of an `AggregateError` are shown. Node.js throws one when it cannot connect to a
+ * name with several addresses.
+ */
 const aggregatedMax = 4;
-/** Levels of a field. */
+/** How many levels of a field are shown. */
 const plainDepthMax = 4;
 
 /** The name, message, fields and causes of an error, without its stack. */

@@ -486,7 +486,7 @@ type TypedErrorOptions = {
 export class KommanderError extends Error {
   override readonly name = 'KommanderError';
   readonly code: ErrorCode;
-  /** `isKommanderError(error, code)` narrows them to the details of that code. */
+  /** `isKommanderError(error, code)` narrows this type to the details of that code. */
   readonly details: ErrorDetails;
   /** Whether the failed write may still take effect. */
   readonly mayHaveCommitted: boolean;
@@ -506,7 +506,8 @@ export class KommanderError extends Error {
   }
 }
 recogniseCopies(KommanderError, 'KommanderError');
-// Not a member of the type, which must also fit the errors of an earlier release.
+// `toJSON` is no member of the type, because the type must also fit the errors of an earlier
+// release.
 Object.defineProperty(KommanderError.prototype, 'toJSON', {
   value(this: Error) {
     return errorJson(this);
@@ -516,8 +517,9 @@ Object.defineProperty(KommanderError.prototype, 'toJSON', {
 });
 
 /**
- * The same class without typed details, for errors from outside this library: those of peers and servers, and those of
- * users' adapters and state machines, to which it is exported as `KommanderError`.
+ * `KommanderError` without typed details, for errors from outside this library: from peers,
+ * servers, and users' adapters and state machines. Users get this constructor under the name
+ * `KommanderError`.
  */
 export const FreeKommanderError: Omit<typeof KommanderError, 'prototype'> & {
   readonly prototype: KommanderError;

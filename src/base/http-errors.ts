@@ -96,10 +96,12 @@ export const httpStatusOf: Readonly<Record<ErrorCode, number>> = {
 /** Seconds that a client should wait after 429 and 503. */
 export const retryAfterSeconds = 1;
 
-/** Marks the errors of the port for nodes, which is easily taken for that of the HTTP API. */
+/**
+ * Marks the errors of the port for nodes, which is easily mistaken for the port of the HTTP API.
+ */
 export const nodePortHeader = 'kommander-node-port';
 
-/** What to tell somebody who has made that mistake. */
+/** What to tell a client that has called the port for nodes instead of the HTTP API. */
 export const nodePortAdvice =
   'the port at which a node listens for other nodes (--listen); the HTTP API has another address (--http, by default port 7101)';
 

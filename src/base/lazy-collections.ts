@@ -1,4 +1,5 @@
-// A map and a set for what every partition has and few use. An empty `Map` or `Set` takes five times their memory.
+// A map and a set for collections that every partition has and few partitions use. An empty `Map`
+// or `Set` takes five times as much memory.
 
 const none: readonly never[] = [];
 

@@ -1,9 +1,10 @@
-// Tells a misspelt name from one that means something else. Callers refuse the first and tolerate the second, so a
-// false alarm breaks a working program: the shorter a name is, the fewer slips count as a misspelling of it.
+// Tells a misspelt name from a name that means something else. Callers refuse a misspelling and
+// tolerate any other name, so a false alarm breaks a working program. The shorter a name is, the
+// fewer slips therefore count as a misspelling.
 
 /** The unit at the end of a known name. */
 const knownUnit = /(?<=[a-z])(?:Ms|Bytes|Ticks)$/;
-/** What people write in its place, in lower case. */
+/** What people write in place of that unit, in lower case. */
 const givenUnit = /^(?:in)?(?:m?s|m?secs?|(?:milli)?seconds|millis|minutes|bytes|[kmg]i?b|ticks)$/;
 
 /**

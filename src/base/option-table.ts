@@ -81,7 +81,7 @@ export interface OptionScope {
   readonly owner?: string;
 }
 
-/** The longest delay that a timer accepts. */
+/** The longest delay of a timer; a longer one would fire at once. */
 export const timerMsMax = 2_147_483_647;
 
 export const aFlag: ChoiceRule<boolean> = { choices: [true, false] };

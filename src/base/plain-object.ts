@@ -4,11 +4,12 @@
 export type Unfinished<Result> = { -readonly [Key in keyof Result]: Result[Key] };
 
 /**
- * Makes `fill` a constructor of plain objects: they cannot be told from those of an object literal.
+ * Makes `fill` a constructor of plain objects, which cannot be told from the objects of a literal.
  *
- * V8 watches how many objects of a literal survive a collection. If most do, it allocates all later ones in the old
- * generation, where dead ones keep young ones alive until a full collection. Entries wait for the disk and are such a
- * case: with literals a write took a quarter to a third more CPU time. What `new` creates is always allocated young.
+ * V8 watches how many objects of a literal survive a collection. If most survive, V8 allocates all
+ * later ones in the old generation, where dead objects keep young ones alive until a full
+ * collection. Entries survive because they wait for the disk: with literals a write took a quarter
+ * to a third more CPU time. What `new` creates is always allocated young.
  */
 export function plainConstructor<Fields extends readonly unknown[], Result extends object>(
   fill: (this: Unfinished<Result>, ...fields: Fields) => void,
@@ -23,7 +24,7 @@ export function plainConstructor<Fields extends readonly unknown[], Result exten
 
 const oneItem: readonly unknown[] = [undefined];
 
-/** `[item]`, always allocated young too. */
+/** `[item]`, but always allocated in the young generation; see `plainConstructor`. */
 export function listOf<Item>(item: Item): readonly Item[] {
   const list = oneItem.slice() as Item[];
   list[0] = item;

@@ -3,7 +3,8 @@
 
 import { MalformedBytesError } from './bytes.ts';
 
-// Every JavaScript runtime has it, but it is not in the language library, the only one that this folder compiles with.
+// Every JavaScript runtime has this class, but TypeScript's language library, the only one that
+// this folder compiles with, lacks it.
 declare class TextDecoder {
   constructor(label: string, options: { readonly fatal: boolean });
   /** Without the byte order mark. */
@@ -25,7 +26,10 @@ export function writtenText(bytes: Uint8Array): string {
   }
 }
 
-/** The same for a file in which only comments may be other than ASCII: U+FFFD replaces invalid characters. */
+/**
+ * The text of a file in which only comments may be other than ASCII. U+FFFD replaces invalid
+ * characters.
+ */
 export function writtenAscii(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes), { fatal: false }).decode(bytes);
 }

@@ -1,4 +1,5 @@
-// What the recipes of one node share: the way to their partition, the clock, and their end.
+// What the recipes of one node share: their partition, the clock, the calls that wait, and the
+// signal that closes them.
 
 import {
   type Clock,
@@ -25,7 +26,10 @@ export interface Context {
   readonly clock: Clock;
   /** Aborted with NODE_CLOSED when the recipes or their node are closed. */
   readonly closed: AbortSignal;
-  /** The calls that wait, by what they wait for, in their order. Only the first of a line looks at the state. */
+  /**
+   * The waiting calls, in one line for each thing that they wait for. Only the first call of a line
+   * looks at the state.
+   */
   readonly lines: Map<string | symbol, Set<Waiter>>;
   waiterCount: number;
   /** Writes of `take` that are under way, by queue. One item must not make every idle worker write. */
@@ -36,16 +40,16 @@ export interface Context {
 
 export interface Waiter {
   readonly line: string | symbol;
-  /** Something has happened since it last looked. */
+  /** Something has happened since the call last looked at the state. */
   isDue: boolean;
-  /** Ends its pause, if it has one. */
+  /** Wakes the call, if it sleeps. */
   resume: (() => void) | undefined;
 }
 
 /** Milliseconds between two looks at the state while nothing is known to have changed. */
 export const pollMs = 100;
 
-/** Work that ends after the recipes were closed may still say so. */
+/** The commands that end work, which may be written even after the recipes were closed. */
 const endingKinds: ReadonlySet<string> = new Set(['lease.release', 'queue.finish']);
 
 export const writeOptions: Readonly<Record<keyof RecipeWriteOptions, typeof anOption>> = {
@@ -89,7 +93,10 @@ export async function ask<Fields, Result>(
   return (await context.partition.query('run', { kind, ...fields }, options)) as Result;
 }
 
-/** A signal itself takes time for each listener that it already has, and warns of more than ten. */
+/**
+ * Each signal gets one real listener, because adding one takes time for every listener that the
+ * signal has, and more than ten cause a warning.
+ */
 const listenersOf = new WeakMap<AbortSignal, Set<() => void>>();
 
 /** Calls `listener` when `signal` is aborted, at once if it is already. Returns the function that stops listening. */
@@ -128,7 +135,7 @@ export function aborted(signal: AbortSignal | undefined): KommanderError {
   });
 }
 
-/** For calls whose failure time makes up for: they are made again, or a lease expires. */
+/** For calls whose failure needs no handling: the call is made again later, or a lease expires. */
 export function ignoreFailure(error: unknown): undefined {
   if (!isKommanderError(error)) throw error;
 }

@@ -1,15 +1,16 @@
-// Keeps tokens, item ids and revisions from being given twice when a restore or a recovery has lost the latest ones. The log
-// of such a cluster leaves out at least `eraEntries` indexes, so its first command finds the state in an earlier era, and
-// moves the counters past all that can have been given. Sequences go on without a gap, as they promise.
+// Keeps tokens, item ids and revisions from being given twice after a restore or a recovery has
+// lost the latest ones. The log of such a cluster leaves out at least `eraEntries` indexes, so its
+// first command finds the state in an earlier era, and moves the counters past every value that can
+// have been given. Sequences continue without a gap, as they promise.
 
 import { type CommandEntry, timestampWallMs } from '../index.ts';
 import { skipRevisions } from './map-history.ts';
 import type { State } from './state.ts';
 
 const eraEntries = 2 ** 40;
-/** What the counters skip if the clock is of no use. */
+/** How far the counters skip if the clock is of no use. */
 const blindSkip = 2 ** 40;
-/** A clock beyond this, in the year 2112, is wrong, and would use up the safe integers. */
+/** A clock beyond this time, in the year 2112, is wrong, and would use up the safe integers. */
 const microsecondsMax = 2 ** 52;
 
 /** Called before every command. */

@@ -16,14 +16,20 @@ import { waitFor } from './waiting.ts';
 export type Task = (run: Pick<Lease, 'token' | 'signal' | 'isHeld'>) => unknown;
 
 export interface LeaderTaskOptions extends LeaseOptions {
-  /** Gets what the task throws; it is started again a second later. Default: a warning of the process. */
+  /**
+   * Gets what the task throws; the task is started again a second later. Default: a warning of the
+   * process.
+   */
   readonly onError?: (error: unknown) => void;
 }
 
 export interface LeaderTask extends AsyncDisposable {
-  /** Whether it runs on this node now. */
+  /** Whether the task runs on this node now. */
   readonly isRunning: boolean;
-  /** Runs it on this node no more. Resolves when the present run has ended, so the task must not await it. Idempotent. */
+  /**
+   * Stops running the task on this node. Resolves when the present run has ended, so the task must
+   * not await this call. Idempotent.
+   */
   stop(): Promise<void>;
 }
 
@@ -53,7 +59,8 @@ export function startLeaderTask(
     isRunning = true;
     try {
       await task(run);
-      // It may have left timers or listeners at work.
+      // The task may have left timers or listeners at work, so the run lasts until its signal is
+      // aborted.
       await new Promise<void>((resolve) => onAbort(run.signal, resolve));
     } finally {
       isRunning = false;

@@ -1,6 +1,7 @@
-// Leases in the log. A lease ends only by an entry. A replica proposes that entry when it has seen the same renewal for
-// `leaseMs` on its monotonic clock, and the entry does nothing if another renewal came first. No wall clock is read, so
-// none can end a lease early or late. The holder's side is `lease.ts`.
+// Leases in the log. A lease ends only by an entry. A replica proposes that entry when it has seen
+// no new renewal for `leaseMs` on its monotonic clock, and the entry does nothing if another
+// renewal came first. No wall clock is read, so a wrong one cannot end a lease early or late. The
+// holder's side is `lease.ts`.
 
 import type * as v from 'valibot';
 import { type Context, ignoreFailure, send } from './context.ts';
@@ -57,7 +58,10 @@ export const leaseOperations: Operations = {
   queries: [],
 };
 
-/** A lock passes to the next in its line. An item goes to the end of its queue, where it holds up no other. */
+/**
+ * A lock goes to the next lease in its line. An item goes to the end of its queue, where it holds
+ * up no other item.
+ */
 function endLease(state: State, token: number): void {
   const lease = state.leases.get(token);
   if (lease === undefined) return;
@@ -74,10 +78,9 @@ function endLease(state: State, token: number): void {
 }
 
 /**
- * Ends the leases that this replica has seen unchanged for their whole time. It saw each after its holder had sent it, so
- * this is safe on any replica, however far behind.
- *
- * @param seenAtMs kept between the calls
+ * Ends the leases that this replica has seen unchanged for their whole time. A replica sees a
+ * renewal only after the holder has sent it, so this is safe on any replica, however far behind.
+ * @param seenAtMs when each renewal was first seen; the caller keeps it between the calls
  */
 export async function expireLeases(
   context: Context,

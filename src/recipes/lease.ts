@@ -1,8 +1,12 @@
-// The holder's side of a lease. It counts from the moment at which it sent its last confirmed renewal, and gives up after two
-// thirds of `leaseMs`. The others count all of `leaseMs` from a later moment (`lease-table.ts`). The third between is for
-// the work to stop, and for clocks of different speed.
-// The monotonic clock stands still while a machine is suspended, so the wall clock counts too. That one may only have been set
-// forward: a lease that it alone declares over is renewed at once, and is lost only if that fails or the holder asks meanwhile.
+// The holder's side of a lease. The holder counts from the moment at which it sent its last
+// confirmed renewal, and gives up after two thirds of `leaseMs`. The replicas count all of
+// `leaseMs` from a later moment (`lease-table.ts`). The remaining third lets the work stop, and
+// covers clocks of different speed.
+//
+// The monotonic clock stands still while a machine is suspended, so the wall clock counts too. But
+// the wall clock may only have been set forward. A lease that is over by the wall clock alone is
+// therefore renewed at once, and is lost only if the renewal fails or the holder calls `isHeld`
+// meanwhile.
 
 import { type Clock, KommanderError, type Timer, type WaitOptions } from '../index.ts';
 import { aborted, type Context, ignoreFailure, onAbort, pollMs, send, sleep } from './context.ts';
@@ -54,7 +58,10 @@ export function leaseRequest(context: Context, name: string, options?: LeaseOpti
   return request;
 }
 
-/** Holds the lease that `write` obtains, if any. One that arrives after `signal` has ended the wait is released. */
+/**
+ * Holds the lease that `write` obtains, if any. A lease that arrives after `signal` has ended the
+ * wait is given back.
+ */
 export async function obtain<Grant extends { readonly token: number }>(
   context: Context,
   {
@@ -179,7 +186,7 @@ function momentOf(clock: Clock): Moment {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
 }
 
-/** By the clock that has counted more. */
+/** The time since a moment, by the clock that has counted more. */
 function elapsedMs(clock: Clock, { monotonicMs, wallMs }: Moment): number {
   return Math.max(clock.monotonicMs() - monotonicMs, clock.wallMs() - wallMs);
 }

@@ -1,5 +1,6 @@
-// A lock is a line of leases in the log, and the first one holds it. Tokens are given on joining the line, so each
-// holder has a higher one than the last. The callers of one node join one at a time: nodes take turns, and none starves.
+// A lock is a line of leases in the log, and the first lease holds the lock. Tokens are given on
+// joining the line, so each holder has a higher token than the previous one. The callers of one
+// node join one at a time, so nodes take turns and none starves.
 
 import * as v from 'valibot';
 import type { ReadOptions, WaitOptions } from '../index.ts';
@@ -51,7 +52,10 @@ const holder = operation('lock.holder', { name: aName }, (state, { name }) => {
   return lease && { nodeId: lease.nodeId, token };
 });
 
-/** Leases are few and end by themselves, and the work that frees memory may need a lock. */
+/**
+ * Locks work while memory is full: leases are few and end by themselves, and the work that frees
+ * memory may need a lock.
+ */
 export const lockOperations: Operations = { commands: [join], freeing: [join], queries: [holder] };
 
 /** @throws INVALID_ARGUMENT */

@@ -11,18 +11,20 @@ export interface ChangesPage {
 }
 
 /**
- * What this replica has seen its history drop. The state has horizons only for maps with entries, and replicas of all
- * releases must agree on it, so those of empty maps are kept beside it. They only spare a watcher a needless refusal.
+ * The changes that this replica has dropped from its history. `State.horizons` covers only maps
+ * with entries, and cannot change because replicas of all releases must agree on the state. So
+ * empty maps are tracked here, outside the state. This record only spares a watcher a needless
+ * refusal.
  */
 interface Dropped {
   /** The last dropped revision by map, in ascending order. At most `droppedMapsMax`. */
   readonly revisions: Map<string, number>;
-  /** No other map has lost a later change. */
+  /** No map outside `revisions` has lost a change after this revision. */
   floor: number;
 }
 
 export const droppedMapsMax = 10_000;
-/** A watcher gets no further change with one query once it has this much. */
+/** A page ends once its changes have this size. */
 const pageSizeMax = 262_144;
 const droppedOf = new WeakMap<State, Dropped>();
 
@@ -52,7 +54,8 @@ function noteDropped(state: State, { name, revision }: StoredChange): void {
   revisions.delete(name);
   revisions.set(name, revision);
   if (revisions.size <= droppedMapsMax) return;
-  // Half at once, because finding the first key of a Map takes time for every one that was deleted before it.
+  // Forgets half of the maps at once, because finding the first key of a Map takes time for every
+  // key that was deleted before it.
   for (const [oldName, oldRevision] of [...revisions].slice(0, droppedMapsMax / 2)) {
     revisions.delete(oldName);
     dropped.floor = oldRevision;

@@ -1,5 +1,6 @@
-// A map from text to JSON. Every change has a revision, and the latest changes are part of the state. Watchers read them
-// there rather than in the log, which has commands but not what came of them, and so go on over snapshots.
+// A map from text to JSON. Every change has a revision, and the latest changes are part of the
+// state. Watchers read the changes there, because the log has the commands but not their effects. A
+// watch therefore continues across snapshots.
 
 import * as v from 'valibot';
 import { KommanderError, type ReadOptions } from '../index.ts';
@@ -33,7 +34,10 @@ import { waitFor } from './waiting.ts';
 export interface MapEntry<Value> {
   readonly key: string;
   readonly value: Value;
-  /** Of its last change. Revisions grow with every change of any map of the partition. */
+  /**
+   * The revision of the entry's last change. Revisions grow with every change of any map of the
+   * partition.
+   */
   readonly revision: number;
 }
 

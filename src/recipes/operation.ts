@@ -16,7 +16,10 @@ export interface Operation<Fields = never, Result = unknown> {
 /** What one recipe adds to the state machine. */
 export interface Operations {
   readonly commands: readonly Operation[];
-  /** The commands that go on while memory is full: they free some, or keep or lend what is there. */
+  /**
+   * The commands that are written while memory is full: they free memory, or only keep or hand out
+   * what is stored.
+   */
   readonly freeing: readonly Operation[];
   readonly queries: readonly Operation[];
 }
@@ -72,7 +75,10 @@ export function runnerOf(operations: readonly Operation[]): (state: State, call:
   };
 }
 
-/** One that is named like ours stops the replica: those of a later release apply it, and this one would differ from them. */
+/**
+ * An unknown operation whose name looks like a recipe's stops the replica: replicas of a later
+ * release apply it, and this replica would diverge from them.
+ */
 function unknownOperation(kind: unknown): Error {
   if (typeof kind !== 'string' || !/^(?:lease|lock|map|queue|sequence)\.\w+$/.test(kind))
     return new Error('no recipe has such an operation');

@@ -1,5 +1,6 @@
-// A queue whose items are lent, not given. A taken item lives in its lease, and returns to the queue when the lease ends
-// without `done`. So an item may be worked on several times, and is done once.
+// A queue whose items are taken under a lease. A taken item lives in its lease, and returns to the
+// queue when the lease ends without `done`. So an item may be worked on several times, but is done
+// once.
 
 import type { ReadOptions, WaitOptions } from '../index.ts';
 import { ask, type Context, type RecipeWriteOptions, send } from './context.ts';
@@ -122,7 +123,8 @@ export function queueOf<Value>(
     signal: AbortSignal,
     stepAside: () => void,
   ): Promise<Job<Value> | undefined> {
-    // A state that lacks the take whose answer was lost would lead to one take after the other, and each costs an item an attempt.
+    // After a take has lost its answer, a stale state would cause one take after the other, and
+    // each take costs an item an attempt.
     const consistency = isInDoubt ? 'linearizable' : 'local';
     const { ready } = await ask(context, size, { name }, { consistency, signal });
     if (consistency === 'linearizable') isInDoubt = false;

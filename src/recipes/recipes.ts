@@ -1,5 +1,6 @@
-// One state machine for all recipes, so that one partition holds any number of each. And the life of the recipes on a
-// node: while they are open, they wake the calls that wait and end the leases of silent holders.
+// One state machine for all recipes, so that one partition holds any number of each. Also the
+// background work of the recipes on a node: while they are open, they wake the calls that wait and
+// end the leases of silent holders.
 
 import {
   type Clock,
@@ -147,7 +148,7 @@ const closingMsMax = 1_000;
 async function keepWaking(context: Context): Promise<void> {
   const { node, clock, closed, partition } = context;
   let isDue = false;
-  // Once for all the entries of a turn.
+  // Wakes the calls once for all the entries of a turn.
   const onChange = ({ partitionId }: { readonly partitionId: PartitionId }): void => {
     if (isDue || partitionId !== partition.partitionId) return;
     isDue = true;

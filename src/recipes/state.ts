@@ -4,9 +4,9 @@
 import { KommanderError } from '../index.ts';
 
 export const limits = {
-  /** Of map entries, queued items and sequences together; see `sizeOf`. */
+  /** The size of map entries, queued items and sequences together; see `sizeOf`. */
   sizeMax: 33_554_432,
-  /** Of the changes that are kept for watchers. */
+  /** The size of the changes that are kept for watchers. */
   historySizeMax: 8_388_608,
   /** Held locks, places in their lines, and taken items. */
   leasesMax: 10_000,
@@ -20,12 +20,12 @@ export interface State {
   lastToken: number;
   /** The line of each lock: tokens in ascending order, at least one. The first holds the lock. */
   readonly locks: Map<string, number[]>;
-  /** The last number that each has given. */
+  /** The last number that each sequence has given. */
   readonly sequences: Map<string, number>;
-  /** Those that have items. */
+  /** The queues that have items. */
   readonly queues: Map<string, StoredQueue>;
   lastItemId: number;
-  /** Those that have entries, which are in the order of their revisions. */
+  /** The maps that have entries. Entries are in the order of their revisions. */
   readonly maps: Map<string, Map<string, StoredChange>>;
   /** Counts the changes of all maps. */
   revision: number;
@@ -34,14 +34,17 @@ export interface State {
   historySize: number;
   /** For each of `maps`: the history has all its changes after this revision. */
   readonly horizons: Map<string, number>;
-  /** These two are absent until the first restore or recovery (`eras.ts`), as in the states of earlier releases. */
+  /**
+   * `era` and `skips` are absent until the first restore or recovery (`eras.ts`), as in the states
+   * of earlier releases.
+   */
   era?: number;
   /** Ascending, one per era: no change has a revision in `after + 1 … through`. */
   skips?: readonly { readonly after: number; readonly through: number }[];
 }
 
 export interface StoredLease {
-  /** Of the queue if it has an item, and of the lock otherwise. */
+  /** The name of the queue if the lease has an item, and otherwise of the lock. */
   readonly name: string;
   readonly item?: StoredItem;
   readonly nodeId: string;
@@ -59,7 +62,7 @@ export interface StoredQueue {
 export interface StoredItem {
   readonly id: number;
   readonly json: string;
-  /** How often it was taken. */
+  /** How often the item was taken. */
   readonly attempt: number;
 }
 

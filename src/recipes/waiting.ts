@@ -6,7 +6,7 @@ import { isKommanderError, KommanderError } from '../index.ts';
 import { aborted, type Context, onAbort, pollMs, sleep, type Waiter } from './context.ts';
 import { optionsCheck } from './operation.ts';
 
-/** How long a call waits. Without either, it waits until the recipes are closed. */
+/** How long a call waits. Without either option, it waits until the recipes are closed. */
 export interface PatienceOptions {
   /** Ends the wait with ABORTED. */
   readonly signal?: AbortSignal | undefined;
@@ -14,13 +14,16 @@ export interface PatienceOptions {
   readonly timeoutMs?: number;
 }
 
-/** Gives what is waited for, or undefined if it is not there yet. `stepAside` lets the next in the line begin. */
+/**
+ * Returns what the call waits for, or undefined if that is not there yet. `stepAside` lets the next
+ * call in the line begin.
+ */
 type Attempt<Result> = (
   signal: AbortSignal,
   stepAside: () => void,
 ) => Promise<Result | undefined> | Result | undefined;
 
-/** Calls that wait at one time. */
+/** How many calls may wait at one time. */
 const waitersMax = 10_000;
 /** A lease whose grant is lost in these ways expires, so the call may ask for another. */
 const lostAnswers: ReadonlySet<string> = new Set(['SESSION_EXPIRED', 'RESULT_UNAVAILABLE']);
@@ -75,7 +78,8 @@ export async function waitFor<Result>(
         ending.signal.throwIfAborted();
         if (!isKommanderError(error) || !(error.retryable || lostAnswers.has(error.code)))
           throw error;
-        // A write may find room later, but a replica that had none for its snapshot stays stopped.
+        // A write may find memory later, but a replica that had no memory for its snapshot stays
+        // stopped.
         if (error.code === 'MEMORY_FULL' && hasStopped(context)) throw error;
         lastError = error;
         // A refused command is an entry too, which would wake this call at once.

@@ -1,4 +1,5 @@
-// What several wall clocks say about the time. Their median is between right clocks as long as fewer than half are wrong.
+// What several wall clocks say about the time. Their median lies between two correct clocks as long
+// as fewer than half of the clocks are wrong.
 
 import { clockToleranceMs } from './steady-clock.ts';
 
@@ -9,8 +10,9 @@ export interface ClockReading {
 }
 
 /**
- * The time to which `timeMs` must move to agree with the median of the readings; `timeMs` itself if it does. Of an even number
- * of readings, every time between the two in the middle is a median, so one of two clocks moves nothing by itself.
+ * The time to which `timeMs` must move to agree with the median of the readings, or `timeMs` itself
+ * if it already agrees. With an even number of readings, every time between the middle two is a
+ * median, so one of two clocks moves nothing by itself.
  */
 export function nearestMedianMs(readings: readonly ClockReading[], timeMs: number): number {
   const sorted = readings.toSorted((a, b) => a.wallMs - b.wallMs);

@@ -1,7 +1,8 @@
-// Limits repeated warnings in a log: a peer with a wrong clock causes one with every message, and a busy machine one with
-// every tick. The first warning of a kind is reported at once. Later ones are combined: every few seconds the latest is
-// reported, with the number of the others. Warnings that unauthenticated callers can cause are limited at their source
-// too, for observers without this limit (`transport/shared/refusal-log.ts`); their counts are added up here.
+// Limits repeated warnings in a log: a peer with a wrong clock causes a warning with every message,
+// and a busy machine with every tick. The first warning of a kind is reported at once. After that,
+// the latest warning is reported every few seconds, with the number of the omitted ones. Warnings
+// that unauthenticated callers can cause are also limited at their source, for observers without
+// this limit (`refusal-log.ts`); their counts are added up here.
 
 import { KommanderError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -26,19 +27,20 @@ export interface LimitedObserver extends Observer {
 interface Kind {
   readonly name: string;
   readonly subject: string;
-  /** When the last one was reported, on the monotonic clock. */
+  /** When a warning of this kind was last reported, on the monotonic clock. */
   reportedMs: number;
-  /** The latest one that is not reported yet. */
+  /** The latest warning that is not reported yet. */
   held: ObservedEvent | undefined;
-  /** Earlier ones that were not reported. */
+  /** The warnings before `held` that were omitted. */
   unreportedCount: number;
 }
 
 /**
- * Passes events on to `observer`, but warnings and errors of one kind (the same name, about the same peer or partition)
- * at most every `quietMs`. In between only the latest is kept. It is reported at the end of that time, with
- * `unreportedCount`, the number of omitted ones before it. Events of the levels `info` and `debug` are passed on at once;
- * for `info`, delayed events about the same peer or partition come first, so that the order is kept.
+ * Forwards events to `observer`, but warnings and errors of one kind (the same name, about the same
+ * peer or partition) at most every `quietMs`. In between only the latest event is kept. That event
+ * is reported at the end of the time, with `unreportedCount`, the number of omitted events before
+ * it. Events of the levels `info` and `debug` are forwarded at once; before an `info`, delayed
+ * events about the same peer or partition are reported, so that the order is kept.
  *
  * @param quietMs default: ten seconds
  * @throws INVALID_ARGUMENT `observer` is not a function

@@ -1,5 +1,6 @@
-// A wall clock that does not jump. It follows the machine's wall clock as long as that keeps pace with the monotonic clock,
-// and goes on from where it was when the wall clock jumps. Whether a jump was a correction is for its owner to decide.
+// A wall clock that does not jump. This clock follows the machine's wall clock while that keeps
+// pace with the monotonic clock, and continues from its own time when the machine's clock jumps.
+// The owner decides whether a jump was a correction.
 
 import type { Clock } from '../ports/clock.ts';
 import { timestampEpochMs } from './timestamp.ts';
@@ -7,7 +8,10 @@ import { timestampEpochMs } from './timestamp.ts';
 /** Clocks that differ by no more than this many milliseconds agree, and a smaller jump is followed. */
 export const clockToleranceMs = 1_000;
 
-/** Timestamps end in 2089. A node that has started with a later clock must still have enough of them for its life. */
+/**
+ * Timestamps end in 2089. A node that starts just before this limit must still have enough
+ * timestamps for its life.
+ */
 const plausibleMsMax = Date.UTC(2080, 0, 1);
 
 export interface SteadyClock {
@@ -15,15 +19,20 @@ export interface SteadyClock {
   wallMs(): number;
   /** What `wallMs` returned last. */
   readonly lastMs: number;
-  /** How far it is ahead of the machine's wall clock: 0, or more than `clockToleranceMs` in either direction. */
+  /**
+   * How far this clock is ahead of the machine's wall clock: 0, or more than `clockToleranceMs` in
+   * either direction.
+   */
   readonly leadMs: number;
-  /** Moves it to a time, or to the machine's wall clock if that agrees with the time. */
+  /** Moves this clock to `wallMs`, or to the machine's wall clock if the two agree. */
   set(wallMs: number): void;
 }
 
 interface SteadyClockOptions {
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
-  /** It starts here if the machine's wall clock is earlier, or cannot be right. */
+  /**
+   * The time at which this clock starts if the machine's wall clock is earlier, or cannot be right.
+   */
   readonly floorMs: number;
   /** Must not read this clock. */
   readonly onJump: (byMs: number) => void;

@@ -2,10 +2,8 @@
 // `Clock`, so that tests and the simulator can replace it.
 
 import { assert } from '../base/assert.ts';
+import { timerMsMax } from '../base/option-table.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
-
-/** The longest delay of a Node.js timer; a longer one would fire at once. */
-const nodeDelayMsMax = 2_147_483_647;
 
 /** The real time of this machine. Timers do not keep the process alive and never fire early. */
 export const systemClock: Clock = {
@@ -16,7 +14,7 @@ export const systemClock: Clock = {
     setImmediate(callback);
   },
   keepAlive() {
-    const interval = setInterval(() => {}, nodeDelayMsMax);
+    const interval = setInterval(() => {}, timerMsMax);
     return { cancel: () => clearInterval(interval) };
   },
 };
@@ -29,11 +27,11 @@ function setTimer(delayMs: number, callback: () => void): Timer {
   return { cancel: () => clearTimeout(timeout) };
 
   function arm(restMs: number): NodeJS.Timeout {
-    return setTimeout(fire, Math.min(Math.ceil(restMs), nodeDelayMsMax)).unref();
+    return setTimeout(fire, Math.min(Math.ceil(restMs), timerMsMax)).unref();
   }
 
-  // Node counts timers in whole milliseconds of a clock that it reads once per turn, so that one may fire up to a
-  // millisecond before its time.
+  // Node.js counts timers in whole milliseconds of a clock that it reads once per turn, so a timer
+  // may fire up to a millisecond early.
   function fire(): void {
     const restMs = dueMs - performance.now();
     if (restMs > 0) timeout = arm(restMs);

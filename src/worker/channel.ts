@@ -20,7 +20,7 @@ export interface ChannelEnd {
 const counters = { lastAnswer: 0, unreadKib: 1 } as const;
 
 interface CountedParcel extends Parcel {
-  /** Its part of `unreadKib`. */
+  /** What this parcel adds to `unreadKib`. */
   readonly callKib: number;
 }
 
@@ -33,7 +33,10 @@ type Answer<Callback extends Handler> = Callback extends (...given: never) => in
 
 /** A parcel of this size leaves at once, so that both threads work at the same time. */
 const parcelBytes = 65_536;
-/** After this much, the receiver lets timers and sockets have a turn. Node.js would first deliver 1,000 parcels. */
+/**
+ * After this many bytes, the receiver lets timers and sockets have a turn. Node.js would first
+ * deliver 1,000 parcels.
+ */
 const turnBytesMax = 2_097_152;
 
 export function sharedCounters(count: number): Int32Array {
@@ -62,7 +65,7 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
   readonly #callers = new Map<number, Omit<PromiseWithResolvers<never>, 'promise'>>();
   #lastId = 0;
   #isScheduled = false;
-  /** Of the calls and notices in `#packer`. */
+  /** The bytes of the calls and notices in `#packer`. */
   #callBytes = 0;
   #turnBytes = 0;
   #closedBy: Error | undefined;
@@ -74,7 +77,10 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
     end.port.on('message', this.#receive);
   }
 
-  /** Bytes of calls and notices that the other thread has not taken yet. It has asked for the answers, so they do not count. */
+  /**
+   * Bytes of calls and notices that the other thread has not taken yet. Answers do not count,
+   * because that thread has asked for them.
+   */
   get unreadBytes(): number {
     return 1_024 * Atomics.load(this.#end.other, counters.unreadKib);
   }
@@ -141,7 +147,7 @@ export class Channel<Own, Remote extends Record<keyof Remote, Handler>> {
         continue;
       }
       const message = new Unpacker(received.message as Parcel);
-      // Otherwise it is late, and its caller has given up.
+      // An answer with another id is late, and its caller has given up.
       if (message.next() !== id) continue;
       if (message.next() === false) throw message.next();
       return { answer: message.next() as Answer<Remote[Name]> };

@@ -1,4 +1,5 @@
-// A batch of committed entries as one flat list, which crosses without the names of fields.
+// A batch of committed entries as one flat list, which is sent to the other thread without the
+// names of the fields.
 
 import { plainConstructor, type Unfinished } from '../base/plain-object.ts';
 import type { CommittedEntry } from '../ports/state-machine.ts';

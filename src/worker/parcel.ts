@@ -9,7 +9,7 @@ export interface Parcel {
   /** `numberCount` doubles, then the bytes. */
   readonly buffer: ArrayBuffer;
   readonly numberCount: number;
-  /** Each once. */
+  /** The texts of all values, each text once. */
   readonly texts: readonly string[];
   /** Large arrays of bytes, and the small ones that `buffer` has no room for. They are transferred by themselves. */
   readonly blocks: readonly ArrayBuffer[];
@@ -30,12 +30,18 @@ const tags = {
   /** Bytes in a block that they share with others. The number of the block and their offset follow. */
   spilled: 9,
 } as const;
-/** The last stands for functions, symbols and big integers: no argument that crosses may be one, so the node refuses it. */
+/**
+ * The symbol stands for functions, symbols and big integers. No valid argument is one of these, so
+ * the node refuses the symbol.
+ */
 const constants = [undefined, false, true, null, Symbol('not data')] as const;
 const blockBytesMin = 65_536;
-/** Of the small arrays in one buffer. A buffer that grew without a bound would be copied at each step, and kept for good. */
+/**
+ * The bytes of small arrays in one buffer. A buffer that grew without a bound would be copied at
+ * each step, and never freed.
+ */
 export const bufferBytesMax = 1_048_576;
-/** Ends cycles. */
+/** Bounds the nesting of a value, and thereby detects a cycle. */
 const depthMax = 32;
 const causesMax = 8;
 
@@ -49,7 +55,7 @@ export class Packer {
   #blocks: ArrayBuffer[] = [];
   /** The block that is being filled with small arrays. */
   #spill: { readonly bytes: Uint8Array; readonly block: number; end: number } | undefined;
-  /** Of texts and blocks. */
+  /** The bytes of texts and blocks. */
   #otherBytes = 0;
 
   get byteLength(): number {
@@ -186,7 +192,7 @@ function filled<List extends Uint8Array | Float64Array>(larger: List, items: Lis
   return larger;
 }
 
-/** Gives the values of a parcel in their order. Bytes are views of it. */
+/** Returns the values of a parcel in their order. Arrays of bytes are views of the parcel. */
 export class Unpacker {
   readonly #parcel: Parcel;
   readonly #numbers: Float64Array;
@@ -243,7 +249,7 @@ export class Unpacker {
   #object(): object {
     let object: Record<string, unknown> = {};
     for (let key = this.next(); typeof key === 'string'; key = this.next()) {
-      // It is a valid node id, and assigning to it would change the prototype.
+      // `__proto__` is a valid node id, and an assignment to that key would change the prototype.
       if (key === '__proto__') object = { ...object, [key]: this.next() };
       else object[key] = this.next();
     }

@@ -34,7 +34,7 @@ import type { Sink, Source } from './streams.ts';
 export type ChannelToThread = Channel<ApplicationHandlers, ThreadHandlers>;
 export type ChannelToApplication = Channel<ThreadHandlers, ApplicationHandlers>;
 
-/** `Value` is assignable to this only if it has no function at any depth. */
+/** `Value` is assignable to this type only if it contains no function at any depth. */
 type Plain<Value> = Value extends Uint8Array | AbortSignal
   ? Value
   : Value extends (...given: never) => unknown
@@ -60,7 +60,7 @@ export type SyncMethods = PlainMethods<false>;
 export type ProxiedMethods = Omit<PlainMethods<true>, 'read'>;
 type Key = string | Uint8Array;
 
-/** `rangeVersion` is that of the map by which the application has chosen the partition. */
+/** `rangeVersion` comes from the map by which the application has chosen the partition. */
 export interface WritingMethods {
   replicate(
     rangeVersion: number,
@@ -111,7 +111,7 @@ export interface ThreadHandlers {
   picture(): Picture;
   /** The next change is announced by `mapChanged`. */
   map(): PartitionMap;
-  /** Those that may have changed since the last call. */
+  /** The leaders that may have changed since the last call. */
   leaders(): (readonly [PartitionId, NodeId | undefined])[];
   retain(...given: Parameters<KommanderNode['retain']>): number;
   moveHold(holdId: number, fromIndex: LogIndex): void;
@@ -123,7 +123,7 @@ export interface ThreadHandlers {
 }
 
 export interface ApplicationHandlers extends MachineHandlers {
-  /** Its answer shows that all earlier messages were handled. */
+  /** The answer shows that all earlier messages were handled. */
   ping(): void;
   event(name: keyof NodeEvents, event: NodeEvents[keyof NodeEvents]): void;
   log(event: ObservedEvent): void;
@@ -160,13 +160,15 @@ export interface MachineHandlers {
   stateDigest(id: PartitionId): Promise<SentSnapshot | undefined>;
   stateOutline(id: PartitionId, focus: Uint8Array): Promise<SentSnapshot>;
   areFreeing(id: PartitionId, entries: readonly ProposalInput[]): boolean;
-  /** The states are in the application's heap, so that is the one to measure. */
+  /** Measures the application's heap, because the states are in that heap. */
   memory(needs: MemoryNeeds | undefined): SentMemory;
 }
 
 export interface SentMemory {
   readonly reading: MemoryReading | undefined;
-  /** Of some machines that the node has called since their sizes were last sent. */
+  /**
+   * The sizes of some of the machines that the node has called since their sizes were last sent.
+   */
   readonly uses: readonly (readonly [PartitionId, MemoryUse])[];
 }
 
@@ -188,7 +190,10 @@ export interface SentRange extends Hashes {
   readonly keyRouting: KeyRouting;
 }
 
-/** What `apply` has returned: as it is if those are primitive values, and otherwise what other nodes and clients may need of it. */
+/**
+ * What `apply` has returned. Primitive results are sent as they are, and others in the forms that
+ * peers and clients may need.
+ */
 export type SentResults =
   | undefined
   | unknown[]
@@ -199,7 +204,10 @@ export type SentResults =
       readonly json: readonly (string | undefined)[] | undefined;
     };
 
-/** A result that is not primitive, with its place if this node's machine has just returned it. */
+/**
+ * A result that is not primitive. `batchId` and `at` locate the original if this node's machine has
+ * just returned it.
+ */
 export type ResultReference = [
   partitionId: PartitionId,
   packed: PackedResult | undefined,
@@ -207,7 +215,7 @@ export type ResultReference = [
   at?: number,
 ];
 
-/** Its `result` is primitive, a `ResultReference`, or `{ list }` of those. */
+/** A commit whose `result` is primitive, a `ResultReference`, or a `{ list }` of such values. */
 export type SentCommit = CommitResult;
 
 export type AdapterName = 'wal' | 'transport';
@@ -236,7 +244,7 @@ export interface SentOptions extends Readonly<Record<AdapterName, SentBlueprint>
   readonly eventNames: readonly (keyof NodeEvents)[];
 }
 
-/** What a node still tells when its thread has ended. */
+/** The answers that a node still gives after its thread has ended. */
 export type Picture = { readonly map: PartitionMap } & {
   readonly [Name in 'status' | 'metrics' | 'report' | 'partitionMap']: ReturnType<
     KommanderNode[Name]
@@ -246,6 +254,6 @@ export type Picture = { readonly map: PartitionMap } & {
 export interface ThreadStart {
   readonly end: ChannelEnd;
   readonly options: SentOptions;
-  /** One shared flag: `leaders` has news. */
+  /** A shared flag, which is set while `leaders` has changes to report. */
   readonly leaderNews: Int32Array;
 }

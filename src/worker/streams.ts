@@ -1,5 +1,6 @@
-// Streams over a channel: snapshots, backups and feeds. The producer sends a window of items, and then waits until the consumer
-// has taken them all. Both let their thread have turns, however long an item takes and however small it is.
+// Streams over a channel: snapshots, backups and feeds. The producer sends a window of items, and
+// then waits until the consumer has taken the whole window. Both sides yield to their event loops
+// regularly, whatever the size and the cost of the items.
 
 import { systemClock } from '../time/system-clock.ts';
 import type { CallbackId, Channel } from './channel.ts';
@@ -12,7 +13,7 @@ type AnyChannel = Pick<
 /** The consumer, as the producer knows it. */
 export interface Sink<Item> {
   readonly put: CallbackId<(item: Item) => void>;
-  /** Resolves with whether it wants more. */
+  /** Resolves when the consumer has taken all items, with whether it wants more. */
   readonly drained: CallbackId<() => Promise<boolean>>;
 }
 
@@ -20,7 +21,7 @@ export interface Sink<Item> {
 export type Source<Item> = (sink: Sink<Item>) => Promise<void>;
 
 export const windowBytes = 262_144;
-/** What an item counts besides its data. */
+/** The bytes that an item counts besides its data. */
 export const itemBytes = 128;
 /** Time for which a producer or a consumer keeps its thread, apart from the item that it is busy with. */
 export const turnMsMax = 4;

@@ -37,7 +37,10 @@ import { Results } from './results.ts';
 
 interface Replica {
   readonly machine: StateMachine | undefined;
-  /** The machine has all commands up to here, and none after. The thread may not know that yet. */
+  /**
+   * The machine has applied all commands up to this index, and none after. The node's thread may
+   * not know this yet.
+   */
   index: LogIndex;
 }
 
@@ -48,7 +51,9 @@ export class Machines {
   readonly #replicas = new Map<PartitionId, Replica>();
   readonly #definitionIds = new WeakMap<object, number>();
 
-  /** Those that the thread has called since it last asked for their sizes. */
+  /**
+   * The partitions whose machines the node's thread has called since it last asked for their sizes.
+   */
   readonly #used = new Set<PartitionId>();
   readonly #onBug: (bug: ApplyBug) => void;
 
@@ -77,7 +82,7 @@ export class Machines {
   }
 
   handlers(channel: ChannelToThread): MachineHandlers {
-    // A stand-in has only the methods of its machine.
+    // The cast is safe, because a stand-in calls only the methods that its machine has.
     const of = (id: PartitionId) => {
       this.#used.add(id);
       return this.replica(id).machine as Required<StateMachine>;
@@ -131,7 +136,7 @@ export class Machines {
     return {
       has: {
         apply: true,
-        // Its stand-in needs one in any case.
+        // The stand-in needs a codec even if the machine has none.
         resultCodec: true,
         snapshot: machine.snapshot !== undefined,
         concurrentSnapshots: machine.concurrentSnapshots === true,
@@ -161,7 +166,7 @@ export class Machines {
     const settle = (given: readonly unknown[] | void): SentResults => {
       const results = given ?? undefined;
       const sent = results === undefined ? undefined : this.results.keep(machine, results);
-      // The node reports it.
+      // A wrong number of results is the machine's fault, which the node reports.
       if (results !== undefined && results.length !== entries.length) return sent;
       this.noteIndex(id, entries.at(-1)?.index ?? 0);
       if (events.has('entryReplicated') || events.has('entryRestored'))
@@ -169,7 +174,7 @@ export class Machines {
           events.emit(entry.restored ? 'entryRestored' : 'entryReplicated', { entry });
       return sent;
     };
-    // It gets a list of its own, which it may empty.
+    // The machine gets a list of its own, because it may empty the list.
     const outcome = machine.apply([...entries]);
     return isThenable(outcome) ? Promise.resolve(outcome).then(settle) : settle(outcome);
   }

@@ -1,5 +1,6 @@
-// The public interface of a node that runs in another thread. A new method of `KommanderNode` does not compile until it is here,
-// and `proxied` takes only those whose arguments and results are plain data.
+// The application's proxy of a node that runs in another thread. A new method of `KommanderNode`
+// does not compile until it is added here, and `proxied` accepts only methods whose arguments and
+// results are plain data.
 
 import { isKommanderError } from '../../base/errors.ts';
 import { hashOfKey, partitionOfHash, partitionOfKey } from '../../cluster/hash-ranges.ts';
@@ -110,7 +111,8 @@ export function nodeProxy(parts: Parts): KommanderNode {
     partitionOf: (key) => partitionOfKey(view.map().ranges, checkedKey(key), view.map().keyRouting),
     partitionIds: () => partitionIdsOf(view.map()),
     partitionMap() {
-      // A call that is routed by the answer must not count as routed by a later map.
+      // Refreshes the copy of the map, so that a call which the application routes by this answer
+      // does not count as routed by a later map.
       view.map();
       return view.get('partitionMap');
     },
@@ -121,7 +123,7 @@ export function nodeProxy(parts: Parts): KommanderNode {
     on(name, listener) {
       const isFirst = !events.has(name);
       events.on(name, listener);
-      // Waits, because nothing that happens after this call may be missed.
+      // Blocks until the thread listens, because no event after this call may be missed.
       if (isFirst && thread.endedBy === undefined) thread.ask('listen', name, true);
     },
     off(name, listener) {
@@ -193,7 +195,8 @@ function routeOf(parts: Parts, given: string | Uint8Array): Route {
       options?: ReadOptions,
     ) {
       if (typeof reader !== 'function') throw badArgument('reader', reader);
-      // Its result or error stays here. The thread only decides which attempt counts.
+      // The reader's result or error stays in this thread. The node's thread only decides which
+      // attempt counts.
       let attempt: Promise<Result> | undefined;
       const callbackId = thread.channel.register(async (id: PartitionId, index: LogIndex) => {
         machines.noteIndex(id, index);

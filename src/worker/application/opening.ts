@@ -1,4 +1,5 @@
-// Opens and closes a node that runs in a thread of its own, and connects to it what stays with the application.
+// Opens and closes a node that runs in a thread of its own, and connects that thread with the
+// machines, listeners and discovery of the application.
 
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
 import type { KommanderNode, NodeEvents } from '../../node/shared/api/node.ts';
@@ -12,7 +13,9 @@ import { openTelemetry } from './telemetry.ts';
 import { Thread } from './thread.ts';
 import { View } from './view.ts';
 
-/** Nothing is lost if these come before the node is open. */
+/**
+ * The notices that are served only once the node is open. Nothing is lost if one arrives earlier.
+ */
 type Later = 'mapChanged' | 'duration';
 
 /** As `openNode`. */
@@ -82,7 +85,7 @@ async function closeThread(
   const [picture] = await Promise.allSettled([thread.channel.call('picture')]);
   const ending = thread.end();
   if (picture.status === 'rejected') {
-    // The thread has failed, and that was reported.
+    // The thread has failed, and its failure was already reported.
     await Promise.all([ending, discovery?.close()]);
     return;
   }
@@ -92,7 +95,11 @@ async function closeThread(
   await ending;
 }
 
-/** The application's adapter is never opened, and would report zeros. @returns the function that undoes it */
+/**
+ * Makes the application's adapter report the statistics of its twin in the node's thread. The
+ * adapter itself is never opened, and would report zeros.
+ * @returns a function that undoes the change
+ */
 function redirectStats(thread: Thread, options: NodeOptions, name: AdapterName): () => void {
   const adapter = options[name] as { stats?: () => unknown };
   const { stats } = adapter;

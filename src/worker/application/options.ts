@@ -1,5 +1,5 @@
-// Divides the options of a node into data and blueprints for its thread, and what stays with the application. What can do neither
-// is refused.
+// Divides the options of a node into those that go to its thread, as data or blueprints, and those
+// that stay with the application. An option that can neither go nor stay is refused.
 
 import { invalidOption } from '../../base/errors.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';
@@ -70,7 +70,7 @@ function sentBlueprint(
   return { ...blueprint, options, logger: logger && channel.register(guardedObserver(logger)) };
 }
 
-/** A copy of anything else would lose its methods. */
+/** Whether `value` is plain data. A copy of any other value would lose its methods. */
 function isPlain(value: unknown, depth: number): boolean {
   if (typeof value === 'function' || typeof value === 'symbol') return false;
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return true;

@@ -1,5 +1,6 @@
-// Keeps what `apply` has returned until the writes that may be answered with it have their answers, so that a caller gets the very
-// object. Only a write that began before an `apply` can get one of its results.
+// Keeps the results of `apply` until every write that may receive one has its answer, so that a
+// caller gets the very object that `apply` returned. Only a write that began before an `apply` can
+// receive one of its results.
 
 import type { CommitResult } from '../../node/shared/api/node.ts';
 import { jsonOf, packResult, unpackResults } from '../../node/shared/formats/results.ts';
@@ -7,20 +8,26 @@ import type { StateMachine } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { ResultReference, SentCommit, SentResults } from '../protocol.ts';
 
-/** The results of one `apply`, and the unanswered writes that began between the one before and this one. */
+/**
+ * The results of one `apply`, and the number of unanswered writes that began between the previous
+ * `apply` and this one.
+ */
 export interface Batch {
   writeCount: number;
   results: readonly unknown[];
 }
 
-/** One write that hangs would keep all later results. Above this number it keeps none, and gets a copy, as for a retry. */
+/**
+ * A write that hangs would keep all later results in memory. Above this number the oldest results
+ * are dropped, and their writes get copies, as after a retry.
+ */
 export const keptResultsMax = 262_144;
 
 type MachineOf = (partitionId: PartitionId) => StateMachine | undefined;
 
 export class Results {
   readonly #machineOf: MachineOf;
-  /** From `#firstId` to `#nextId - 1`. */
+  /** The batches with the ids from `#firstId` to `#nextId - 1`. */
   readonly #batches = new Map<number, Batch>();
   #firstId = 0;
   #nextId = 0;

@@ -21,9 +21,15 @@ import type {
 } from '../protocol.ts';
 import { sentOptions } from './options.ts';
 
-/** Of calls that the thread has not taken yet. From then on, the limits of the node count. */
+/**
+ * The bytes of calls that the node's thread has not taken yet. Once it has taken a call, the limits
+ * of the node apply.
+ */
 const unreadBytesMax = 67_108_864;
-/** A blocked caller does not hear that the thread has run out of memory. */
+/**
+ * Bounds a blocking call, because a blocked caller is not told when the node's thread runs out of
+ * memory.
+ */
 const askMsMax = 10_000;
 
 export class Thread {
@@ -131,7 +137,7 @@ export class Thread {
   }
 }
 
-/** Anything else of that name crosses, and the node refuses it. */
+/** A `signal` that is no AbortSignal is sent like any other value, and the node refuses it. */
 function hasSignal(argument: unknown): boolean {
   if (typeof argument !== 'object' || argument === null) return false;
   const { signal }: WaitOptions = argument;

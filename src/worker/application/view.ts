@@ -1,5 +1,5 @@
-// Answers the synchronous getters: the frequent ones from copies, the others by asking the thread, and after its end from its last
-// picture.
+// Answers the synchronous getters of a node: the frequent ones from copies, and the others by
+// asking the node's thread. After that thread has ended, its last `Picture` answers.
 
 import { unknownPartition } from '../../cluster/map-commands.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
@@ -44,11 +44,14 @@ export class View {
   checkKnown(partitionId: PartitionId): void {
     if (partitionId === 0 || this.map().entries.has(partitionId)) return;
     if (!this.#isLive) throw unknownPartition(this.#map, partitionId);
-    // The thread may know it already.
+    // The node's thread may already know the partition. If it does not, this call throws.
     this.#thread.ask('ask', 'isLeader', [partitionId]);
   }
 
-  /** The leader that this node's replica follows. It is up to date even if this thread has just been blocked. */
+  /**
+   * The leader that this node's replica follows. The answer is up to date even if the application's
+   * thread has just been blocked.
+   */
   followed(partitionId: PartitionId): NodeId | undefined {
     this.checkKnown(partitionId);
     if (!this.#isLive) return undefined;

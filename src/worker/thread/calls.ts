@@ -1,5 +1,5 @@
-// Makes the application's asynchronous calls on the node. Most pass as they are; here are those with results of a machine,
-// callbacks or streams, and the signals of all.
+// Makes the application's asynchronous calls on the node. Most calls need no translation. This file
+// translates abort signals, and the calls that involve callbacks, streams or results of a machine.
 
 import type { Host } from '../../node/host.ts';
 import { partitionMoved } from '../../node/replica/proposals/errors.ts';
@@ -36,7 +36,7 @@ export function callHandlers(parts: Parts): Pick<ThreadHandlers, 'call' | 'abort
         if (signal.isAborted) controller.abort();
         given[signal.at] = { ...(given[signal.at] as object), signal: controller.signal };
       }
-      // A write asks for its trace before it returns.
+      // A write asks for its trace synchronously, so the hook is needed only during the call.
       host.telemetry.traceWrite = trace === undefined ? undefined : () => traceOf(channel, trace);
       try {
         const outcome = Reflect.apply(methods[name], node, given) as Promise<unknown>;
@@ -97,7 +97,7 @@ function methodsOf(parts: Parts): Methods {
   };
 }
 
-/** The span is in the application's thread, which ends it when it has the answer. */
+/** The span lives in the application's thread, which ends the span when the answer arrives. */
 function traceOf(channel: ChannelToApplication, step: CallbackId<TraceStep>): WriteTrace {
   return {
     routed: (partitionId) => channel.tell(step, 'routed', partitionId),

@@ -1,5 +1,5 @@
-// Stand-ins for the application's state machines. To the node they are asynchronous machines, so its own limits hold entries back
-// while the application is busy.
+// Stand-ins for the application's state machines. The node treats them as asynchronous machines, so
+// the node's own limits hold entries back while the application is busy.
 
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -29,7 +29,7 @@ import { resultsOf, standInCodec } from './results.ts';
 
 type StandIn = Required<StateMachine> & { readonly partitionId: PartitionId };
 
-/** Of the queries and the commands of clients that wait for the application. */
+/** The bytes of clients' queries and commands that may wait for the application. */
 const askedBytesMax = 67_108_864;
 
 export class StandIns {
@@ -38,7 +38,7 @@ export class StandIns {
   readonly #shapes = new Map<PartitionId, Shape | undefined>();
   #provisionalCount = 0;
   #askedBytes = 0;
-  /** Until then, nobody suffers if this thread waits for the application. */
+  /** Until the node has peers, nobody suffers if this thread waits for the application. */
   #hasPeers = false;
   #built: Host | undefined;
 
@@ -61,7 +61,10 @@ export class StandIns {
     });
   }
 
-  /** The option `stateMachine`. The node needs to know the machine's methods at once, but once it runs, it waits only one tick. */
+  /**
+   * Serves as the option `stateMachine`. The node needs to know the machine's methods at once, but
+   * a running node waits only one tick for them, and then gets a provisional machine.
+   */
   create(id: PartitionId): StateMachine {
     if (!this.#shapes.has(id)) {
       const waitMs = this.#hasPeers ? this.#host.settings.tickMs : Infinity;
@@ -74,7 +77,10 @@ export class StandIns {
     return (shape && shaped(this.#standIn(id), shape)) as StateMachine;
   }
 
-  /** A split compares a typed machine with that of the next partition, which must not be provisional then. */
+  /**
+   * A split compares a typed machine with the machine of the new partition, which therefore must
+   * not be provisional.
+   */
   async prepareSplit(sourceId: PartitionId): Promise<void> {
     if (this.#shapes.get(sourceId)?.definitionId === undefined) return;
     const id = this.#host.cluster.map.nextPartitionId;
@@ -99,7 +105,10 @@ export class StandIns {
     return { ...node, replicate: replicate as KommanderNode['replicate'] };
   }
 
-  /** Poses as a machine with a store of its own: the node applies nothing to one before `appliedIndex` has answered. */
+  /**
+   * Poses as a machine with a store of its own, because the node applies nothing to such a machine
+   * before `appliedIndex` has answered.
+   */
   #provisional(id: PartitionId): StateMachine {
     this.#provisionalCount += 1;
     const asking = this.#channel.call('shapeOf', id);
@@ -169,7 +178,7 @@ export class StandIns {
   }
 }
 
-/** Takes away what the real machine lacks. */
+/** Removes from a stand-in the methods that the real machine lacks. */
 function shaped(machine: StateMachine, { has, definitionId }: Shape): StateMachine {
   for (const [name, isThere] of Object.entries(has))
     if (!isThere) Reflect.set(machine, name, undefined);
@@ -188,7 +197,8 @@ async function replaceState(
   data: SnapshotData | undefined,
   call: (state: SentState) => Promise<void>,
 ): Promise<void> {
-  // In a later parcel than the answers to earlier reads, whose callers must look at the state first.
+  // The restore must travel in a later parcel than the answers to earlier reads, whose callers must
+  // see the state first.
   await new Promise<void>((resolve) => systemClock.defer(resolve));
   const source = channel.register((sink: Sink<Uint8Array>) => sendAll(channel, sink, data ?? []));
   await call({ source, byteLength: data?.byteLength ?? 0 }).finally(() =>

@@ -29,7 +29,8 @@ import { Notices } from './notices.ts';
 import { watchApplication } from './watchdog.ts';
 
 const { end, leaderNews, options } = workerData as ThreadStart;
-// After the promises of this turn, but before the log store may block the thread in a sync.
+// Parcels leave after the promises of this turn, but before the log store may block the thread in a
+// sync.
 const channel: ChannelToApplication = new Channel(
   end,
   (flush) => void Promise.resolve(flush).then((run) => process.nextTick(run)),
@@ -75,7 +76,8 @@ async function open(): Promise<Picture> {
     listen: (name, isWanted) => notices.listen(host, name, isWanted),
     wantDurations: (isWanted) => notices.wantDurations(host, isWanted),
   });
-  // Behind the listeners of the news, so that those of the application find its copies up to date.
+  // Registers the application's listeners again, behind those of `newsHandlers`, so that they find
+  // the copies of map and leaders up to date.
   for (const name of options.eventNames) {
     notices.listen(host, name, false);
     notices.listen(host, name, true);

@@ -1,5 +1,5 @@
-// The application's memory as the node's thread knows it. The node wants its figures at once, so it gets those of the last
-// answer, and each reading asks for the next.
+// The application's memory as the node's thread knows it. The node needs figures at once, so it
+// gets the figures of the last answer, and each reading asks for new ones.
 
 import type { Host } from '../../node/host.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
@@ -42,8 +42,8 @@ export class StandInGauge implements MemoryGauge {
 }
 
 /**
- * Makes a write. If it would be refused for lack of memory, the real machine is asked first whether it frees some: a stand-in
- * cannot answer at once.
+ * Makes a write. If the node would refuse the write for lack of memory, the real machine is first
+ * asked whether the write frees memory, because a stand-in cannot answer that at once.
  */
 export function withFreeing<Result>(
   { channel, host }: { readonly channel: ChannelToApplication; readonly host: Host },

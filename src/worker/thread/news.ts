@@ -1,5 +1,5 @@
-// Tells the application when its copies of the partition map and of the leaders are out of date. It fetches them when it needs
-// them, so nothing piles up while it is busy.
+// Tells the application when its copies of the partition map and of the leaders are out of date.
+// The application fetches new copies when it needs them, so nothing piles up while it is busy.
 
 import type { Host } from '../../node/host.ts';
 import { leaderNode } from '../../node/replica/replicas.ts';

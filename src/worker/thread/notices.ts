@@ -1,5 +1,5 @@
-// Sends events, lines of the log and durations to the application, and bounds how many wait for it. Entries are never dropped:
-// their partition stops applying instead.
+// Sends events, log lines and durations to the application, and bounds how many of them wait there.
+// Entries are never dropped: their partition stops applying instead.
 
 import type { Host } from '../../node/host.ts';
 import { resumeApplying } from '../../node/replica/turns.ts';
@@ -15,7 +15,7 @@ type Name = keyof NodeEvents;
 export const noticeLimits = {
   /** Lines of the log, and durations. */
   linesMax: 16_384,
-  /** Four for each of the most partitions that a node can have. */
+  /** Four events for each partition, at the highest number of partitions. */
   eventsMax: 262_144,
   entryBytesMax: 4_194_304,
 } as const;
@@ -34,7 +34,7 @@ export class Notices {
     this.#entries = new Backlog(channel, noticeLimits.entryBytesMax);
   }
 
-  /** @param logger that of an adapter; default: that of the node */
+  /** @param logger an adapter's logger; default: the node's logger */
   log(event: ObservedEvent, logger?: CallbackId<Observer>): void {
     if (!this.#lines.tryAdd('log')) return;
     if (logger === undefined) this.#channel.tell('log', event);
@@ -70,7 +70,10 @@ export class Notices {
   }
 }
 
-/** How much the application may not have handled yet. It is asked four times on the way to the limit. */
+/**
+ * Counts what the application may not have handled yet. The application is pinged four times on the
+ * way to the limit.
+ */
 class Backlog {
   readonly #channel: ChannelToApplication;
   readonly #max: number;
@@ -98,7 +101,10 @@ class Backlog {
     });
   }
 
-  /** Adds one. If there is no room, the log later says how many of this kind were dropped. */
+  /**
+   * Counts one notice. If there is no room, the log later says how many notices of this kind were
+   * dropped.
+   */
   tryAdd(kind: 'log' | 'events'): boolean {
     if (!this.isFull) {
       this.add(1);

@@ -1,5 +1,6 @@
-// The results of a state machine stay in the application's thread. Here they have stand-ins, which give the node the bytes and
-// the JSON that it would have made of the real ones.
+// The results of a state machine stay in the application's thread. In the node's thread they have
+// stand-ins, which give the node the bytes and the JSON that it would have made of the real
+// results.
 
 import type { CommitResult } from '../../node/shared/api/node.ts';
 import type { Codec } from '../../ports/state-machine.ts';

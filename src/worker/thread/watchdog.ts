@@ -1,12 +1,16 @@
-// Gives the leaderships away when the application does not come back. Otherwise this thread would keep them for ever, for
-// partitions in which nothing is applied, no member can be changed and no leader task runs.
+// Hands the leaderships over when the application stays blocked. Otherwise this thread would lead
+// for ever in partitions where nothing is applied, no member can be changed and no leader task
+// runs.
 
 import { nowElections } from '../../node/control/balance/reports.ts';
 import type { Host } from '../../node/host.ts';
 import { handLeadershipOver } from '../../node/replica/leadership/handing-over.ts';
 import type { ChannelToApplication } from '../protocol.ts';
 
-/** Election timeouts for which the application may be blocked. Counted by timers, so a pause of the whole process is one. */
+/**
+ * Election timeouts for which the application may be blocked. Timers count them, so a pause of the
+ * whole process counts as one.
+ */
 const blockedElectionsMax = 10;
 
 /** Resolves when the node is closed. */
@@ -31,7 +35,7 @@ export async function watchApplication(channel: ChannelToApplication, host: Host
       continue;
     const fields = { blockedMs: silentCount * host.settings.electionMs };
     host.observe({ level: 'warn', name: 'application-blocked', fields });
-    // Or the balancer would bring them back.
+    // Marks this node as slow, or the balancer would bring the leaderships back.
     const slowUntil = nowElections(host.control) + 2 * blockedElectionsMax;
     host.control.balance.slowUntil = Math.max(host.control.balance.slowUntil, slowUntil);
     await handLeadershipOver(host.replicas, [...host.replicas.partitions.values()]);
