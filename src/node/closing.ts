@@ -13,6 +13,7 @@ import { endSnapshotServes } from './replica/snapshots/serving.ts';
 import type { Partition } from './replica/state/partition.ts';
 import { flushLazyHardStates, writerIdle } from './replica/storage/writer.ts';
 import { leaveProviders } from './services/metrics/open-telemetry.ts';
+import { enterState } from './shared/lifecycle.ts';
 
 /**
  * Time limit of each step: accepted writes, running state machines, the disk, and closing the store.
@@ -29,7 +30,7 @@ async function close(host: Host): Promise<void> {
   // Splits may add some meanwhile.
   const partitions = (): Partition[] => [...host.replicas.partitions.values()];
   if (host.node.state !== 'failed') {
-    host.node.state = 'closing';
+    enterState(host.node, 'closing');
     // Transfer leadership first: other nodes keep forwarding writes to a leader, so the queue would never become
     // empty.
     await handLeadershipOver(host.replicas, partitions());
@@ -67,7 +68,7 @@ async function close(host: Host): Promise<void> {
   for (const partition of partitions()) failCallers(host.replicas, partition, closed, unwritten);
   failCalls(host.peers);
   for (const wake of host.peers.sleepers) wake();
-  host.node.state = 'closed';
+  enterState(host.node, 'closed');
   // Requests that a blocked disk has not stored were never acknowledged.
   host.replicas.writer.queue = [];
   await release(host);

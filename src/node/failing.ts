@@ -4,14 +4,14 @@ import type { KommanderError } from '../base/errors.ts';
 import type { Host } from './host.ts';
 import { failCalls } from './peers/calls.ts';
 import { failCallers } from './replica/failure.ts';
+import { enterState } from './shared/lifecycle.ts';
 
 /**
  * Stops the node: its callers get an error, and it stops sending, so that other nodes take over.
  */
 export function failNode(host: Host, error: KommanderError): void {
   if (host.node.state === 'failed' || host.node.state === 'closed') return;
-  host.node.state = 'failed';
-  host.node.failure = error;
+  enterState(host.node, 'failed', error);
   const isRemoval = error.code === 'NODE_REMOVED';
   if (isRemoval)
     host.observe({ level: 'warn', name: 'node-removed', fields: { reason: error.message } });
@@ -38,8 +38,7 @@ export function failNode(host: Host, error: KommanderError): void {
  */
 export function refuseNode(host: Host, error: KommanderError): void {
   if (host.node.state !== 'forming') return;
-  host.node.state = 'refused';
-  host.node.failure = error;
+  enterState(host.node, 'refused', error);
   host.observe({ level: 'error', name: 'node-refused', fields: { error } });
   for (const partition of host.replicas.partitions.values())
     failCallers(host.replicas, partition, error);

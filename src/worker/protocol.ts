@@ -5,6 +5,7 @@ import type { Hashes, KeyRouting } from '../cluster/hash-ranges.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { WriteArguments } from '../node/replica/calls/arguments.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../node/shared/api/feed.ts';
+import type { DurationName } from '../node/shared/api/metrics.ts';
 import type {
   CommitResult,
   KommanderNode,
@@ -17,7 +18,7 @@ import type {
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import type { RoutedAnswer } from '../node/shared/api/routing.ts';
 import type { PackedResult } from '../node/shared/formats/results.ts';
-import type { DurationName, WriteTrace } from '../node/shared/telemetry/state.ts';
+import type { WriteTrace } from '../node/shared/state/telemetry.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import type { MemoryNeeds, MemoryReading } from '../ports/memory-gauge.ts';
 import type { ObservedEvent, Observer } from '../ports/observer.ts';

@@ -7,6 +7,7 @@ import { type Codec, decode, encode } from '../../base/codec.ts';
 import { FreeKommanderError, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { type CallResponseItem, type Frame, Lane, type NodeId } from '../../ports/transport.ts';
 import { nowMs } from '../shared/context.ts';
+import { takeRequestId } from '../shared/lifecycle.ts';
 import { type WaitLimits, waited } from '../shared/wait.ts';
 import type { Peers } from './context.ts';
 
@@ -75,7 +76,7 @@ export async function callPeer<Request, Response>(
     throw new KommanderError(message, { code: 'QUEUE_FULL', details: { queuedEntriesMax } });
   }
   const response = await waited<Uint8Array>(limits, (wait) => {
-    const requestId = peers.node.nextRequestId++;
+    const requestId = takeRequestId(peers.node);
     const bytes = encode(topic.request, request);
     wait.mayTakeEffect = !topic.isReadOnly;
     wait.trace?.forwarded(peer);

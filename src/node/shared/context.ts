@@ -4,42 +4,21 @@ import type { KommanderError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
 import type { Roster } from '../../cluster/roster.ts';
-import type { Timestamp } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
+import type { Meters } from './api/metrics.ts';
 import type { EventHub } from './events.ts';
 import type { Genesis } from './formats/genesis-record.ts';
+import type { Lifecycle } from './lifecycle.ts';
 import type { NodeSettings } from './options.ts';
-import type { Meters, Telemetry } from './telemetry/state.ts';
+import type { Telemetry } from './state/telemetry.ts';
 import type { Timekeeping } from './time/state.ts';
-
-export type NodeState = 'forming' | 'refused' | 'running' | 'closing' | 'closed' | 'failed';
-
-/** One run of a node, from its start to its end. */
-export interface Lifecycle {
-  state: NodeState;
-  /** The reason for the states `refused` and `failed`. */
-  failure: KommanderError | undefined;
-  /** The node is starting, and applies what its store has. It has no timer and no peers yet. */
-  isReplaying: boolean;
-  /** Set near the end of closing: state machines get no more entries. */
-  isDrained: boolean;
-  readonly incarnation: number;
-  /** Drawn anew at every start. It distinguishes two processes that use copies of one directory. */
-  readonly startId: string;
-  /** A mark above those of all earlier starts (`time/marks.ts`). */
-  readonly startedAt: Timestamp;
-  /** Starts at `startedAt`, so that the numbers of earlier starts are not used again. */
-  nextRequestId: number;
-  tickCount: number;
-  /** When the running timer is due, on the monotonic clock. */
-  timerDueMs: number;
-  timerLatenessMsMax: number;
-}
 
 /** The newest committed tables of the cluster that this node knows. The layer `control` adopts them. */
 export interface Cluster {
   readonly genesis: Genesis;
+  /** @owner control/roster */
   roster: Roster;
+  /** @owner control/map */
   map: PartitionMap;
 }
 

@@ -2,7 +2,7 @@
 // the deadlines, so a wait needs no timer of its own and expires within one tick.
 
 import { KommanderError } from '../../base/errors.ts';
-import type { Probe, WriteTrace } from './telemetry/state.ts';
+import type { Probe, WriteTrace } from './state/telemetry.ts';
 
 export interface WaitLimits {
   /** On the monotonic clock. */

@@ -23,7 +23,7 @@ import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';
 import type { EventHub } from '../../node/shared/events.ts';
-import type { Telemetry } from '../../node/shared/telemetry/state.ts';
+import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import { aborted } from '../../node/shared/wait.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';

@@ -2,8 +2,8 @@
 
 import { followProvidersWith, leaveProviders } from '../../node/services/metrics/open-telemetry.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
+import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import { newTelemetry } from '../../node/shared/telemetry/probes.ts';
-import type { Telemetry } from '../../node/shared/telemetry/state.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type { Thread } from './thread.ts';
 import type { View } from './view.ts';

@@ -8,7 +8,7 @@ import { partitionOf } from '../../node/replica/replicas.ts';
 import { deliveredIndex } from '../../node/replica/state/ledger.ts';
 import type { FeedEntry, KeyMove } from '../../node/shared/api/feed.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
-import type { WriteTrace } from '../../node/shared/telemetry/state.ts';
+import type { WriteTrace } from '../../node/shared/state/telemetry.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { CallbackId } from '../channel.ts';
 import type { ChannelToApplication, Methods, ThreadHandlers, TraceStep } from '../protocol.ts';

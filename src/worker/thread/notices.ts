@@ -4,7 +4,7 @@
 import type { Host } from '../../node/host.ts';
 import { resumeApplying } from '../../node/replica/turns.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';
-import type { Instruments } from '../../node/shared/telemetry/state.ts';
+import type { Instruments } from '../../node/shared/state/telemetry.ts';
 import type { ObservedEvent, Observer } from '../../ports/observer.ts';
 import type { CallbackId } from '../channel.ts';
 import type { ChannelToApplication } from '../protocol.ts';

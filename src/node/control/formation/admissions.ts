@@ -10,6 +10,7 @@ import { endTransfers } from '../../replica/loop/lost-peers.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { markDirty, scheduleTurn } from '../../replica/turns.ts';
 import { clusterIdOf, membersMetadata } from '../../shared/formats/genesis-record.ts';
+import { enterState } from '../../shared/lifecycle.ts';
 import type { Control } from '../state/context.ts';
 import { tellPeers } from './genesis-message.ts';
 
@@ -81,8 +82,8 @@ export function takePart(control: Control): void {
   control.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });
   // This is written in the same batch as the replica's first promises, or earlier.
   storeMembers(control);
-  control.node.state = 'running';
-  control.node.failure = undefined;
+  // The last acceptance may arrive while the node closes.
+  if (control.node.state !== 'closing') enterState(control.node, 'running');
   for (const partition of control.replicas.partitions.values()) {
     if (partition.raft.id !== replicaId) replaceReplicaId(partition, replicaId);
   }

@@ -2,17 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Host } from '../../host.ts';
+import { layersOf } from '../../../../test/support/layers.ts';
 import { hearAddresses } from './endpoints.ts';
 
-test('an announcement that looks older counts only from the member itself', () => {
-  const host = {
-    settings: { nodeId: 'a' },
-    transport: { setPeer: () => {} },
-    replicaIds: new Map([['b', 2]]),
-    addresses: new Map(),
-    endpoints: new Map(),
-  } as unknown as Host;
+test('an announcement that looks older counts only from the member itself', async () => {
+  const { host } = await layersOf();
   const heard = (from: string, endpoint: string, startedAt: number): string | undefined => {
     hearAddresses(host.control, from, [{ nodeId: 'b', endpoint, startedAt }]);
     return host.peers.endpoints.get('b');

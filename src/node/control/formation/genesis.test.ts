@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { layersOf } from '../../../../test/support/layers.ts';
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { genesisState } from '../../../cluster/system-state.ts';
@@ -26,7 +27,6 @@ import {
   payloadTimestamp,
   typeBytes,
 } from '../../shared/formats/payload.ts';
-import type { Control } from '../state/context.ts';
 import { systemMachine } from '../system-machine.ts';
 
 const members = new Map([
@@ -96,20 +96,16 @@ test('the cluster id depends on the members and the number of partitions', () =>
 });
 
 test('partition 0 restores members and partition map from its snapshot, not from the options', async () => {
-  const replicated = genesisState(members, 3);
-  const system = genesisState(new Map([['a', 'h:1']]), 1);
-  const holder = { system, cluster: { roster: system, map: system.map }, isSystemKnown: false };
-  const machine = systemMachine({ system: replicated, isSystemKnown: true } as Control);
-  const source = await (machine.snapshot?.() ?? assert.fail('it gives its state'));
-  await systemMachine(holder as unknown as Control).restore?.(
-    snapshotDataOf(await bytesOfSnapshot(source)),
-  );
-  assert.deepEqual(holder, {
-    system: replicated,
-    roster: replicated,
-    map: system.map,
-    isSystemKnown: true,
-  });
+  const { control: replicated } = (await layersOf({ partitions: 3 })).host;
+  const { control } = (await layersOf({ members: ['a'] })).host;
+  const { map } = control.cluster;
+  const source = await (systemMachine(replicated).snapshot?.() ??
+    assert.fail('it gives its state'));
+  await systemMachine(control).restore?.(snapshotDataOf(await bytesOfSnapshot(source)));
+  assert.deepEqual(control.system, replicated.system);
+  assert.deepEqual(control.cluster.roster, replicated.system);
+  assert.equal(control.cluster.map, map);
+  assert.equal(control.isSystemKnown, true);
 });
 
 test('the stored form of a genesis record does not change', () => {

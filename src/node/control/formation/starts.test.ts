@@ -2,26 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { layersOf } from '../../../../test/support/layers.ts';
 import type { MemberStart, NodeStart } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import { noteStarts } from './starts.ts';
 
 const startOf = (nodeId: string, incarnation: number, id: string, earlier: NodeStart[] = []) =>
   ({ nodeId, nonce: nodeId, incarnation, startId: id, syncedAt: 0, earlier }) satisfies MemberStart;
 
-function hostOfA(): Host {
-  return {
-    ownStart: startOf('a', 1, 'a1'),
-    starts: new Map(),
-    replicaIds: new Map([['b', 2]]),
-    genesis: { admissions: new Map() },
-    writer: { meta: new Map() },
-    releases: { startKeys: { own: 'own', members: 'members' } },
-  } as unknown as Host;
-}
-
-test('a late message of an earlier start does not make an older copy of its sender', () => {
-  const host = hostOfA();
+test('a late message of an earlier start does not make an older copy of its sender', async () => {
+  const { host } = await layersOf();
   const first = startOf('b', 1, 'b1');
   const second = startOf('b', 2, 'b2', [first]);
   assert.equal(noteStarts(host.control, 'b', [first]), 'current');
@@ -30,8 +19,8 @@ test('a late message of an earlier start does not make an older copy of its send
   assert.equal(noteStarts(host.control, 'b', [second]), 'current');
 });
 
-test('another start with the number of a known one is that of a copy, then and later', () => {
-  const host = hostOfA();
+test('another start with the number of a known one is that of a copy, then and later', async () => {
+  const { host } = await layersOf();
   noteStarts(host.control, 'b', [startOf('b', 2, 'b2')]);
   const copy = startOf('b', 2, 'copy');
   assert.equal(noteStarts(host.control, 'b', [copy]), 'outdated');

@@ -4,7 +4,7 @@
 import type { Frame, FrameItem, NodeId } from '../../../ports/transport.ts';
 import { clockToleranceMs } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { mergeTimestamp } from '../../shared/time/stamping.ts';
+import { mergeTimestamp } from '../../shared/stamping.ts';
 import { driftMsMax } from '../../shared/time/state.ts';
 import type { Control } from '../state/context.ts';
 import { endStart, stepTime } from './agreement.ts';

@@ -122,7 +122,7 @@ function execute(
       return emptyMachine(replicas, partition);
     case 'done':
       stepPartition(replicas, partition, unit.response);
-      trimCache(replicas, partition);
+      trimCache(partition, replicas.partitions.size);
       markIfWorking(replicas, partition);
       return undefined;
   }

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RaftLog } from '../../../raft/log.ts';
 import { type Entry, EntryKind, Role } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import type { Partition } from '../state/partition.ts';
 import { trimCache } from './tail-cache.ts';
 
@@ -24,8 +23,7 @@ function keptOf(
     role: Role.leader,
     progress: new Map([[2, { matchIndex }]]),
   };
-  const host = { partitions: { size: partitions + 1 } } as unknown as Host;
-  trimCache(host.replicas, { raft } as unknown as Partition);
+  trimCache({ raft } as unknown as Partition, partitions + 1);
   return raft.log as unknown as RaftLog;
 }
 

@@ -2,7 +2,6 @@
 
 import { trimLog } from '../../../raft/raft.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
-import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
 /**
@@ -23,8 +22,8 @@ const cachedBytes = { min: 16_384, max: 4_194_304 } as const;
  */
 const unappliedBytesMax = 33_554_432;
 
-/** Drops applied entries from memory. Slow followers are then served from the store. */
-export function trimCache(replicas: Replicas, partition: Partition): void {
+/** Drops applied entries from memory. Slow followers are then served from the store. @param partitionCount of the node */
+export function trimCache(partition: Partition, partitionCount: number): void {
   const { log } = partition.raft;
   if (log.tailBytes > unappliedBytesMax) {
     // The state machine is far behind. Its entries are read from the store again when it gets to them.
@@ -32,7 +31,6 @@ export function trimCache(replicas: Replicas, partition: Partition): void {
     return;
   }
   if (log.tail.length < 2 * spareEntries && log.tailBytes < cachedBytes.min) return;
-  const partitionCount = replicas.partitions.size;
   const entries = shareOf(nodeCachedEntriesMax, partitionCount, cachedEntries);
   const bytes = shareOf(nodeCachedBytesMax, partitionCount, cachedBytes);
   if (log.tailBytes >= bytes) return trimLog(partition.raft, log.appliedIndex);

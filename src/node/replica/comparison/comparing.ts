@@ -16,6 +16,7 @@ import { hasContact } from '../../peers/contact.ts';
 import { backOff } from '../../peers/retry.ts';
 import type { Comparison, ComparisonOutcome, Verdict } from '../../shared/api/comparison.ts';
 import { nowMs } from '../../shared/context.ts';
+import { takeRequestId } from '../../shared/lifecycle.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { comparisonsOf, type Sample } from '../state/comparison.ts';
 import type { Replicas } from '../state/context.ts';
@@ -113,7 +114,7 @@ async function sampleSoon(work: Work, nodeIds: readonly NodeId[], wanted: Wanted
   const { replicas, partition } = work;
   for (let attempt = 1; ; attempt++) {
     const { lastIndex: index } = partition.raft.log;
-    const comparisonId = replicas.node.nextRequestId++;
+    const comparisonId = takeRequestId(replicas.node);
     const round = await sampleAt(work, nodeIds, { ...wanted, index, comparisonId });
     const isMissed = [...round.samples.values()].some(({ kind }) => kind === 'missed');
     if (!isMissed || attempt === attemptsMax) return round;

@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { layersOf } from '../../../../test/support/layers.ts';
 import { Lane } from '../../../ports/transport.ts';
 import { Role } from '../../../raft/types.ts';
-import type { Host } from '../../host.ts';
 import type { Partition } from '../state/partition.ts';
 import { handOverAll } from './leadership.ts';
 
-test('a leader whose disk fails asks a voter that is a node, not the former number of one that was readmitted', () => {
+test('a leader whose disk fails asks a voter that is a node, not the former number of one that was readmitted', async () => {
   const voter = (matchIndex: number): object => ({ matchIndex, isRecentlyActive: true });
   const raft = {
     id: 1,
@@ -22,25 +22,15 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
     ]),
   };
   const partition = { id: 1, raft, stopped: undefined } as unknown as Partition;
-  const asked: { readonly peer: string; readonly lane: Lane; readonly to: unknown }[] = [];
-  const host = {
-    state: 'running',
-    partitions: new Map([[1, partition]]),
-    nodeIds: new Map([
-      [1, 'a'],
-      [3, 'c'],
-    ]),
-    outbox: {
-      queue: (
-        peer: string,
-        lane: Lane,
-        { message }: { readonly message: { readonly to: number } },
-      ) => asked.push({ peer, lane, to: message.to }),
-      flush: () => {},
-    },
-    massEvents: new Map(),
-    observe: () => {},
-  } as unknown as Host;
+  const { host, sent } = await layersOf();
+  host.replicas.partitions.clear();
+  host.replicas.partitions.set(1, partition);
+  host.peers.nodeIds.delete(2);
   handOverAll(host.replicas);
+  const asked = sent.map(({ peer, lane, item }) => ({
+    peer,
+    lane,
+    to: item.kind === 'raft' && item.message.to,
+  }));
   assert.deepEqual(asked, [{ peer: 'c', lane: Lane.bulk, to: 3 }]);
 });

@@ -5,6 +5,7 @@
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
 import { encodePayload } from '../../shared/formats/payload.ts';
+import { takeRequestId } from '../../shared/lifecycle.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Forwarded, PeerOrigin, Position, Proposal } from '../state/proposals.ts';
@@ -51,8 +52,7 @@ function isPlain({ systemType, request }: Proposal): boolean {
 /** Sends one message. Its callers wait for the leader's answer, then until their entries are applied. */
 export function forward(replicas: Replicas, partition: Partition, forwarded: Forwarded): void {
   const { leader, proposals } = forwarded;
-  const requestId = replicas.node.nextRequestId;
-  replicas.node.nextRequestId += 1;
+  const requestId = takeRequestId(replicas.node);
   const payloads: Uint8Array[] = [];
   for (const { origin, payloads: own } of proposals) {
     for (const payload of own) payloads.push(encodePayload(payload));

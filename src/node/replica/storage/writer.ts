@@ -284,7 +284,7 @@ function completeOne(replicas: Replicas, request: StorageRequest): void {
   if (snapshot !== undefined) enqueueRestore(replicas, partition, snapshot);
   for (const response of responses) deliver(replicas, partition, response);
   if (write.base !== undefined) noteRangeStored(replicas, partition);
-  trimCache(replicas, partition);
+  trimCache(partition, replicas.partitions.size);
   markIfWorking(replicas, partition);
 }
 

@@ -3,31 +3,27 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ledCluster, stateOf } from '../../../../test/support/core-cluster.ts';
+import { connect, layersOf } from '../../../../test/support/layers.ts';
 import { decode, encode } from '../../../base/codec.ts';
 import type { PulseItem } from '../../../ports/transport.ts';
-import type { Host } from '../../host.ts';
 import type { Partition } from '../state/partition.ts';
 import { type Notice, newQuiet } from '../state/quiet.ts';
 import { handlePulse, noticesCodec, noticesMax, reviewLinks, sendPulses } from './pulses.ts';
 import { reviewSleep } from './sleeping.ts';
 
-/** Node "b", which started at 50 and follows "a" in partition 1. */
-function follower() {
+/** Node "b", which follows "a" in partition 1. */
+async function follower() {
   const raft = stateOf(ledCluster(), 2);
   const partition = { id: 1, raft, quiet: newQuiet(), membership: {} } as Partition;
-  const sent: PulseItem[] = [];
-  const parts: object = {
-    ...{ startedAt: 50, tickCount: 0, isTurnScheduled: true, watched: new Set(), links: new Map() },
-    settings: { nodeId: 'b', electionTicks: 10, heartbeatTicks: 1 },
-    partitions: new Map([[1, partition]]),
-    replicaIds: new Map([['a', 1]]),
-    nodeIds: new Map([[1, 'a']]),
-    reachable: new Set(['a']),
-    genesis: { unknownDirectories: new Map() },
-    mapWork: { peerVersions: new Map([['a', 0]]) },
-    outbox: { queue: (_peer: string, _lane: string, item: PulseItem) => sent.push(item) },
-  };
-  const host = parts as Host;
+  const { host, sent } = await layersOf({
+    nodeId: 'b',
+    members: ['a', 'b'],
+    electionTicks: 10,
+    heartbeatTicks: 1,
+  });
+  host.replicas.partitions.clear();
+  host.replicas.partitions.set(1, partition);
+  connect(host, 'a');
   reviewLinks(host.replicas);
   return {
     host,
@@ -39,7 +35,12 @@ function follower() {
       asleepAt: { term: raft.currentTerm, index: raft.log.lastIndex },
     }),
     hear: (notices: readonly Notice[], fields: Partial<PulseItem> = {}) => {
-      const pulse = { startedAt: 20, heardStartedAt: 50, receivedNumber: 0, ...fields };
+      const pulse = {
+        startedAt: 20,
+        heardStartedAt: host.node.startedAt,
+        receivedNumber: 0,
+        ...fields,
+      };
       handlePulse(host.replicas, 'a', {
         kind: 'pulse',
         bytes: encode(noticesCodec, notices),
@@ -48,7 +49,10 @@ function follower() {
     },
     told: () => {
       sendPulses(host.replicas);
-      return sent.splice(0).flatMap(({ bytes }) => decode(noticesCodec, bytes));
+      host.peers.outbox.flush();
+      return sent
+        .splice(0)
+        .flatMap(({ item }) => (item.kind === 'pulse' ? decode(noticesCodec, item.bytes) : []));
     },
   };
 }
@@ -60,8 +64,8 @@ test('notices have the documented bytes', () => {
   assert.deepEqual([...encode(noticesCodec, notices)], [2, 9, 4, 1, 2, 7, 10, 1, 0]);
 });
 
-test('a notice that comes after a later one is ignored', () => {
-  const { hear, asleep, isAsleep, told } = follower();
+test('a notice that comes after a later one is ignored', async () => {
+  const { hear, asleep, isAsleep, told } = await follower();
   hear([asleep(1)]);
   assert.ok(isAsleep());
   hear([awake(2)]);
@@ -70,8 +74,8 @@ test('a notice that comes after a later one is ignored', () => {
   assert.deepEqual(told(), []);
 });
 
-test('a restart of the leader ends the sleep, and pulses from or for an earlier start begin none', () => {
-  const { hear, asleep, isAsleep } = follower();
+test('a restart of the leader ends the sleep, and pulses from or for an earlier start begin none', async () => {
+  const { hear, asleep, isAsleep } = await follower();
   hear([asleep(5)]);
   hear([], { startedAt: 30 });
   assert.ok(!isAsleep());
@@ -83,8 +87,8 @@ test('a restart of the leader ends the sleep, and pulses from or for an earlier 
   assert.ok(isAsleep());
 });
 
-test('a replica that stops in its sleep says so, until that is confirmed', () => {
-  const { host, partition, hear, asleep, told } = follower();
+test('a replica that stops in its sleep says so, until that is confirmed', async () => {
+  const { host, partition, hear, asleep, told } = await follower();
   hear([asleep(1)]);
   Object.assign(partition, { stopped: new Error('its log is damaged') });
   reviewSleep(host.replicas, partition);
@@ -93,8 +97,8 @@ test('a replica that stops in its sleep says so, until that is confirmed', () =>
   assert.deepEqual(told(), []);
 });
 
-test('a sleep in unknown partitions is refused, in pulses of a limited size', () => {
-  const { hear, asleep, told } = follower();
+test('a sleep in unknown partitions is refused, in pulses of a limited size', async () => {
+  const { hear, asleep, told } = await follower();
   const notices = Array.from({ length: noticesMax + 1 }, (_, at) => asleep(at + 1, at + 2));
   hear(notices.slice(0, 1));
   hear(notices.slice(1));

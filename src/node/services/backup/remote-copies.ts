@@ -24,6 +24,7 @@ import { partitionOf } from '../../replica/replicas.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
 import { limitsOf } from '../../shared/call-options.ts';
 import type { SnapshotPart } from '../../shared/formats/snapshot-descriptor.ts';
+import { takeRequestId } from '../../shared/lifecycle.ts';
 import type { CopyFacts, CopyPiece, HeldCopy, Loan } from '../state/backup.ts';
 import type { Services } from '../state/context.ts';
 import {
@@ -69,7 +70,7 @@ export async function holdThere(
   wanted: WantedCopy,
 ): Promise<HeldCopy> {
   const { services } = work;
-  const name = { partitionId: wanted.partitionId, loanId: services.node.nextRequestId++ };
+  const name = { partitionId: wanted.partitionId, loanId: takeRequestId(services.node) };
   const release = keepRenewing(services, peer, name);
   async function* pieces(first: number): AsyncGenerator<CopyPiece> {
     for (let start = first; ; ) {

@@ -33,6 +33,7 @@ import {
   rebuiltName,
   type SnapshotDescriptor,
 } from '../../shared/formats/snapshot-descriptor.ts';
+import { takeRequestId } from '../../shared/lifecycle.ts';
 import { waited } from '../../shared/wait.ts';
 import { holdThere } from '../backup/remote-copies.ts';
 import type { Services } from '../state/context.ts';
@@ -238,7 +239,7 @@ async function copyState({ services, partition, from, signal }: Work): Promise<C
   try {
     const { facts } = held;
     if (facts.kind !== 'state') throw notOffered(partitionId, 'rebuilds', 'snapshot');
-    const name = rebuiltName(partitionId, facts, services.node.nextRequestId++);
+    const name = rebuiltName(partitionId, facts, takeRequestId(services.node));
     const writer = await services.replicas.wal.snapshots.create(name);
     try {
       for await (const { bytes } of held.pieces(0)) await writer.append(bytes);

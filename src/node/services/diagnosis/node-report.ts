@@ -11,7 +11,7 @@ import type {
   RangeChangeReport,
 } from '../../shared/api/diagnosis.ts';
 import { nowMs } from '../../shared/context.ts';
-import { metersJson } from '../../shared/telemetry/state.ts';
+import { metersJson } from '../../shared/telemetry/meters.ts';
 import type { Services } from '../state/context.ts';
 import { errorReport } from './replica-report.ts';
 import { thresholds } from './thresholds.ts';

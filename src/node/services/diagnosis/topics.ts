@@ -24,7 +24,7 @@ import type {
   ReplicaReport,
   StateReport,
 } from '../../shared/api/diagnosis.ts';
-import type { MetersJson } from '../../shared/telemetry/state.ts';
+import type { MetersJson } from '../../shared/api/metrics.ts';
 import type { Services } from '../state/context.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';

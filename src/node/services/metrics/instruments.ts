@@ -3,8 +3,8 @@
 
 import type { BatchObservableResult, Histogram, Meter, Observable } from '@opentelemetry/api';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { Metric, MetricPoint } from '../../shared/api/metrics.ts';
-import type { DurationName, Instruments } from '../../shared/telemetry/state.ts';
+import type { DurationName, Metric, MetricPoint } from '../../shared/api/metrics.ts';
+import type { Instruments } from '../../shared/state/telemetry.ts';
 import { bucketBoundsSeconds } from './collecting.ts';
 import { metricTable } from './table.ts';
 

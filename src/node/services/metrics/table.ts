@@ -5,9 +5,8 @@
 import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/comparison/verdicts.ts';
 import type { Finding, NodeReport } from '../../shared/api/diagnosis.ts';
-import type { Metric } from '../../shared/api/metrics.ts';
+import type { CallCounts, DurationName, Metric } from '../../shared/api/metrics.ts';
 import { usesOf } from '../../shared/memory/limits.ts';
-import type { CallCounts, DurationName } from '../../shared/telemetry/state.ts';
 import type { Services } from '../state/context.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 

@@ -16,8 +16,8 @@ import type { RoutedCommit } from '../../shared/api/routing.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { LedgerRequest, WriteId } from '../../shared/formats/ledger-entries.ts';
 import { typeText } from '../../shared/formats/payload.ts';
+import type { Probe } from '../../shared/state/telemetry.ts';
 import { probed } from '../../shared/telemetry/probes.ts';
-import type { Probe } from '../../shared/telemetry/state.ts';
 import type { Services } from '../state/context.ts';
 import { commitOf, type Destination, insist } from './retrying.ts';
 

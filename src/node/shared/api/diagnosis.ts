@@ -3,10 +3,10 @@
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { DiskSpace, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Role, Term } from '../../../raft/types.ts';
-import type { MetersJson } from '../telemetry/state.ts';
 import type { FindingCause } from './causes.ts';
 import type { Verdict } from './comparison.ts';
 import type { MemoryStatus, StateSize } from './memory.ts';
+import type { MetersJson } from './metrics.ts';
 
 /** The methods of a node that tell what is wrong. They need no quorum, work on a refused or failed node, and wake no partition. */
 export interface DiagnosisMethods {

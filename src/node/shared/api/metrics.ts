@@ -1,5 +1,8 @@
 // The metrics of a node as plain values. docs/reference/metrics.md lists them.
 
+import type { ErrorCode } from '../../../base/errors.ts';
+import type { WalStats } from '../../../ports/wal.ts';
+
 export interface MetricMethods {
   /**
    * The present values of all metrics, for a monitoring system that OpenTelemetry does not reach. It needs no quorum, works on a
@@ -24,4 +27,41 @@ export interface MetricPoint {
   readonly value: number;
   /** Of a histogram: how many values were at most `bound`. The last bound is `Infinity`. */
   readonly buckets?: readonly { readonly bound: number; readonly count: number }[];
+}
+
+export interface CallCounts {
+  /** Calls that have ended, including the failed ones. */
+  count: number;
+  /** `_OTHER` stands for errors without a code, as in OpenTelemetry. */
+  readonly failures: Partial<Record<ErrorCode | '_OTHER', number>>;
+}
+
+export interface Meters {
+  /** Calls of `replicate` on this node. A batch, or a write with all its attempts, is one. */
+  readonly writes: CallCounts;
+  /** Reads of this node's replicas. */
+  readonly reads: CallCounts;
+  /** Under load, `write` and `read` are of a sample of the calls (`probes.ts`). */
+  readonly durations: Readonly<Record<DurationName, Histogram>>;
+  appliedEntries: number;
+  /** Elections that replicas of this node have won. */
+  electionsWon: number;
+  /** How often a replica of this node has learned of a new leader. */
+  leaderChanges: number;
+  /** Commands at which a typed machine's `apply` has met a bug. */
+  applyBugs: number;
+}
+
+export type DurationName = 'write' | 'read' | 'sync' | 'timerDelay';
+
+export interface MetersJson extends Readonly<Meters> {
+  readonly bucketBoundsMs: readonly number[];
+  readonly wal: WalStats;
+}
+
+export interface Histogram {
+  /** For each bucket, the durations in it alone. */
+  readonly counts: number[];
+  count: number;
+  sumMs: number;
 }

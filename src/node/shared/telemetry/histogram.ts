@@ -1,17 +1,12 @@
 // Durations in fixed buckets. All histograms have the same bounds, so those of different nodes and times can be added and
 // subtracted.
 
+import type { Histogram } from '../api/metrics.ts';
+
 /** Inclusive upper bounds. One more bucket takes longer durations. */
 export const bucketBoundsMs: readonly number[] = [
   0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000,
 ];
-
-export interface Histogram {
-  /** For each bucket, the durations in it alone. */
-  readonly counts: number[];
-  count: number;
-  sumMs: number;
-}
 
 export function newHistogram(): Histogram {
   return { counts: [...bucketBoundsMs.map(() => 0), 0], count: 0, sumMs: 0 };

@@ -2,19 +2,12 @@
 // of OpenTelemetry cost too much for every write. The other calls share one probe, and allocate nothing.
 
 import { isKommanderError } from '../../../base/errors.ts';
+import type { CallCounts, DurationName, Meters } from '../api/metrics.ts';
 import type { Shared } from '../context.ts';
 import { nowMs } from '../context.ts';
+import type { Probe, Sampler, Telemetry, WriteTrace } from '../state/telemetry.ts';
 import { addDuration } from './histogram.ts';
-import {
-  type CallCounts,
-  type DurationName,
-  type Meters,
-  newMeters,
-  type Probe,
-  type Sampler,
-  type Telemetry,
-  type WriteTrace,
-} from './state.ts';
+import { newMeters } from './meters.ts';
 
 /** Writes, and reads, that are all timed after each tick. */
 export const timedPerTick = 5;

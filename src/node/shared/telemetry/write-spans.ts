@@ -6,8 +6,8 @@ import { isKommanderError } from '../../../base/errors.ts';
 import { releaseVersion } from '../../../base/release.ts';
 import type { CommitResult } from '../api/calls.ts';
 import type { Shared } from '../context.ts';
+import type { Telemetry, WriteTrace } from '../state/telemetry.ts';
 import { errorTypeOf } from './probes.ts';
-import type { Telemetry, WriteTrace } from './state.ts';
 
 /** What OpenTelemetry needs of a node. */
 export type Observed = Pick<Shared, 'settings' | 'observe' | 'telemetry'> & {

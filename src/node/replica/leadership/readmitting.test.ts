@@ -2,12 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Host } from '../../host.ts';
-import { hasCaughtUp } from '../../replica/membership/readmitting.ts';
-import type { Partition } from '../../replica/state/partition.ts';
+import { connect, layersOf } from '../../../../test/support/layers.ts';
+import { hasCaughtUp } from '../membership/readmitting.ts';
+import type { Partition } from '../state/partition.ts';
 
-test('a learner has not caught up before it has stored the present members', () => {
-  const host = { nodeIds: new Map([[2, 'b']]), reachable: new Set(['b']) } as unknown as Host;
+test('a learner has not caught up before it has stored the present members', async () => {
+  const { host } = await layersOf();
+  connect(host, 'b');
   const isReadyAt = (matchIndex: number): boolean => {
     const progress = new Map([[2, { state: 'replicate', matchIndex }]]);
     return hasCaughtUp(host.replicas, { raft: { progress, confIndex: 9 } } as Partition, 2, 5);

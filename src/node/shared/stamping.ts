@@ -1,10 +1,10 @@
 // When a node may give timestamps, and how it takes those of its peers.
 
-import { isKommanderError } from '../../../base/errors.ts';
-import type { Timestamp } from '../../../ports/clock.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import type { Shared } from '../context.ts';
-import { nowMs } from '../context.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import type { Timestamp } from '../../ports/clock.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { Shared } from './context.ts';
+import { nowMs } from './context.ts';
 
 /** Merges a peer's timestamp into this node's clock, unless it is too far ahead. */
 export function mergeTimestamp(shared: Shared, from: NodeId, timestamp: Timestamp): void {

@@ -1,0 +1,50 @@
+// How calls are timed and traced, and what the application has registered with OpenTelemetry.
+
+import type { DurationName } from '../api/metrics.ts';
+
+/** Is told once how a call has ended. Never throws. */
+interface Ending {
+  readonly succeed: (result: unknown) => void;
+  readonly fail: (error: unknown) => void;
+}
+
+export interface Probe extends Ending {
+  readonly trace: WriteTrace | undefined;
+}
+
+/** The span of a write, with the steps on its way. */
+export interface WriteTrace extends Ending {
+  routed(partitionId: number): void;
+  forwarded(peer: string): void;
+  appended(index: number, term: number): void;
+  attemptFailed(error: unknown): void;
+}
+
+export interface Sampler {
+  /** For the calls that are neither timed nor traced. */
+  readonly counting: Probe;
+  /** Calls that have begun since the last tick. */
+  callCount: number;
+}
+
+/** A node's instruments at a meter provider of OpenTelemetry. */
+export interface Instruments {
+  record(name: DurationName, durationMs: number): void;
+  close(): void;
+}
+
+/** What the application has registered with OpenTelemetry. Only their identities are used. */
+export interface Providers {
+  readonly metrics?: unknown;
+  readonly trace?: unknown;
+}
+
+/** @owner services/metrics */
+export interface Telemetry {
+  readonly writes: Sampler;
+  readonly reads: Sampler;
+  /** Those for which the next two were made. */
+  providers: Providers;
+  traceWrite: (() => WriteTrace | undefined) | undefined;
+  instruments: Instruments | undefined;
+}

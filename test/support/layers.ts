@@ -1,0 +1,66 @@
+// The layers of one node, built as at a start, for the tests of their parts. Nothing runs: there is no timer, the virtual
+// clock stands still, and the frames that the node sends are only collected.
+
+import { must } from '../../src/base/assert.ts';
+import { staticDiscovery } from '../../src/discovery/static.ts';
+import { buildHost } from '../../src/node/building.ts';
+import { firstStateOf } from '../../src/node/control/formation/first-state.ts';
+import type { Host } from '../../src/node/host.ts';
+import { newPresence } from '../../src/node/presence.ts';
+import type { NodeOptions } from '../../src/node/shared/api/options.ts';
+import { enterState } from '../../src/node/shared/lifecycle.ts';
+import { checkOptions } from '../../src/node/shared/options.ts';
+import type { ObservedEvent } from '../../src/ports/observer.ts';
+import type { FrameItem, Lane, NodeId, Transport } from '../../src/ports/transport.ts';
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
+import { memoryWal } from '../../src/wal/memory.ts';
+
+export interface Layers {
+  readonly host: Host;
+  /** The items of the frames that the transport was given. */
+  readonly sent: { readonly peer: NodeId; readonly lane: Lane; readonly item: FrameItem }[];
+  readonly observed: ObservedEvent[];
+}
+
+/** A running node: by default "a" of the members a, b and c, which have the replica ids 1, 2 and 3. */
+export async function layersOf(given: Partial<NodeOptions> = {}): Promise<Layers> {
+  const sent: Layers['sent'] = [];
+  const observed: ObservedEvent[] = [];
+  const transport: Transport = {
+    open: async () => 'a:1',
+    setPeer() {},
+    send(peer, lane, { items }) {
+      sent.push(...items.map((item) => ({ peer, lane, item })));
+      return true;
+    },
+    close: async () => {},
+  };
+  const adapters = { transport, wal: memoryWal(), discovery: staticDiscovery({ a: 'a:1' }) };
+  const settings = checkOptions({
+    nodeId: 'a',
+    listen: 'a:1',
+    members: ['a', 'b', 'c'],
+    seed: 1,
+    clock: virtualClock(),
+    logger: (event) => void observed.push(event),
+    ...adapters,
+    ...given,
+  });
+  const contents = await adapters.wal.open();
+  const first = firstStateOf(settings, must(settings.members, 'the members are listed'), contents);
+  const host = await buildHost(newPresence(settings, adapters), adapters.wal, {
+    first: must('genesis' in first ? first : undefined, 'listed members need no search'),
+    contents,
+    trace: undefined,
+    processHold: undefined,
+  });
+  host.cluster.genesis.isComplete = true;
+  enterState(host.node, 'running');
+  return { host, sent, observed };
+}
+
+/** Makes a member a connected peer that takes calls. */
+export function connect({ peers }: Host, peer: NodeId): void {
+  peers.reachable.add(peer);
+  peers.mapVersions.set(peer, 0);
+}
