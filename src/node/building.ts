@@ -94,7 +94,7 @@ export async function buildHost(
     meta: new Map<string, Uint8Array | undefined>([
       ...membersMetadata(first),
       ...releasesMetadata(releases),
-      [metaKeys.pledge, undefined],
+      [metaKeys.acceptor, undefined],
       [metaKeys.nodeId, utf8Bytes(settings.nodeId)],
       [metaKeys.incarnation, encodeNumber(incarnation)],
       ...starts.changes,

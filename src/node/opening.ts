@@ -62,7 +62,7 @@ export async function openHost(
     let first = firstStateOf(settings, members, contents);
     if ('nonce' in first) {
       opened.add(options.transport);
-      first = await enterCluster(presence, { wal, pledge: first, random: randomOf(settings) });
+      first = await enterCluster(presence, { wal, acceptor: first, random: randomOf(settings) });
     }
     const host = await buildHost(presence, wal, { first, contents, trace, processHold });
     built = host;

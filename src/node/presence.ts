@@ -5,7 +5,7 @@ import { MalformedBytesError } from '../base/bytes.ts';
 import { isWildcardEndpoint } from '../base/endpoint.ts';
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
-import type { Pledge } from '../cluster/pledge.ts';
+import type { AcceptorState } from '../cluster/acceptor.ts';
 import type { NodeCalls } from '../ports/calls.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import {
@@ -22,7 +22,7 @@ import { connectMembers, noteDiscovered } from './control/formation/endpoints.ts
 import type { FirstState } from './control/formation/first-state.ts';
 import { answerAsMember } from './control/joining/admitting.ts';
 import { findCluster } from './control/joining/joining.ts';
-import { answerAsNewcomer, type Newcomer, writePledge } from './control/joining/newcomer.ts';
+import { answerAsNewcomer, type Newcomer, writeAcceptor } from './control/joining/newcomer.ts';
 import {
   type Answer,
   decodeQuestion,
@@ -69,7 +69,11 @@ export function newPresence(
 /** Joins or forms a cluster. @throws INVALID_OPTION, and as `findCluster` */
 export async function enterCluster(
   presence: Presence,
-  { wal, pledge, random }: { readonly wal: Wal; readonly pledge: Pledge; readonly random: Random },
+  {
+    wal,
+    acceptor,
+    random,
+  }: { readonly wal: Wal; readonly acceptor: AcceptorState; readonly random: Random },
 ): Promise<FirstState> {
   const { settings, transport } = presence;
   if (transport.ask === undefined)
@@ -77,10 +81,10 @@ export async function enterCluster(
   const address = settings.advertise ?? settings.listen;
   if (isWildcardEndpoint(address))
     throw invalidOption('advertise', `is needed: other nodes cannot reach this one at ${address}`);
-  await writePledge(wal, settings.nodeId, pledge);
+  await writeAcceptor(wal, settings.nodeId, acceptor);
   const endpoint = await listen(presence);
   presence.newcomer = {
-    ...{ settings, wal, transport, random, endpoint, pledge },
+    ...{ settings, wal, transport, random, endpoint, acceptor },
     storing: undefined,
     failure: undefined,
     mayFound: settings.bootstrapExpect > 0,

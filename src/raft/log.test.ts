@@ -289,20 +289,20 @@ describe('the search for where two logs agree', () => {
     assert.deepEqual(conflictHint(log, { index: 2, term: 9 }), { index: 2, term: 0 });
   });
 
-  it('ends exactly where the logs agree, after at most one question for each term of either log', () => {
+  it('ends exactly where the logs agree, after at most one probe for each term of either log', () => {
     fc.assert(
       fc.property(raftLogs, (logs) => {
         const [leaderTerms = [], followerTerms = []] = logs;
         const leader = logOf(leaderTerms);
         const follower = logOf(followerTerms);
-        const questionsMax = new Set([...leaderTerms, ...followerTerms]).size + 1;
+        const probesMax = new Set([...leaderTerms, ...followerTerms]).size + 1;
         let prevIndex = leader.lastIndex;
-        let questions = 1;
+        let probes = 1;
         for (;;) {
           const position = { index: prevIndex, term: termAt(leader, prevIndex) ?? 0 };
           if (matches(follower, position)) break;
-          assert.ok(questions <= questionsMax, `${questions} questions`);
-          questions += 1;
+          assert.ok(probes <= probesMax, `${probes} probes`);
+          probes += 1;
           const refused = conflictHint(follower, {
             index: Math.min(prevIndex, follower.lastIndex),
             term: position.term,

@@ -27,7 +27,7 @@ export function handleReadIndex(state: RaftState, request: ReadRequest): boolean
 }
 
 /** Starts the postponed reads, once the leader has committed an entry of its own term. */
-export function releasePostponedReads(state: RaftState): void {
+export function startPostponedReads(state: RaftState): void {
   const { reads } = state;
   if (reads.postponed.length === 0 || !hasCommittedInTerm(state)) return;
   const requests = reads.postponed;

@@ -17,7 +17,7 @@ import {
   tryRetreat,
 } from './progress.ts';
 import { quorumIndex } from './quorum.ts';
-import { handleReadAck, releasePostponedReads } from './read-index.ts';
+import { handleReadAck, startPostponedReads } from './read-index.ts';
 import { send, sendAppends, sendMissingEntries, trySendAppend } from './send.ts';
 import type { RaftState } from './state.ts';
 import type { DropReason } from './trace.ts';
@@ -213,7 +213,7 @@ function advance(state: RaftState, progress: Progress, message: AppendEntriesRes
   const isPeer = message.from !== state.id;
   // An acknowledgement at or below the commit index cannot commit anything new.
   if (progress.matchIndex > state.log.commitIndex && tryAdvanceCommitIndex(state)) {
-    releasePostponedReads(state);
+    startPostponedReads(state);
     sendAppends(state);
   } else if (isPeer && canBumpCommit(progress, state.log.commitIndex)) {
     trySendAppend(state, message.from, progress, true);

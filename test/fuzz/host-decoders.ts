@@ -3,11 +3,11 @@
 
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
+import { decodeAcceptor, encodeAcceptor } from '../../src/cluster/acceptor.ts';
 import {
   decodeMembershipChanges,
   encodeMembershipChanges,
 } from '../../src/cluster/membership-changes.ts';
-import { decodePledge, encodePledge } from '../../src/cluster/pledge.ts';
 import { decodeRoster, encodeRoster, withMember } from '../../src/cluster/roster.ts';
 import {
   decodeReadmission,
@@ -95,7 +95,7 @@ const roster = withMember(system, {
   phase: 'joiningAsVoter',
 });
 const accepted = { ballot: 2, record: { ...system, ...roster } };
-const pledge = { nonce: '1f', promised: 3, accepted };
+const acceptor = { nonce: '1f', promised: 3, accepted };
 const endpoints = new Map([['a', 'a:1']]);
 
 const payload = new OutgoingPayload(textSample('order'), textSample('{"id":7}'));
@@ -211,12 +211,12 @@ export const hostDecoders: readonly Decoder[] = [
     bytesPerByte: 60,
   }),
   decoderOf({
-    name: 'pledge',
-    covers: ['cluster/pledge.ts#decodePledge'],
+    name: 'acceptor',
+    covers: ['cluster/acceptor.ts#decodeAcceptor'],
     form: 'bytes',
-    samples: [encodePledge(pledge), encodePledge({ ...pledge, accepted: undefined })],
-    decode: decodePledge,
-    encode: encodePledge,
+    samples: [encodeAcceptor(acceptor), encodeAcceptor({ ...acceptor, accepted: undefined })],
+    decode: decodeAcceptor,
+    encode: encodeAcceptor,
     throws: ['MalformedBytesError'],
     bytesPerByte: 120,
   }),
@@ -260,7 +260,7 @@ export const hostDecoders: readonly Decoder[] = [
         kind: 'newcomer',
         keyRouting: 'prefix',
         endpoints,
-        pledge,
+        acceptor,
         expectedCount: 3,
         partitionCount: 8,
         isGranted: true,

@@ -4,8 +4,8 @@
 import { must } from '../../../base/assert.ts';
 import { utf8Text } from '../../../base/bytes.ts';
 import { invalidOption, KommanderError } from '../../../base/errors.ts';
+import { type AcceptorState, decodeAcceptor } from '../../../cluster/acceptor.ts';
 import { isRetired, type PartitionMap, partitionIdsOf } from '../../../cluster/partition-map.ts';
-import { decodePledge, type Pledge } from '../../../cluster/pledge.ts';
 import { isRemoved, type Roster } from '../../../cluster/roster.ts';
 import { genesisState } from '../../../cluster/system-state.ts';
 import type { StoredPartition, WalContents } from '../../../ports/wal.ts';
@@ -32,7 +32,7 @@ export interface FirstState {
 }
 
 /**
- * The cluster that this node has stored, or a new one of the listed members; or the pledge with which it looks for one.
+ * The cluster that this node has stored, or a new one of the listed members; or the acceptor state with which it looks for one.
  *
  * @throws INVALID_OPTION, WAL_CORRUPT, WAL_VERSION, NODE_REMOVED
  */
@@ -40,12 +40,12 @@ export function firstStateOf(
   settings: NodeSettings,
   members: FirstMembers,
   contents: WalContents,
-): FirstState | Pledge {
+): FirstState | AcceptorState {
   const { nodeId } = settings;
   const stored = storedGenesis(settings, contents);
   const isFree = stored === undefined || isReplaceable(stored, contents);
   if (isFree && settings.join !== undefined)
-    return pledgeOf(contents, stored?.admissions.get(nodeId)?.nonce);
+    return acceptorOf(contents, stored?.admissions.get(nodeId)?.nonce);
   if (stored === undefined || (isFree && members.has(nodeId))) {
     const genesis = listedGenesis(settings, members, stored);
     return { genesis, roster: genesis.record, endpoints: members };
@@ -85,10 +85,10 @@ function storedGenesis(
 }
 
 /** @param nonce with which the directory has accepted a list of members; they may have formed their cluster with it */
-function pledgeOf({ meta }: WalContents, nonce: string = drawNonce()): Pledge {
-  const stored = meta.get(metaKeys.pledge);
+function acceptorOf({ meta }: WalContents, nonce: string = drawNonce()): AcceptorState {
+  const stored = meta.get(metaKeys.acceptor);
   if (stored === undefined) return { nonce, promised: 0, accepted: undefined };
-  return decodeMetadata('the pledge', () => decodePledge(stored));
+  return decodeMetadata('the acceptor state', () => decodeAcceptor(stored));
 }
 
 function listedGenesis(

@@ -89,7 +89,7 @@ async function admit(
       kind: 'lookup',
       endpoint: undefined,
     });
-    if (isKommanderError(echo) || echo.kind !== 'newcomer' || echo.pledge.nonce !== nonce) {
+    if (isKommanderError(echo) || echo.kind !== 'newcomer' || echo.acceptor.nonce !== nonce) {
       const why = isKommanderError(echo) ? echo.message : `"${echo.nodeId}" answers there`;
       attempt.problem = `members cannot reach this node at ${endpoint} (${why}); check the option advertise (--advertise)`;
       return;

@@ -1,8 +1,8 @@
-// Forms a cluster out of nodes that have found each other (`bootstrapExpect`): the proposer of `cluster/pledge.ts`. Any
+// Forms a cluster out of nodes that have found each other (`bootstrapExpect`): the proposer of `cluster/acceptor.ts`. Any
 // node may propose, and finishes what a crashed one has begun. They take turns by their ids, so that they rarely compete.
 
 import { isKommanderError } from '../../../base/errors.ts';
-import { boundRecord, foundingQuorum } from '../../../cluster/pledge.ts';
+import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';
 import { genesisState, type SystemState } from '../../../cluster/system-state.ts';
 import { answerAsNewcomer, askAll, type Newcomer } from './newcomer.ts';
 import type { Heard, NewcomerAnswer, Question } from './questions.ts';
@@ -67,10 +67,11 @@ async function propose(
   others: readonly Acceptor[],
   quorum: number,
 ): Promise<void> {
-  const ballot = 1 + Math.max(...[newcomer, ...others].map(({ pledge }) => pledge.promised));
+  const ballot = 1 + Math.max(...[newcomer, ...others].map(({ acceptor }) => acceptor.promised));
   const promises = await granting(newcomer, others, { kind: 'prepare', ballot });
   if (promises.length < quorum) return;
-  const record = boundRecord(promises.map(({ pledge }) => pledge)) ?? recordOf(newcomer, promises);
+  const record =
+    boundRecord(promises.map(({ acceptor }) => acceptor)) ?? recordOf(newcomer, promises);
   const accepts = await granting(newcomer, others, { kind: 'accept', ballot, record });
   if (accepts.length < quorum) return;
   await granting(newcomer, others, { kind: 'chosen', ballot, record });
@@ -92,7 +93,7 @@ async function granting(
     (answer, at): answer is Acceptor =>
       !isKommanderError(answer) &&
       answer.kind === 'newcomer' &&
-      answer.pledge.nonce === others[at]?.pledge.nonce,
+      answer.acceptor.nonce === others[at]?.acceptor.nonce,
   );
   const self = { ...own, nodeId: newcomer.settings.nodeId, askedAt: newcomer.endpoint };
   return [self, ...same].filter(({ isGranted }) => isGranted);
@@ -102,7 +103,7 @@ async function granting(
 function recordOf({ settings }: Newcomer, promises: readonly Acceptor[]): SystemState {
   const first = promises.slice(0, settings.bootstrapExpect);
   const endpoints = new Map(first.map((each) => [each.nodeId, each.endpoints.get(each.nodeId)]));
-  const nonces = new Map(first.map((each) => [each.nodeId, each.pledge.nonce]));
+  const nonces = new Map(first.map((each) => [each.nodeId, each.acceptor.nonce]));
   const state = genesisState(endpoints, settings.partitions, settings.keyRouting);
   const members = state.members.map((each) => ({ ...each, nonce: nonces.get(each.nodeId) }));
   return { ...state, version: 1, members };

@@ -74,8 +74,8 @@ function waitLog({ settings }: Newcomer): (error: KommanderError) => void {
 }
 
 /** The new cluster, if this node is one of its first members. */
-function founded({ chosen, settings, pledge }: Newcomer): FirstState | undefined {
-  if (chosen === undefined || memberNamed(chosen, settings.nodeId)?.nonce !== pledge.nonce)
+function founded({ chosen, settings, acceptor }: Newcomer): FirstState | undefined {
+  if (chosen === undefined || memberNamed(chosen, settings.nodeId)?.nonce !== acceptor.nonce)
     return undefined;
   return { genesis: chosenGenesis(chosen), roster: chosen, endpoints: new Map() };
 }
@@ -102,7 +102,7 @@ async function askMembers(
   newcomer: Newcomer,
   answers: readonly Heard<MemberAnswer>[],
 ): Promise<Outcome> {
-  const { settings, pledge, endpoint } = newcomer;
+  const { settings, acceptor, endpoint } = newcomer;
   const { nodeId, joinAs: role } = settings;
   const formed = answers.filter(({ genesis }) => genesis.isComplete);
   const version = Math.max(...formed.map(({ roster }) => roster.version));
@@ -113,7 +113,7 @@ async function askMembers(
   checkOneCluster(one, formed);
   checkPartitions(settings, one.genesis);
   const welcome = newest.find(
-    ({ genesis }) => genesis.admissions.get(nodeId)?.nonce === pledge.nonce,
+    ({ genesis }) => genesis.admissions.get(nodeId)?.nonce === acceptor.nonce,
   );
   if (welcome !== undefined) return welcome;
   const isMember = memberNamed(one.roster, nodeId) !== undefined;
@@ -122,7 +122,7 @@ async function askMembers(
   const [answer] = await askAll(
     newcomer,
     asked.map(({ askedAt }) => askedAt),
-    { kind: 'join', clusterId: clusterIdOf(one.genesis), nonce: pledge.nonce, endpoint, role },
+    { kind: 'join', clusterId: clusterIdOf(one.genesis), nonce: acceptor.nonce, endpoint, role },
   );
   if (isMember && one.endpoints.has(nodeId)) return waiting(`a member "${nodeId}" is connected`);
   if (isMember) return wiped(nodeId, one.nodeId);

@@ -3,7 +3,12 @@
 import { utf8Bytes } from '../../../base/bytes.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
-import { afterAccept, afterPrepare, encodePledge, type Pledge } from '../../../cluster/pledge.ts';
+import {
+  type AcceptorState,
+  afterAccept,
+  afterPrepare,
+  encodeAcceptor,
+} from '../../../cluster/acceptor.ts';
 import { memberCountMax } from '../../../cluster/roster.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
 import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
@@ -19,8 +24,8 @@ export interface Newcomer {
   readonly random: Random;
   readonly endpoint: Endpoint;
   /** As it is on the disk. */
-  pledge: Pledge;
-  /** The write of the next pledge; it never rejects. */
+  acceptor: AcceptorState;
+  /** The write of the next acceptor state; it never rejects. */
   storing: Promise<void> | undefined;
   /** Why that write failed. */
   failure: Error | undefined;
@@ -46,32 +51,32 @@ export async function answerAsNewcomer(
   if (question.kind === 'chosen') {
     newcomer.chosen ??= question.record;
   }
-  const next = nextPledge(newcomer, question);
-  if (next !== undefined) await storePledge(newcomer, next);
+  const next = nextAcceptor(newcomer, question);
+  if (next !== undefined) await storeAcceptor(newcomer, next);
   return {
     kind: 'newcomer',
     endpoints: new Map([[settings.nodeId, newcomer.endpoint], ...newcomer.reached]),
-    pledge: newcomer.pledge,
+    acceptor: newcomer.acceptor,
     expectedCount: settings.bootstrapExpect,
     partitionCount: settings.partitions,
     keyRouting: settings.keyRouting ?? 'key',
-    isGranted: newcomer.pledge === next,
+    isGranted: newcomer.acceptor === next,
     about: aboutSelf(settings.clock),
   };
 }
 
 /** To refuse is always safe, so nothing queues behind a write. */
-function nextPledge(newcomer: Newcomer, question: Question): Pledge | undefined {
-  const { pledge, mayFound, storing, failure } = newcomer;
+function nextAcceptor(newcomer: Newcomer, question: Question): AcceptorState | undefined {
+  const { acceptor, mayFound, storing, failure } = newcomer;
   if (!mayFound || storing !== undefined || failure !== undefined) return undefined;
-  if (question.kind === 'prepare') return afterPrepare(pledge, question.ballot);
-  return question.kind === 'accept' ? afterAccept(pledge, question) : undefined;
+  if (question.kind === 'prepare') return afterPrepare(acceptor, question.ballot);
+  return question.kind === 'accept' ? afterAccept(acceptor, question) : undefined;
 }
 
-function storePledge(newcomer: Newcomer, pledge: Pledge): Promise<void> {
-  newcomer.storing = writePledge(newcomer.wal, newcomer.settings.nodeId, pledge).then(
+function storeAcceptor(newcomer: Newcomer, acceptor: AcceptorState): Promise<void> {
+  newcomer.storing = writeAcceptor(newcomer.wal, newcomer.settings.nodeId, acceptor).then(
     () => {
-      newcomer.pledge = pledge;
+      newcomer.acceptor = acceptor;
       newcomer.storing = undefined;
     },
     (error: unknown) => {
@@ -82,10 +87,10 @@ function storePledge(newcomer: Newcomer, pledge: Pledge): Promise<void> {
 }
 
 /** @throws errors of the store */
-export function writePledge(wal: Wal, nodeId: NodeId, pledge: Pledge): Promise<void> {
+export function writeAcceptor(wal: Wal, nodeId: NodeId, acceptor: AcceptorState): Promise<void> {
   const meta = new Map([
     [metaKeys.nodeId, utf8Bytes(nodeId)],
-    [metaKeys.pledge, encodePledge(pledge)],
+    [metaKeys.acceptor, encodeAcceptor(acceptor)],
   ]);
   return wal.write({ writes: [], meta, sync: true });
 }

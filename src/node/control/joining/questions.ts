@@ -5,9 +5,9 @@ import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes
 import { record, text as textCodec, whole } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { ownGeneration, releaseVersion } from '../../../base/release.ts';
+import { type AcceptorState, decodeAcceptor, encodeAcceptor } from '../../../cluster/acceptor.ts';
 import { type KeyRouting, keyRoutings } from '../../../cluster/hash-ranges.ts';
 import { type MemberRole, memberRoles } from '../../../cluster/member-plan.ts';
-import { decodePledge, encodePledge, type Pledge } from '../../../cluster/pledge.ts';
 import {
   decodeRoster,
   encodeRoster,
@@ -36,7 +36,7 @@ export type Question =
   /** Only asks. The caller adds its endpoint, so that a node without a cluster can ask back. */
   | { readonly kind: 'lookup'; readonly endpoint: Endpoint | undefined }
   | JoinQuestion
-  /** The steps by which new nodes agree on a genesis record (`cluster/pledge.ts`). */
+  /** The steps by which new nodes agree on a genesis record (`cluster/acceptor.ts`). */
   | { readonly kind: 'prepare'; readonly ballot: number }
   | { readonly kind: 'accept' | 'chosen'; readonly ballot: number; readonly record: SystemState };
 
@@ -73,7 +73,7 @@ export interface NewcomerAnswer {
   readonly kind: 'newcomer';
   /** Its own, and those of the nodes that it reaches. */
   readonly endpoints: ReadonlyMap<NodeId, Endpoint>;
-  readonly pledge: Pledge;
+  readonly acceptor: AcceptorState;
   /** Its option `bootstrapExpect`; 0 if it only joins. */
   readonly expectedCount: number;
   readonly partitionCount: number;
@@ -169,7 +169,7 @@ export function encodeAnswer(answer: Answer): Uint8Array {
     writer.block(encodeRoster(answer.roster));
     writer.text(answer.problem ?? '');
   } else {
-    writer.block(encodePledge(answer.pledge));
+    writer.block(encodeAcceptor(answer.acceptor));
     writer.varint(answer.expectedCount);
     writer.varint(answer.partitionCount);
     writer.uint8(Number(answer.isGranted));
@@ -201,7 +201,7 @@ export function decodeAnswer(bytes: Uint8Array): Answer {
   return {
     kind,
     endpoints,
-    pledge: decodePledge(reader.block()),
+    acceptor: decodeAcceptor(reader.block()),
     expectedCount: reader.varint(),
     partitionCount: reader.varint(),
     isGranted: reader.choice([false, true]),

@@ -58,8 +58,8 @@ export function isFoundedTogether({ record }: Genesis): boolean {
   return record.version > 0 && record.members.length > 1;
 }
 
-function knownRecord({ chosen, pledge }: Newcomer): SystemState | undefined {
-  return chosen ?? pledge.accepted?.record;
+function knownRecord({ chosen, acceptor }: Newcomer): SystemState | undefined {
+  return chosen ?? acceptor.accepted?.record;
 }
 
 /** Leaves out this node itself, also under another name of its address. */
@@ -67,13 +67,13 @@ async function askOthers(
   newcomer: Newcomer,
   candidates: readonly Endpoint[],
 ): Promise<Map<Endpoint, Heard | KommanderError>> {
-  const { endpoint, pledge } = newcomer;
+  const { endpoint, acceptor } = newcomer;
   const endpoints = [...new Set(candidates)].filter((each) => each !== endpoint);
   const answers = await askAll(newcomer, endpoints, { kind: 'lookup', endpoint });
   const others = new Map<Endpoint, Heard | KommanderError>();
   for (const [at, answer] of answers.entries()) {
     const isNewcomer = !isKommanderError(answer) && answer.kind === 'newcomer';
-    if (isNewcomer && answer.pledge.nonce === pledge.nonce) continue;
+    if (isNewcomer && answer.acceptor.nonce === acceptor.nonce) continue;
     others.set(must(endpoints[at], 'each answer has its endpoint'), answer);
   }
   return others;
@@ -95,7 +95,7 @@ function meantCluster(
 }
 
 function hasTakenPart(newcomer: Newcomer, { admissions, recordHash }: Genesis): boolean {
-  if (admissions.get(newcomer.settings.nodeId)?.nonce === newcomer.pledge.nonce) return true;
+  if (admissions.get(newcomer.settings.nodeId)?.nonce === newcomer.acceptor.nonce) return true;
   const record = knownRecord(newcomer);
   return record !== undefined && chosenGenesis(record).recordHash === recordHash;
 }

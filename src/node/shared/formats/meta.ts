@@ -10,8 +10,8 @@ export const metaKeys = {
   roster: 'roster',
   /** The newest committed partition map that this node knows; absent at version 0 (`cluster/map-format.ts`). */
   map: 'partition-map',
-  /** Present until a node that joins or forms a cluster has its genesis record (`cluster/pledge.ts`). */
-  pledge: 'pledge',
+  /** Present until a node that joins or forms a cluster has its genesis record (`cluster/acceptor.ts`). */
+  acceptor: 'pledge',
   /** Present while a backup is being restored into the store; no node may open it then. */
   restoring: 'restoring',
   /** The id of the node that owns the directory, as UTF-8. */

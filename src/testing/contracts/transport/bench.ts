@@ -45,7 +45,7 @@ export interface BenchNode {
   items(): Frame['items'];
   refusals(code: string): ObservedEvent[];
   /** `Transport.ask`, which the transport must have. */
-  ask(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;
+  ask(endpoint: Endpoint, request: Uint8Array): Promise<NodeAnswer>;
   /** Changes its identity, as a node does that joins a cluster. */
   join(clusterId: string): void;
   /**
@@ -179,9 +179,9 @@ async function openBenchNode(
     items: () => received.flatMap(({ frame }) => frame.items),
     refusals: (code) =>
       events.filter(({ name, fields }) => name === 'peer-refused' && fields.code === code),
-    ask(to, question) {
-      assert(transport.ask !== undefined, 'the transport carries questions');
-      return transport.ask(to, question);
+    ask(to, request) {
+      assert(transport.ask !== undefined, 'the transport carries requests');
+      return transport.ask(to, request);
     },
     join(joined) {
       identity = { ...identity, clusterId: joined, incarnation: incarnation + 1 };

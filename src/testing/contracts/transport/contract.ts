@@ -26,7 +26,7 @@ export function transportContract(
       return body(bench).finally(() => bench.close());
     });
 
-  questionRules((name, body) =>
+  defineDirectRequests((name, body) =>
     rule(name, async (bench) => {
       if (bench.make().ask !== undefined) await body(bench);
     }),
@@ -351,8 +351,8 @@ export function transportContract(
 }
 
 /** For transports that have `ask`. */
-function questionRules(rule: Rule<TransportBench>): void {
-  const question = Uint8Array.of(0, 1, 255);
+function defineDirectRequests(rule: Rule<TransportBench>): void {
+  const request = Uint8Array.of(0, 1, 255);
 
   rule(
     'a node is answered by a stranger, by a node with its own id, and by itself',
@@ -370,7 +370,7 @@ function questionRules(rule: Rule<TransportBench>): void {
         [twin, 'a'],
         [a, 'a'],
       ] as const) {
-        const { nodeId, bytes } = await a.ask(endpoint, question);
+        const { nodeId, bytes } = await a.ask(endpoint, request);
         assert.deepEqual([nodeId, ...bytes], [expected, 255, 1, 0]);
       }
       assert.deepEqual(askers, ['a', 'a', 'a']);
@@ -378,7 +378,7 @@ function questionRules(rule: Rule<TransportBench>): void {
   );
 
   rule(
-    'a question that fails gives a typed error, and the asking node logs nothing',
+    'a request that fails gives a typed error, and the asking node logs nothing',
     async (bench) => {
       const details = { nodeId: 'x' };
       const thrown = { code: 'UNKNOWN_NODE', details, mayHaveCommitted: true } as const;
@@ -386,26 +386,26 @@ function questionRules(rule: Rule<TransportBench>): void {
       const a = await bench.node({ nodeId: 'a' });
       const b = await bench.node({ nodeId: 'b', answer });
       const eventCount = a.events.length;
-      await assert.rejects(a.ask(b.endpoint, question), { ...thrown, message: 'unknown' });
-      await assert.rejects(b.ask(a.endpoint, question), { code: 'PROTOCOL_VERSION' });
-      await assert.rejects(a.ask('no endpoint', question), { code: 'INVALID_ARGUMENT' });
+      await assert.rejects(a.ask(b.endpoint, request), { ...thrown, message: 'unknown' });
+      await assert.rejects(b.ask(a.endpoint, request), { code: 'PROTOCOL_VERSION' });
+      await assert.rejects(a.ask('no endpoint', request), { code: 'INVALID_ARGUMENT' });
       const tooLarge = new Uint8Array(questionBytesMax + 1);
       await assert.rejects(a.ask(b.endpoint, tooLarge), { code: 'INVALID_ARGUMENT' });
       await b.transport.close();
-      await assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+      await assert.rejects(a.ask(b.endpoint, request), { code: 'TRANSPORT_FAILED' });
       assert.deepEqual(a.events.slice(eventCount), []);
     },
   );
 
-  rule('close ends the questions that wait, and refuses new ones', async (bench) => {
+  rule('close ends the requests that wait, and refuses new ones', async (bench) => {
     const arrived = Promise.withResolvers<void>();
     const a = await bench.node({ nodeId: 'a' });
     const b = await bench.node({ nodeId: 'b', answer: () => new Promise(() => arrived.resolve()) });
-    const ended = assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+    const ended = assert.rejects(a.ask(b.endpoint, request), { code: 'TRANSPORT_FAILED' });
     await arrived.promise;
     await a.transport.close();
     await ended;
-    await assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+    await assert.rejects(a.ask(b.endpoint, request), { code: 'TRANSPORT_FAILED' });
   });
 
   rule(
@@ -415,11 +415,11 @@ function questionRules(rule: Rule<TransportBench>): void {
       const b = await bench.node({
         nodeId: 'b',
         clusterId: noClusterId,
-        answer: async () => question,
+        answer: async () => request,
       });
       a.transport.setPeer('b', b.endpoint);
       // Time for an attempt to connect.
-      for (let count = 0; count < 2; count++) await a.ask(b.endpoint, question);
+      for (let count = 0; count < 2; count++) await a.ask(b.endpoint, request);
       assert.equal(a.transport.send('b', Lane.control, numberedFrame(1)), false);
       b.join('joined');
       b.transport.setPeer('a', a.endpoint);

@@ -17,9 +17,9 @@ export const rangeStates = {
   splitBySnapshot: 'a replica passed a split by a snapshot',
   mergeBySnapshot: 'a replica passed a merge by a snapshot',
   crashInStep: 'a node crashed while it applied a split, a seal or a merge',
-  ambushed: 'a fault struck at a chosen moment of a split, merge or release',
+  ambushed: 'a fault struck at a chosen moment of a split, merge or the dropping of a replica',
   replicaReleased: 'a node gave up the data of a removed replica',
-  releasedCameBack: 'a released replica got a state again',
+  releasedCameBack: 'a replica that had dropped its data got a state again',
   replicaBalanced: 'the balancer moved a replica',
   leaderBalanced: 'the balancer moved a leadership',
   partitionMoved: 'a client was told PARTITION_MOVED',
@@ -67,7 +67,7 @@ export const fleetStates = {
   callRepeated: 'the operator repeated a change of the members',
   callsOverlapped: 'several changes of the members were under way at once',
   callsContested: 'two callers wanted different roles for one node',
-  questionLost: 'a question or its answer was lost',
+  questionLost: 'a direct request or its answer was lost',
 } as const;
 
 const clusterStates = {

@@ -23,7 +23,7 @@ export const rangeFaultKinds = {
   createOrRemove: 'a partition without keys is created or removed',
   moveReplicas: 'a partition gets other members',
   place: 'a partition or the cluster gets another placement, or the balancer is paused',
-  ambush: 'a fault strikes at a chosen moment of a split, a merge or the release of a replica',
+  ambush: 'a fault strikes at a chosen moment of a split, a merge or the dropping of a replica',
 } as const;
 
 /**

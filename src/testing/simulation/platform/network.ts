@@ -120,7 +120,7 @@ interface Connection {
 
 /** As the gRPC transport's `keepAliveMs`, three times. */
 const keepAliveMs = 3_000;
-const questionTimeoutMs = 2_000;
+const askTimeoutMs = 2_000;
 const reconnectMsMin = 10;
 const reconnectMsMax = 320;
 const outboxBytesMax = 33_554_432;
@@ -213,8 +213,8 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
       for (const encoded of frames) dispatch(network, connection, lane, encoded);
       return oversizedCount === 0;
     },
-    ask: (endpoint, question) =>
-      ask(network, must(port, 'a transport is opened before it asks'), endpoint, question),
+    ask: (endpoint, request) =>
+      ask(network, must(port, 'a transport is opened before it asks'), endpoint, request),
     async close() {
       if (port?.isOpen !== true) return;
       port.isOpen = false;
@@ -233,13 +233,13 @@ function ask(
   network: Network,
   port: Port,
   endpoint: Endpoint,
-  question: Uint8Array,
+  request: Uint8Array,
 ): Promise<NodeAnswer> {
   return new Promise((resolve, reject) => {
     const target = port.isOpen ? portAt(network, endpoint) : undefined;
     const isReset =
       target === undefined || linkOf(network, port.nodeId, target.nodeId).state === 'cut';
-    const deadline = port.clock.setTimer(isReset ? 1 : questionTimeoutMs, () => {
+    const deadline = port.clock.setTimer(isReset ? 1 : askTimeoutMs, () => {
       if (!isReset) network.coverage.questionLost += 1;
       const details = { endpoint };
       reject(
@@ -254,7 +254,7 @@ function ask(
       });
     carry(network, { from: port, to: target }, () => {
       const answer = target.context
-        .answer?.(port.nodeId, question)
+        .answer?.(port.nodeId, request)
         .then((bytes) => ({ nodeId: target.nodeId, bytes }));
       if (answer !== undefined) void Promise.allSettled([answer]).then(() => reply(answer));
     });

@@ -12,7 +12,7 @@ export interface BallotRecord {
 }
 
 /** What a node without a cluster has stored as an acceptor. */
-export interface Pledge {
+export interface AcceptorState {
   /**
    * The nonce of the node's data directory, by which a cluster that has admitted the node
    * recognises it after a crash.
@@ -39,25 +39,28 @@ export function foundingQuorum(nodes: {
  * The acceptor's state after a promise; undefined if it refuses. A ballot is promised once, so only
  * one proposer can use it.
  */
-export function afterPrepare(pledge: Pledge, ballot: number): Pledge | undefined {
-  return ballot > pledge.promised ? { ...pledge, promised: ballot } : undefined;
+export function afterPrepare(acceptor: AcceptorState, ballot: number): AcceptorState | undefined {
+  return ballot > acceptor.promised ? { ...acceptor, promised: ballot } : undefined;
 }
 
 /** The acceptor's state after it has accepted a record; undefined if it refuses. */
-export function afterAccept(pledge: Pledge, { ballot, record }: BallotRecord): Pledge | undefined {
-  if (ballot < pledge.promised) return undefined;
-  return { ...pledge, promised: ballot, accepted: { ballot, record } };
+export function afterAccept(
+  acceptor: AcceptorState,
+  { ballot, record }: BallotRecord,
+): AcceptorState | undefined {
+  if (ballot < acceptor.promised) return undefined;
+  return { ...acceptor, promised: ballot, accepted: { ballot, record } };
 }
 
 /** The record that must be proposed after these promises, because it may have been chosen; undefined if any will do. */
-export function boundRecord(promises: readonly Pledge[]): SystemState | undefined {
-  const accepted = promises.flatMap((pledge) => pledge.accepted ?? []);
+export function boundRecord(promises: readonly AcceptorState[]): SystemState | undefined {
+  const accepted = promises.flatMap((acceptor) => acceptor.accepted ?? []);
   return accepted.sort((a, b) => b.ballot - a.ballot)[0]?.record;
 }
 
 const formatVersion = 1;
 
-export function encodePledge({ nonce, promised, accepted }: Pledge): Uint8Array {
+export function encodeAcceptor({ nonce, promised, accepted }: AcceptorState): Uint8Array {
   const writer = new ByteWriter();
   writer.uint8(formatVersion);
   writer.text(nonce);
@@ -70,10 +73,11 @@ export function encodePledge({ nonce, promised, accepted }: Pledge): Uint8Array 
 }
 
 /** @throws MalformedBytesError */
-export function decodePledge(bytes: Uint8Array): Pledge {
+export function decodeAcceptor(bytes: Uint8Array): AcceptorState {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
-  if (version !== formatVersion) throw new MalformedBytesError(`a pledge of version ${version}`);
+  if (version !== formatVersion)
+    throw new MalformedBytesError(`an acceptor state of version ${version}`);
   const nonce = reader.text();
   const promised = reader.varint();
   if (reader.remaining === 0) return { nonce, promised, accepted: undefined };

@@ -5,34 +5,39 @@ import { test } from 'node:test';
 import { must } from '../base/assert.ts';
 import { type Random, seededRandom } from '../base/random.ts';
 import {
+  type AcceptorState,
   afterAccept,
   afterPrepare,
   boundRecord,
-  encodePledge,
+  encodeAcceptor,
   foundingQuorum,
-  type Pledge,
-} from './pledge.ts';
+} from './acceptor.ts';
 import { genesisState, type SystemState } from './system-state.ts';
 
 const quorum = foundingQuorum({ expectedCount: 3, knownCount: 3 });
 
 /** Yields after every message, of which some are lost. @returns the record, if it was chosen */
-function* proposer(random: Random, pledges: Pledge[]): Generator<void, SystemState | undefined> {
-  function* round(change: (pledge: Pledge) => Pledge | undefined): Generator<void, Pledge[]> {
-    const granted: Pledge[] = [];
-    for (const [at, pledge] of pledges.entries()) {
-      const next = random.below(4) === 0 ? undefined : change(pledge);
+function* proposer(
+  random: Random,
+  acceptors: AcceptorState[],
+): Generator<void, SystemState | undefined> {
+  function* round(
+    change: (acceptor: AcceptorState) => AcceptorState | undefined,
+  ): Generator<void, AcceptorState[]> {
+    const granted: AcceptorState[] = [];
+    for (const [at, acceptor] of acceptors.entries()) {
+      const next = random.below(4) === 0 ? undefined : change(acceptor);
       if (next !== undefined) granted.push(next);
-      pledges[at] = next ?? pledge;
+      acceptors[at] = next ?? acceptor;
       yield;
     }
     return granted;
   }
   const ballot = 1 + random.below(6);
-  const promises = yield* round((pledge) => afterPrepare(pledge, ballot));
+  const promises = yield* round((acceptor) => afterPrepare(acceptor, ballot));
   if (promises.length < quorum) return undefined;
   const record = boundRecord(promises) ?? genesisState(new Map([['a', 'a:1']]), 1);
-  const accepts = yield* round((pledge) => afterAccept(pledge, { ballot, record }));
+  const accepts = yield* round((acceptor) => afterAccept(acceptor, { ballot, record }));
   return accepts.length < quorum ? undefined : record;
 }
 
@@ -40,8 +45,12 @@ test('five nodes that expect three never choose two records', () => {
   let contestedCount = 0;
   for (let seed = 0; seed < 2_000; seed++) {
     const random = seededRandom(seed);
-    const pledges = Array<Pledge>(5).fill({ nonce: 'f', promised: 0, accepted: undefined });
-    const proposers = Array.from({ length: 6 }, () => proposer(random, pledges));
+    const acceptors = Array<AcceptorState>(5).fill({
+      nonce: 'f',
+      promised: 0,
+      accepted: undefined,
+    });
+    const proposers = Array.from({ length: 6 }, () => proposer(random, acceptors));
     const chosen: SystemState[] = [];
     while (proposers.length > 0) {
       const at = random.below(Math.min(2, proposers.length));
@@ -56,8 +65,8 @@ test('five nodes that expect three never choose two records', () => {
   assert.ok(contestedCount > 100);
 });
 
-test('a pledge has these bytes', () => {
+test('an acceptor state has these bytes', () => {
   const accepted = { ballot: 2, record: genesisState(new Map([['a', undefined]]), 1) };
-  const bytes = encodePledge({ nonce: 'f', promised: 3, accepted });
+  const bytes = encodeAcceptor({ nonce: 'f', promised: 3, accepted });
   assert.equal(Buffer.from(bytes).toString('hex'), '01016603020101016101000001018080808010');
 });
