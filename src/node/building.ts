@@ -26,7 +26,7 @@ import type { Peers } from './peers/context.ts';
 import { newPeers } from './peers/context.ts';
 import { Outbox } from './peers/outbox.ts';
 import type { Presence } from './presence.ts';
-import { stopPartition } from './replica/loop/failure.ts';
+import { stopPartition } from './replica/failure.ts';
 import { runTurn } from './replica/loop/ready-loop.ts';
 import { failUnsent } from './replica/proposals/forwarded.ts';
 import { baseDescriptor } from './replica/snapshots/stored.ts';

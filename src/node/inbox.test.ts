@@ -8,7 +8,7 @@ import type { Frame } from '../ports/transport.ts';
 import { emptyConfState } from '../raft/types.ts';
 import { takePart } from './control/formation/admissions.ts';
 import { noteReachable, receiveFrame } from './inbox.ts';
-import { stopPartition } from './replica/loop/failure.ts';
+import { stopPartition } from './replica/failure.ts';
 import { partitionOf } from './replica/replicas.ts';
 import type { SnapshotReceive } from './replica/state/snapshots.ts';
 import { enterState } from './shared/lifecycle.ts';
