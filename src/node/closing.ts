@@ -10,6 +10,7 @@ import { handLeadershipOver, until } from './replica/leadership/handing-over.ts'
 import { endSnapshotReceives } from './replica/snapshots/receiving.ts';
 import { endSnapshotSends } from './replica/snapshots/sending.ts';
 import { endSnapshotServes } from './replica/snapshots/serving.ts';
+import { isApplierBusy } from './replica/state/apply.ts';
 import type { Partition } from './replica/state/partition.ts';
 import { flushLazyHardStates, writerIdle } from './replica/storage/writer.ts';
 import { leaveProviders } from './services/metrics/open-telemetry.ts';
@@ -48,7 +49,7 @@ async function close(host: Host): Promise<void> {
   await until(
     host.replicas,
     drainMsMax,
-    () => !partitions().some((partition) => partition.applying.isBusy),
+    () => !partitions().some((partition) => isApplierBusy(partition.applying)),
   );
   await within(host, endSnapshots(host));
   await within(host, writeTheRest(host));

@@ -4,6 +4,7 @@ import { isKommanderError } from '../base/errors.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { shrink } from '../raft/raft.ts';
 import type { Host } from './host.ts';
+import { holdApplying } from './replica/apply/stages.ts';
 import { isCrowded } from './replica/replicas.ts';
 import { restoreBase } from './replica/snapshots/restoring.ts';
 import { openSnapshots } from './replica/snapshots/stored.ts';
@@ -21,12 +22,18 @@ export async function restoreAll(host: Host): Promise<void> {
     (each) => [each, each.storage.durableBase] as const,
   );
   // The split that gives it its state may be applied long before its turn.
-  for (const [each, descriptor] of bases) if (isBorrowed(descriptor)) each.applying.isBusy = true;
+  const endHolds = new Map<Partition, () => void>();
+  for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
+    const begun = (): Promise<void> => new Promise((resolve) => endHolds.set(each, resolve));
+    void holdApplying(host.replicas, each, 'awaitingSplit', begun);
+  }
   const unbegun = new Map(bases);
   const unended = new Set(unbegun.keys());
   const begin = async (partition: Partition): Promise<void> => {
     const descriptor = unbegun.get(partition);
-    if (unbegun.delete(partition)) await beginRestore(host, [partition, descriptor]);
+    if (!unbegun.delete(partition)) return;
+    await beginRestore(host, [partition, descriptor]);
+    endHolds.get(partition)?.();
   };
   const restore = async (partition: Partition): Promise<void> => {
     await begin(partition);
@@ -66,9 +73,6 @@ async function beginRestore(host: Host, [partition, descriptor]: FirstBase): Pro
   // A split that was applied again has just given it a state, which it restores by itself.
   const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
   if (!isSeeded) await restoreBase(host.replicas, partition, partition.storage.durableBase);
-  if (!isBorrowed(descriptor)) return;
-  partition.applying.isBusy = false;
-  host.replicas.toApply.add(partition);
 }
 
 async function endRestore(host: Host, partition: Partition): Promise<void> {

@@ -20,13 +20,6 @@ export function markIfWorking(replicas: Replicas, partition: Partition): void {
     markDirty(replicas, partition);
 }
 
-/** Lets a replica apply entries again, after `applying.isBusy`. */
-export function resumeApplying(replicas: Replicas, partition: Partition): void {
-  partition.applying.isBusy = false;
-  replicas.toApply.add(partition);
-  markDirty(replicas, partition);
-}
-
 /** Makes the timer visit the partition, for as long as that is needed. */
 export function watch(replicas: Replicas, partition: Partition): void {
   if (partition.quiet.isWatched) return;

@@ -6,8 +6,8 @@ import { staticDiscovery } from '../../discovery/static.ts';
 import type { Host } from '../../node/host.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openHost } from '../../node/opening.ts';
+import { holdApplying } from '../../node/replica/apply/stages.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
-import { resumeApplying } from '../../node/replica/turns.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
@@ -72,11 +72,12 @@ test('a leader that lags because its application is blocked is left to the watch
   const { clock, host } = await ledPair(t);
   const node = nodeOf(host);
   void watchApplication(blockedApplication().channel, host);
-  partitionOf(host.replicas, 1).applying.isBusy = true;
+  const { promise: taken, resolve: take } = Promise.withResolvers<void>();
+  void holdApplying(host.replicas, partitionOf(host.replicas, 1), 'awaitingListeners', () => taken);
   void node.replicate(1, 'type', new Uint8Array(1)).catch(() => {});
   await clock.run(8_000);
   assert.deepEqual([node.status().partitions[1]?.lagging, node.leaderOf(1)], [true, 'a']);
-  resumeApplying(host.replicas, partitionOf(host.replicas, 1));
+  take();
 });
 
 test('lines of the log and events beyond their limits are dropped and counted', async (t) => {

@@ -2,7 +2,7 @@
 // Entries are never dropped: their partition stops applying instead.
 
 import type { Host } from '../../node/host.ts';
-import { resumeApplying } from '../../node/replica/turns.ts';
+import { holdApplying } from '../../node/replica/apply/stages.ts';
 import type { NodeEvents } from '../../node/shared/api/node.ts';
 import type { Instruments } from '../../node/shared/state/telemetry.ts';
 import type { ObservedEvent, Observer } from '../../ports/observer.ts';
@@ -64,9 +64,10 @@ export class Notices {
     if (partition === undefined || (partition.id !== 0 && partition.machine !== undefined)) return;
     this.#channel.tell('event', name, event);
     this.#entries.add(itemBytes + event.entry.data.length);
-    if (!this.#entries.isFull || partition.applying.isBusy) return;
-    partition.applying.isBusy = true;
-    void this.#channel.call('ping').then(() => resumeApplying(host.replicas, partition));
+    if (!this.#entries.isFull || partition.applying.stage !== 'ready') return;
+    void holdApplying(host.replicas, partition, 'awaitingListeners', () =>
+      this.#channel.call('ping'),
+    );
   }
 }
 

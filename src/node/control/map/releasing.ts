@@ -22,6 +22,7 @@ import { noteCheckpoint } from '../../replica/snapshots/checkpoints.ts';
 import { endSnapshotReceive } from '../../replica/snapshots/receiving.ts';
 import { wantSnapshotFrom } from '../../replica/snapshots/snapshots.ts';
 import { sweepSnapshots } from '../../replica/snapshots/stored.ts';
+import { isApplierBusy } from '../../replica/state/apply.ts';
 import type { MissedRemoval } from '../../replica/state/membership.ts';
 import { hasReplica, isLogDropped, type Partition } from '../../replica/state/partition.ts';
 import { firstRangeState } from '../../replica/state/ranges.ts';
@@ -156,7 +157,7 @@ function dismissCallers(control: Control, partition: Partition): void {
 }
 
 function isAtRest({ raft, applying, snapshots, storage, retention }: Partition): boolean {
-  if (applying.isBusy || applying.units.length > 0 || storage.requests > 0) return false;
+  if (isApplierBusy(applying) || applying.units.length > 0 || storage.requests > 0) return false;
   if (snapshots.taking !== undefined || snapshots.receive !== undefined) return false;
   return retention.holds.size === 0 && applying.lastApplied === raft.log.commitIndex;
 }
@@ -181,7 +182,8 @@ function release(control: Control, partition: Partition): void {
 export function dropRetired(control: Control): void {
   for (const partition of control.replicas.ranges.retired) {
     const { storage, applying, snapshots } = partition;
-    const isBusy = storage.requests > 0 || applying.isBusy || snapshots.taking !== undefined;
+    const isBusy =
+      storage.requests > 0 || isApplierBusy(applying) || snapshots.taking !== undefined;
     if (control.replicas.partitions.has(partition.id)) {
       // The source of a merge that is just storing its final state spares its target a transfer.
       if (isBusy && control.cluster.map.mergedIds.includes(partition.id)) continue;

@@ -36,8 +36,9 @@ import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
-import { markIfWorking, resumeApplying, stepPartition } from '../turns.ts';
+import { markIfWorking, stepPartition } from '../turns.ts';
 import { deliverPlain, deliverWithLedger } from './delivery.ts';
+import { enterStage, resumeAfter } from './stages.ts';
 import { trimCache } from './tail-cache.ts';
 
 /** Queues the committed entries of a `Ready`. */
@@ -73,26 +74,19 @@ function specialUnit(entry: Entry): ApplyUnit | undefined {
 
 /** Executes the queued units until the queue is empty or a unit is asynchronous. */
 export function runApplier(replicas: Replicas, partition: Partition): void {
-  while (
-    !partition.applying.isBusy &&
-    partition.stopped === undefined &&
-    !replicas.node.isDrained
-  ) {
-    let waiting = runDuePause(partition);
-    if (waiting === undefined) {
-      const unit = partition.applying.units.shift();
+  const { applying } = partition;
+  while (applying.stage === 'ready' && partition.stopped === undefined) {
+    if (replicas.node.isDrained) return;
+    let work = runDuePause(partition);
+    const stage = work === undefined ? 'applying' : 'paused';
+    if (work === undefined) {
+      const unit = applying.units.shift();
       if (unit === undefined) return;
-      waiting = execute(replicas, partition, unit);
+      work = execute(replicas, partition, unit);
     }
-    if (waiting === undefined) continue;
-    partition.applying.isBusy = true;
-    waiting.then(
-      () => resumeApplying(replicas, partition),
-      (error: unknown) => {
-        partition.applying.isBusy = false;
-        replicas.loop.stopPartition(partition, error);
-      },
-    );
+    if (work === undefined) continue;
+    enterStage(applying, stage);
+    void resumeAfter(replicas, partition, work);
   }
 }
 
@@ -249,12 +243,12 @@ export async function restoreApplied(
   // An older snapshot, or a merge, may still be reading the state that this one replaces.
   await partition.snapshots.taking;
   if (partition.ranging.copying !== undefined) await partition.ranging.copying;
-  // Stays set on failure: a half-restored state must not be read.
-  partition.applying.isRestoring = true;
+  const { stage } = partition.applying;
+  enterStage(partition.applying, 'restoring');
   partition.ranging.applied = descriptorOf(snapshot.data)?.range ?? firstRangeState;
   partition.ranging.sinceIndex = snapshot.index;
   await restoreState(replicas, partition, snapshot);
-  partition.applying.isRestoring = false;
+  enterStage(partition.applying, stage);
   releaseSnapshot(replicas, partition, storedName(snapshot.data));
   // Late answers from an earlier leader may have reported indexes below the snapshot in the meantime.
   settleSkipped(partition, snapshot.index);

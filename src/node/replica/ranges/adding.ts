@@ -4,12 +4,12 @@ import type { FirstReplicas } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { ownReplicaId } from '../../peers/members.ts';
 import { gapsOf, storedIndex } from '../../shared/formats/gaps.ts';
+import { holdApplying } from '../apply/stages.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newStoredPartition } from '../state/partition.ts';
 import { enqueueBase } from '../storage/queue.ts';
-import { scheduleTurn } from '../turns.ts';
 
 /** Opens a partition that this node has not had before. */
 export function addPartition(
@@ -22,19 +22,12 @@ export function addPartition(
   const stored = newStoredPartition(partitionId, members, index);
   const partition = replicas.owner.openPartition(stored);
   enqueueBase(replicas, partition, { hardState: stored.hardState, base: stored.base });
-  if (partition.machine?.appliedIndex !== undefined) void openOwnStore(replicas, partition);
+  // The machine's store may have outlived an earlier data directory, so its index must be known first.
+  if (partition.machine?.appliedIndex !== undefined)
+    void holdApplying(replicas, partition, 'openingStore', () =>
+      restoreBase(replicas, partition, undefined),
+    );
   return partition;
 }
 
 export const nobody: FirstReplicas = { voters: [], learners: [] };
-
-/** The machine's store may have outlived an earlier data directory. Nothing is applied before its index is known. Never rejects. */
-async function openOwnStore(replicas: Replicas, partition: Partition): Promise<void> {
-  partition.applying.isBusy = true;
-  await restoreBase(replicas, partition, undefined).catch((error: unknown) =>
-    replicas.loop.stopPartition(partition, error),
-  );
-  partition.applying.isBusy = false;
-  replicas.toApply.add(partition);
-  scheduleTurn(replicas);
-}

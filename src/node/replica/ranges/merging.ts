@@ -8,6 +8,7 @@ import { machinePart, partOf } from '../../shared/formats/snapshot-descriptor.ts
 import { storedData } from '../../shared/state-stream.ts';
 import { mergeLedger, storedLedger } from '../ledger/replica.ts';
 import { damagedBase, holdSnapshot, openStored, releaseSnapshot } from '../snapshots/stored.ts';
+import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInUse } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
@@ -32,7 +33,7 @@ export async function takeSource(
   const { sourceId, version } = merge.step;
   const source = must(replicas.partitions.get(sourceId), sourceRule);
   const isInMemory = (): boolean =>
-    source.ranging.applied.version === version && !source.applying.isRestoring;
+    source.ranging.applied.version === version && !isRestoring(source.applying);
   if (storedVersion(source) !== version) await replicas.ranges.restoreNow?.(source);
   else if (replicas.node.isReplaying || !canCopy(source, target) || !isInMemory())
     return readSource(replicas, { source, target }, merge);

@@ -23,6 +23,7 @@ import {
   type StateStream,
   StateStreamError,
 } from '../../shared/state-stream.ts';
+import { holdApplying } from '../apply/stages.ts';
 import { ledgerAfterSplit, ledgerBytes } from '../ledger/replica.ts';
 import { takePostponedSnapshot } from '../snapshots/snapshots.ts';
 import { isStoreFailure, sweepSnapshots } from '../snapshots/stored.ts';
@@ -31,7 +32,7 @@ import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import { enqueueBase, enqueueCommit } from '../storage/queue.ts';
-import { guard, markDirty, resumeApplying } from '../turns.ts';
+import { guard, markDirty } from '../turns.ts';
 import { addPartition } from './adding.ts';
 import { leadAfterSplit } from './first-leader.ts';
 import { canCopy } from './loans.ts';
@@ -67,7 +68,7 @@ function canLend(replicas: Replicas, { source, target }: Sides, { entry }: Split
   if (source.raft.log.compactedIndex >= entry.index || !source.applying.isRestored) return false;
   if (source.stopped !== undefined || target.stopped !== undefined) return false;
   if (replicas.node.state !== 'running' || !isAvailable(replicas.peers, 'loans')) return false;
-  return canCopy(source, target) && isBlank(target);
+  return canCopy(source, target) && isBlank(target) && target.applying.stage === 'ready';
 }
 
 /** The target begins with a borrowed base, and stores its state while it serves. */
@@ -76,7 +77,6 @@ async function seedInMemory(
   { source, target }: Sides,
   split: Split,
 ): Promise<void> {
-  target.applying.isBusy = true;
   // In one batch with the target's base: a restart that finds this base must apply the split again.
   void enqueueCommit(replicas, source).then(() =>
     leadAfterSplit(replicas, { source, target }, split.entry.term),
@@ -86,11 +86,10 @@ async function seedInMemory(
     seedLog(target.raft, baseOf(replicas, split, { stored: undefined, parts })),
   );
   markDirty(replicas, target);
-  replicas.loop.runTurn();
-  await lend(replicas, { source, target }, split).catch((error: unknown) =>
-    replicas.loop.stopPartition(target, error),
-  );
-  resumeApplying(replicas, target);
+  await holdApplying(replicas, target, 'awaitingSplit', () => {
+    replicas.loop.runTurn();
+    return lend(replicas, { source, target }, split);
+  });
 }
 
 /** @throws APPLY_FAILED */

@@ -19,6 +19,7 @@ import { defersToLeader } from '../lag/lagging.ts';
 import { noLeader, notLeader } from '../leadership/errors.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { leaderNode } from '../replicas.ts';
+import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { deliveredIndex } from '../state/ledger.ts';
 import type { Partition } from '../state/partition.ts';
@@ -51,7 +52,7 @@ export function submitLeaseRead(
 
 /** Whether the state includes `index`. While a snapshot is being restored, the machine may have only a part of it. */
 export function isReadable({ applying }: Partition, index: LogIndex | undefined): boolean {
-  return index !== undefined && index <= applying.lastApplied && !applying.isRestoring;
+  return index !== undefined && index <= applying.lastApplied && !isRestoring(applying);
 }
 
 /** Queues a read whose index is known, but not readable yet. @throws QUEUE_FULL */

@@ -22,15 +22,36 @@ export interface Pause {
   miss(): void;
 }
 
+/** Why another part keeps the applier from beginning its next unit (`holdApplying`). */
+export type HoldReason =
+  /** The state machine's own store is being asked which entries it has. */
+  | 'openingStore'
+  /** The source of a split has yet to give this replica its state. */
+  | 'awaitingSplit'
+  /** The application's thread has yet to take the entries that were announced to it. */
+  | 'awaitingListeners';
+
+/** What the applier of a partition is doing. */
+export type ApplierStage =
+  /** Nothing is awaited. Synchronous units run in this stage, and all others begin in it. */
+  | 'ready'
+  /** An asynchronous unit is running. */
+  | 'applying'
+  /** The work of a pause is running. */
+  | 'paused'
+  | HoldReason
+  /** A unit or a pause is replacing the state by a snapshot. The state must not be read. */
+  | 'restoring'
+  /** Restoring has failed, and the replica stops. The state must never be read again. */
+  | 'halfRestored';
+
 export interface Applying {
   /** The steps to execute, in order. */
   readonly units: ApplyUnit[];
   /** By ascending index; undefined instead of empty. */
   pauses: readonly Pause[] | undefined;
-  /** An asynchronous step is running. */
-  isBusy: boolean;
-  /** The state machine is restoring a snapshot. */
-  isRestoring: boolean;
+  /** Changed only in `apply/stages.ts`. */
+  stage: ApplierStage;
   /**
    * The last applied entry; its caller has been answered. The core gets this index at the end of a batch.
    */
@@ -50,11 +71,20 @@ export function newApplying(baseIndex: LogIndex, commitIndex: LogIndex): Applyin
   return {
     units: [],
     pauses: undefined,
-    isBusy: false,
-    isRestoring: false,
+    stage: 'ready',
     lastApplied: baseIndex,
     machineIndex: 0,
     restoreThroughIndex: commitIndex,
     isRestored: commitIndex === baseIndex,
   };
+}
+
+/** Whether the applier waits for work that may use the state machine. */
+export function isApplierBusy({ stage }: Applying): boolean {
+  return stage !== 'ready' && stage !== 'halfRestored';
+}
+
+/** Whether the state is neither the old one nor that of the snapshot which replaces it. */
+export function isRestoring({ stage }: Applying): boolean {
+  return stage === 'restoring' || stage === 'halfRestored';
 }

@@ -4,6 +4,7 @@ import { changeAt } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
 import { hasContact } from '../../peers/contact.ts';
+import { isRestoring } from '../../replica/state/apply.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { Services } from '../state/context.ts';
@@ -111,7 +112,7 @@ function delaysOf(
   };
   const { commitIndex, lastIndex } = raft.log;
   if (raft.leader === undefined) follow('leader', 0, Number.POSITIVE_INFINITY);
-  if (!applying.isRestoring) follow('apply', applying.lastApplied, commitIndex);
+  if (!isRestoring(applying)) follow('apply', applying.lastApplied, commitIndex);
   if (raft.role !== Role.leader) return delays;
   follow('commit', commitIndex, lastIndex);
   for (const [replicaId, { matchIndex }] of raft.progress)

@@ -2,6 +2,7 @@
 // to rest with one leader per partition and equal replicas.
 
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
+import { isApplierBusy } from '../../../node/replica/state/apply.ts';
 import { applicationEntries, ledgerEntryIn } from '../../../node/shared/formats/ledger-entries.ts';
 import { replayCrashReport } from '../../../offline/replay.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
@@ -89,7 +90,7 @@ function partitionUnrest(world: World, partitionId: PartitionId): string | undef
     if (raft.log.lastIndex !== log.lastIndex) return position;
     if (raft.log.appliedIndex !== log.lastIndex) return position;
     const applying = life.host?.replicas.partitions.get(partitionId)?.applying;
-    if (applying?.lastApplied !== log.lastIndex || applying.isBusy) return position;
+    if (applying?.lastApplied !== log.lastIndex || isApplierBusy(applying)) return position;
     if (awaitsExpiry(world, life.host?.replicas.partitions.get(partitionId)))
       return `${nodeId} keeps old sessions`;
     if (isSleepless(world, life, partitionId)) return `${nodeId} does not fall asleep`;

@@ -1,0 +1,63 @@
+// The stages of a partition's applier, and the transitions between them. The applier waits for one
+// thing at a time: an asynchronous unit, the work of a pause, or a hold. A hold is a pause that
+// begins at once, at whichever index the replica stands.
+
+import { assert } from '../../../base/assert.ts';
+import type { ApplierStage, Applying, HoldReason } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
+
+const nextStages: Readonly<Record<ApplierStage, readonly ApplierStage[]>> = {
+  ready: ['applying', 'paused', 'openingStore', 'awaitingSplit', 'awaitingListeners'],
+  applying: ['ready', 'restoring'],
+  paused: ['ready', 'restoring'],
+  openingStore: ['ready'],
+  awaitingSplit: ['ready'],
+  awaitingListeners: ['ready'],
+  restoring: ['applying', 'paused', 'halfRestored'],
+  halfRestored: [],
+};
+
+/**
+ * Applies nothing until `work` has ended, and then continues. The applier must be `ready`.
+ *
+ * @returns never rejects: a rejection of `work` stops the replica
+ */
+export function holdApplying(
+  replicas: Replicas,
+  partition: Partition,
+  reason: HoldReason,
+  work: () => Promise<unknown>,
+): Promise<void> {
+  enterStage(partition.applying, reason);
+  return resumeAfter(replicas, partition, work());
+}
+
+export function enterStage(applying: Applying, stage: ApplierStage): void {
+  assert(nextStages[applying.stage].includes(stage), 'the applier waits for one thing at a time');
+  applying.stage = stage;
+}
+
+/** Ends the present stage when `work` has ended. A rejection stops the replica. */
+export function resumeAfter(
+  replicas: Replicas,
+  partition: Partition,
+  work: Promise<unknown>,
+): Promise<void> {
+  const { applying } = partition;
+  // Only a failure leaves the applier in `restoring`.
+  const leaveStage = (): void =>
+    enterStage(applying, applying.stage === 'restoring' ? 'halfRestored' : 'ready');
+  return work.then(
+    () => {
+      leaveStage();
+      replicas.toApply.add(partition);
+      markDirty(replicas, partition);
+    },
+    (error: unknown) => {
+      leaveStage();
+      replicas.loop.stopPartition(partition, error);
+    },
+  );
+}
