@@ -14,7 +14,8 @@ import { noteFrameTime } from './control/time/frames.ts';
 import type { Host } from './host.ts';
 import { handleCall } from './peers/answering.ts';
 import { handleCallResponse } from './peers/calls.ts';
-import { noteHeard } from './peers/contact.ts';
+import { noteHeard, tryNoteConnected } from './peers/contact.ts';
+import { isConnected } from './peers/table.ts';
 import { noteLeaderPosition } from './replica/lag/lagging.ts';
 import { releasePeer } from './replica/loop/lost-peers.ts';
 import {
@@ -73,8 +74,9 @@ function receiveItem(host: Host, from: NodeId, item: FrameItem): void {
     return;
   }
   // Knowing the cluster id is not enough: only members are accepted.
-  if (!host.peers.replicaIds.has(from)) return;
-  if (!host.cluster.genesis.isComplete || host.cluster.genesis.unknownDirectories.has(from)) return;
+  const peer = host.peers.table.get(from);
+  if (peer === undefined || peer.unknownDirectory !== undefined) return;
+  if (!host.cluster.genesis.isComplete) return;
   if (item.kind === 'call') void handleCall(host.peers, from, item);
   else if (item.kind === 'callResponse') handleCallResponse(host.peers, from, item);
   else if (item.kind === 'pulse') handlePulse(host.replicas, from, item);
@@ -180,7 +182,7 @@ function needsStorage({ type }: PeerMessage): boolean {
  */
 export function noteRefused(host: Host, peer: NodeId, error: KommanderError): void {
   if (host.node.state === 'closing') return;
-  const endpoint = host.peers.endpoints.get(peer);
+  const endpoint = host.peers.table.get(peer)?.endpoint;
   // The refusal goes by the id, which another cluster may share. The peer's record tells which one was recovered.
   if (isClusterRecovered(error) && endpoint !== undefined) lookUp(host.control, endpoint);
   if (error.code !== 'NODE_COPIED') return;
@@ -195,14 +197,12 @@ export function noteRefused(host: Host, peer: NodeId, error: KommanderError): vo
 export function noteReachable(host: Host, peer: NodeId, isReachable: boolean): void {
   if (host.node.state === 'closed' || host.node.state === 'failed') return;
   if (isReachable) {
-    if (host.peers.reachable.has(peer) || !host.peers.replicaIds.has(peer)) return;
-    host.control.rosterWork.emptied.delete(peer);
-    host.peers.reachable.add(peer);
+    if (!tryNoteConnected(host.peers, peer)) return;
     host.observe({ level: 'info', name: 'peer-connected', fields: { peer } });
     sendGenesis(host.control, peer);
     return;
   }
-  if (!host.peers.reachable.has(peer)) return;
+  if (!isConnected(host.peers, peer)) return;
   host.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
   releasePeer(host.replicas, peer);
 }

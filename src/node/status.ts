@@ -1,14 +1,14 @@
 // The status of a node as plain values, for operators and programs.
 
-import { shownMember } from './control/roster/adoption.ts';
-import type { Host } from './host.ts';
 import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import { emptyConfState } from '../raft/types.ts';
 import { partsOf } from './control/members/readmission.ts';
-import { leaderNode } from './replica/replicas.ts';
-import { partitionOf } from './replica/replicas.ts';
+import { shownMember } from './control/roster/adoption.ts';
+import type { Host } from './host.ts';
+import { isConnected, otherDirectoryOf } from './peers/table.ts';
 import { stateBytesOf } from './replica/memory/state-sizes.ts';
+import { leaderNode, partitionOf } from './replica/replicas.ts';
 import { holdsOf, logKeeper } from './replica/snapshots/retention.ts';
 import { isLagging } from './replica/state/lag.ts';
 import { hasReplica, type Partition } from './replica/state/partition.ts';
@@ -43,15 +43,14 @@ export function statusOf(host: Host, page?: StatusOptions): NodeStatus {
       endpoint:
         member.nodeId === nodeId
           ? host.control.endpoint
-          : (host.peers.endpoints.get(member.nodeId) ?? member.endpoint),
-      reachable: member.nodeId === nodeId || host.peers.reachable.has(member.nodeId),
+          : (host.peers.table.get(member.nodeId)?.endpoint ?? member.endpoint),
+      reachable: member.nodeId === nodeId || isConnected(host.peers, member.nodeId),
       replicaId: host.peers.replicaIds.get(member.nodeId) ?? member.replicaId,
       directoryId: directoryIdOf(host, member.nodeId),
       refused:
         member.nodeId === nodeId
           ? host.node.state === 'refused'
-          : host.cluster.genesis.unknownDirectories.has(member.nodeId) ||
-            host.control.rosterWork.emptied.has(member.nodeId),
+          : otherDirectoryOf(host.peers, member.nodeId) !== undefined,
       ...partsOf(host.control, member.nodeId, informed),
     })),
     partitions: partitions.map((partition) => partitionStatus(host, partition)),

@@ -34,7 +34,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/control/members/readmission.ts#readmissionPayload': 'not from bytes: makes a payload',
   'node/control/members/readmission.ts#readmissionResult': 'not from bytes: what callers are told',
   'node/replica/lag/lagging.ts#readFloor': 'not from bytes: the index that a read must see',
-  'node/control/time/peer-clocks.ts#readPeerClocks': 'not from bytes: it asks the peers',
+  'node/peers/clocks.ts#readPeerClocks': 'not from bytes: it asks the peers',
   'node/replica/calls/requests.ts#readHere': 'not from bytes: a read of a replica',
   'node/replica/calls/requests.ts#readAndUse': 'not from bytes: a read of a replica',
   'raft/raft.ts#readIndex': 'not from bytes: a read of the paper',

@@ -2,10 +2,13 @@
 // clock stands still, and the frames that the node sends are only collected.
 
 import { must } from '../../src/base/assert.ts';
+import { ownGeneration } from '../../src/base/release.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import { buildHost } from '../../src/node/building.ts';
 import { firstStateOf } from '../../src/node/control/formation/first-state.ts';
 import type { Host } from '../../src/node/host.ts';
+import { tryNoteConnected } from '../../src/node/peers/contact.ts';
+import { noteVersions } from '../../src/node/peers/table.ts';
 import { newPresence } from '../../src/node/presence.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import { enterState } from '../../src/node/shared/lifecycle.ts';
@@ -61,6 +64,8 @@ export async function layersOf(given: Partial<NodeOptions> = {}): Promise<Layers
 
 /** Makes a member a connected peer that takes calls. */
 export function connect({ peers }: Host, peer: NodeId): void {
-  peers.reachable.add(peer);
-  peers.mapVersions.set(peer, 0);
+  const release = { generation: ownGeneration, holdGeneration: ownGeneration };
+  tryNoteConnected(peers, peer);
+  const record = must(peers.table.get(peer), 'only a member is connected');
+  noteVersions(record, { ...release, rosterVersion: 0, mapVersion: 0 });
 }

@@ -1,11 +1,11 @@
 // The calls of peers that this layer answers.
 
 import type { Topic } from '../peers/calls.ts';
+import { clockTopic } from '../peers/clocks.ts';
 import { balanceTopics } from './balance/balancer.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/committing.ts';
 import { replicaTopic, stepTopic } from './map/range-calls.ts';
 import type { Control } from './state/context.ts';
-import { clockTopic } from './time/peer-clocks.ts';
 
 export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   commitTopic,

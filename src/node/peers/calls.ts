@@ -10,6 +10,9 @@ import { nowMs } from '../shared/context.ts';
 import { takeRequestId } from '../shared/lifecycle.ts';
 import { type WaitLimits, waited } from '../shared/wait.ts';
 import type { Peers } from './context.ts';
+import { peerHas } from './features.ts';
+import type { PeerTable } from './table.ts';
+import { isTakingPart } from './table.ts';
 
 /** Calls for upkeep that may wait beyond `queuedEntriesMax`. */
 const upkeepCallsMax = 1_024;
@@ -50,10 +53,9 @@ export function answerTopics<Context>(
 }
 
 /** Whether the peer is connected, and its release takes calls. */
-export function takesCalls(peers: Peers, peer: NodeId): boolean {
-  if (!peers.reachable.has(peer) || peers.cluster.genesis.unknownDirectories.has(peer))
-    return false;
-  return peers.mapVersions.has(peer);
+export function takesCalls(peers: PeerTable, nodeId: NodeId): boolean {
+  // Calls came with the map.
+  return isTakingPart(peers.table.get(nodeId)) && peerHas(peers, nodeId, 'map');
 }
 
 /**

@@ -1,21 +1,48 @@
-// Whether a peer is heard.
+// Whether a peer is connected, and whether it is heard.
 
 import type { NodeId } from '../../ports/transport.ts';
 import type { Peers } from './context.ts';
 import { peerLacks } from './features.ts';
+import type { PeerTable } from './table.ts';
+import { isTakingPart } from './table.ts';
 
 /** Any frame counts: a slow node sends its pulses late. */
-export function noteHeard(peers: Peers, peer: NodeId): void {
-  const known = peers.contacts.get(peer);
-  if (known !== undefined) known.heardAtTick = peers.node.tickCount;
+export function noteHeard(peers: Peers, nodeId: NodeId): void {
+  const peer = peers.table.get(nodeId);
+  if (peer !== undefined) peer.heardAtTick = peers.node.tickCount;
+}
+
+/** The transport has connected to a node. @returns false if the node is no peer, or was connected already */
+export function tryNoteConnected({ table }: PeerTable, nodeId: NodeId): boolean {
+  const peer = table.get(nodeId);
+  if (peer === undefined || peer.isConnected) return false;
+  peer.isConnected = true;
+  peer.emptiedNonce = undefined;
+  // Keeps the table in the order of connection.
+  table.delete(nodeId);
+  table.set(nodeId, peer);
+  return true;
+}
+
+export function noteDisconnected({ table }: PeerTable, nodeId: NodeId): void {
+  const peer = table.get(nodeId);
+  if (peer === undefined) return;
+  peer.isConnected = false;
+  // A peer that comes back may have another clock.
+  peer.clock = undefined;
 }
 
 /** Whether the peer is connected and heard. A connection outlives a cut network by seconds. */
-export function hasContact(peers: Peers, peer: NodeId): boolean {
-  if (!peers.reachable.has(peer) || peers.cluster.genesis.unknownDirectories.has(peer))
-    return false;
+export function hasContact(peers: Peers, nodeId: NodeId): boolean {
+  const peer = peers.table.get(nodeId);
+  if (!isTakingPart(peer)) return false;
   // A release without pulses may have nothing to say for any time.
-  if (peerLacks(peers, peer, 'sleep')) return true;
-  const { heardAtTick = peers.node.tickCount } = peers.contacts.get(peer) ?? {};
-  return peers.node.tickCount - heardAtTick < peers.settings.electionTicks;
+  if (peerLacks(peers, nodeId, 'sleep')) return true;
+  return peers.node.tickCount - peer.heardAtTick < peers.settings.electionTicks;
+}
+
+/** Called at every tick. */
+export function countSilence(peers: Peers): void {
+  for (const peer of peers.table.values())
+    peer.silentTicks = hasContact(peers, peer.nodeId) ? 0 : peer.silentTicks + 1;
 }

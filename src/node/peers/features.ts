@@ -4,6 +4,9 @@
 import type { NodeId } from '../../ports/transport.ts';
 import type { FeatureName, FeatureObstacle } from '../shared/api/upgrade.ts';
 import type { Peers } from './context.ts';
+import type { Release } from './releases.ts';
+import type { PeerTable } from './table.ts';
+import { connectedIds } from './table.ts';
 
 interface Feature {
   /** The first that has it. */
@@ -28,7 +31,7 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
     title: 'joins, removals and moves',
     stored: {
       isUsed: ({ cluster: { roster } }) => roster.version > 0,
-      isRemembered: ({ starts }, peer) => starts.has(peer),
+      isRemembered: ({ table }, peer) => table.get(peer)?.start !== undefined,
     },
   },
   map: {
@@ -77,18 +80,23 @@ export const features: Readonly<Record<FeatureName, Feature>> = {
 
 export const featureNames: readonly FeatureName[] = Object.keys(features) as FeatureName[];
 
+/** The release of a member, which may be this node; undefined if it was not heard since this node's start. */
+export function releaseOf(peers: Peers, nodeId: NodeId): Release | undefined {
+  return nodeId === peers.settings.nodeId ? peers.releases.own : peers.table.get(nodeId)?.told;
+}
+
 /** The generation that a peer ran when it was last heard; undefined if it was not heard since this node's start. */
-function peerGeneration(peers: Peers, peer: NodeId): number | undefined {
-  return peers.releases.peers.get(peer)?.generation;
+function peerGeneration(peers: PeerTable, peer: NodeId): number | undefined {
+  return peers.table.get(peer)?.told?.generation;
 }
 
 /** Whether the peer was heard to have the feature. */
-export function peerHas(peers: Peers, peer: NodeId, name: FeatureName): boolean {
+export function peerHas(peers: PeerTable, peer: NodeId, name: FeatureName): boolean {
   return (peerGeneration(peers, peer) ?? 0) >= features[name].generation;
 }
 
 /** Whether the peer was heard to lack the feature. */
-export function peerLacks(peers: Peers, peer: NodeId, name: FeatureName): boolean {
+export function peerLacks(peers: PeerTable, peer: NodeId, name: FeatureName): boolean {
   return (peerGeneration(peers, peer) ?? Infinity) < features[name].generation;
 }
 
@@ -122,8 +130,7 @@ function reasonAgainst(
   nodeId: NodeId,
   { generation, stored }: Feature,
 ): FeatureObstacle['reason'] | undefined {
-  const { own, peers: heard } = peers.releases;
-  const release = nodeId === peers.settings.nodeId ? own : heard.get(nodeId);
+  const release = releaseOf(peers, nodeId);
   if (release !== undefined && release.generation < generation) return 'earlierRelease';
   if (stored === undefined) return undefined;
   if (release === undefined) return stored.isRemembered(peers, nodeId) ? undefined : 'unheard';
@@ -159,5 +166,5 @@ export function releaseRefusal(
 /** A connected member whose release keeps the map from changing. */
 export function earlierMember(peers: Peers): NodeId | undefined {
   if (peers.cluster.map.version > 0) return undefined;
-  return [...peers.reachable].find((peer) => peerLacks(peers, peer, 'map'));
+  return connectedIds(peers).find((peer) => peerLacks(peers, peer, 'map'));
 }

@@ -6,6 +6,7 @@ import { nowMs } from '../shared/context.ts';
 import { callPeer, type PeerCall, takesCalls } from './calls.ts';
 import type { Peers } from './context.ts';
 import { peerHas, peerLacks } from './features.ts';
+import { isConnected } from './table.ts';
 
 /** The answer of a slow node is the one that matters. */
 const inquiryTimeoutMs = 3_000;
@@ -15,7 +16,7 @@ export function inquiryObstacle(
   peers: Peers,
   peer: NodeId,
 ): 'earlier-release' | 'not-connected' | undefined {
-  const isOpen = peers.node.state === 'running' && peers.reachable.has(peer);
+  const isOpen = peers.node.state === 'running' && isConnected(peers, peer);
   if (isOpen && peerLacks(peers, peer, 'reports')) return 'earlier-release';
   return isOpen && peerHas(peers, peer, 'reports') && takesCalls(peers, peer)
     ? undefined

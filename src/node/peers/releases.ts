@@ -1,6 +1,6 @@
 // What a node knows about its own release and those of its peers.
 
-import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import type { Endpoint } from '../../ports/transport.ts';
 
 /** Later generations tell how far they are beyond this one: their level. Earlier ones are known by what they leave out. */
 export const generationWithoutLevel = 3;
@@ -10,7 +10,7 @@ export function levelOf(generation: number): number {
   return Math.max(0, generation - generationWithoutLevel);
 }
 
-interface Release {
+export interface Release {
   readonly generation: number;
   /** The node keeps the way back to this generation. Its own, if it holds nothing off. */
   readonly holdGeneration: number;
@@ -24,8 +24,6 @@ export interface StartKeys {
 
 export interface Releases {
   readonly own: Release;
-  /** The members that were heard since this node's start. */
-  readonly peers: Map<NodeId, Release>;
   /** The level that all members are known to have. Stored, so that a member may be down later. */
   clusterLevel: number;
   /** Some partition has applied an entry of the ledger, here or on a peer. */

@@ -6,6 +6,7 @@ import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
 import { reopenRaft } from '../../../raft/raft.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 import { ownReplicaId } from '../../peers/members.ts';
+import { noteReadmitted } from '../../peers/table.ts';
 import { endTransfers } from '../../replica/loop/lost-peers.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { markDirty, scheduleTurn } from '../../replica/turns.ts';
@@ -37,12 +38,7 @@ export function noteAdmission(control: Control, acceptance: GenesisAcceptance): 
     return;
   }
   genesis.admissions.set(nodeId, { nonce, replicaId });
-  if (genesis.unknownDirectories.get(nodeId)?.nonce === nonce)
-    genesis.unknownDirectories.delete(nodeId);
-  control.rosterWork.emptied.delete(nodeId);
-  control.peers.replicaIds.set(nodeId, replicaId);
-  control.peers.nodeIds.delete(former);
-  control.peers.nodeIds.set(replicaId, nodeId);
+  noteReadmitted(control.peers, acceptance);
   // Transfers to and from the former replica are obsolete.
   endTransfers(control.replicas, nodeId);
   storeMembers(control);

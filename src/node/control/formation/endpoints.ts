@@ -2,10 +2,10 @@
 // themselves, at every connection; the latest one counts. Which nodes are peers is decided elsewhere, by the roster.
 
 import { isWildcardEndpoint } from '../../../base/endpoint.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { DiscoveredNode } from '../../../ports/discovery.ts';
 import type { Endpoint, MemberAddress, NodeId } from '../../../ports/transport.ts';
+import { connectPeer, noteEndpoint } from '../../peers/addresses.ts';
 import type { Control } from '../state/context.ts';
 
 /**
@@ -23,11 +23,9 @@ export function connectMembers(
     const listed = given.get(nodeId);
     const endpoint =
       listed === undefined || isOutdated(control, nodeId, listed) ? committed : listed;
-    if (nodeId === control.settings.nodeId || endpoint === undefined) continue;
-    control.peers.transport.setPeer(nodeId, endpoint);
-    control.peers.endpoints.set(nodeId, endpoint);
-    if (committed !== undefined && movedAt > 0 && !control.peers.addresses.has(nodeId))
-      control.peers.addresses.set(nodeId, { nodeId, endpoint: committed, startedAt: movedAt });
+    const hasMoved = committed !== undefined && movedAt > 0;
+    const address = hasMoved ? { nodeId, endpoint: committed, startedAt: movedAt } : undefined;
+    if (endpoint !== undefined) connectPeer(control.peers, nodeId, endpoint, address);
   }
 }
 
@@ -44,8 +42,8 @@ function isOutdated(
 /** Connects to members that have joined, and have not called this node. */
 export function connectMissing(control: Control): void {
   for (const { nodeId, endpoint } of control.cluster.roster.members) {
-    const isMissing = nodeId !== control.settings.nodeId && !control.peers.endpoints.has(nodeId);
-    if (isMissing && endpoint !== undefined) noteEndpoint(control, nodeId, endpoint);
+    const isMissing = control.peers.table.get(nodeId)?.endpoint === undefined;
+    if (isMissing && endpoint !== undefined) noteEndpoint(control.peers, nodeId, endpoint);
   }
 }
 
@@ -59,24 +57,9 @@ export function noteDiscovered(control: Control, nodes: readonly DiscoveredNode[
   const before = new Map(control.discovered.map(({ nodeId, endpoint }) => [nodeId, endpoint]));
   control.discovered = [...nodes];
   for (const { nodeId, endpoint } of nodes) {
-    if (nodeId === undefined || !control.peers.replicaIds.has(nodeId)) continue;
+    if (nodeId === undefined || !control.peers.table.has(nodeId)) continue;
     const isChanged = before.get(nodeId) !== endpoint && !isOutdated(control, nodeId, endpoint);
-    if (isChanged && nodeId !== control.settings.nodeId) noteEndpoint(control, nodeId, endpoint);
-  }
-}
-
-/**
- * Sets the endpoint of a peer. A malformed one is logged rather than thrown: it comes from another node, not from a
- * caller.
- */
-export function noteEndpoint(control: Control, peer: NodeId, endpoint: Endpoint): void {
-  if (control.peers.endpoints.get(peer) === endpoint) return;
-  try {
-    control.peers.transport.setPeer(peer, endpoint);
-    control.peers.endpoints.set(peer, endpoint);
-  } catch (error) {
-    if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
-    control.observe({ level: 'warn', name: 'endpoint-refused', fields: { peer, error } });
+    if (isChanged) noteEndpoint(control.peers, nodeId, endpoint);
   }
 }
 
@@ -101,51 +84,10 @@ function listedEndpoint({
 
 /** The announcements that this node sends to a peer: its own, and those that it has heard. */
 export function announcedAddresses(control: Control): MemberAddress[] {
-  const { addresses } = control.peers;
   const { startedAt } = control.node;
   const { nodeId } = control.settings;
   // Its listed endpoint too: peers may have heard of another one at an earlier start.
   const endpoint = ownEndpoint(control);
-  const heard = [...addresses.values()];
+  const heard = [...control.peers.table.values()].flatMap(({ address }) => address ?? []);
   return endpoint === undefined ? heard : [...heard, { nodeId, endpoint, startedAt }];
-}
-
-/**
- * Takes the announcements in a peer's message. What it says of itself counts whatever its time: the clock of a readmitted
- * node may be behind that of its lost directory.
- *
- * @returns as `noteAddresses`
- */
-export function hearAddresses(
-  control: Control,
-  peer: NodeId,
-  announced: readonly MemberAddress[],
-): boolean {
-  const known = control.peers.addresses.get(peer);
-  const renewed = announced.map((address) => {
-    const isMove = address.nodeId === peer && address.endpoint !== known?.endpoint;
-    if (!isMove || known === undefined) return address;
-    return { ...address, startedAt: Math.max(address.startedAt, known.startedAt + 1) };
-  });
-  return noteAddresses(control, renewed);
-}
-
-/**
- * Takes announcements, first-hand or passed on by a peer.
- *
- * @returns whether a member has moved, which other peers may not know yet
- */
-export function noteAddresses(control: Control, announced: readonly MemberAddress[]): boolean {
-  const { addresses, endpoints, replicaIds } = control.peers;
-  const { settings } = control;
-  let hasMoved = false;
-  for (const address of announced) {
-    const { nodeId, endpoint, startedAt } = address;
-    if (nodeId === settings.nodeId || !replicaIds.has(nodeId)) continue;
-    if (startedAt <= (addresses.get(nodeId)?.startedAt ?? 0)) continue;
-    addresses.set(nodeId, address);
-    if (endpoints.get(nodeId) !== endpoint) hasMoved = true;
-    noteEndpoint(control, nodeId, endpoint);
-  }
-  return hasMoved;
 }

@@ -3,6 +3,7 @@
 
 import { encodeRoster } from '../../../cluster/roster.ts';
 import { Lane, type NodeId } from '../../../ports/transport.ts';
+import { connectedIds, connectedPeers, isConnected } from '../../peers/table.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
 import type { Control } from '../state/context.ts';
 import { announcedAddresses } from './endpoints.ts';
@@ -36,7 +37,7 @@ export function sendGenesis(
 }
 
 export function tellPeers(control: Control): void {
-  for (const peer of control.peers.reachable) sendGenesis(control, peer);
+  for (const peer of connectedIds(control.peers)) sendGenesis(control, peer);
 }
 
 /** Repeats the genesis message until the cluster is complete and the peer has answered, since messages can be lost. */
@@ -45,7 +46,7 @@ export function repeatGenesis(control: Control): void {
   for (const peer of control.peers.replicaIds.keys()) {
     if (peer === control.settings.nodeId) continue;
     if (!control.cluster.genesis.isComplete) sendGenesis(control, peer);
-    else if (control.peers.reachable.has(peer) && isUnheard(control, peer))
+    else if (isConnected(control.peers, peer) && isUnheard(control, peer))
       sendGenesis(control, peer, { wantsAnswer: true });
   }
 }
@@ -54,11 +55,9 @@ export function repeatGenesis(control: Control): void {
  * Whether a peer may know that this node's directory is an older copy, and has not said since this start what it knows. The two
  * hold no election until then. Earlier releases keep no starts.
  */
-export function isUnheard(
-  { rosterWork, peers: { starts }, cluster: { roster } }: Control,
-  peer: NodeId,
-): boolean {
-  return !rosterWork.peerVersions.has(peer) && (starts.has(peer) || roster.version > 0);
+export function isUnheard({ peers, cluster: { roster } }: Control, nodeId: NodeId): boolean {
+  const peer = peers.table.get(nodeId);
+  return peer?.told === undefined && (peer?.start !== undefined || roster.version > 0);
 }
 
 /** Peers that hear of a node's writes at a time. The message grows with the cluster, and one peer that knows is enough to stop a node. */
@@ -68,6 +67,6 @@ const witnessesMax = 8;
 export function tellSynced(control: Control): void {
   if (control.replicas.writer.isSyncTold) return;
   control.replicas.writer.isSyncTold = true;
-  const witnesses = [...control.peers.reachable].filter((peer) => control.peers.starts.has(peer));
-  for (const peer of witnesses.slice(0, witnessesMax)) sendGenesis(control, peer);
+  const witnesses = connectedPeers(control.peers).filter(({ start }) => start !== undefined);
+  for (const { nodeId } of witnesses.slice(0, witnessesMax)) sendGenesis(control, nodeId);
 }

@@ -13,6 +13,9 @@ import type {
   MemberStart,
   NodeId,
 } from '../../../ports/transport.ts';
+import { noteAddress, noteEndpoint } from '../../peers/addresses.ts';
+import type { Peer } from '../../peers/table.ts';
+import { trust, tryDistrust } from '../../peers/table.ts';
 import { followMap } from '../map/upkeep.ts';
 import { hasLeft, hearRoster } from '../roster/adoption.ts';
 import type { Control } from '../state/context.ts';
@@ -23,7 +26,6 @@ import {
   rejectDirectory,
   takePart,
 } from './admissions.ts';
-import { hearAddresses, noteEndpoint } from './endpoints.ts';
 import { sendGenesis, tellPeers } from './genesis-message.ts';
 import { hearRelease } from './releases.ts';
 import { forgetStarts, noteStarts, voidDirectory } from './starts.ts';
@@ -34,13 +36,14 @@ export function handleGenesis(control: Control, from: NodeId, item: GenesisItem)
   const { settings } = control;
   const presented = item.acceptances.find(({ nodeId }) => nodeId === from);
   if (item.recordHash !== genesis.recordHash || presented === undefined) return;
-  if (!isMember(control, presented, item)) return;
-  if (!isCurrent(control, presented, item.starts ?? [])) return;
+  const peer = hearMember(control, presented, item);
+  if (peer === undefined || !isCurrent(control, presented, item.starts ?? [])) return;
   // The last release without a roster tells its start all the same.
-  if (item.roster === undefined) forgetStarts(control, from);
+  if (item.roster === undefined) forgetStarts(control, peer);
   // Before the endpoint below, which says the same of the sender: a move would no longer look like news.
-  if (hearAddresses(control, from, item.addresses ?? [])) tellPeers(control);
-  if (item.endpoint !== undefined) noteEndpoint(control, from, item.endpoint);
+  const moves = item.addresses?.filter((address) => noteAddress(control.peers, address, from));
+  if (moves?.length) tellPeers(control);
+  if (item.endpoint !== undefined) noteEndpoint(control.peers, from, item.endpoint);
   if (item.complete && !isOtherDirectory(control, presented)) {
     const known = item.acceptances.find(({ nodeId }) => nodeId === settings.nodeId);
     if (!isOwn(control, known, from)) return;
@@ -63,24 +66,25 @@ export function handleGenesis(control: Control, from: NodeId, item: GenesisItem)
   takePart(control);
 }
 
-/** Takes the sender's roster, which may be the first to name it. @returns whether both nodes are members */
-function isMember(control: Control, sender: GenesisAcceptance, item: GenesisItem): boolean {
+/** Takes the sender's roster, which may be the first to name it. @returns the sender, if both nodes are members */
+function hearMember(
+  control: Control,
+  sender: GenesisAcceptance,
+  item: GenesisItem,
+): Peer | undefined {
   const roster = item.roster === undefined ? undefined : decodeRoster(item.roster);
   if (roster !== undefined && item.complete && !hearRoster(control, sender, roster)) {
     // It may have the name and the replica id of a member.
-    if (control.peers.replicaIds.has(sender.nodeId)) checkDirectory(control, sender, false);
-    return false;
+    checkDirectory(control, sender, false);
+    return undefined;
   }
-  if (hasLeft(control) || !control.peers.replicaIds.has(sender.nodeId)) return false;
+  const peer = control.peers.table.get(sender.nodeId);
+  if (hasLeft(control) || peer === undefined) return undefined;
   // Another node may have joined under the name of a removed one.
-  if (isRemoved(control.cluster.roster, sender.replicaId)) return false;
-  control.rosterWork.peerVersions.set(sender.nodeId, roster?.version ?? 'earlierRelease');
-  if (roster === undefined || item.mapVersion === undefined)
-    control.peers.mapVersions.delete(sender.nodeId);
-  else control.peers.mapVersions.set(sender.nodeId, item.mapVersion);
-  hearRelease(control, sender.nodeId, item);
-  if (roster === undefined) forgetStarts(control, sender.nodeId);
-  return true;
+  if (isRemoved(control.cluster.roster, sender.replicaId)) return undefined;
+  hearRelease(control, peer, item, roster?.version ?? 0);
+  if (roster === undefined) forgetStarts(control, peer);
+  return peer;
 }
 
 /** Whether neither this node nor the peer has an older copy of its directory. Such a node takes no part. */
@@ -112,9 +116,8 @@ export function rejectForgetful(control: Control, peer: NodeId): void {
 
 /** Ignores a peer from now on, because its directory is an older copy. */
 function rejectPeer(control: Control, peer: NodeId, nonce: string): void {
-  const { unknownDirectories } = control.cluster.genesis;
-  if (unknownDirectories.get(peer)?.nonce === nonce) return;
-  unknownDirectories.set(peer, { nonce, isEmpty: false });
+  const known = control.peers.table.get(peer);
+  if (known === undefined || !tryDistrust(known, { nonce, isEmpty: false })) return;
   const fields = { peer, command: readmitCommand(peer) };
   control.observe({ level: 'error', name: 'peer-outdated', fields });
   // The starts in it tell the peer why.
@@ -146,14 +149,14 @@ function isOwn(control: Control, known: GenesisAcceptance | undefined, from: Nod
  * @param isEmpty the peer's directory has no data of the cluster
  */
 function checkDirectory(control: Control, presented: GenesisAcceptance, isEmpty: boolean): void {
-  const { unknownDirectories, admissions } = control.cluster.genesis;
   const { nodeId: peer, nonce } = presented;
-  if (admissions.get(peer)?.nonce === nonce) {
-    unknownDirectories.delete(peer);
+  const known = control.peers.table.get(peer);
+  if (known === undefined) return;
+  if (control.cluster.genesis.admissions.get(peer)?.nonce === nonce) {
+    trust(known);
     return;
   }
-  if (unknownDirectories.get(peer)?.nonce === nonce) return;
-  unknownDirectories.set(peer, { nonce, isEmpty });
+  if (!tryDistrust(known, { nonce, isEmpty })) return;
   const fields = { peer, isEmpty, command: readmitCommand(peer) };
   control.observe({ level: 'error', name: isEmpty ? 'peer-wiped' : 'peer-replaced', fields });
 }

@@ -3,9 +3,11 @@
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import { ownGeneration } from '../../../base/release.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
-import type { Endpoint, GenesisItem, NodeId } from '../../../ports/transport.ts';
+import type { Endpoint, GenesisItem } from '../../../ports/transport.ts';
 import { features } from '../../peers/features.ts';
 import { generationWithoutLevel, levelOf, type Releases } from '../../peers/releases.ts';
+import type { Peer } from '../../peers/table.ts';
+import { noteVersions } from '../../peers/table.ts';
 import { reviewLevel } from '../../replica/storage/cluster-level.ts';
 import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import type { Control } from '../state/context.ts';
@@ -19,7 +21,7 @@ type Opening = Pick<Control, 'settings'> &
 export function storedReleases(opening: Opening, meta: Metadata): Releases {
   return {
     own: { generation: ownGeneration, holdGeneration: opening.settings.holdGeneration },
-    peers: new Map(),
+
     clusterLevel: decodeNumber(meta.get(metaKeys.clusterLevel)),
     hasLedger: false,
     inheritedEndpoint: inheritedEndpointOf(opening, meta),
@@ -66,10 +68,16 @@ export function toldRelease({
 }
 
 /** Takes what a member says about itself and the others. */
-export function hearRelease(control: Control, peer: NodeId, item: GenesisItem): void {
+export function hearRelease(
+  control: Control,
+  peer: Peer,
+  item: GenesisItem,
+  rosterVersion: number,
+): void {
   const { releases } = control.peers;
   const generation = generationOf(item);
-  releases.peers.set(peer, { generation, holdGeneration: item.holdGeneration ?? generation });
+  const { holdGeneration = generation, mapVersion = 0 } = item;
+  noteVersions(peer, { generation, holdGeneration, rosterVersion, mapVersion });
   releases.hasLedger ||= item.hasLedger === true;
   reviewLevel(control.replicas, Math.max(releases.clusterLevel, item.clusterLevel ?? 0));
 }

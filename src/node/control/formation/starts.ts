@@ -7,6 +7,8 @@
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { MemberStart, NodeId, NodeStart } from '../../../ports/transport.ts';
+import type { Peer, PeerTable } from '../../peers/table.ts';
+import { noteStart } from '../../peers/table.ts';
 import { decodeMetadata, decodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import type { Control } from '../state/context.ts';
 
@@ -21,9 +23,13 @@ export function storedStarts(bytes: Uint8Array | undefined): Map<NodeId, MemberS
 /** The starts that this node knows, including its own. */
 export function knownStarts(control: Control): MemberStart[] {
   return [
-    ...control.peers.starts.values(),
+    ...peerStarts(control.peers),
     { ...control.ownStart, syncedAt: control.replicas.writer.syncedAt },
   ];
+}
+
+function peerStarts({ table }: PeerTable): MemberStart[] {
+  return [...table.values()].flatMap(({ start }) => start ?? []);
 }
 
 /** Earlier starts that a directory keeps: enough to outlast a node that is restarted again and again. */
@@ -84,13 +90,15 @@ export function noteStarts(
       if (start.nonce === own.nonce) forgetEarlier(control);
       continue;
     }
-    const known = control.peers.starts.get(start.nodeId);
+    const peer = control.peers.table.get(start.nodeId);
+    if (peer === undefined) continue;
+    const known = peer.start;
     if (start.nodeId === from && known !== undefined && isBehind(start, known)) {
       // With a lower number it may be a late message of an earlier start. If it is none, the peer learns from our answer.
       if (start.incarnation < known.incarnation && known.incarnation !== voidIncarnation)
         isLate = true;
       else isOutdated = true;
-    } else if (isNews(control, start, known, from)) keepStart(control, start);
+    } else if (isNews(control, start, known, from)) keepStart(control, peer, start);
   }
   if (isOutdated) return 'outdated';
   return isLate ? 'late' : 'current';
@@ -115,7 +123,6 @@ function isNews(
   known: MemberStart | undefined,
   from: NodeId,
 ): boolean {
-  if (!control.peers.replicaIds.has(start.nodeId)) return false;
   const admitted = control.cluster.genesis.admissions.get(start.nodeId)?.nonce;
   if (start.incarnation === voidIncarnation)
     return start.nonce === admitted && known?.incarnation !== voidIncarnation;
@@ -134,7 +141,9 @@ export const voidIncarnation: number = Number.MAX_SAFE_INTEGER;
 
 /** Makes every later start with a directory that of an older copy. */
 export function voidDirectory(control: Control, nodeId: NodeId, nonce: string): void {
-  keepStart(control, {
+  const peer = control.peers.table.get(nodeId);
+  if (peer === undefined) return;
+  keepStart(control, peer, {
     nodeId,
     nonce,
     incarnation: voidIncarnation,
@@ -145,24 +154,18 @@ export function voidDirectory(control: Control, nodeId: NodeId, nonce: string): 
 }
 
 /** A peer runs a release that keeps no starts. After a restart, it must not pass for one that does. */
-export function forgetStarts(
-  { peers: { starts, releases }, replicas: { writer } }: Control,
-  peer: NodeId,
-): void {
-  if (starts.get(peer)?.incarnation === voidIncarnation || !starts.delete(peer)) return;
-  writer.meta.set(releases.startKeys.members, encodeStarts(starts.values()));
+export function forgetStarts({ peers, replicas: { writer } }: Control, peer: Peer): void {
+  if (peer.start === undefined || peer.start.incarnation === voidIncarnation) return;
+  noteStart(peer, undefined);
+  writer.meta.set(peers.releases.startKeys.members, encodeStarts(peerStarts(peers)));
 }
 
-function keepStart(
-  { peers: { starts, releases }, replicas: { writer } }: Control,
-  start: MemberStart,
-): void {
-  const known = starts.get(start.nodeId);
-  const isOnlyLater = known?.startId === start.startId && known.nonce === start.nonce;
-  starts.set(start.nodeId, { ...start, earlier: [] });
-  const meta =
-    isOnlyLater && !writer.meta.has(releases.startKeys.members) ? writer.lazyMeta : writer.meta;
-  meta.set(releases.startKeys.members, encodeStarts(starts.values()));
+function keepStart({ peers, replicas: { writer } }: Control, peer: Peer, start: MemberStart): void {
+  const key = peers.releases.startKeys.members;
+  const isOnlyLater = peer.start?.startId === start.startId && peer.start.nonce === start.nonce;
+  noteStart(peer, { ...start, earlier: [] });
+  const meta = isOnlyLater && !writer.meta.has(key) ? writer.lazyMeta : writer.meta;
+  meta.set(key, encodeStarts(peerStarts(peers)));
 }
 
 function outdated(own: MemberStart, peer: NodeId): KommanderError {

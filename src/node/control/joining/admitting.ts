@@ -3,8 +3,9 @@
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberCountMax, memberNamed, type Roster, withMember } from '../../../cluster/roster.ts';
-import type { NodeId } from '../../../ports/transport.ts';
+import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import { features, releaseRefusal } from '../../peers/features.ts';
+import { connectedPeers, tryNoteEmptied } from '../../peers/table.ts';
 import { membershipRefused } from '../../replica/membership/changes.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
@@ -40,9 +41,9 @@ export function answerAsMember(control: Control, from: NodeId, question: Questio
   const isJoin =
     question.kind === 'join' && question.clusterId === clusterIdOf(genesis) && state === 'running';
   const problem = isJoin ? handleJoin(control, from, question) : undefined;
-  const endpoints = new Map(
-    [...control.peers.endpoints].filter(([peer]) => control.peers.reachable.has(peer)),
-  );
+  const endpoints = new Map<NodeId, Endpoint>();
+  for (const peer of connectedPeers(control.peers))
+    if (peer.endpoint !== undefined) endpoints.set(peer.nodeId, peer.endpoint);
   const own = ownEndpoint(control);
   if (own !== undefined) endpoints.set(nodeId, own);
   return {
@@ -126,13 +127,11 @@ function checkRoom(control: Control, { members }: Roster): void {
   throw membershipRefused(partitionOf(control.replicas, 0), reason);
 }
 
-/** Lets an operator readmit a member that asks to join with another directory. While the member is connected, it is not that node. */
+/** Lets an operator readmit a member that asks to join with another directory.  */
 function noteEmptied(control: Control, peer: NodeId, { nonce }: JoinQuestion): void {
-  const { emptied } = control.rosterWork;
-  if (peer === control.settings.nodeId || control.peers.reachable.has(peer)) return;
-  if (control.cluster.genesis.admissions.get(peer)?.nonce === nonce || emptied.get(peer) === nonce)
-    return;
-  emptied.set(peer, nonce);
+  const known = control.peers.table.get(peer);
+  const isAdmitted = control.cluster.genesis.admissions.get(peer)?.nonce === nonce;
+  if (known === undefined || isAdmitted || !tryNoteEmptied(known, nonce)) return;
   const fields = { peer, isEmpty: true, command: readmitCommand(peer) };
   control.observe({ level: 'error', name: 'peer-wiped', fields });
 }

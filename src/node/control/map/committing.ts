@@ -9,6 +9,7 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
 import { earlierMember, holdRefusal, obstaclesOf } from '../../peers/features.ts';
+import { connectedPeers } from '../../peers/table.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { submitRead } from '../../replica/reads/reads.ts';
@@ -140,11 +141,12 @@ export const mapTopic: Topic<void, PartitionMap, Control> = {
 /** Gets the map from a peer that has told of a newer one, if there is any. */
 export async function fetchMap(control: Control): Promise<void> {
   const { mapWork } = control;
-  const ahead = [...control.peers.mapVersions].filter(
-    ([peer, version]) => version > control.cluster.map.version && takesCalls(control.peers, peer),
+  const ahead = connectedPeers(control.peers).filter(
+    ({ nodeId, told }) =>
+      (told?.mapVersion ?? 0) > control.cluster.map.version && takesCalls(control.peers, nodeId),
   );
   if (mapWork.isFetching || ahead.length === 0) return;
-  const [peer = ''] = ahead[control.random.below(ahead.length)] ?? [];
+  const peer = ahead[control.random.below(ahead.length)]?.nodeId ?? '';
   mapWork.isFetching = true;
   try {
     const limits = roundTripLimits({ control, limits: limitsOf(control.replicas, {}) });

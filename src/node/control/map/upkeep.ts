@@ -1,6 +1,7 @@
 // What the partition map needs as time passes: it spreads to all nodes, its changes are driven, and data that this node
 // no longer needs goes.
 
+import { connectedPeers } from '../../peers/table.ts';
 import { isFollowing } from '../../replica/lag/lagging.ts';
 import { repeatCampaigns } from '../../replica/ranges/first-leader.ts';
 import { stopStrandedLenders } from '../../replica/ranges/loans.ts';
@@ -38,10 +39,8 @@ export function followMap(control: Control): void {
 }
 
 function repeatVersion(control: Control): void {
-  for (const peer of control.peers.reachable) {
-    const version = control.peers.mapVersions.get(peer) ?? 0;
-    const isUnheard = !control.rosterWork.peerVersions.has(peer);
-    if (isUnheard || version < control.cluster.map.version)
-      sendGenesis(control, peer, { wantsAnswer: true });
+  for (const { nodeId, told } of connectedPeers(control.peers)) {
+    if (told === undefined || told.mapVersion < control.cluster.map.version)
+      sendGenesis(control, nodeId, { wantsAnswer: true });
   }
 }

@@ -6,6 +6,7 @@ import { unknownPartition } from '../../../cluster/map-commands.ts';
 import type { PartitionMembers } from '../../../cluster/member-plan.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
+import { connectedIds, isConnected } from '../../peers/table.ts';
 import {
   answerAsLeader,
   answerIn,
@@ -80,7 +81,7 @@ export async function findMembers(
   const { missing = moreSteps, settles = false } = options;
   let hint: NodeId | undefined;
   for (let attempt = 0; ; attempt++) {
-    const peers = [...control.peers.reachable].sort();
+    const peers = connectedIds(control.peers).sort();
     // A node that was removed may know an earlier leader for ever, so every other question goes to somebody else.
     const known = attempt % 2 === 0 ? likelyLeader(control, partition) : undefined;
     const asked = hint ?? known ?? peers[Math.floor(attempt / 2) % peers.length];
@@ -105,7 +106,7 @@ export async function findMembers(
 function likelyLeader(control: Control, partition: Partition): NodeId | undefined {
   const { found } = partition.leadership;
   const isBetter =
-    !hasReplica(partition) && found !== undefined && control.peers.reachable.has(found);
+    !hasReplica(partition) && found !== undefined && isConnected(control.peers, found);
   return isBetter ? found : leaderNode(control.replicas, partition);
 }
 
@@ -211,7 +212,7 @@ export function timedOut(
   reason: string,
 ): KommanderError {
   const lost = [...control.peers.replicaIds.keys()].filter(
-    (nodeId) => nodeId !== control.settings.nodeId && !control.peers.reachable.has(nodeId),
+    (nodeId) => nodeId !== control.settings.nodeId && !isConnected(control.peers, nodeId),
   );
   const why =
     formingReason(control) ??

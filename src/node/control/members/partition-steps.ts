@@ -18,6 +18,7 @@ import type { MembershipChange, MembershipResult } from '../../../ports/calls.ts
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
+import { isTakingPart } from '../../peers/table.ts';
 import { membershipProposal } from '../../replica/membership/changes.ts';
 import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -163,9 +164,7 @@ function wishesOf(run: Run, found: Found): MemberWishes {
     wanted: new Map([...roles].filter(([nodeId, role]) => role !== 'none' || isMeant(nodeId))),
     // A node with an emptied or outdated directory is connected, but cannot vote.
     isReachable: (nodeId) =>
-      nodeId === control.settings.nodeId ||
-      (control.peers.reachable.has(nodeId) &&
-        !control.cluster.genesis.unknownDirectories.has(nodeId)),
+      nodeId === control.settings.nodeId || isTakingPart(control.peers.table.get(nodeId)),
     isCaughtUp: (_, nodeId) => found.caughtUp.includes(nodeId),
   };
 }

@@ -10,6 +10,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 import { releaseRefusal } from '../../peers/features.ts';
+import { isConnected, otherDirectoryOf } from '../../peers/table.ts';
 import { formerReplicas } from '../../replica/membership/readmission-step.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { ReadmissionResult } from '../../shared/api/node.ts';
@@ -26,11 +27,7 @@ export function readmissionOf(control: Control, nodeId: NodeId): Readmission | u
   const member = memberOf(control, nodeId);
   if (nodeId === control.settings.nodeId)
     throw refused(nodeId, 'a node cannot readmit itself; send the request to another node');
-  const nonce = control.rosterWork.emptied.get(nodeId);
-  const directory =
-    nonce === undefined
-      ? control.cluster.genesis.unknownDirectories.get(nodeId)
-      : { nonce, isEmpty: true };
+  const directory = otherDirectoryOf(control.peers, nodeId);
   if (directory === undefined) {
     if (member.replicaId !== member.firstReplicaId) return undefined;
     throw refused(
@@ -44,7 +41,7 @@ export function readmissionOf(control: Control, nodeId: NodeId): Readmission | u
       'its directory contains old data; empty the directory, start the node (with --join, if it formed the cluster alone), then try again',
     );
   }
-  const refusal = control.peers.reachable.has(nodeId)
+  const refusal = isConnected(control.peers, nodeId)
     ? releaseRefusal(control.peers, nodeId)
     : undefined;
   if (refusal !== undefined) throw refused(nodeId, refusal);

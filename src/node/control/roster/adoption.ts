@@ -11,7 +11,9 @@ import {
   type RosterMember,
 } from '../../../cluster/roster.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
+import { noteAddress } from '../../peers/addresses.ts';
 import { ownReplicaId } from '../../peers/members.ts';
+import { addPeer, forgetPeer } from '../../peers/table.ts';
 import { releasePeer } from '../../replica/loop/lost-peers.ts';
 import type { ClusterMember } from '../../shared/api/node.ts';
 import {
@@ -20,7 +22,7 @@ import {
   rejectDirectory,
   storeMembers,
 } from '../formation/admissions.ts';
-import { noteAddresses } from '../formation/endpoints.ts';
+
 import { tellPeers } from '../formation/genesis-message.ts';
 import type { Control } from '../state/context.ts';
 
@@ -97,15 +99,15 @@ function adoptMembers(control: Control, roster: Roster): void {
   for (const [nodeId, replicaId] of control.peers.replicaIds) {
     if (!isRemoved(roster, replicaId)) continue;
     releasePeer(control.replicas, nodeId);
-    control.peers.nodeIds.delete(replicaId);
+
     forgetMember(control, nodeId);
   }
   for (const member of roster.members) {
     const { nodeId, replicaId, nonce, endpoint, movedAt } = member;
     if (!control.peers.replicaIds.has(nodeId)) addMember(control, member);
     else if (nonce !== undefined) noteAdmission(control, { nodeId, nonce, replicaId });
-    if (endpoint !== undefined && control.peers.endpoints.has(nodeId))
-      noteAddresses(control, [{ nodeId, endpoint, startedAt: movedAt }]);
+    if (endpoint !== undefined && control.peers.table.get(nodeId)?.endpoint !== undefined)
+      noteAddress(control.peers, { nodeId, endpoint, startedAt: movedAt });
   }
 }
 
@@ -113,28 +115,15 @@ function adoptMembers(control: Control, roster: Roster): void {
 function addMember(control: Control, { nodeId, replicaId, nonce }: RosterMember): void {
   // A removed node of this name may still be connected.
   disconnectRemoved(control, nodeId);
-  control.peers.replicaIds.set(nodeId, replicaId);
-  control.peers.nodeIds.set(replicaId, nodeId);
+  addPeer(control.peers, { nodeId, replicaId }, control.node.tickCount);
   if (nonce !== undefined) control.cluster.genesis.admissions.set(nodeId, { nonce, replicaId });
 }
 
 function forgetMember(control: Control, nodeId: NodeId): void {
-  const { genesis } = control.cluster;
-  const { rosterWork } = control;
-  if (control.peers.endpoints.delete(nodeId))
-    rosterWork.removedAtTicks.set(nodeId, control.node.tickCount);
-  for (const table of [
-    ...[
-      control.peers.replicaIds,
-      control.peers.addresses,
-      control.peers.starts,
-      control.peers.releases.peers,
-    ],
-    ...[genesis.admissions, genesis.unknownDirectories],
-    ...[rosterWork.peerVersions, rosterWork.emptied, control.peers.mapVersions],
-  ]) {
-    table.delete(nodeId);
-  }
+  if (control.peers.table.get(nodeId)?.endpoint !== undefined)
+    control.rosterWork.removedAtTicks.set(nodeId, control.node.tickCount);
+  forgetPeer(control.peers, nodeId);
+  control.cluster.genesis.admissions.delete(nodeId);
 }
 
 /** Closes the connection that was kept to a removed node, if there is one. */

@@ -5,6 +5,7 @@ import type { KommanderError } from '../../../base/errors.ts';
 import { encodeRoster, lineageMax, type Roster } from '../../../cluster/roster.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import { holdRefusal, obstaclesOf, peerLacks } from '../../peers/features.ts';
+import { connectedIds, isConnected } from '../../peers/table.ts';
 import { membershipRefused } from '../../replica/membership/changes.ts';
 import { sendProposal, submitProposal } from '../../replica/proposals/proposals.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -102,7 +103,7 @@ export function checkUpgraded(control: Control, leaving: readonly NodeId[] = [])
   if (refusal !== undefined) throw refusal;
   const unknown = obstaclesOf(control.peers, 'roster')
     .map(({ nodeId }) => nodeId)
-    .filter((peer) => control.peers.reachable.has(peer) || !leaving.includes(peer));
+    .filter((peer) => isConnected(control.peers, peer) || !leaving.includes(peer));
   if (unknown.length === 0) return;
   for (const peer of unknown) sendGenesis(control, peer, { wantsAnswer: true });
   throw membershipRefused(
@@ -114,9 +115,7 @@ export function checkUpgraded(control: Control, leaving: readonly NodeId[] = [])
 /** The refusal for a cluster in which a connected member runs an earlier release, or one keeps the way back to it. */
 export function rosterRefusal(control: Control): KommanderError | undefined {
   const system = partitionOf(control.replicas, 0);
-  const peer = [...control.peers.reachable].find((each) =>
-    peerLacks(control.peers, each, 'roster'),
-  );
+  const peer = connectedIds(control.peers).find((each) => peerLacks(control.peers, each, 'roster'));
   if (peer !== undefined) return earlierVersion(system, peer);
   const hold = holdRefusal(control.peers, 'roster');
   return hold === undefined ? undefined : membershipRefused(system, hold);

@@ -6,9 +6,11 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { clusterRecovered } from '../../../base/recovered.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
 import { Role } from '../../../raft/types.ts';
+import { noteEndpoint } from '../../peers/addresses.ts';
+import { connectedPeers } from '../../peers/table.ts';
 import { hearsLeader, partitionOf } from '../../replica/replicas.ts';
 import { clusterIdOf, hasReplaced } from '../../shared/formats/genesis-record.ts';
-import { noteEndpoint, ownEndpoint } from '../formation/endpoints.ts';
+import { ownEndpoint } from '../formation/endpoints.ts';
 import { askNode, type Heard, type MemberAnswer } from '../joining/questions.ts';
 import { isFoundedTogether } from '../joining/search.ts';
 import type { Control } from '../state/context.ts';
@@ -29,11 +31,9 @@ export function lookAround(control: Control): void {
 
 /** Any node may know where missing members are now, also one that waits to join. They are asked there themselves. */
 function followHints(control: Control, { endpoints }: Heard): void {
-  const hints = [...endpoints].filter(([peer, endpoint]) => {
-    const isPeer = peer !== control.settings.nodeId && control.peers.replicaIds.has(peer);
-    return (
-      isPeer && !control.peers.reachable.has(peer) && control.peers.endpoints.get(peer) !== endpoint
-    );
+  const hints = [...endpoints].filter(([nodeId, endpoint]) => {
+    const peer = control.peers.table.get(nodeId);
+    return peer?.isConnected === false && peer.endpoint !== endpoint;
   });
   for (const [, endpoint] of hints.slice(0, lookupsMax)) lookUp(control, endpoint);
 }
@@ -42,7 +42,7 @@ function worthAsking(control: Control): Endpoint[] {
   const { raft } = partitionOf(control.replicas, 0);
   const isLed = hearsLeader(control.replicas, { raft });
   const isInformed = isLed || raft.role === Role.leader;
-  const isIdle = isInformed && control.peers.reachable.size === control.peers.replicaIds.size - 1;
+  const isIdle = isInformed && connectedPeers(control.peers).length === control.peers.table.size;
   const isDue = control.node.tickCount % (idleElections * control.settings.electionTicks) === 0;
   // The node through which the first members met may still wait, and know none of them.
   if (isIdle && !(isDue && isFoundedTogether(control.cluster.genesis))) return [];
@@ -50,9 +50,10 @@ function worthAsking(control: Control): Endpoint[] {
     (one) => one.endpoint ?? [],
   );
   const endpoints = new Set([...listed, ...(control.settings.join ?? [])]);
-  for (const [peer, endpoint] of control.peers.endpoints) {
+  for (const { endpoint, isConnected } of control.peers.table.values()) {
+    if (endpoint === undefined) continue;
     // Another member may have taken the endpoint of one that is not reached.
-    if (isInformed && control.peers.reachable.has(peer)) endpoints.delete(endpoint);
+    if (isInformed && isConnected) endpoints.delete(endpoint);
     else endpoints.add(endpoint);
   }
   const own = ownEndpoint(control);
@@ -111,11 +112,9 @@ function noteAnswer(control: Control, answer: Heard<MemberAnswer>): void {
   const admission = genesis.admissions.get(nodeId);
   if (admission === undefined) return;
   if (!hearRoster(control, { nodeId, ...admission }, roster)) return;
-  const isPeer =
-    nodeId !== control.settings.nodeId &&
-    control.peers.replicaIds.get(nodeId) === admission.replicaId;
-  if (isPeer && !control.peers.reachable.has(nodeId))
-    noteEndpoint(control, nodeId, answer.endpoints.get(nodeId) ?? answer.askedAt);
+  const isMissing = control.peers.table.get(nodeId)?.isConnected === false;
+  if (isMissing && control.peers.replicaIds.get(nodeId) === admission.replicaId)
+    noteEndpoint(control.peers, nodeId, answer.endpoints.get(nodeId) ?? answer.askedAt);
 }
 
 function otherCluster(control: Control, { askedAt, genesis }: Heard<MemberAnswer>): KommanderError {

@@ -1,6 +1,8 @@
 // What the roster needs as time passes: lost messages are repeated, connections follow the members, and a node that was
 // removed stops.
 
+import { peerLacks } from '../../peers/features.ts';
+import { connectedPeers } from '../../peers/table.ts';
 import { isWriterBusy } from '../../replica/storage/queue.ts';
 import { connectMissing } from '../formation/endpoints.ts';
 import { sendGenesis } from '../formation/genesis-message.ts';
@@ -40,9 +42,9 @@ function endRemoved(control: Control): void {
 function repeatRoster(control: Control): void {
   // To commit a move, this node needs answers from peers, which must know of the move to send them.
   const hasMoved = afterMove(control, control.cluster.roster) !== undefined;
-  for (const peer of control.peers.reachable) {
-    const version = control.rosterWork.peerVersions.get(peer) ?? 0;
-    if (version !== 'earlierRelease' && (hasMoved || version < control.cluster.roster.version))
-      sendGenesis(control, peer, { wantsAnswer: true });
+  for (const { nodeId, told } of connectedPeers(control.peers)) {
+    const isBehind = hasMoved || (told?.rosterVersion ?? 0) < control.cluster.roster.version;
+    if (isBehind && !peerLacks(control.peers, nodeId, 'roster'))
+      sendGenesis(control, nodeId, { wantsAnswer: true });
   }
 }

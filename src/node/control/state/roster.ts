@@ -10,13 +10,9 @@ export interface JoinAttempt {
 }
 
 export interface RosterWork {
-  /** The version that each peer has told last. `earlierRelease`: its release has no versions of the roster. */
-  readonly peerVersions: Map<NodeId, number | 'earlierRelease'>;
   /** The tick at which nodes were removed that are still connected, so that they hear of it. It may name this node. */
   readonly removedAtTicks: Map<NodeId, number>;
   readonly joins: Map<NodeId, JoinAttempt>;
-  /** Members that ask to join with an empty directory, and its nonce. They need a readmission. */
-  readonly emptied: Map<NodeId, string>;
   /** Ends the work on this node's own entry; undefined while none is under way. */
   ownChange: AbortController | undefined;
   /** Why that work failed last, as it was logged. */
@@ -29,10 +25,9 @@ export interface RosterWork {
 
 export function newRosterWork(): RosterWork {
   return {
-    peerVersions: new Map(),
     removedAtTicks: new Map(),
     joins: new Map(),
-    emptied: new Map(),
+
     ownChange: undefined,
     ownProblem: undefined,
     hasRefusedRoster: false,

@@ -5,12 +5,12 @@ import { driftError } from '../../../time/hybrid-clock.ts';
 import { type ClockReading, hasMajority, nearestMedianMs } from '../../../time/median-time.ts';
 import { clockToleranceMs, isPlausible } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
+import { readPeerClocks } from '../../peers/clocks.ts';
 import { markDirty } from '../../replica/turns.ts';
 import { nowMs } from '../../shared/context.ts';
 import { keepMarks } from '../../shared/time/marks.ts';
 import { driftMsMax } from '../../shared/time/state.ts';
 import type { Control } from '../state/context.ts';
-import { forgetAbsentClocks, readPeerClocks } from './peer-clocks.ts';
 
 /** Finds a clock that runs fast or slow without ever jumping. */
 const comparisonIntervalMs = 60_000;
@@ -24,7 +24,7 @@ export function tickTime(control: Control): void {
     time.jump.isLogged = true;
     control.observe({ level: 'warn', name: 'clock-jumped', fields: { byMs: time.jump.byMs } });
   }
-  forgetAbsentClocks(control);
+
   if (control.node.state !== 'running') return;
   if (time.start?.heldUntilMs !== undefined && !time.start.hasStamped) releaseEntries(control);
   if (nowMs(control) - time.comparedAtMs < intervalMs(control)) return;
@@ -74,7 +74,7 @@ async function compareClocks(control: Control): Promise<void> {
   time.comparedAtMs = Number.POSITIVE_INFINITY;
   time.isDisputed = false;
   try {
-    await readPeerClocks(control);
+    await readPeerClocks(control.peers);
     if (control.node.state === 'running') judgeClocks(control);
   } catch (error) {
     control.observe({ level: 'error', name: 'clock-comparison-failed', fields: { error } });
@@ -87,7 +87,8 @@ function judgeClocks(control: Control): void {
   const readings = plausibleReadings(control);
   const isAlone = control.peers.replicaIds.size === 1;
   // Without an answer, the node's own clock is a majority only if there is no other member.
-  if (!isAlone && time.peerClocks.size === 0) return;
+  if (!isAlone && ![...control.peers.table.values()].some(({ clock }) => clock !== undefined))
+    return;
   const timeMs = time.steady.wallMs();
   const toMs = wantedMs(control, readings, timeMs);
   if (Math.abs(toMs - timeMs) <= clockToleranceMs) time.plannedStep = undefined;
@@ -100,10 +101,12 @@ function judgeClocks(control: Control): void {
 
 /** Also warns of peers that are far ahead. */
 function plausibleReadings(control: Control): ClockReading[] {
-  const { steady, peerClocks } = control.time;
+  const { steady } = control.time;
   const timeMs = steady.wallMs();
   const readings = [{ wallMs: timeMs - steady.leadMs, errorMs: 0 }];
-  for (const [from, { originMs, errorMs }] of peerClocks) {
+  for (const { nodeId: from, clock } of control.peers.table.values()) {
+    if (clock === undefined) continue;
+    const { originMs, errorMs } = clock;
     const wallMs = Math.round(originMs + nowMs(control));
     readings.push({ wallMs, errorMs });
     if (wallMs - errorMs - timeMs <= driftMsMax) continue;

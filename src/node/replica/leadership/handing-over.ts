@@ -2,6 +2,7 @@
 
 import { successors, transferLeadership } from '../../../raft/raft.ts';
 import { Role } from '../../../raft/types.ts';
+import { isConnected } from '../../peers/table.ts';
 import { nowMs } from '../../shared/context.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
@@ -44,7 +45,7 @@ export async function handLeadershipOver(
 function isVoterReachable(replicas: Replicas, { raft }: Partition): boolean {
   return raft.confState.voters.some((id) => {
     const nodeId = replicas.peers.nodeIds.get(id);
-    return id !== raft.id && nodeId !== undefined && replicas.peers.reachable.has(nodeId);
+    return id !== raft.id && nodeId !== undefined && isConnected(replicas.peers, nodeId);
   });
 }
 

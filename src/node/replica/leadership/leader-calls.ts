@@ -4,6 +4,7 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PeerCall } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
+import { connectedIds } from '../../peers/table.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -23,7 +24,7 @@ export async function callLeader<Request, Response>(
   const ask = (peer: NodeId): Promise<Response> =>
     callPeer(replicas.peers, peer, typeof call === 'function' ? call(peer) : call);
   const { leadership } = partition;
-  const untried = [...replicas.peers.reachable].filter((peer) => takesCalls(replicas.peers, peer));
+  const untried = connectedIds(replicas.peers).filter((peer) => takesCalls(replicas.peers, peer));
   let hint: unknown = hasReplica(partition) ? leaderNode(replicas, partition) : leadership.found;
   if (hint === replicas.settings.nodeId) return ask(replicas.settings.nodeId);
   while (untried.length > 0) {

@@ -6,6 +6,7 @@ import { Lane, type NodeId } from '../../../ports/transport.ts';
 import { transferLeadership as startTransfer, successors } from '../../../raft/raft.ts';
 import type { SoftState } from '../../../raft/ready.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
+import { isConnected } from '../../peers/table.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { Wait } from '../../shared/wait.ts';
 import { observeMassEvent } from '../mass-events.ts';
@@ -141,7 +142,7 @@ export function submitTransfer(
   const { raft } = partition;
   if (!raft.confState.voters.includes(replicaId)) throw refused(partition, to, 'it is not a voter');
   if (raft.role === Role.leader && to !== replicas.settings.nodeId) {
-    if (!replicas.peers.reachable.has(to) || !isHeardOf(replicas, partition, replicaId)) {
+    if (!isConnected(replicas.peers, to) || !isHeardOf(replicas, partition, replicaId)) {
       throw refused(partition, to, 'it is not reachable');
     }
   }

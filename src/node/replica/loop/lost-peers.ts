@@ -4,6 +4,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import { reportUnreachable } from '../../../raft/raft.ts';
 import { failCalls } from '../../peers/calls.ts';
+import { noteDisconnected } from '../../peers/contact.ts';
 import { failForwardsTo } from '../proposals/forwarded.ts';
 import { endSnapshotReceives } from '../snapshots/receiving.ts';
 import { endSnapshotSends } from '../snapshots/sending.ts';
@@ -13,7 +14,7 @@ import { guard, markDirty } from '../turns.ts';
 
 /** The peer is no longer reachable. */
 export function releasePeer(replicas: Replicas, peer: NodeId): void {
-  replicas.peers.reachable.delete(peer);
+  noteDisconnected(replicas.peers, peer);
   endTransfers(replicas, peer);
   failCalls(replicas.peers, peer);
   const replicaId = replicas.peers.replicaIds.get(peer);

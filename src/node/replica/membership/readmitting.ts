@@ -5,6 +5,7 @@ import { confChangeRefusal, proposeConfChange } from '../../../raft/raft.ts';
 import type { ConfState, LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { Role } from '../../../raft/types.ts';
 import { nodesOf } from '../../peers/members.ts';
+import { isConnected } from '../../peers/table.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
@@ -41,7 +42,7 @@ export function hasCaughtUp(
 ): boolean {
   const progress = raft.progress.get(replica);
   const nodeId = replicas.peers.nodeIds.get(replica);
-  if (progress === undefined || nodeId === undefined || !replicas.peers.reachable.has(nodeId))
+  if (progress === undefined || nodeId === undefined || !isConnected(replicas.peers, nodeId))
     return false;
   // A voter that does not know the present members could not be elected, nor tell whose votes it needs.
   const neededIndex = Math.max(committedBefore, raft.confIndex);

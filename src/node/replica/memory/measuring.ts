@@ -7,6 +7,7 @@ import type { MemoryNeeds } from '../../../ports/memory-gauge.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { callPeer, type Topic, takesCalls } from '../../peers/calls.ts';
+import { connectedIds, isConnected } from '../../peers/table.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/api/memory.ts';
 import { nowMs } from '../../shared/context.ts';
 import { fullnessMarks, fullnessOf, usesOf } from '../../shared/memory/limits.ts';
@@ -43,7 +44,7 @@ export function tickMemory(replicas: Replicas): boolean {
   const { tickCount } = replicas.node;
   for (const [nodeId, { heardAtTick }] of memory.shortages) {
     const isStale = tickCount - heardAtTick > noticeElectionsMax * settings.electionTicks;
-    const isGone = nodeId !== settings.nodeId && !replicas.peers.reachable.has(nodeId);
+    const isGone = nodeId !== settings.nodeId && !isConnected(replicas.peers, nodeId);
     if (isStale || isGone) memory.shortages.delete(nodeId);
   }
   const isRound = tickCount % settings.electionTicks === 0;
@@ -115,7 +116,7 @@ function announce(replicas: Replicas): void {
   const request = noticeOf(replicas);
   noteShortage(replicas, nodeId, request);
   const limits = { deadlineMs: nowMs(replicas) + proposalTimeoutMs, signal: undefined };
-  for (const peer of replicas.peers.reachable) {
+  for (const peer of connectedIds(replicas.peers)) {
     if (peer === nodeId || !takesCalls(replicas.peers, peer)) continue;
     callPeer(replicas.peers, peer, { topic: shortageTopic, request, limits }).catch(
       (error: unknown) => {

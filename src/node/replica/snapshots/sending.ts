@@ -13,6 +13,7 @@ import {
 } from '../../../ports/transport.ts';
 import { noteSnapshotProgress, reportSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
+import { isConnected } from '../../peers/table.ts';
 import { descriptorOf } from '../../shared/formats/snapshot-descriptor.ts';
 import { pieceBytesMax } from '../../shared/state-stream.ts';
 import type { Replicas } from '../state/context.ts';
@@ -78,7 +79,7 @@ function sourceFor(
   let fewest = Number.POSITIVE_INFINITY;
   for (const [replicaId, progress] of raft.progress) {
     const nodeId = replicas.peers.nodeIds.get(replicaId);
-    if (nodeId === undefined || !replicas.peers.reachable.has(nodeId) || replicaId === to) continue;
+    if (nodeId === undefined || !isConnected(replicas.peers, nodeId) || replicaId === to) continue;
     if (progress.state !== 'replicate' || progress.matchIndex < snapshot.index) continue;
     const count = busy.filter((source) => source === nodeId).length;
     if (count >= fewest) continue;

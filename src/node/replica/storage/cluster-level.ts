@@ -1,6 +1,7 @@
 // Stores the level that all members are known to have.
 
 import { ownGeneration } from '../../../base/release.ts';
+import { releaseOf } from '../../peers/features.ts';
 import { levelOf } from '../../peers/releases.ts';
 import { encodeNumber, metaKeys } from '../../shared/formats/meta.ts';
 import type { Replicas } from '../state/context.ts';
@@ -8,9 +9,9 @@ import type { Replicas } from '../state/context.ts';
 /** @param unheardLevel counts for the members that this node has not heard itself */
 export function reviewLevel(replicas: Replicas, unheardLevel: number): void {
   const { releases, replicaIds } = replicas.peers;
-  const { settings } = replicas;
+
   const levels = [...replicaIds.keys()].map((nodeId) => {
-    const release = nodeId === settings.nodeId ? releases.own : releases.peers.get(nodeId);
+    const release = releaseOf(replicas.peers, nodeId);
     return release === undefined ? unheardLevel : levelOf(release.generation);
   });
   const level = Math.min(levelOf(ownGeneration), ...levels);

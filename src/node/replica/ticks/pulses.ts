@@ -6,6 +6,7 @@ import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
 import { type Raft, reportSilent, reportUnreachable } from '../../../raft/raft.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 import { takesCalls } from '../../peers/calls.ts';
+import { isTakingPart } from '../../peers/table.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { type Link, type LinkState, type Notice, newLink } from '../state/quiet.ts';
@@ -107,8 +108,7 @@ function reviewLink(replicas: Replicas, link: Link): void {
 
 function stateOf(replicas: Replicas, link: Link): LinkState {
   const { peer } = link;
-  if (!replicas.peers.reachable.has(peer) || replicas.cluster.genesis.unknownDirectories.has(peer))
-    return 'down';
+  if (!isTakingPart(replicas.peers.table.get(peer))) return 'down';
   if (!takesCalls(replicas.peers, peer)) return 'unsupported';
   return isHeard(replicas, link) && link.isHeardBack ? 'up' : 'down';
 }

@@ -4,7 +4,7 @@
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { readPeerClocks } from '../../control/time/peer-clocks.ts';
+import { readPeerClocks } from '../../peers/clocks.ts';
 import { inquiryObstacle, tryInquire } from '../../peers/inquiries.ts';
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/api/diagnosis.ts';
 import type { Services } from '../state/context.ts';
@@ -33,7 +33,7 @@ export async function collectFacts(services: Services, partitionId?: PartitionId
     ]);
     if (report !== undefined) reports.set(peer, { ...report, ...(states && noteSizes(states)) });
   };
-  await Promise.all([readPeerClocks(services.control), ...peers.map(askReport)]);
+  await Promise.all([readPeerClocks(services.peers), ...peers.map(askReport)]);
   const ids = partitionId === undefined ? partitionIdsOf(services.cluster.map) : [partitionId];
   const partitions = new Map(ids.map((id): [PartitionId, ReplicaReport[]] => [id, []]));
   const add = (replicas: readonly ReplicaReport[]): void => {

@@ -3,7 +3,7 @@
 import { changeAt } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, Role } from '../../../raft/types.ts';
-import { hasContact } from '../../peers/contact.ts';
+import { countSilence, hasContact } from '../../peers/contact.ts';
 import { isRestoring } from '../../replica/state/apply.ts';
 import { hasReplica, type Partition } from '../../replica/state/partition.ts';
 import { nowMs } from '../../shared/context.ts';
@@ -58,24 +58,15 @@ function noteSyncs(
 }
 
 function notePeers(services: Services): void {
-  const { removedAtMs } = services.history;
-  const peers = services.peers.contacts;
-  for (const peer of services.peers.replicaIds.keys()) {
-    if (peer === services.settings.nodeId || peers.has(peer)) continue;
-    peers.set(peer, { silentTicks: 0, heardAtTick: services.node.tickCount });
-  }
-  for (const [peer, known] of peers) {
-    if (!services.peers.replicaIds.has(peer)) {
-      peers.delete(peer);
-      removedAtMs.set(peer, nowMs(services));
-    } else if (hasContact(services.peers, peer)) {
-      known.silentTicks = 0;
-    } else {
-      known.silentTicks += 1;
-    }
-  }
+  const { history, peers } = services;
+  const { removedAtMs } = history;
+  countSilence(peers);
+  for (const peer of history.peerIds)
+    if (!peers.table.has(peer)) removedAtMs.set(peer, nowMs(services));
+  history.peerIds = [...peers.table.keys()];
   for (const [peer, atMs] of removedAtMs)
-    if (peers.has(peer) || nowMs(services) - atMs >= thresholds.removalMs) removedAtMs.delete(peer);
+    if (peers.table.has(peer) || nowMs(services) - atMs >= thresholds.removalMs)
+      removedAtMs.delete(peer);
 }
 
 function noteDelays(services: Services): void {

@@ -4,7 +4,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shownMember } from '../../control/roster/adoption.ts';
-import { readPeerClocks } from '../../control/time/peer-clocks.ts';
+import { readPeerClocks } from '../../peers/clocks.ts';
 import { checkedKey } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type {
@@ -66,7 +66,7 @@ export function diagnosisMethods(services: Services): DiagnosisMethods {
 }
 
 export function ownReport(services: Services): ReturnType<DiagnosisMethods['report']> {
-  void readPeerClocks(services.control);
+  void readPeerClocks(services.peers);
   const facts = ownFacts(services);
   return { ...facts.own, findings: findingsOf(facts) };
 }

@@ -3,6 +3,7 @@
 import { releaseVersion } from '../../../base/release.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { hasContact } from '../../peers/contact.ts';
+import { otherDirectoryOf } from '../../peers/table.ts';
 import { isLeading } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import type {
@@ -84,20 +85,20 @@ function busyMs(services: Services): number {
 
 function connectionReport(services: Services, peer: NodeId): ConnectionReport {
   const { settings } = services;
-  const { silentTicks = 0 } = services.peers.contacts.get(peer) ?? {};
-  const clock = services.time.peerClocks.get(peer);
-  const isConnected = services.peers.reachable.has(peer);
-  const unknown = services.cluster.genesis.unknownDirectories.get(peer);
+  const {
+    silentTicks = 0,
+    clock,
+    endpoint,
+    isConnected = false,
+  } = services.peers.table.get(peer) ?? {};
+  const other = otherDirectoryOf(services.peers, peer);
   return {
     peer,
-    endpoint: services.peers.endpoints.get(peer),
+    endpoint,
     isConnected,
     silentMs: hasContact(services.peers, peer) ? 0 : Math.max(1, silentTicks) * settings.tickMs,
     failure: isConnected ? undefined : services.peers.transport.failureOf?.(peer),
-    directory:
-      services.control.rosterWork.emptied.has(peer) || unknown?.isEmpty
-        ? 'empty'
-        : unknown && 'other',
+    directory: other && (other.isEmpty ? 'empty' : 'other'),
     clock: clock && {
       aheadMs: Math.round(clock.originMs + nowMs(services) - settings.clock.wallMs()),
       errorMs: clock.errorMs,

@@ -4,6 +4,7 @@ import type { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { nodesOf } from '../../peers/members.ts';
+import { otherDirectoryOf } from '../../peers/table.ts';
 import { isLeading, leaderNode } from '../../replica/replicas.ts';
 import { logKeeper } from '../../replica/snapshots/retention.ts';
 import type { Partition } from '../../replica/state/partition.ts';
@@ -78,9 +79,7 @@ export function confirmedIndex(
   nodeId: NodeId,
   { matchIndex }: { readonly matchIndex: LogIndex },
 ): LogIndex {
-  const isLost =
-    services.cluster.genesis.unknownDirectories.has(nodeId) ||
-    services.control.rosterWork.emptied.has(nodeId);
+  const isLost = otherDirectoryOf(services.peers, nodeId) !== undefined;
   return isLost ? 0 : matchIndex;
 }
 

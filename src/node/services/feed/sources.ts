@@ -9,6 +9,7 @@ import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { obstaclesOf, peerHas } from '../../peers/features.ts';
 import { backOff } from '../../peers/retry.ts';
+import { connectedIds } from '../../peers/table.ts';
 import {
   feedLimits,
   type PageAnswer,
@@ -131,7 +132,7 @@ async function askPeers(
   waiting: PageRequest,
   own: Extract<PageAnswer, { kind: 'missing' }>,
 ): Promise<Extract<PageAnswer, { kind: 'page' }> | Lack> {
-  const peers = [...services.peers.reachable].filter((peer) =>
+  const peers = connectedIds(services.peers).filter((peer) =>
     peerHas(services.peers, peer, 'feeds'),
   );
   const firstIndexes = [own.firstIndex];

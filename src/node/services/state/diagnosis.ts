@@ -32,6 +32,8 @@ export interface BugHistory {
 
 export interface History {
   readonly startedAtMs: number;
+  /** The peers at the last tick. */
+  peerIds: readonly NodeId[];
   readonly removedAtMs: Map<NodeId, number>;
   /** The totals of writer and store at the last tick. */
   syncCount: number;
@@ -51,6 +53,7 @@ export interface History {
 export function newHistory(startedAtMs: number): History {
   return {
     startedAtMs,
+    peerIds: [],
     removedAtMs: new Map(),
     syncCount: 0,
     syncMs: 0,

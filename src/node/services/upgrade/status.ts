@@ -15,6 +15,7 @@ import {
   neededGeneration,
   obstaclesOf,
   peerLacks,
+  releaseOf,
   usedFeatures,
 } from '../../peers/features.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -59,7 +60,7 @@ export async function upgradeStatus(
   const members = new Map(asked.map((each) => [each.replicaId, each]));
   return {
     nodes: asked.map((each) => ({
-      ...releaseOf(services, each),
+      ...shownRelease(services, each),
       restart: judgeRestart(each, members, groups),
     })),
     features: featureNames.map((name) => featureStatus(services, name)),
@@ -129,13 +130,11 @@ async function askUnreported(
     );
 }
 
-function releaseOf(
+function shownRelease(
   services: Services,
   { nodeId, contact, report }: Asked,
 ): Omit<NodeRelease, 'restart'> {
-  const { own, peers } = services.peers.releases;
-  const { generation, holdGeneration } =
-    (nodeId === services.settings.nodeId ? own : peers.get(nodeId)) ?? {};
+  const { generation, holdGeneration } = releaseOf(services.peers, nodeId) ?? {};
   return {
     nodeId,
     isUp: contact !== 'none',

@@ -25,13 +25,6 @@ import { decodeMetadata, metaKeys } from './meta.ts';
  */
 export type Admission = Omit<GenesisAcceptance, 'nodeId'>;
 
-/** A directory that a member presented, but that it was not admitted with. */
-export interface UnknownDirectory {
-  readonly nonce: string;
-  /** It has no data of the cluster yet, so the node can be readmitted with it. */
-  readonly isEmpty: boolean;
-}
-
 export interface Genesis {
   readonly record: SystemState;
   /** Hash of the backup that the cluster was restored from, or a `recoveryOrigin`; undefined if it began empty. */
@@ -44,10 +37,6 @@ export interface Genesis {
    */
   readonly admissions: Map<NodeId, Admission>;
   isComplete: boolean;
-  /**
-   * By peer: directories whose nonce is not the admitted one. Messages from these peers are ignored.
-   */
-  readonly unknownDirectories: Map<NodeId, UnknownDirectory>;
 }
 
 const formatVersion = 1;
@@ -93,7 +82,6 @@ export function chosenGenesis(record: SystemState): Genesis {
     recordHash,
     admissions,
     isComplete: true,
-    unknownDirectories: new Map(),
   };
 }
 
@@ -112,7 +100,6 @@ function accepted({ nodeId, nonce, ...content }: Acceptance): Genesis {
     recordHash: hashOf(content),
     admissions: new Map([[nodeId, { nonce, replicaId: replicaIdIn(record, nodeId) }]]),
     isComplete: record.members.length === 1,
-    unknownDirectories: new Map(),
   };
 }
 
@@ -272,7 +259,7 @@ export function readGenesis(bytes: Uint8Array): Genesis {
   if (admissions.size !== count) throw new MalformedBytesError('the same node is admitted twice');
   const recordHash = hashOf(content);
   const isComplete = completeness === 1;
-  return { ...content, recordHash, admissions, isComplete, unknownDirectories: new Map() };
+  return { ...content, recordHash, admissions, isComplete };
 }
 
 function encodeGaps(table: GapTable): Uint8Array {

@@ -1,7 +1,6 @@
 // The time of a node, from which the timestamps of entries come. No single wall clock decides it: see docs/internals/time.md.
 
 import type { Clock, Timestamp } from '../../../ports/clock.ts';
-import type { NodeId } from '../../../ports/transport.ts';
 import { hybridClock, type NodeHybridClock } from '../../../time/hybrid-clock.ts';
 import { type SteadyClock, steadyClock } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
@@ -30,9 +29,6 @@ export interface Timekeeping {
   isDisputed: boolean;
   /** When the last comparison began; infinite while it runs. */
   comparedAtMs: number;
-  readonly peerClocks: Map<NodeId, PeerClock>;
-  /** The questions for the time of peers that are under way. */
-  readonly askings: Map<NodeId, Promise<void>>;
 }
 
 interface UnprovenStart {
@@ -46,12 +42,6 @@ interface UnprovenStart {
   heldUntilMs: number | undefined;
   /** Whether an entry has got a timestamp. */
   hasStamped: boolean;
-}
-
-export interface PeerClock {
-  /** The peer's wall clock minus this node's monotonic one, which stays true when the wall clock here jumps. */
-  readonly originMs: number;
-  readonly errorMs: number;
 }
 
 export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
@@ -81,7 +71,5 @@ export function newTimekeeping(clock: Clock, stored: StoredTime): Timekeeping {
     plannedStep: undefined,
     isDisputed: false,
     comparedAtMs: clock.monotonicMs(),
-    peerClocks: new Map(),
-    askings: new Map(),
   });
 }

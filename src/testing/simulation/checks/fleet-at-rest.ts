@@ -2,6 +2,7 @@
 // one roster with the real endpoints, and every partition has the members that the operator wants.
 
 import { isRemoved, type RosterMember } from '../../../cluster/roster.ts';
+import { connectedPeers } from '../../../node/peers/table.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import { fleetOf, openLives, seatOf, type World } from '../world.ts';
 
@@ -36,7 +37,10 @@ function memberUnrest(world: World, { nodeId, phase, endpoint }: RosterMember): 
     return `is still to become ${wish.role}`;
   if (phase !== 'member') return `is ${phase}`;
   if (endpoint !== seat.endpoint) return `is at ${seat.endpoint}, but listed at ${endpoint}`;
-  if (seat.life?.host?.peers.reachable.size !== wishes.size - 1)
+  if (
+    seat.life?.host === undefined ||
+    connectedPeers(seat.life.host.peers).length !== wishes.size - 1
+  )
     return 'does not reach all members';
   for (const [partitionId, { confState }] of configurations) {
     const other = confState.learners.includes(seat.replicaId) ? 'learner' : 'none';

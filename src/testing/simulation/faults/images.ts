@@ -65,7 +65,7 @@ function isStartKnown(world: World, { nodeId, life }: Seat): boolean {
   return [...world.seats.values()].every((other) => {
     if (other.isLost || other.nodeId === nodeId) return true;
     const host = other.life?.host;
-    if (host?.peers.starts.get(nodeId)?.startId !== startId) return false;
+    if (host?.peers.table.get(nodeId)?.start?.startId !== startId) return false;
     return host.replicas.writer.meta.size === 0 && host.replicas.writer.busySinceMs === undefined;
   });
 }

@@ -2,14 +2,15 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { layersOf } from '../../../../test/support/layers.ts';
-import { hearAddresses } from './endpoints.ts';
+import { noteAddress } from './addresses.ts';
+import { newPeer } from './table.ts';
 
-test('an announcement that looks older counts only from the member itself', async () => {
-  const { host } = await layersOf();
+test('an announcement that looks older counts only from the member itself', () => {
+  const peer = newPeer('b');
+  const peers = { table: new Map([['b', peer]]), transport: { setPeer() {} }, observe() {} };
   const heard = (from: string, endpoint: string, startedAt: number): string | undefined => {
-    hearAddresses(host.control, from, [{ nodeId: 'b', endpoint, startedAt }]);
-    return host.peers.endpoints.get('b');
+    noteAddress(peers, { nodeId: 'b', endpoint, startedAt }, from);
+    return peer.endpoint;
   };
   assert.equal(heard('b', 'old:1', 9), 'old:1');
   assert.equal(heard('c', 'new:1', 5), 'old:1');

@@ -1,0 +1,178 @@
+// One record per peer: all that this node knows about another member of its cluster. Only this folder writes the records.
+// A record is made when the member enters the roster or this node starts, and deleted when the member is removed.
+
+import type { Endpoint, MemberAddress, MemberStart, NodeId } from '../../ports/transport.ts';
+import type { ReplicaId } from '../../raft/types.ts';
+import type { Release } from './releases.ts';
+
+/** A peer as the other layers see it. */
+export type Peer = Readonly<PeerRecord>;
+
+export interface PeerRecord {
+  readonly nodeId: NodeId;
+  /** Whether the transport has a connection to the peer. */
+  isConnected: boolean;
+  /** When the last frame came. Silence is counted in ticks, so that a node that stood still accuses nobody. */
+  heardAtTick: number;
+  /** Ticks since this node last had contact with the peer (`contact.ts`). */
+  silentTicks: number;
+  /** What the peer said in its last gossip; undefined if it has sent none since this node's start. */
+  told: PeerVersions | undefined;
+  /** Where the transport calls the peer. */
+  endpoint: Endpoint | undefined;
+  /** The newest endpoint that the peer has announced about itself. */
+  address: MemberAddress | undefined;
+  /** The last known start of the peer. It is stored. */
+  start: MemberStart | undefined;
+  /** A data directory that the peer presented but was not admitted with. While it is set, only the peer's gossip is read. */
+  unknownDirectory: UnknownDirectory | undefined;
+  /** The nonce of an empty directory with which the peer has asked to join. The peer needs a readmission. */
+  emptiedNonce: string | undefined;
+  /** The last reading of the peer's wall clock over the present connection. */
+  clock: PeerClock | undefined;
+  /** The reading of that clock that is under way. */
+  clockReading: Promise<void> | undefined;
+}
+
+/** The release of a peer, and the versions of its tables. A release whose tables cannot change has version 0 of both. */
+export interface PeerVersions extends Release {
+  readonly rosterVersion: number;
+  readonly mapVersion: number;
+}
+
+export interface UnknownDirectory {
+  readonly nonce: string;
+  /** The directory has no data of the cluster yet, so the node can be readmitted with it. */
+  readonly isEmpty: boolean;
+}
+
+export interface PeerClock {
+  /** The peer's wall clock minus this node's monotonic one, which stays true when the wall clock here jumps. */
+  readonly originMs: number;
+  readonly errorMs: number;
+}
+
+export interface PeerTable {
+  /** The other members. Of two connected peers, the one that connected first comes first. */
+  readonly table: Map<NodeId, PeerRecord>;
+}
+
+/** The peers, and the replica ids of all members. */
+export interface MemberTable extends PeerTable {
+  /** The current replica id of each member, this node included. It is the same in every partition; a readmission changes it. */
+  readonly replicaIds: Map<NodeId, ReplicaId>;
+  /** The inverse of `replicaIds`. */
+  readonly nodeIds: Map<ReplicaId, NodeId>;
+}
+
+/** The record of a peer about which nothing is known yet. */
+export function newPeer(nodeId: NodeId, heardAtTick = 0): PeerRecord {
+  return {
+    nodeId,
+    isConnected: false,
+    heardAtTick,
+    silentTicks: 0,
+    told: undefined,
+    endpoint: undefined,
+    address: undefined,
+    start: undefined,
+    unknownDirectory: undefined,
+    emptiedNonce: undefined,
+    clock: undefined,
+    clockReading: undefined,
+  };
+}
+
+/** Enters a member that has joined. */
+export function addPeer(
+  members: MemberTable,
+  { nodeId, replicaId }: { readonly nodeId: NodeId; readonly replicaId: ReplicaId },
+  tickCount: number,
+): void {
+  members.table.set(nodeId, newPeer(nodeId, tickCount));
+  setReplicaId(members, nodeId, replicaId);
+}
+
+/** Forgets all about a member that was removed. */
+export function forgetPeer(members: MemberTable, nodeId: NodeId): void {
+  members.table.delete(nodeId);
+  members.nodeIds.delete(members.replicaIds.get(nodeId) ?? 0);
+  members.replicaIds.delete(nodeId);
+}
+
+/** Gives a member, which may be this node, the replica id of its readmission with the directory `nonce`. */
+export function noteReadmitted(
+  members: MemberTable,
+  admission: { readonly nodeId: NodeId; readonly replicaId: ReplicaId; readonly nonce: string },
+): void {
+  setReplicaId(members, admission.nodeId, admission.replicaId);
+  const peer = members.table.get(admission.nodeId);
+  if (peer === undefined) return;
+  if (peer.unknownDirectory?.nonce === admission.nonce) peer.unknownDirectory = undefined;
+  peer.emptiedNonce = undefined;
+}
+
+function setReplicaId(members: MemberTable, nodeId: NodeId, replicaId: ReplicaId): void {
+  members.nodeIds.delete(members.replicaIds.get(nodeId) ?? 0);
+  members.nodeIds.set(replicaId, nodeId);
+  members.replicaIds.set(nodeId, replicaId);
+}
+
+/** Keeps what a peer has said about its release and its tables. */
+export function noteVersions(peer: PeerRecord, told: PeerVersions): void {
+  peer.told = told;
+}
+
+/** Keeps the last known start of a peer, or forgets it. The caller stores it. */
+export function noteStart(peer: PeerRecord, start: MemberStart | undefined): void {
+  peer.start = start;
+}
+
+/** Ignores a peer from now on, because of the directory that it has presented. @returns whether this is news */
+export function tryDistrust(peer: PeerRecord, directory: UnknownDirectory): boolean {
+  if (peer.unknownDirectory?.nonce === directory.nonce) return false;
+  peer.unknownDirectory = directory;
+  return true;
+}
+
+/** The peer has presented the directory that it was admitted with. */
+export function trust(peer: PeerRecord): void {
+  peer.unknownDirectory = undefined;
+}
+
+/** A member asks to join with an empty directory. While the member is connected, the caller is another node. @returns whether this is news */
+export function tryNoteEmptied(peer: PeerRecord, nonce: string): boolean {
+  if (peer.isConnected || peer.emptiedNonce === nonce) return false;
+  peer.emptiedNonce = nonce;
+  return true;
+}
+
+/** The directory, other than the admitted one, with which a member has last shown up. */
+export function otherDirectoryOf(
+  { table }: PeerTable,
+  nodeId: NodeId,
+): UnknownDirectory | undefined {
+  const peer = table.get(nodeId);
+  const nonce = peer?.emptiedNonce;
+  return nonce === undefined ? peer?.unknownDirectory : { nonce, isEmpty: true };
+}
+
+/** False for this node itself, and for a node that is no member. */
+export function isConnected({ table }: PeerTable, nodeId: NodeId): boolean {
+  return table.get(nodeId)?.isConnected === true;
+}
+
+/** Whether a peer is connected, and not ignored because of its directory. */
+export function isTakingPart(peer: Peer | undefined): peer is Peer & { isConnected: true } {
+  return peer?.isConnected === true && peer.unknownDirectory === undefined;
+}
+
+/** The connected peers, the one with the oldest connection first. */
+export function connectedPeers({ table }: PeerTable): Peer[] {
+  return [...table.values()].filter((peer) => peer.isConnected);
+}
+
+/** The names of `connectedPeers`. */
+export function connectedIds(peers: PeerTable): NodeId[] {
+  return connectedPeers(peers).map(({ nodeId }) => nodeId);
+}
