@@ -1,4 +1,4 @@
-// Paces the calls of a client, so that a burst takes neither all requests and connections of a node nor all sessions of a
+// Paces the calls of a client, so that a burst uses up neither all requests and connections of a node nor all sessions of a
 // partition. Calls that wait for a sick partition must not hold up the others. So each second a few more are tried, and
 // if one of them succeeds in that second, the cluster is not overloaded and the older calls no longer count.
 
@@ -10,24 +10,24 @@ import { alarm, stopwatch } from './runtime.ts';
 
 /** Calls that may be under way. Further ones wait, each for at most its time-out. */
 export const callsMax = 1_024;
-/** Calls that a period tries beyond them. */
+/** Calls that each period may start beyond `callsMax`, as a trial. */
 export const trialCallsMax = 32;
 export const periodMs = 1_000;
 
 interface Period {
   readonly ageMs: () => number;
-  /** Of the calls that have begun in it and not ended. */
+  /** The calls that have begun in this period and not ended. */
   callCount: number;
-  /** One of them has had its answer from a state machine. */
+  /** A call of this period has had its answer from a state machine. */
   hasSucceeded: boolean;
 }
 
 export interface Admission {
-  /** Of all periods. */
+  /** The calls of all periods that have not ended. */
   callCount: number;
   period: Period;
   readonly waiting: Set<(period: Period) => void>;
-  /** Yields the one that has waited longest. A new iterator would first pass over all deleted ones. */
+  /** Yields the call that has waited longest. The iterator is kept, because a new one would first skip all deleted entries of the set. */
   readonly oldest: Iterator<(period: Period) => void, undefined>;
   /** Set while calls wait for the next period. */
   cancelAlarm: (() => void) | undefined;

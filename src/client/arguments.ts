@@ -1,5 +1,4 @@
-// Checks of what callers give the client. Limits of the store are left to the server; checked here is what would not reach it
-// as it was meant, such as a misspelt condition.
+// Checks of what callers give the client. Limits of the store are left to the server; this file checks only what would not reach the server as it was meant, such as a misspelt condition.
 
 import { invalidOption } from '../base/errors.ts';
 import { badArgument } from '../base/http-errors.ts';
@@ -79,7 +78,7 @@ export function checkOptions(options: object, table: Readonly<Record<string, Opt
   checkGiven(table, options);
 }
 
-/** Without a slash at their ends. @throws INVALID_OPTION */
+/** The URLs without a slash at their ends. @throws INVALID_OPTION */
 export function checkedUrls(urls: readonly string[]): readonly string[] {
   if (urls.length === 0) throw invalidOption('urls', 'must name a server');
   return urls.map((given, at) => {

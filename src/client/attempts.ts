@@ -49,11 +49,11 @@ export interface Attempts<Result> {
 export interface Attempt {
   readonly server: Server;
   readonly ageMs: () => number;
-  /** Until it has its outcome, or its call has ended. */
+  /** True until the attempt has its outcome, or its call has ended. */
   isRunning: boolean;
-  /** It writes without an idempotency key, so no other attempt may be made unless it fails without effect. */
+  /** The attempt writes without an idempotency key, so no other attempt may be made unless this one fails without effect. */
   isUnsafe: boolean;
-  /** Its request is large, or the body of its answer is being read. */
+  /** The attempt's request is large, or the body of its answer is being read. */
   isTransferring: boolean;
   /** Ends its present request. */
   hangUp: (() => void) | undefined;
@@ -93,7 +93,7 @@ export async function outcomeOf<Result>(
   return await exchange(call, attempt, request.plainPath());
 }
 
-/** Since the first other attempt that may have written; 0 if there is none. */
+/** Milliseconds since the first other attempt that may have written; 0 if there is none. */
 function doubtAgeMs<Result>({ open: [first] }: Attempts<Result>, attempt: Attempt): number {
   return first === undefined || first === attempt ? 0 : first.ageMs();
 }

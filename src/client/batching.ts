@@ -19,15 +19,15 @@ import { type Sending, send } from './sending.ts';
 import { noteLeader, type Server, type Servers } from './servers.ts';
 
 /**
- * Until a batch has its first answer, but at most for so many milliseconds, the next one gathers. Otherwise callers that go from
+ * The next batch gathers attempts until the previous batch has its first answer, but for at most this many milliseconds. Otherwise callers that go from
  * one leader to another would break up into ever smaller batches.
  */
 export const gateMs = 10;
 /** Milliseconds without batches for a server that has refused one: it may be upgraded meanwhile. */
 export const unbatchedMs = 60_000;
-/** Characters of a line of an answer, above all that a node sends. */
+/** Characters of a line of an answer: more than a node ever sends. */
 export const lineCharsMax = 8_388_608;
-/** With these, an earlier release or a proxy refuses the batch as such. A proxy may redirect its path to `/v1/kv/`. */
+/** With these statuses, an earlier release or a proxy refuses the batch as such. A proxy may redirect its path to `/v1/kv/`. */
 const refusals: ReadonlySet<number> = new Set([
   301, 302, 307, 308, 400, 401, 403, 404, 405, 413, 415, 501,
 ]);
@@ -59,7 +59,7 @@ interface Member {
 interface Batch extends Pick<Attempt, 'credentials'> {
   readonly server: Server;
   members: Member[];
-  /** Not below those of the body. */
+  /** An upper bound of the bytes of the request's body. */
   bytes: number;
   sending: Sending | undefined;
 }

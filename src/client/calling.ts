@@ -19,15 +19,15 @@ interface Call<Result> extends Attempts<Result> {
   reason: KommanderError | undefined;
   /** `reason` forbids further attempts. */
   isRefused: boolean;
-  /** An error of this round may pass. */
-  hasHope: boolean;
+  /** An attempt of this round has failed for a reason that time or another node can remove. */
+  hasTransientError: boolean;
   /** Called when an attempt has ended. */
   onEnd: (() => void) | undefined;
 }
 
 /** Milliseconds without any answer from a server after which the next one is asked too. */
 export const patienceMs = 1_000;
-/** A larger body may need all of a slow line, so its attempt is not doubled so soon. */
+/** A larger body may need all of a slow line, so a second attempt is not started beside it so soon. */
 const smallBodyLengthMax = 65_536;
 /** With more calls under way, silence may come from the client's own load, which further attempts would multiply. */
 const impatientCallsMax = 64;
@@ -52,7 +52,7 @@ export async function callServers<Result>(
     final: undefined,
     reason: undefined,
     isRefused: false,
-    hasHope: false,
+    hasTransientError: false,
     onEnd: undefined,
   };
   await makeAttempts(call);
@@ -77,7 +77,7 @@ export function pauseMsOf(round: number): number {
 async function makeAttempts<Result>(call: Call<Result>): Promise<void> {
   const { open, restMs } = call;
   for (let round = 0; ; round++) {
-    call.hasHope = false;
+    call.hasTransientError = false;
     for (const server of ranked(call.caller.servers, call.request.key)) {
       while (call.final === undefined && mustWait(call)) await nextEnd(call);
       if (isOver(call) || ((call.reason || open.length > 0) && restMs() <= 0)) return;
@@ -87,7 +87,7 @@ async function makeAttempts<Result>(call: Call<Result>): Promise<void> {
     }
     const pauseMs = pauseMsOf(round);
     // An attempt that the time-out cuts off would make the outcome of a write unknown.
-    if (!(call.hasHope || open.some(isRunning)) || restMs() < 2 * pauseMs) return;
+    if (!(call.hasTransientError || open.some(isRunning)) || restMs() < 2 * pauseMs) return;
     await nextEnd(call, jittered(pauseMs));
   }
 }
@@ -96,7 +96,7 @@ function isOver<Result>({ final, isRefused, signal }: Call<Result>): boolean {
   return final !== undefined || isRefused || signal?.aborted === true;
 }
 
-/** A write without a key has no attempt beside it, so one that finds no session waits until it can be alone. */
+/** A write without an idempotency key must be the only running attempt. So a write that finds no free session waits until its other attempts have ended. */
 function mustWait<Result>({ open, reason }: Call<Result>): boolean {
   const needsSession = reason?.code === 'TOO_MANY_SESSIONS';
   return open.some((attempt) => attempt.isRunning && (attempt.isUnsafe || needsSession));
@@ -146,7 +146,7 @@ async function waitFor<Result>(call: Call<Result>, attempt: Attempt): Promise<vo
   if (attempt.ageMs() >= hangMsMin) noteFailure(server);
 }
 
-/** @returns true when an attempt has ended; false after `limitMs`, and until then also with the signal */
+/** @returns true when an attempt has ended; false after `limitMs`, or if there is a limit and the signal fires */
 function nextEnd<Result>(call: Call<Result>, limitMs?: number): Promise<boolean> {
   return new Promise((resolve) => {
     const wake = (hasEnded: boolean): void => {
@@ -177,10 +177,10 @@ function takeOutcome<Result>(
     if (attempt.ageMs() >= hangMsMin) noteFailure(server);
     return;
   }
-  const isOfServer = isPassing(outcome) || isSilence(outcome);
+  const isOfServer = isTransient(outcome) || isSilence(outcome);
   if (isOfServer) noteFailure(server, isSilence(outcome));
   if (call.isRefused) return;
-  call.hasHope ||= isPassing(outcome);
+  call.hasTransientError ||= isTransient(outcome);
   call.isRefused =
     (!isOfServer && outcome.code !== 'UPGRADE_NEEDED') || (attempt.isUnsafe && mayHaveWritten);
   // What a node has said explains more than the silence of another.
@@ -195,7 +195,7 @@ function isSilence({ code, details }: KommanderError): boolean {
 }
 
 /** Whether time or another node can help. */
-function isPassing({ code, details: { status }, retryable }: KommanderError): boolean {
+function isTransient({ code, details: { status }, retryable }: KommanderError): boolean {
   if (typeof status === 'number') return status >= 500 || status === 408 || status === 429;
   // Every node refuses while one is short of memory, and that lasts until somebody acts.
   if (code === 'MEMORY_FULL') return false;

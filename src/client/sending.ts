@@ -58,7 +58,7 @@ export function send(ownFetch: ClientOptions['fetch'], server: Server, message: 
 function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sending {
   const { url, origin } = server;
   const { method, body, onPiece } = message;
-  // As `fetch` sends it: some firewalls require one.
+  // The same user agent as `fetch` sends: some firewalls require the header.
   const headers = { 'user-agent': 'node', ...message.headers };
   const { promise: reply, resolve, reject } = Promise.withResolvers<Reply>();
   const answer = new WholeReply();

@@ -14,15 +14,15 @@ const slotCount = 16_384;
 export interface Server {
   readonly url: string;
   readonly origin: string;
-  /** Grows whenever a part of an answer comes from it. */
+  /** Grows whenever a part of an answer comes from this server. */
   heardCount: number;
-  /** Since it has refused a batch. */
+  /** Milliseconds since the server refused a batch. */
   batchRefusalAgeMs?: () => number;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;
-  /** Empty if it does not say; undefined until it has answered for a key. */
+  /** Empty if the server does not name its node; undefined until the server has answered for a key. */
   nodeId?: string;
-  /** Its last failure was that it did not answer. */
+  /** The server's last failure was that it did not answer. */
   wasSilent?: boolean;
   failure?: { readonly ageMs: () => number; readonly avoidedMs: number } | undefined;
 }

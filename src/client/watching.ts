@@ -24,7 +24,7 @@ const urlRevisionCharsMax = 4_000;
 
 interface Watch {
   readonly options: WatchOptions;
-  /** Includes all that was passed on. Undefined: begin anew. */
+  /** Includes every event that the consumer has got. Undefined means that the watch begins anew. */
   revision: string | undefined;
   /** Whether `ready` was passed on, and no `reset` since. */
   isReady: boolean;

@@ -1,5 +1,4 @@
-// Writes that take effect once (thesis 6.3). Each borrows a session, an idempotency key with a rising sequence: so a partition
-// remembers as many keys of a client as that has writes under way at once, and not one for each write.
+// Writes that take effect once (thesis 6.3). Each write uses a session of the client, which is an idempotency key with a rising sequence. So a partition remembers only as many keys as the client has writes under way at once, and not one key for each write.
 
 import { clientKeyPrefix } from '../base/client-keys.ts';
 import { whenAdmitted } from './admission.ts';
@@ -15,8 +14,7 @@ import type { Reply } from './sending.ts';
 
 export interface Writer extends Caller {
   /**
-   * As many as there were writes under way at once. A dropped one would still take its place in the partitions. The last one is
-   * used first, so that those of a burst expire.
+   * There are as many sessions as there were writes under way at once. None is dropped, because the partitions would remember it anyway. The most recent session is used first, so that the extra sessions of a burst expire.
    */
   readonly idleSessions: { readonly id: string; sequence: number }[];
 }

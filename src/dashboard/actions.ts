@@ -21,7 +21,7 @@ export interface Action {
   readonly typed?: string;
   /** A failure leaves no doubt about the cluster. */
   readonly changesNothing?: true;
-  /** Only asks. */
+  /** Makes the plan, and changes nothing. */
   plan(signal: AbortSignal, nodeId: string): Promise<Plan>;
 }
 

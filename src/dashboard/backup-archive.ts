@@ -11,7 +11,7 @@ const blockBytes = 512;
 type Bytes = Uint8Array<ArrayBuffer>;
 
 interface Archive {
-  /** Of the directory. */
+  /** The name of the directory inside the tar file. */
   readonly name: string;
   readonly time: Date;
   readonly onBytes: (receivedBytes: number) => void;

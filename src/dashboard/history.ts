@@ -37,7 +37,7 @@ export function withPoint(points: readonly Point[], answers: Answers): readonly 
   return [...kept, pointOf(answers)];
 }
 
-/** What is `before` for the next answer. */
+/** The reports that serve as `before` for the next answer. */
 export function lastReports({ before, cluster }: Answers): readonly NodeReport[] {
   return cluster.nodes.flatMap(
     ({ nodeId, report }) => report ?? before.filter((each) => each.nodeId === nodeId),

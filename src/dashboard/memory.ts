@@ -7,7 +7,7 @@ export interface MemoryFigures {
   readonly title: string;
   readonly usedBytes: number;
   readonly limitBytes: number;
-  /** Of the use at which writes are refused, which may lie below the limit itself. At most 100. */
+  /** The share of the use at which writes are refused, which may lie below the limit itself. At most 100. */
   readonly percent: number;
   readonly isRefusing: boolean;
 }

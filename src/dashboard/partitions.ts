@@ -12,7 +12,7 @@ import { whole } from './words.ts';
 
 const rowPx = 38;
 const visibleRows = 12;
-/** Drawn above and below, because the browser scrolls before it tells. */
+/** Extra rows above and below the visible ones, because the browser scrolls before it sends the event. */
 const spareRows = 12;
 const moves: Readonly<Record<string, number>> = {
   ArrowDown: 1,

@@ -32,7 +32,7 @@ const plots: readonly Plot[] = [
 
 export function plotsView(): TemplateResult {
   const shown = nearest(state.pointedMs ?? endMs());
-  const release = (): void => update({ pointedMs: undefined });
+  const clearPointer = (): void => update({ pointedMs: undefined });
   const isPointed = state.pointedMs !== undefined && shown;
   return html`<section>
     <header>
@@ -40,7 +40,7 @@ export function plotsView(): TemplateResult {
       <span class="muted">${isPointed ? `at ${timeOfDay(shown.atMs)}` : `last ${age(spanMs())}`}</span>
     </header>
     <div class="plots" tabindex="0" role="group" aria-label="Plots; the arrow keys move in time"
-      @keydown=${step} @blur=${release} @pointerleave=${release}>
+      @keydown=${step} @blur=${clearPointer} @pointerleave=${clearPointer}>
       ${plots.map((plot) => plotView(plot, shown))}
     </div>
   </section>`;
@@ -76,7 +76,7 @@ function plotView({ title, text, lines }: Plot, shown: Point | undefined): Templ
   </figure>`;
 }
 
-/** One for each stretch without a gap. */
+/** One curve for each stretch without a gap. */
 function curves(figure: Figure, top: number): TemplateResult[] {
   const stretches: [number, number][][] = [[]];
   for (const each of state.points) {

@@ -80,7 +80,7 @@ function noteFailure(error: unknown): void {
   else update({ staleReason: reasonOf(error), signIn: undefined });
 }
 
-/** Forgets the token, and all that it has shown. */
+/** Forgets the token, and everything that the page has shown with it. */
 export function signOut(signIn: 'no-token' | 'wrong-token'): void {
   round.abort();
   state.task?.stop.abort();

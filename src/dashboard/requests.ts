@@ -12,7 +12,7 @@ export class Refusal extends Error {
 }
 
 interface Call {
-  /** Makes it a POST. */
+  /** With a body, the request is a POST. */
   readonly body?: object;
   readonly signal: AbortSignal;
 }

@@ -25,7 +25,7 @@ export interface State extends Contact {
 
 /** The open panel of one partition. */
 export interface Why {
-  /** Of `/v1/explain`. */
+  /** The query of the request to `/v1/explain`. */
   readonly query: string;
   readonly explanation?: Explanation;
   readonly error?: string;
@@ -35,7 +35,7 @@ export interface Why {
 export interface Task {
   readonly action: Action;
   readonly phase: 'choosing' | 'planning' | 'planned' | 'running' | 'done' | 'failed';
-  /** Ends its requests. */
+  /** Ends the requests of the task. */
   readonly stop: AbortController;
   readonly choice: string;
   readonly plan?: Plan;

@@ -1,5 +1,5 @@
 // Decodes the content of a closed node's store for the command-line tools: the node's metadata, the bases and the
-// payloads of entries. Only the host knows these encodings.
+// payloads of entries. A log store does not know these encodings.
 
 import { MalformedBytesError, utf8Text } from '../base/bytes.ts';
 import { decode } from '../base/codec.ts';
@@ -50,7 +50,7 @@ export interface NodeFacts {
   }[];
   /** Number of application partitions of the cluster. */
   readonly partitionCount: number;
-  /** Those of the newest map that the node knew, with partition 0. */
+  /** The partitions of the newest map that the node knew, including partition 0. */
   readonly partitionIds: readonly PartitionId[];
   /** Other ids below this one were removed or merged. */
   readonly nextPartitionId: PartitionId;
@@ -83,7 +83,7 @@ export interface EntryFacts {
    * The application's data, or a change of members, map or range as text, or the undecoded payload. Bytes are a view of the entry.
    */
   readonly data: Uint8Array | string;
-  /** Of a merge: a log may have the entry only if the same store has this base. */
+  /** Set for a merge: a log may have the entry only if the same store has this base. */
   readonly neededBase?: { readonly partitionId: PartitionId; readonly rangeVersion: number };
 }
 

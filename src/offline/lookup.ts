@@ -21,7 +21,7 @@ export interface Address {
 export interface Reply extends Address {
   readonly answer: Heard | KommanderError;
   readonly askedAtMs: number;
-  /** With connecting and authenticating. */
+  /** Includes connecting and authenticating. */
   readonly tookMs: number;
 }
 

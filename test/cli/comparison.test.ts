@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { rebuildQuestion, verificationText } from '../../src/server/cli/text/comparison.ts';
+import { rebuildPrompt, verificationText } from '../../src/server/cli/text/comparison.ts';
 import type { ComparisonJson, VerificationJson } from '../../src/server/http/json/comparison.ts';
 import { KeyValueMachine } from '../../src/server/store/machine.ts';
 import { withFlippedBit } from '../accidents/flipped-bit.ts';
@@ -99,7 +99,7 @@ test('a key in a path neither controls the terminal nor begins a line', () => {
   const path = '$.\u001b[2J\u202e\nall replicas are equal';
   const partitions = [{ ...equal, outcome: 'different', groups: [['a'], ['b']], path }] as const;
   const json = { outcome: 'different', partitions } as const;
-  const question = rebuildQuestion(json, { partition: 1, node: 'b', from: 'a' });
+  const question = rebuildPrompt(json, { partition: 1, node: 'b', from: 'a' });
   for (const text of [verificationText(json), question]) {
     assert.ok(text.includes(String.raw`at $.\u001b[2J\u202e\nall replicas are equal`), text);
     assert.match(text, /--node NODE --from TRUSTED/, 'of two, neither is the suspect');

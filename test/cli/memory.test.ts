@@ -123,7 +123,9 @@ test('only the newest finished snapshot of a partition with keys counts', async 
 
 test('a node of an earlier release, which tells nothing of its memory, is shown without it', () => {
   const status = { node: 'a', clusterId: 'x', state: 'running', diskFull: false, roster: [] };
-  const text = statusTable({ ...status, partitions: [{ partition: 1 }] });
+  const indexes = { commitIndex: 0, lastApplied: 0, lastIndex: 0 };
+  const partition = { partition: 1, role: 'leader', term: 1, leader: 'a', stopped: null };
+  const text = statusTable({ ...status, partitions: [{ ...partition, ...indexes }] });
   assert.doesNotMatch(text, /memory|stateBytes/);
   assert.equal(judgeMemory({ nodeId: 'a' } as NodeReport, [])[0]?.verdict, 'unchecked');
 });

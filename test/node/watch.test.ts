@@ -7,7 +7,7 @@ import { seededRandom } from '../../src/base/random.ts';
 import { evenRanges, hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { KeyValueMachine } from '../../src/server/store/machine.ts';
 import { pageBytes } from '../../src/server/store/watch-queries.ts';
-import { linksMax } from '../../src/server/watch/history.ts';
+import { handoversMax } from '../../src/server/watch/history.ts';
 import { formatRevision } from '../../src/server/watch/revision.ts';
 import { patienceMs } from '../../src/server/watch/source.ts';
 import { shortRevisionSpansMax } from '../../src/server/watch/watcher.ts';
@@ -186,7 +186,7 @@ test('a node that is behind a revision catches up, and an impossible revision is
   const issuer = cluster.node('a').status();
   const from = formatRevision([{ endHash: hashEnd, version: 1_000 }], issuer);
   await assert.rejects(cluster.watch('c', { from }), gone);
-  const spans = evenRanges(2 * linksMax).map(({ endHash }) => ({ endHash, version: 0 }));
+  const spans = evenRanges(2 * handoversMax).map(({ endHash }) => ({ endHash, version: 0 }));
   await assert.rejects(cluster.watch('c', { from: formatRevision(spans, issuer) }), gone);
 });
 

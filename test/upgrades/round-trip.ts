@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ownGeneration } from '../../src/base/release.ts';
 import { createClient } from '../../src/client/index.ts';
 import { features } from '../../src/node/peers/features.ts';
-import type { UpgradeJson } from '../../src/server/http/operators/upgrade.ts';
+import type { UpgradeJson } from '../../src/server/http/json/upgrade.ts';
 import { NodeProcess } from '../server/node-process.ts';
 import { eventually, isReady, type StatusJson, statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';

@@ -1,4 +1,4 @@
-// What the answer of a server means, and the lack of one. Whatever does not look like a node's answer may come from a proxy,
+// What the answer of a server means, and what its silence means. Whatever does not look like a node's answer may come from a proxy,
 // after the node has done what was asked.
 
 import { tryWriteAscii, utf8Bytes } from '../../base/bytes.ts';
@@ -7,6 +7,7 @@ import {
   isErrorCode,
   isErrorDetails,
   KommanderError,
+  messageOf,
 } from '../../base/errors.ts';
 import type { Value } from '../api.ts';
 
@@ -52,11 +53,11 @@ export function noAnswer(url: string, cause: unknown): KommanderError {
     const message = `${url} cannot be reached (${code}); nothing was sent`;
     return new KommanderError(message, { code: 'TRANSPORT_FAILED', details: { url }, cause });
   }
-  const message = `${url} did not answer (${inner instanceof Error ? inner.message : String(inner)})`;
+  const message = `${url} did not answer (${messageOf(inner)})`;
   return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
 }
 
-/** Whether the state machine has answered so, which settles all attempts. */
+/** Whether the error comes from the state machine, which settles all attempts. */
 export function isVerdict({ code }: KommanderError): boolean {
   return code === 'CONDITION_FAILED' || code === 'KEY_NOT_FOUND';
 }

@@ -12,7 +12,7 @@ export const batchLimits = {
   valueBytesMax: 16_384,
 } as const;
 
-/** One of the two. */
+/** A value has exactly one of the two fields. */
 export interface ValueFields {
   readonly value?: string | undefined;
   readonly valueBase64?: string | undefined;
@@ -35,7 +35,7 @@ export type Outcome = { readonly at: number } & (
   | { readonly error: HttpErrorBody }
 );
 
-/** As the headers `kommander-leader` and `kommander-range`. */
+/** The same content as the headers `kommander-leader` and `kommander-range`. */
 export interface LeaderHint {
   readonly leader: string;
   readonly range: string;

@@ -19,6 +19,7 @@ import {
   isFileName,
   manifestBytesMax,
 } from '../../node/services/backup/format.ts';
+import { syncDirectory } from '../../wal/directory/store-directory.ts';
 
 const manifestName = 'manifest.json';
 const pieceBytesMax = 262_144;
@@ -196,17 +197,6 @@ async function writeManifest(path: string, bytes: Uint8Array): Promise<void> {
     await file.sync();
   } finally {
     await file.close();
-  }
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  // Windows cannot open directories; NTFS journals their changes.
-  if (process.platform === 'win32') return;
-  const directory = await open(path, 'r');
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
   }
 }
 

@@ -113,7 +113,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
   const backup = reporting(await openBackup(options.directory), options);
   const system = await checkBackup(backup, members);
   const { partitions, timestamp } = backup.manifest;
-  // Members are restored apart from each other, so only a single one can ask the clock.
+  // Members are restored independently and must get the same seed, so only a cluster of one member may use the clock.
   const seed =
     members.size === 1
       ? systemClock.wallMs()
@@ -251,7 +251,7 @@ async function fillState(
 ): Promise<void> {
   const { partition, term, machineIndex, gaps = noGaps } = copy;
   const isSystem = partition === 0;
-  // The entries after the last command were the library's own. Empty ones in their place serve a feed that has all commands.
+  // The entries after the last command were the library's own. Empty entries take their place, so that a feed that has read all commands can continue.
   const ownCount = isSystem
     ? 0
     : lastIndexOf(copy) - (storedIndex(gaps, machineIndex) ?? copy.index);

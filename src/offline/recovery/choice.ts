@@ -22,7 +22,7 @@ export interface Choice {
   readonly history: History;
   /** Ascending, with partition 0. */
   readonly partitions: readonly Chosen[];
-  /** Stages whose range no survivor knows, and for which no later stage of their partition stands. */
+  /** Stages whose range no survivor knows, and that no later stage of the same partition replaces. */
   readonly unplaced: readonly Stage[];
   /** Above all ids, and not below any version, that the survivors know. */
   readonly nextPartitionId: PartitionId;
@@ -131,7 +131,7 @@ function piecesOf(history: History, stages: readonly Stage[]): Piece[] {
   return pieces;
 }
 
-/** Joins neighbours with the same stage, and those without one that had the same owner. */
+/** Joins neighbouring pieces that have the same stage, or that have no stage and had the same owner. */
 function united(pieces: readonly Piece[]): Piece[] {
   const result: Piece[] = [];
   for (const piece of pieces) {

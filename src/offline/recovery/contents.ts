@@ -222,7 +222,7 @@ function ownEntry(
   );
 }
 
-/** A ticket is named after the partition that applies its entry. Without this, one that was decided would be open again. */
+/** A ticket is named after the partition that applies its entry. Without the new name, a ticket that was decided would be open again. */
 function withNewTicket({ partitionId, parts }: NewLog, entry: Entry): Entry {
   if (parts[0]?.replica.partitionId === partitionId || !isSystemType(entry)) return entry;
   const payload = decodePayload(entry);

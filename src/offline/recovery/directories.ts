@@ -17,7 +17,7 @@ import type { OldStore } from './survivors.ts';
 export interface Planned {
   readonly plan: Plan;
   readonly recovery: Recovery;
-  /** Of the first survivor. */
+  /** The engine of the first survivor. */
   readonly engine: WalEngine;
 }
 

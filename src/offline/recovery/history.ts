@@ -23,7 +23,7 @@ export interface History {
   readonly ranges: Ranges;
   /** The newest map that is known to be committed. */
   readonly committed: PartitionMap;
-  /** The same, or a later one from the tail of partition 0. */
+  /** The committed map, or a later map from the tail of partition 0. */
   readonly newest: PartitionMap;
 }
 
@@ -44,7 +44,7 @@ export function historyOf(survivors: readonly Survivor[], leading: Survivor | un
     for (const map of mapsOf(survivor, survivor.replicas.get(0)?.commitIndex ?? 0)) note(map);
   }
   noteSteps(ranges, survivors);
-  // Last, so that what may never have been committed only fills gaps.
+  // The uncommitted maps come last, so that they only fill gaps.
   let newest = committed;
   for (const map of leading === undefined ? [] : mapsOf(leading, Infinity)) {
     if (map.version <= committed.version) continue;
@@ -72,7 +72,7 @@ function* mapsOf(
   }
 }
 
-/** As `apply/system-entries.ts`. The roster decides whether some commands are refused. */
+/** Applies an entry of partition 0 as a node does. The roster decides whether some commands are refused. */
 function nextSystem(
   system: SystemState,
   { type, data }: Replica['clusterEntries'][number],
@@ -113,36 +113,42 @@ function noteEntries(
   }
 }
 
-/** A step tells the range after it from the one before, and the reverse. */
+/** Derives the range after each step from the range before it, and the other way round. */
 function noteSteps(ranges: Ranges, survivors: readonly Survivor[]): void {
-  const links = survivors.flatMap(({ replicas, genesis }) =>
+  const logged = survivors.flatMap(({ replicas, genesis }) =>
     // Steps from before an earlier recovery say nothing about this cluster's ranges.
     [...replicas.values()]
-      .flatMap(linksOf)
+      .flatMap(versionStepsOf)
       .filter(({ step }) => step.version > genesis.record.map.version),
   );
-  links.sort((a, b) => a.step.version - b.step.version);
-  for (const { step } of links) noteHandover(ranges, step);
-  for (const { partitionId, before, step } of links) {
+  logged.sort((a, b) => a.step.version - b.step.version);
+  for (const { step } of logged) noteHandover(ranges, step);
+  for (const { partitionId, before, step } of logged) {
     const known = before === undefined ? undefined : ranges.get(partitionId)?.get(before);
     const range = known && (step.kind === 'split' ? without : joined)(known, step.range);
     noteEntries(ranges, [{ partitionId, rangeVersion: step.version, range }]);
   }
-  for (const { partitionId, before, step } of links.toReversed()) {
+  for (const { partitionId, before, step } of logged.toReversed()) {
     const known = ranges.get(partitionId)?.get(step.version);
     const range = known && (step.kind === 'merge' ? without : joined)(known, step.range);
     if (before !== undefined) noteEntries(ranges, [{ partitionId, rangeVersion: before, range }]);
   }
 }
 
-interface Link {
+interface VersionStep {
   readonly partitionId: PartitionId;
   /** The version before the step, if the log tells it. */
   readonly before: number | undefined;
   readonly step: RangeStep;
 }
 
-function linksOf({ partitionId, steps, base, descriptor, hasState }: Replica): Link[] {
+function versionStepsOf({
+  partitionId,
+  steps,
+  base,
+  descriptor,
+  hasState,
+}: Replica): VersionStep[] {
   const { version = 0, isReleased = false } = descriptor?.range ?? {};
   const first = steps.find(({ index }) => index > base.index);
   return steps.map((each, at) => ({

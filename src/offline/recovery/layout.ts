@@ -17,7 +17,7 @@ import { type Prefix, stepsThrough } from './stages.ts';
 
 export interface NewLog {
   readonly partitionId: PartitionId;
-  /** The first gives the base, and each further one continues the one before. None: the log is empty. */
+  /** The first part gives the base, and each further part continues the part before it. Without parts, the log is empty. */
   readonly parts: readonly Prefix[];
   /** Entries after the last part are empty, or steps. */
   readonly lastIndex: LogIndex;
@@ -47,7 +47,7 @@ interface Draft {
 export function layOut(choice: Choice): Layout {
   const { partitions, history } = choice;
   const continued = partitions.filter(
-    ({ partitionId, stage }) => stage?.replica.partitionId === partitionId && !stage.lender,
+    ({ partitionId, stage }) => stage?.replica.partitionId === partitionId && !stage.parent,
   );
   const draft: Draft = {
     choice,
@@ -100,7 +100,7 @@ function addPartition(draft: Draft, chosen: Chosen): MapEntry {
 
 function partsOf(prefix: Prefix | undefined): Prefix[] {
   const parts: Prefix[] = [];
-  for (let part = prefix; part !== undefined; part = part.lender) parts.unshift(part);
+  for (let part = prefix; part !== undefined; part = part.parent) parts.unshift(part);
   return parts;
 }
 

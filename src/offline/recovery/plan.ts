@@ -26,7 +26,7 @@ export interface Plan
   readonly newClusterId: string;
   readonly members: RestoreOptions['members'];
   readonly attempt?: number | undefined;
-  /** Those of the partitions, and of the sources that their merges read. */
+  /** The logs of the partitions, and of the sources that their merges read. */
   readonly logs: readonly PlannedLog[];
 }
 
@@ -56,7 +56,7 @@ export function hashOf(value: unknown): string {
   return createHash('sha256').update(JSON.stringify(value)).digest('hex');
 }
 
-/** The same for every engine. @param survey made with `digest` */
+/** The digests of a store's logs, which are the same for every engine. @param survey made with `digest` */
 export function logsIn(survey: StoreSurvey): PlannedLog[] {
   return survey.partitions.map(
     ({ partitionId, hardState, base, compactedIndex, lastIndex, digest }) => ({

@@ -25,7 +25,7 @@ export interface Prospect {
   readonly commitIndex: LogIndex;
   /** Later entries. They take effect, whether or not they were acknowledged. */
   readonly unconfirmedCount: number;
-  /** Of the last write that is kept, or of the snapshot that has it. */
+  /** The time of the last write that is kept, or of the snapshot that contains that write. */
   readonly writtenAt: Timestamp | undefined;
 }
 
@@ -61,7 +61,7 @@ export function isRangeDoubted(history: History, stage: Stage): boolean {
   );
 }
 
-/** Whether the log ends without handing the keys to another one. */
+/** Whether the log ends without handing the keys to another log. */
 function isFinal({ replica, throughIndex }: Stage): boolean {
   if (replica.descriptor?.range?.sealedFor !== undefined) return false;
   return throughIndex === replica.last.index && replica.steps.at(-1)?.step.kind !== 'seal';
@@ -156,8 +156,8 @@ function* flawsOf(
 
 function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator<string> {
   if (stage === undefined) return;
-  const { survivor, replica, lender } = stage;
-  const oldId = (lender ?? stage).replica.partitionId;
+  const { survivor, replica, parent } = stage;
+  const oldId = (parent ?? stage).replica.partitionId;
   if (oldId !== partitionId)
     yield `made from the log of partition ${oldId}, whose entries are applied under the new id; tickets among them get new names`;
   if (isRangeDoubted(history, stage)) yield 'the copy may lack a part of its range altogether';

@@ -40,7 +40,7 @@ export interface Recovery {
   /** The logs that every new member gets. */
   logs(): AsyncIterable<StoreItem>;
   writeSnapshots(target: SnapshotStore): Promise<void>;
-  /** @param contentHash of `logs`: only members with the same ones form a cluster */
+  /** @param contentHash the hash of `logs`: only members with the same logs form a cluster */
   clusterId(contentHash: string): string;
   /** The logs, and the metadata of this member. */
   items(member: Member): AsyncIterable<StoreItem>;
@@ -55,7 +55,7 @@ interface Member {
  * Reads the stores and chooses. They must stay unchanged while the result is used.
  *
  * @param stores at least one
- * @param attempt as that of `restoreBackup`
+ * @param attempt has the same meaning as in `restoreBackup`
  * @throws INVALID_OPTION   the members are not valid
  * @throws WRONG_CLUSTER    the stores belong to different clusters
  * @throws INVALID_ARGUMENT one has no cluster, or two belong to the same node

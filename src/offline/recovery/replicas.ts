@@ -25,7 +25,7 @@ export type Position = Pick<LogBase, 'index' | 'term'>;
 export interface LoggedStep {
   readonly index: LogIndex;
   readonly step: RangeStep;
-  /** Of the last write before it. */
+  /** The time of the last write before the step. */
   readonly writtenAt: Timestamp | undefined;
 }
 
@@ -37,15 +37,15 @@ export interface Replica {
   start: Position;
   /** The end of the intact log. */
   last: Position;
-  /** Of its hard state. */
+  /** The term of the replica's hard state. */
   currentTerm: number;
   /** As far as this replica can tell. It may be above `last`. */
   commitIndex: LogIndex;
-  /** Of the last write in the log, or else of the base. */
+  /** The time of the last write in the log, or else of the base. */
   writtenAt: Timestamp | undefined;
-  /** Also those below the base. */
+  /** All steps, including those below the base. */
   readonly steps: LoggedStep[];
-  /** These two: after the base. */
+  /** This field and the next cover only the entries after the base. */
   readonly termRuns: TermRun[];
   readonly confChanges: { readonly index: LogIndex; readonly change: ConfChange }[];
   /** The library's own entries in partition 0. */
@@ -56,7 +56,7 @@ export interface Replica {
   }[];
   /** Entries after `last` are damaged or missing. */
   isCut: boolean;
-  /** Entries below the base are. Without a state machine, they were the data. */
+  /** Entries below the base are damaged or missing. Without a state machine, those entries were the data. */
   hasEarlyGap: boolean;
   /** Damage of unknown extent: entries that were replaced may have come back. */
   isSuspect: boolean;
@@ -153,7 +153,7 @@ function addEntry(replica: Replica, entry: Entry): void {
   replica.last = { index, term };
   const step = stepIn(entry);
   const isWritten = isWrite(entry);
-  // A leader appends neither while its log may hold a step that it has not applied (`ranges/fence.ts`).
+  // A leader appends neither a write nor a step while its log may hold a step that it has not applied (`replica/ranges/fence.ts`).
   if (isWritten || step !== undefined) noteCommitted(replica, replica.steps.at(-1)?.index ?? 0);
   if (isWritten) replica.writtenAt = payloadTimestamp(entry);
   if (step !== undefined) replica.steps.push({ index, step, writtenAt: replica.writtenAt });

@@ -15,23 +15,23 @@ export interface Prefix {
   readonly replica: Replica;
   readonly throughIndex: LogIndex;
   /** The log from which a split has made this one, if its state is not stored yet. */
-  readonly lender: Prefix | undefined;
+  readonly parent: Prefix | undefined;
   /** The sealed sources of its merges, by the index of the merge. */
   readonly sources: ReadonlyMap<LogIndex, Prefix>;
 }
 
 export interface Stage extends Prefix {
-  /** Of the range. */
+  /** The version of the range. */
   readonly version: number;
-  /** A committed step follows, so it has all writes of its version. */
+  /** A committed step follows, so the stage has all writes of its version. */
   readonly isClosed: boolean;
   /** As far as any survivor knows. Invariant: at most `throughIndex`. */
   readonly commitIndex: LogIndex;
-  /** Of its last write. */
+  /** The time of the stage's last write. */
   readonly writtenAt: Timestamp | undefined;
 }
 
-/** Of two stages that have the same key, the earlier one in the list has its later state. */
+/** If two stages have the same key, the stage that comes first in the list has the later state of that key. */
 export function stagesOf(survivors: readonly Survivor[]): Stage[] {
   const stages = survivors.flatMap((survivor) =>
     [...survivor.replicas.values()].flatMap((replica) =>
@@ -61,7 +61,7 @@ function compareStages(one: Stage, other: Stage): number {
     // Without a quorum, Raft's rule alone could prefer a tail that a committed entry has replaced (§5.4.2).
     by(({ commitIndex }) => commitIndex) ||
     compareEnds(one.replica, other.replica) ||
-    by(({ lender }) => lender === undefined) ||
+    by(({ parent }) => parent === undefined) ||
     by(({ replica }) => -replica.start.index)
   );
 }
@@ -92,7 +92,7 @@ export function stepsThrough({ steps, base }: Replica, throughIndex: LogIndex): 
   return steps.filter(({ index }) => index > base.index && index <= throughIndex);
 }
 
-/** Logs that share an entry are equal up to it, so what one knows to be committed holds for the other. */
+/** Logs that share an entry are equal up to it, so what one replica knows to be committed holds for the other replica too. */
 function knownCommit(survivors: readonly Survivor[], replica: Replica): LogIndex {
   const shared = replicasOf(survivors, replica.partitionId).map(({ replica: other }) => {
     const index = Math.min(other.commitIndex, other.last.index, replica.last.index);
@@ -120,7 +120,7 @@ function isUsable({ hasState, last, descriptor }: Replica): boolean {
   return hasState && last.index > 0 && descriptor?.range?.isReleased !== true;
 }
 
-/** Undefined if something that it needs is missing. The recursion ends because each call concerns an earlier step. */
+/** Undefined if a log or state that the prefix needs is missing. The recursion ends because each call concerns an earlier step. */
 function prefixOf(
   survivors: readonly Survivor[],
   held: Held,
@@ -128,8 +128,8 @@ function prefixOf(
 ): Prefix | undefined {
   const { replica } = held;
   if (!isUsable(replica)) return undefined;
-  const lender = isBorrowed(replica.descriptor) ? lenderOf(survivors, held) : undefined;
-  if (isBorrowed(replica.descriptor) && lender === undefined) return undefined;
+  const parent = isBorrowed(replica.descriptor) ? parentOf(survivors, held) : undefined;
+  if (isBorrowed(replica.descriptor) && parent === undefined) return undefined;
   const sources = new Map<LogIndex, Prefix>();
   for (const merge of stepsThrough(replica, throughIndex)) {
     if (merge.step.kind !== 'merge') continue;
@@ -137,10 +137,10 @@ function prefixOf(
     if (source === undefined) return undefined;
     sources.set(merge.index, source);
   }
-  return { ...held, throughIndex, lender, sources };
+  return { ...held, throughIndex, parent, sources };
 }
 
-function lenderOf(
+function parentOf(
   survivors: readonly Survivor[],
   { replica: { partitionId, base } }: Held,
 ): Prefix | undefined {
@@ -187,9 +187,9 @@ function soundest(prefixes: readonly (Prefix | undefined)[]): Prefix | undefined
   );
 }
 
-/** Whether one of its logs comes from a store with damage of unknown extent. */
-export function isSuspect({ replica, lender, sources }: Prefix): boolean {
-  return replica.isSuspect || [lender, ...sources.values()].some((each) => each && isSuspect(each));
+/** Whether one of the prefix's logs comes from a store with damage of unknown extent. */
+export function isSuspect({ replica, parent, sources }: Prefix): boolean {
+  return replica.isSuspect || [parent, ...sources.values()].some((each) => each && isSuspect(each));
 }
 
 /** Whether committed entries cannot be applied, because no survivor has the other partition of a split or merge. */

@@ -45,7 +45,7 @@ interface Identity extends Admission {
   readonly nodeId: NodeId;
   readonly incarnation: number;
   readonly clockFloor: Timestamp;
-  /** The start that the node would make next, and the last ones that it knows of the others. */
+  /** The start that the node would make next, and the last starts of the other nodes that it knows. */
   readonly start: MemberStart;
   readonly peerStarts: ReadonlyMap<NodeId, MemberStart>;
   readonly genesis: Genesis;

@@ -1,4 +1,4 @@
-// `kommander wal repair`: repairs the store of a stopped node with entries that its peers have committed. The repaired
+// Repairs the store of a stopped node with entries that its peers have committed. The repaired
 // store is created beside the damaged one, checked, and moved to its place at the very end. The damaged one is kept
 // under another name. plan.ts decides what may be repaired.
 
@@ -119,7 +119,7 @@ async function newEnd(
   states: WalReport['states'],
 ): Promise<PartitionRepair['committed']> {
   const { partitionId } = need;
-  // With a longer log, it would ignore the snapshot that brings it back.
+  // With a longer log, the replica would ignore the snapshot that brings it back to this node.
   if (states.get(partitionId)?.isReleased === true)
     throw refused(
       `the end of partition ${partitionId}, which was moved to other nodes, is damaged`,
@@ -135,7 +135,7 @@ async function newEnd(
   return committed;
 }
 
-/** The node could not apply such an entry. Without it, it asks its leader for a snapshot. */
+/** Finds the first merge whose source this store lacks. The node could not apply that entry; with a log that ends before it, the node asks its leader for a snapshot. */
 async function firstMergeWithoutSource(
   { need, peer }: Fetching,
   states: WalReport['states'],

@@ -1,4 +1,4 @@
-// `kommander wal convert`: copies the store of a stopped node to a new directory, in the format of any engine. The
+// Copies the store of a stopped node to a new directory, in the format of any engine. The
 // source is only read. At the end both are read again and compared: metadata, hard states, bases, marks and every
 // entry.
 

@@ -12,7 +12,7 @@ export interface WalReport {
   readonly survey: StoreSurvey;
   /** Undefined: the metadata of the node cannot be read, which `survey` lists as well. */
   readonly node: NodeFacts | undefined;
-  /** Of the bases that can be read. */
+  /** What each readable base says about its state. */
   readonly states: ReadonlyMap<PartitionId, BaseFacts>;
 }
 

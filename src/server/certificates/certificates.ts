@@ -12,11 +12,12 @@ import { mkdir, open, readdir, readFile, rm } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import type { Clock } from '../../index.ts';
 import { belongsTo } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import { usageError } from '../input/usage-error.ts';
 import { type CertificateContent, signCertificate } from './signing.ts';
 
 export interface CertificateOrder {
@@ -273,9 +274,5 @@ function isHost(text: string): boolean {
 }
 
 function invalid(option: string, why: string, cause?: unknown): KommanderError {
-  return new KommanderError(`--${option}: ${why}`, {
-    code: 'INVALID_OPTION',
-    details: { option },
-    cause,
-  });
+  return usageError(`--${option}: ${why}`, { option }, cause);
 }

@@ -24,7 +24,7 @@ export interface CertificateContent {
 export interface CertificateSigner {
   /** An EC key. */
   readonly privateKey: KeyObject;
-  /** That of the authority; absent when a certificate is signed with its own key. */
+  /** The certificate of the authority; absent when a certificate is signed with its own key. */
   readonly certificate?: X509Certificate;
 }
 

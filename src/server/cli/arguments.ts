@@ -1,11 +1,12 @@
 // Checks the arguments and options that several client commands have. A bad one ends the command before any request.
 
 import * as v from 'valibot';
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import { millisecondsIn } from '../input/spellings.ts';
+import { usageError } from '../input/usage-error.ts';
 import type { OptionValue } from '../options/table.ts';
 
-/** Of a cluster, with partition 0. */
+/** The most partitions that a cluster can have, including partition 0. */
 export const partitionCountMax = 65_536;
 
 /** @throws INVALID_OPTION */
@@ -18,9 +19,9 @@ export function valueIn<Value>(option: string, text: string, kind: OptionValue<V
 /** @throws INVALID_OPTION */
 export function partitionIn(text: string, option = 'PARTITION'): number {
   if (/^\d{1,10}$/.test(text)) return Number(text);
-  throw new KommanderError(`${option}: "${text}" is not the number of a partition, such as 1`, {
-    code: 'INVALID_OPTION',
-    details: { option, value: text },
+  throw usageError(`${option}: "${text}" is not the number of a partition, such as 1`, {
+    option,
+    value: text,
   });
 }
 
@@ -32,8 +33,5 @@ export function timeoutMsIn(text: string): number {
 }
 
 export function badOption(option: string, value: string, expected: string): KommanderError {
-  return new KommanderError(`${option}: "${value}" is not valid: ${expected}`, {
-    code: 'INVALID_OPTION',
-    details: { option, value },
-  });
+  return usageError(`${option}: "${value}" is not valid: ${expected}`, { option, value });
 }

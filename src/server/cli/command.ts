@@ -34,7 +34,7 @@ export function examplesText(examples: CommandText['examples']): string {
   return `\nExamples:\n${texts.join('\n\n')}`;
 }
 
-/** Adds a command that has a cluster for `targetOf`, as have the commands below it. */
+/** Adds a command with the options that name a cluster. `targetOf` reads them, also for the commands below this one. */
 export function addClusterCommand(parent: Command, text: CommandText): Command {
   const command = addCommand(parent, text);
   const { url, profile } = clientVariables;
@@ -69,7 +69,7 @@ export function jsonOption(): Option {
 
 const tableChoices = new WeakMap<Option, readonly string[]>();
 
-/** Adds the options of a table, which checks their values itself. A heading stands above the option of its key. */
+/** Adds the options of a table, which checks their values itself. Each of the `headings` is printed above the option that its key names. */
 export function addOptions(
   command: Command,
   table: OptionTable,
@@ -105,12 +105,12 @@ export function choicesOf(option: Option): readonly string[] {
   return option.argChoices ?? tableChoices.get(option) ?? [];
 }
 
-/** A command, and those above it up to the program. */
+/** A command and its parents, up to the program. */
 export function lineageOf(command: Command): Command[] {
   return command.parent === null ? [command] : [command, ...lineageOf(command.parent)];
 }
 
-/** A command, and all below it. */
+/** A command and all its subcommands, at any depth. */
 export function treeOf(command: Command): Command[] {
   return [command, ...command.commands.flatMap(treeOf)];
 }

@@ -25,7 +25,7 @@ export class Availability {
     this.#lastMs.set(partition, nowMs);
   }
 
-  /** Like `longestMs`, of the gaps that had not ended at the previous call. */
+  /** Like `longestMs`, but only for the gaps that had not ended at the previous call. */
   takeRecentMs(nowMs: number): number {
     const recentMs = Math.max(this.#recentMs, nowMs - Math.min(...this.#lastMs.values()));
     this.#recentMs = 0;

@@ -1,26 +1,12 @@
 // The demo's cluster: starts, kills, restarts and stops its processes, and asks them for their status twice a second to see
 // which node leads which partition and whether all are healthy.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import { KommanderError } from '../../base/errors.ts';
+import type { StatusJson } from '../http/json/status.ts';
+import { pause, waitUntil } from '../remote/waiting.ts';
 import { ConnectionFailure, HttpConnection } from './http-connection.ts';
 import { LeaderTracker } from './leader-tracker.ts';
 import { NodeProcess, type NodeProcessOptions } from './node-process.ts';
-
-/** What the demo reads of `GET /v1/status`. */
-export interface NodeView {
-  readonly state: string;
-  readonly roster: readonly { readonly node: string; readonly phase: string }[];
-  readonly partitions: readonly {
-    readonly partition: number;
-    readonly hasReplica: boolean;
-    readonly role: string;
-    readonly term: number;
-    readonly leader: string | null;
-    readonly commitIndex: number;
-    readonly lastApplied: number;
-  }[];
-}
 
 const pollMs = 500;
 const statusMsMax = 2_000;
@@ -30,7 +16,7 @@ const lagEntriesMax = 2_000;
 export class Cluster {
   readonly nodes: readonly NodeProcess[];
   readonly leaders: LeaderTracker = new LeaderTracker();
-  readonly #views = new Map<NodeProcess, NodeView>();
+  readonly #views = new Map<NodeProcess, StatusJson>();
   readonly #connections = new Map<NodeProcess, HttpConnection>();
   readonly #polling = new AbortController();
   #polled: Promise<void> = Promise.resolve();
@@ -48,7 +34,7 @@ export class Cluster {
   }
 
   /** The last status of the node, while it runs. */
-  viewOf(node: NodeProcess): NodeView | undefined {
+  viewOf(node: NodeProcess): StatusJson | undefined {
     return node.state === 'running' ? this.#views.get(node) : undefined;
   }
 
@@ -57,7 +43,7 @@ export class Cluster {
     return this.nodes.filter((node) => node.state === 'running');
   }
 
-  /** Nodes that get new connections, as behind a load balancer. Those to a leaving node stay in use until a request fails. */
+  /** Nodes that get new connections, as behind a load balancer. Connections to a leaving node stay in use until a request fails. */
   serving(): readonly NodeProcess[] {
     return this.running().filter(({ phase }) => phase === 'member');
   }
@@ -83,13 +69,8 @@ export class Cluster {
   /**
    * Resolves as soon as the cluster is healthy, or with false after `waitMs` or when `signal` fires.
    */
-  async becomesHealthy(waitMs: number, signal?: AbortSignal): Promise<boolean> {
-    const endMs = performance.now() + waitMs;
-    while (performance.now() < endMs && signal?.aborted !== true) {
-      if (this.isHealthy()) return true;
-      await pause(100);
-    }
-    return false;
+  becomesHealthy(waitMs: number, signal?: AbortSignal): Promise<boolean> {
+    return waitUntil(() => this.isHealthy(), { waitMs, pollMs: 100, signal });
   }
 
   /** A node that leads at least one partition, drawn by `draw` from those that do. */
@@ -114,7 +95,7 @@ export class Cluster {
   async #poll(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       await Promise.all(this.running().map((node) => this.#look(node)));
-      await pause(pollMs, undefined, { signal }).catch(ignoreAbort);
+      await pause(pollMs, signal);
     }
   }
 
@@ -128,7 +109,7 @@ export class Cluster {
         this.#views.delete(node);
         return;
       }
-      const view = JSON.parse(reply.body) as NodeView;
+      const view = JSON.parse(reply.body) as StatusJson;
       this.#views.set(node, view);
       for (const { partition, role, term } of view.partitions) {
         if (role === 'leader') this.leaders.observe(partition, term, node.nodeId);
@@ -151,8 +132,4 @@ export async function mustBecomeHealthy(
   throw new KommanderError(`the cluster is not healthy after ${waitMs} ms:\n${logs}`, {
     code: 'NO_LEADER',
   });
-}
-
-function ignoreAbort(error: unknown): void {
-  if (!(error instanceof Error && error.name === 'AbortError')) throw error;
 }

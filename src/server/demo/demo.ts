@@ -2,10 +2,11 @@
 // the proof that nothing acknowledged was lost. This file has the order of events; the parts are in the files next to it.
 
 import { randomInt } from 'node:crypto';
-import { setTimeout as pause } from 'node:timers/promises';
 import type { WriteStream } from 'node:tty';
+import { messageOf } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import { pause, waitUntil } from '../remote/waiting.ts';
 import { onEndSignals } from '../serve/signals.ts';
 import { Cluster, mustBecomeHealthy } from './cluster.ts';
 import { fill } from './filling.ts';
@@ -65,7 +66,7 @@ interface Screen {
 /**
  * Runs the demo.
  *
- * @param note with `json`, gets all but the summary
+ * @param note receives all text except the summary, if `json` is set
  * @returns the exit code: 0 when nothing was lost and every node stayed up
  * @throws KommanderError the cluster did not come up
  */
@@ -134,7 +135,7 @@ function meetingFlags(options: DemoOptions, ports: readonly NodePorts[], at: num
   const endpoints = ports.map(({ raft }) => `127.0.0.1:${raft}`);
   const isStatic = options.discovery === 'static';
   const partitions = ['--partitions', `${options.partitions}`];
-  // These keep the default election timeout: a shorter one would hide part of a pause.
+  // `--grow` and `--split` keep the default election timeout: a shorter one would hide part of a pause.
   if (options.grow && at === 0) return ['--bootstrap-expect', '1', ...partitions];
   if (options.grow || at >= usualIds.length)
     return isStatic ? ['--join', endpoints.slice(0, at).join()] : ['--join'];
@@ -160,11 +161,11 @@ async function runLoad(run: Run, directory: string): Promise<number> {
   const watching = watch(run, load);
   const troubles = [killLeaders(run), rotateSecrets(run), changeCluster(run, load)].map((trouble) =>
     trouble.catch((error: unknown) => {
-      run.failure ??= error instanceof Error ? error.message : String(error);
+      run.failure ??= messageOf(error);
       ending.abort();
     }),
   );
-  await untilAborted(ending, loadMs);
+  await waitUntil(() => false, { waitMs: loadMs, pollMs: 1_000, signal: ending.signal });
   ending.abort();
   const endedMs = performance.now() - load.startMs;
   await Promise.all([load.stop(), watching, ...troubles]);
@@ -200,7 +201,7 @@ async function killLeaders(run: Run): Promise<void> {
   const everyMs = options.killLeaderEvery * 1_000;
   let dueMs = performance.now() + everyMs;
   for (;;) {
-    await pauseUnless(signal, dueMs - performance.now());
+    await pause(dueMs - performance.now(), signal);
     if (signal.aborted) return;
     const isHealthy = await cluster.becomesHealthy(healthyMsMax, signal);
     const victim = isHealthy ? cluster.leadingNode((bound) => random.below(bound)) : undefined;
@@ -210,7 +211,7 @@ async function killLeaders(run: Run): Promise<void> {
     const led = cluster.leaders.ledBy(victim.nodeId).join(', ');
     event(run, `killed ${victim.nodeId}, which led ${led}`);
     await cluster.kill(victim);
-    await pauseUnless(signal, awayMs);
+    await pause(awayMs, signal);
     await victim.start();
     event(run, `restarted ${victim.nodeId}`);
   }
@@ -223,7 +224,7 @@ async function rotateSecrets(run: Run): Promise<void> {
   if (options.rotateSecretEvery === undefined) return;
   const everyMs = options.rotateSecretEvery * 1_000;
   for (let dueMs = performance.now() + everyMs; ; dueMs += everyMs) {
-    await pauseUnless(signal, dueMs - performance.now());
+    await pause(dueMs - performance.now(), signal);
     if (signal.aborted) return;
     await security.rotateSecret((text) => event(run, text), signal);
   }
@@ -249,7 +250,7 @@ async function watch(run: Run, load: Load): Promise<void> {
   let lastMs = performance.now();
   let lastCount = 0;
   while (!ending.signal.aborted) {
-    await pauseUnless(ending.signal, screen.everyMs);
+    await pause(screen.everyMs, ending.signal);
     const nowMs = performance.now();
     const rate = ((load.counts.acknowledged - lastCount) * 1_000) / (nowMs - lastMs);
     const elapsedMs = nowMs - load.startMs;
@@ -326,20 +327,4 @@ function tableScreen(stream: WriteStream): Screen {
       draw([], lines);
     },
   };
-}
-
-async function untilAborted(ending: AbortController, waitMs: number): Promise<void> {
-  const endMs = performance.now() + waitMs;
-  while (!ending.signal.aborted && performance.now() < endMs) {
-    await pauseUnless(ending.signal, Math.min(1_000, endMs - performance.now()));
-  }
-}
-
-/** Waits, or returns at once when `signal` fires. */
-async function pauseUnless(signal: AbortSignal, waitMs: number): Promise<void> {
-  try {
-    await pause(Math.max(0, waitMs), undefined, { signal });
-  } catch (error) {
-    if (!(error instanceof Error && error.name === 'AbortError')) throw error;
-  }
 }

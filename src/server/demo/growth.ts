@@ -5,6 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { must } from '../../base/assert.ts';
 import { textOf } from '../remote/requests.ts';
 import { targetAt } from '../remote/target.ts';
+import { waitUntil } from '../remote/waiting.ts';
 import type { Availability } from './availability.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';
@@ -21,7 +22,7 @@ interface Growth {
   readonly cluster: Cluster;
   readonly availability: Availability;
   readonly say: (text: string) => void;
-  /** Ends it early. */
+  /** Ends the run early. */
   readonly signal: AbortSignal;
 }
 
@@ -85,9 +86,6 @@ async function remove({ cluster, signal }: Growth, node: NodeProcess): Promise<v
 }
 
 async function until(signal: AbortSignal, problem: string, isDone: () => boolean): Promise<void> {
-  const endMs = performance.now() + changeMsMax;
-  while (!isDone()) {
-    if (performance.now() > endMs) throw new Error(`after ${changeMsMax} ms, ${problem}`);
-    await pause(pollMs, undefined, { signal });
-  }
+  if (!(await waitUntil(isDone, { waitMs: changeMsMax, pollMs, signal })))
+    throw new Error(`after ${changeMsMax} ms, ${problem}`);
 }

@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { HttpErrorBody } from '../../base/http-errors.ts';
 import type { Random } from '../../base/random.ts';
 import { hashOfKey } from '../../index.ts';
-import { hashEnd } from '../http/json/partitions.ts';
+import { hashEnd } from '../store/command.ts';
 import { Availability } from './availability.ts';
 import type { Cluster } from './cluster.ts';
 import { ConnectionFailure, HttpConnection, type HttpReply } from './http-connection.ts';
@@ -111,7 +111,7 @@ export function startLoad(options: {
     failures: [],
     async longestGapMs(keys, change) {
       const probes = keys.map(newProbe);
-      await Promise.all(probes.map(insist));
+      await Promise.all(probes.map(writeUntilAcknowledged));
       let isOver = false;
       const gaps = Promise.all(probes.map((probe) => watchGaps(probe, () => isOver)));
       try {
@@ -181,7 +181,7 @@ export function startLoad(options: {
   }
 
   /** Writes until one write is acknowledged. @returns the milliseconds that it took */
-  async function insist(probe: Probe): Promise<number> {
+  async function writeUntilAcknowledged(probe: Probe): Promise<number> {
     const beganMs = performance.now();
     while (isRunning && performance.now() - beganMs < gapMsMax) {
       const connection = connectionOf(probe, cluster, random);
@@ -196,7 +196,7 @@ export function startLoad(options: {
     // The last write begins after the change.
     for (let isLast = false; isRunning && !isLast; ) {
       isLast = isOver();
-      longestMs = Math.max(longestMs, await insist(probe));
+      longestMs = Math.max(longestMs, await writeUntilAcknowledged(probe));
     }
     probe.connection?.close();
     return longestMs;

@@ -1,4 +1,4 @@
-// One node of the demo: a child process that runs `serve`. It is a group of its own, so that Ctrl-C reaches only the
+// One node of the demo: a child process that runs `serve`. The child has a process group of its own, so that Ctrl-C reaches only the
 // demo, which then ends its nodes in order; and it stops when its standard input ends, so that it never outlives a
 // demo that was killed.
 
@@ -6,7 +6,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { KommanderError } from '../../base/errors.ts';
+import { KommanderError, messageOf } from '../../base/errors.ts';
 import type { NodePorts } from './free-ports.ts';
 
 export interface NodeProcessOptions {
@@ -103,7 +103,7 @@ export class NodeProcess {
         .slice(-logTailLines)
         .join('\n');
     } catch (error) {
-      return `(no log: ${error instanceof Error ? error.message : String(error)})`;
+      return `(no log: ${messageOf(error)})`;
     }
   }
 

@@ -45,7 +45,7 @@ export const demoOptionTable = {
     help: 'number of partitions',
     otherwise: '8, or 64 with --split',
   },
-  /** Under it every run makes its own directory. */
+  /** Every run makes its own directory below this one. */
   data: { value: directory, help: 'where runs keep their data', byDefault: '.kommander' },
   clients: { value: integer('N', 1, 1_024), help: 'concurrent writers', byDefault: 64 },
   thinkMs: {

@@ -25,7 +25,7 @@ export interface Summary {
   /** Latency of acknowledged writes in milliseconds. */
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** Only of `--split`. */
+  /** Only `--split` measures them. */
   readonly pausesMs?: Pauses;
 }
 

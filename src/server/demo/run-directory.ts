@@ -3,7 +3,8 @@
 
 import { mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { KommanderError } from '../../base/errors.ts';
+import { messageOf } from '../../base/errors.ts';
+import { usageError } from '../input/usage-error.ts';
 
 const namePattern = /^demo-\d{14}-(\d+)$/;
 
@@ -19,10 +20,10 @@ export function makeRunDirectory(parent: string, wallMs: number): string {
   try {
     return makeFresh(parent, wallMs);
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    throw new KommanderError(
-      `--data: ${parent} cannot be used: ${reason}; name a directory that you can write to`,
-      { code: 'INVALID_OPTION', details: { option: 'data', value: parent }, cause },
+    throw usageError(
+      `--data: ${parent} cannot be used: ${messageOf(cause)}; name a directory that you can write to`,
+      { option: 'data', value: parent },
+      cause,
     );
   }
 }

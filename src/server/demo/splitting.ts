@@ -27,11 +27,11 @@ export type Pauses = Readonly<Record<'split' | 'merge' | 'transfer' | 'idle', nu
 interface Splitting {
   readonly cluster: Cluster;
   readonly load: Load;
-  /** At the end; at least 2. */
+  /** The number of partitions at the end; at least 2. */
   readonly partitionCount: number;
   readonly pauses: Pauses;
   readonly say: (text: string) => void;
-  /** Ends it early. */
+  /** Ends the run early. */
   readonly signal: AbortSignal;
 }
 
@@ -49,8 +49,8 @@ export async function splitAndSpread(run: Splitting): Promise<void> {
     await splitUpTo(run, partitionCount);
     for (let at = 0; at < repeats; at++) {
       const position = Math.floor((at * (partitionCount - repeats)) / repeats);
-      await patiently(run, () => merge(run, position));
-      await patiently(run, () => moveLeader(run, position));
+      await withRetries(run, () => merge(run, position));
+      await withRetries(run, () => moveLeader(run, position));
       await measure(run, 'idle', [await ownerAt(run, position)], () => pause(pollMs));
     }
     say(
@@ -73,7 +73,7 @@ async function splitUpTo(run: Splitting, count: number): Promise<void> {
       { ...widest, endHash: at },
       { ...widest, fromHash: at },
     ];
-    await patiently(run, () =>
+    await withRetries(run, () =>
       measure(run, 'split', halves, () => post(run, `${widest.partition}/split`, { at })),
     );
     if (all.length + 1 === count) run.say(`split into ${count} partitions`);
@@ -102,7 +102,7 @@ async function measure(
   pauses[kind].push(Math.round(await load.longestGapMs(ranges.map(keyIn), change)));
 }
 
-/** Ranges are wide enough for one key in a few thousand. */
+/** Finds a key in the range. Ranges are so wide that at least one key in a few thousand fits. */
 function keyIn({ fromHash, endHash }: Hashes): string {
   for (let count = 0; ; count++) {
     const key = `probe-${count}`;
@@ -115,7 +115,7 @@ async function awaitBalance(run: Splitting): Promise<void> {
   const beganMs = performance.now();
   for (;;) {
     await pause(pollMs, undefined, { signal: run.signal });
-    const { state, nodes, problems } = await patiently(run, () =>
+    const { state, nodes, problems } = await withRetries(run, () =>
       callRoute<BalanceJson>(targetOf(run), '/v1/balance'),
     );
     const waitedMs = performance.now() - beganMs;
@@ -126,7 +126,7 @@ async function awaitBalance(run: Splitting): Promise<void> {
   }
 }
 
-async function patiently<Result>(
+async function withRetries<Result>(
   { signal, say }: Splitting,
   attempt: () => Promise<Result>,
 ): Promise<Result> {

@@ -3,7 +3,7 @@
 import { listed, twoVotersAdvice, twoVotersText } from '../../node/shared/wording.ts';
 import type { Heard, MemberAnswer, NewcomerAnswer } from '../../offline/index.ts';
 import { clusterOptionsOf } from '../options/cluster.ts';
-import { isIdList } from '../options/discovery.ts';
+import { memberItems } from '../options/discovery.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { idsOf } from '../options/values.ts';
 import { type Check, failed, ok, unchecked, warning } from './check.ts';
@@ -42,7 +42,7 @@ export function judgeCluster(
     : ok('cluster', `${answer.nodeId} has no cluster yet, and its options agree`);
 }
 
-/** Of a node that does not run. The roster of a peer is more recent than the options, which only describe a new cluster. */
+/** Warns of two voters, for a node that does not run. The roster of a peer is more recent than the options, which only describe a new cluster. */
 export function judgeSize(
   options: ServeOptions,
   answers: readonly Heard[],
@@ -64,12 +64,9 @@ type Agreed = Readonly<Record<string, string | number | undefined>>;
 
 function givenIn(options: ServeOptions, isNew: boolean): Agreed {
   const { members, keyRouting, bootstrapExpect } = options;
-  const list =
-    members &&
-    (isIdList(members) ? members : Object.entries(members).map((pair) => pair.join('=')));
   return {
     // Later the list may differ: nodes move, join and leave.
-    '--members': isNew ? list?.toSorted().join() : undefined,
+    '--members': isNew && members ? memberItems(members).toSorted().join() : undefined,
     '--partitions': clusterOptionsOf(options).partitions,
     '--key-routing': keyRouting ?? (isNew && members ? 'key' : undefined),
     '--bootstrap-expect': bootstrapExpect,

@@ -170,7 +170,7 @@ function reachable(endpoint: string): string {
   return formatEndpoint({ host: host.includes(':') ? '::1' : '127.0.0.1', port });
 }
 
-/** The node's word counts where it has one, but what would fail its next start stays. */
+/** The node's own report replaces a local check of the same name, except for failures that would prevent its next start. */
 function merged(local: readonly Check[], reported: readonly Check[]): Check[] {
   const isRefused = local.some(({ name, verdict }) => name === 'peers' && verdict === 'failed');
   const told = reported.filter(({ name, verdict }) =>

@@ -21,18 +21,18 @@ const mib = 1_048_576;
 /** About the resident memory of a server that has only restored its snapshots. */
 const leastNeed = { baseBytes: 96 * mib, perStoredByte: 1.1 } as const;
 /**
- * The same with filled caches, with what the allocator keeps after large requests, and with a log that has added as much again,
+ * The resident memory with filled caches, with what the allocator keeps after large requests, and with a log that has added as much again,
  * which is when the next checkpoint comes.
  */
 const likelyNeed = { baseBytes: 240 * mib, perStoredByte: 2.2 } as const;
 
 /** What a node would have that is started like this process. */
 export interface MemoryLimits {
-  /** Of both generations. */
+  /** The limit of V8's heap, young and old generation together. */
   readonly heapBytes: number;
-  /** Of the container or machine, or `--memory-bytes-max`. */
+  /** The memory of the container or machine, or `--memory-bytes-max` if that is less. */
   readonly memoryBytes: number;
-  /** The part of that which other processes leave now. */
+  /** The part of `memoryBytes` that other processes leave free now. */
   readonly availableBytes: number;
   readonly quotaBytes: number | undefined;
 }

@@ -51,7 +51,7 @@ function releaseText(release: string, generation: number): string {
   return `${release} (generation ${generation})`;
 }
 
-/** @param hasMajority whether this node and those that accept it are most: then a refusal is the fault of the other side */
+/** @param hasMajority whether this node and the nodes that accept it are a majority; then a refusal is the fault of the other side */
 function judgeReply(
   options: ServeOptions,
   { nodeId, endpoint, answer, tookMs }: Reply,
@@ -98,7 +98,7 @@ function judgeError(
   );
 }
 
-/** The addresses of other nodes in the options. Those that a discovery or a peer would tell are never contacted. */
+/** The addresses of other nodes in the options. Addresses that only a discovery or a peer would tell are never contacted. */
 export function givenPeers({ nodeId: own, advertise, members, join }: ServeOptions): Address[] {
   if (typeof join === 'object')
     return join.flatMap((endpoint) => (endpoint === advertise ? [] : { endpoint }));

@@ -6,7 +6,7 @@ import { listenAt } from '../../net/index.ts';
 import type { ServeOptions } from '../options/serve.ts';
 import { type Check, failed, ok, problemOf, warning } from './check.ts';
 
-/** Both are held at the same time, since they may be in each other's way. */
+/** Both ports are held at the same time, because the two addresses may conflict with each other. */
 export async function checkPorts(options: ServeOptions): Promise<Check[]> {
   const checks: Check[] = [];
   const servers = { listen: createServer(), http: createServer() };

@@ -24,7 +24,7 @@ import {
   judgeVersions,
 } from './verdicts.ts';
 
-/** These have checks of their own, which also show a healthy value. */
+/** Findings with these causes have checks of their own, which also show a healthy value. */
 const measuredCauses = /^(?:disk-|memory-|clock-|certificate-expir)/;
 
 /** @throws as `callRoute` */
@@ -58,7 +58,7 @@ export async function examineRunning(target: Target): Promise<Examination> {
   return { nodeId, isRunning: true, checks };
 }
 
-/** The same, with a line for each check that it lacks. */
+/** Like `examineRunning`, with a line for each check that cannot be made from elsewhere. */
 export async function examineRemotely(target: Target): Promise<Examination> {
   const examination = await examineRunning(target);
   const lacking = checkNames
@@ -121,13 +121,13 @@ function judgeRecentSyncs({ syncMs, busyMs }: NodeReport['disk'], electionMs: nu
 function judgeConnection({ peer, endpoint, silentMs, failure }: ConnectionReport): Check {
   const who = `${peer} at ${endpoint ?? 'an unknown address'}`;
   if (silentMs === 0) return ok('peers', `in contact with ${who}`);
-  // A refusal quotes the other side's, which says the same again.
+  // A refusal quotes the other side's error, which says the same again.
   const [reason] = failure?.split(/: [A-Z_]+: /) ?? [];
   const found = `no contact with ${who} for ${durationText(silentMs)}${reason ? `: ${reason}` : ''}`;
   return warning('peers', found, 'Run `kommander explain`.');
 }
 
-/** The trouble of other nodes fails this one only when it takes the quorum away. */
+/** The trouble of other nodes fails the check of this node only when it takes the quorum away. */
 function judgeOthers(findings: readonly Finding[]): Check {
   const fatal = findings.find(({ cause }) => cause.startsWith('quorum-'));
   const first = fatal ?? findings[0];

@@ -89,7 +89,7 @@ export function judgeClocks(clocks: readonly PeerClock[]): Check {
   );
 }
 
-/** A node and its release; undefined if that is too early to tell. */
+/** A node and its release; the release is undefined if the node is too old to report it. */
 export type NodeRelease = readonly [nodeId: string, release: string | undefined];
 
 export function judgeVersions(releases: readonly NodeRelease[]): Check {

@@ -1,5 +1,5 @@
 // The HTTP server of one node: its connections, its start and its end. Requests that are being worked on when it closes are
-// answered, and new ones refused. What the API answers is in http-routes.ts, who may ask is decided in http-guard.ts, and the
+// answered, and new ones refused. What the API answers is in routes.ts, who may ask is decided in guard.ts, and the
 // contract is docs/reference/http-api.md.
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -47,12 +47,12 @@ export interface HttpApiOptions {
   readonly origins?: readonly string[] | undefined;
   /** Read at every request until a service is attached. */
   readonly start?: ServerStart;
-  /** For refusals and tokens. */
+  /** Times the reports of refusals, and the reading of the token file. */
   readonly clock?: Clock;
 }
 
 export interface HttpApi {
-  /** Where it listens. */
+  /** Where the API listens. */
   readonly endpoint: Endpoint;
   /** Begins to serve the node; until then everything but `/healthz` is answered with SERVER_STARTING. */
   attach(service: KeyValueService): void;
@@ -269,15 +269,15 @@ function answerInvalidRequest(
   // The parser fails at every piece of what follows, and a client that is still sending must get its answer too.
   const isDiscarded = socket.writableEnded && error.code?.startsWith('HPE_');
   if (isDiscarded && socket.bytesRead <= limits.unauthenticatedBytesDiscardedMax) return;
-  // Browsers and load balancers open connections in advance, and would take an answer for that to their next request.
+  // Browsers and load balancers open connections in advance, and would mistake an error that is sent now for the answer to their next request.
   const hasBegun = socket.bytesRead > 0;
-  // A client that waits would take this for the answer to its earlier request, which may be a write.
+  // A client that waits would mistake the error for the answer to its earlier request, which may be a write.
   const isAwaited = routes.isAnswering(socket);
   if (error.code === 'ECONNRESET' || !socket.writable || isAwaited || !hasBegun) {
     socket.destroy();
     return;
   }
-  // For a client that does not hang up.
+  // This time-out ends the connection if the client does not hang up.
   const { keepAliveTimeoutMs, requestTimeoutMs } = limits;
   socket.setTimeout(Math.min(keepAliveTimeoutMs, requestTimeoutMs));
   const body = errorBody(

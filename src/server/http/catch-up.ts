@@ -7,7 +7,7 @@ import type { Clock, KommanderNode, PartitionId } from '../../index.ts';
 
 /** Partitions that are looked at, and read, at a time. */
 export const catchUpReadsMax = 256;
-/** Milliseconds after each such page. */
+/** Milliseconds of pause after each page of partitions. */
 const pauseMs = 50;
 /** Milliseconds to wait for members that do not find this node: twice the time for which Kubernetes caches names. */
 export const foundMsMax = 60_000;
@@ -27,7 +27,7 @@ interface CatchUpContext {
   readonly clock: Clock;
 }
 
-/** For the partitions that `node` has now. */
+/** At first, all partitions that `node` has now count as behind. */
 export function newCatchUp(node: KommanderNode): CatchUp {
   return { behind: new Set(node.partitionIds()), isFound: false };
 }
@@ -43,7 +43,7 @@ export async function followCatchUp(
     if (hasStopped(node)) return;
     fromPartition = await readPage(node, catchUp.behind, fromPartition);
   }
-  // A follower may still call this node's old address. If the leader stopped then, the two would be no quorum.
+  // A follower may still call this node's old address. If the leader stopped then, that follower and this node could not form a quorum.
   const endMs = clock.monotonicMs() + foundMsMax;
   while (!hasStopped(node) && !transport.isFound() && clock.monotonicMs() < endMs)
     await pause(foundPauseMs);
@@ -67,9 +67,9 @@ async function readPage(
   if (state !== 'running') return fromPartition;
   await Promise.all(
     partitions.map(async ({ partitionId, hasReplica, leader, stopped }) => {
-      // It never will, and readiness names it for that reason.
+      // A stopped replica never catches up, and readiness reports it as stopped.
       if (stopped !== undefined) behind.delete(partitionId);
-      // A read without a leader would take the place of a client's in the queue of elections.
+      // A read without a leader would take the place of a client's read in the queue of elections.
       if (!behind.has(partitionId) || (hasReplica && leader === undefined)) return;
       if (!hasReplica || (await tryRead(node, partitionId))) behind.delete(partitionId);
     }),

@@ -26,20 +26,20 @@ export function shareWithOrigins(
   response.setHeader('access-control-allow-origin', origin);
   response.setHeader('access-control-expose-headers', '*');
   response.setHeader('vary', 'origin');
-  // What has a body takes the usual way, which bounds what is read from strangers.
+  // A request with a body goes to the router, which bounds how much is read from unauthenticated callers.
   if (request.method !== 'OPTIONS' || hasBody(request)) return false;
   response.writeHead(204, preflightHeaders).end();
   return true;
 }
 
-/** Which pages a server without tokens believes. */
+/** Which web pages a server without tokens trusts. */
 export interface PageRules {
   readonly origins: readonly string[];
   /** Being on this machine is all that a caller proves. */
   readonly trustsLoopback: boolean;
 }
 
-/** Why a request is taken for that of a page which may not make it; undefined for programs. */
+/** Why a request seems to come from a web page that may not make it; undefined for allowed pages and for programs. */
 export function pageProblem(
   { origins, trustsLoopback }: PageRules,
   request: IncomingMessage,
@@ -64,8 +64,7 @@ function sharingOrigin(
 }
 
 /**
- * A page's GET to its own origin over plain HTTP shows only by its language, which a script can change but not remove. The `fetch`
- * of Node.js has a language too, but a mode without a site, as no browser has.
+ * Over plain HTTP, a page's GET to its own origin is recognised only by `accept-language`, which a script can change but not remove. The `fetch` of Node.js sends that header too, but with `sec-fetch-mode` and without `sec-fetch-site`, which no browser does.
  */
 function isFromBrowser({ headers }: IncomingMessage): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;

@@ -6,11 +6,12 @@ import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Clock, Endpoint, Observer } from '../../index.ts';
 import type { Access } from '../input/token-lines.ts';
+import { usageError } from '../input/usage-error.ts';
 import { type PageRules, pageProblem } from './cors.ts';
 import { HttpRefusals } from './refusals.ts';
 import { openTokens, type TokenSource, type Tokens } from './tokens.ts';
 
-/** Paths that need no credentials: supervisors and load balancers have none, and the dashboard asks for them. */
+/** Paths that need no credentials: supervisors and load balancers have none, and the dashboard must load before it can ask for a token. */
 const openPaths = /^\/(?:healthz|readyz|dashboard\/[^/]+)?$/;
 
 /** What a read-only token may get. A new route is closed to it until it is listed. */
@@ -78,7 +79,7 @@ export class HttpGuard {
       const reason = tokenIn(request.headers) === undefined ? 'no-token' : 'wrong-token';
       throw this.#refusal(request, 'NOT_AUTHENTICATED', reason);
     }
-    if (access === 'read-only' && !isLook(request, path))
+    if (access === 'read-only' && !isReadOnlyRequest(request, path))
       throw this.#refusal(request, 'PERMISSION_DENIED', 'read-only');
     // A browser adds a certificate to the requests of any page, but never a token.
     const denial = this.#tokens === undefined ? pageProblem(this.#pages, request) : undefined;
@@ -111,7 +112,7 @@ function tokenIn({ authorization = '' }: IncomingHttpHeaders): string | undefine
   return /^bearer +(\S+)$/i.exec(authorization)?.[1];
 }
 
-function isLook({ method }: IncomingMessage, path: string): boolean {
+function isReadOnlyRequest({ method }: IncomingMessage, path: string): boolean {
   return (method === 'GET' || method === 'HEAD') && readOnlyPaths.test(path);
 }
 
@@ -134,10 +135,10 @@ export function checkHttpListen(
 ): void {
   const { host } = parseEndpoint(listen, { option: 'http', portMin: 0 });
   if (isGuarded || insecure || isLoopbackHost(host)) return;
-  throw new KommanderError(
+  throw usageError(
     `--http: other machines can reach ${listen}, and could read and write everything without authentication: ` +
       'give --http-token-file FILE (or KOMMANDER_HTTP_TOKEN), or --http-security mtls; or listen on 127.0.0.1; ' +
       'or give --insecure if the network is trusted',
-    { code: 'INVALID_OPTION', details: { option: 'http', value: listen } },
+    { option: 'http', value: listen },
   );
 }

@@ -15,7 +15,7 @@ export interface KeyValueService {
   readonly catchUp?: CatchUp;
   /** The node's log store. */
   readonly log: Pick<Wal, 'read'>;
-  /** The node's option of this name. */
+  /** The option `sessionMs` of the node. */
   readonly sessionMs: number;
 }
 
@@ -24,7 +24,7 @@ export interface ServerStart {
   readonly nodeId: string;
   /** Why the node has no cluster yet; undefined when it does not wait for one. */
   waitReason: string | undefined;
-  /** It waits because the cluster knows it with another data directory. */
+  /** The node waits because the cluster knows it with another data directory. */
   isRefused: boolean;
 }
 

@@ -4,9 +4,10 @@
 import { hash, timingSafeEqual } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { assert } from '../../base/assert.ts';
+import { messageOf } from '../../base/errors.ts';
 import { writtenAscii } from '../../base/written-text.ts';
 import type { Clock, Observer } from '../../index.ts';
-import { type Access, badTokens, type Grant, parseTokens } from '../input/token-lines.ts';
+import { type Access, badTokens, parseTokens } from '../input/token-lines.ts';
 import { readWrittenBytes } from '../input/written-file.ts';
 
 /** Milliseconds after which the file is read again. */
@@ -17,7 +18,7 @@ export type TokenSource = { readonly file: string } | { readonly token: string }
 
 /** The tokens that are accepted now. */
 export interface Tokens {
-  /** Undefined for a wrong token; all of those take the same time. */
+  /** Undefined for a wrong token. The check takes the same time for every wrong token. */
   accessOf(token: string): Access | undefined;
 }
 
@@ -40,7 +41,7 @@ export function openTokens(
         name: 'http-token-doubtful',
         fields: { advice: warnings.join('; ') },
       });
-    return digestsOf(grants);
+    return new Map(grants.map(({ token, access }) => [digestOf(token), access]));
   }
 
   if ('token' in source) {
@@ -89,16 +90,11 @@ export function readTokenFile(file: string): string {
       throw new Error('it is not a file');
     return writtenAscii(readWrittenBytes(file));
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
-    throw badTokens(file, `it cannot be read: ${reason}`, cause);
+    throw badTokens(file, `it cannot be read: ${messageOf(cause)}`, cause);
   }
 }
 
 /** All digests have the same length, and do not reveal where two tokens differ. */
-function digestsOf(grants: readonly Grant[]): ReadonlyMap<Buffer, Access> {
-  return new Map(grants.map(({ token, access }) => [digestOf(token), access]));
-}
-
 function digestOf(token: string): Buffer {
   return hash('sha256', token, 'buffer');
 }

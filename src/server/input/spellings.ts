@@ -1,5 +1,5 @@
 // How people write durations, sizes, booleans, names, lists and addresses, and what each spelling means. Whether the value is
-// valid for an option is decided in `option-values.ts`.
+// valid for an option is decided in `options/values.ts`.
 
 const durationUnits: readonly (readonly [RegExp, number])[] = [
   [/^(?:ms|msecs?|millis|milliseconds?)$/, 1],

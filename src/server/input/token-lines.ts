@@ -1,7 +1,8 @@
 // What the lines of a file of tokens mean. Any 16 or more printable characters are a token, so a line such as `"…"` or `TOKEN=…`
 // may be in use exactly as it is written: it stays valid, and gets a warning. No message contains a token.
 
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
+import { usageError } from './usage-error.ts';
 
 /** The form of a line, for messages. */
 const tokenRule =
@@ -19,7 +20,7 @@ export interface Grant {
 }
 
 export interface TokenLines {
-  /** At least one: first the tokens as they are written, then those that doubtful lines enclose. */
+  /** At least one: first the tokens as they are written, then the tokens that doubtful lines probably mean. */
   readonly grants: readonly Grant[];
   /** A sentence for each doubtful line. */
   readonly warnings: readonly string[];
@@ -74,9 +75,9 @@ function doubtOf(token: string): { readonly advice: string; readonly meant?: str
 }
 
 export function badTokens(origin: string, problem: string, cause?: unknown): KommanderError {
-  return new KommanderError(`tokens of the HTTP API, ${origin}: ${problem}`, {
-    code: 'INVALID_OPTION',
-    details: { option: 'httpTokenFile' },
+  return usageError(
+    `tokens of the HTTP API, ${origin}: ${problem}`,
+    { option: 'httpTokenFile' },
     cause,
-  });
+  );
 }

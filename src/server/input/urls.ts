@@ -1,6 +1,7 @@
 // Reads URLs of the HTTP API that operators write.
 
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
+import { usageError } from './usage-error.ts';
 
 /** Where `kommander serve` listens by default. */
 export const defaultUrl = 'http://127.0.0.1:7101';
@@ -44,8 +45,5 @@ function withoutSlashes(url: string): string {
 }
 
 function badUrl(option: string, problem: string): KommanderError {
-  return new KommanderError(`${option}: ${problem}`, {
-    code: 'INVALID_OPTION',
-    details: { option: option.replace(/^--/, '') },
-  });
+  return usageError(`${option}: ${problem}`, { option: option.replace(/^--/, '') });
 }

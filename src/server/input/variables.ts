@@ -1,9 +1,8 @@
 // Environment variables as a source of options: finds unknown ones, and removes the quotes and blanks that files of variables
 // leave in the values.
 
-import { KommanderError } from '../../base/errors.ts';
-
-type Environment = Readonly<Record<string, string | undefined>>;
+import type { Environment } from './client-variables.ts';
+import { usageError } from './usage-error.ts';
 
 /**
  * Refuses unknown variables that begin with `KOMMANDER_`: a misspelt one must not be ignored.
@@ -18,14 +17,14 @@ export function checkVariables(environment: Environment, known: readonly string[
   );
   const [option] = unknown;
   if (option === undefined) return;
-  throw new KommanderError(
+  throw usageError(
     `unknown environment variable ${unknown.join(', ')}\nvalid variables: ${known.join(', ')}`,
-    { code: 'INVALID_OPTION', details: { option } },
+    { option },
   );
 }
 
 /**
- * Whether Kubernetes set the variable for a service, or Docker for a link. Their names begin with the name of the service, which
+ * Whether Kubernetes set the variable for a service, or Docker for a linked container. Their names begin with the name of the service, which
  * may be `kommander`. Where a person could have written the same name, the value decides.
  */
 export function isOfService(name: string, value: string): boolean {

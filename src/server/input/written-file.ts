@@ -2,8 +2,8 @@
 // what to do. No message shows the content of a file: it may be a secret.
 
 import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs';
-import { KommanderError } from '../../base/errors.ts';
 import { writtenText } from '../../base/written-text.ts';
+import { usageError } from './usage-error.ts';
 
 /** Bytes of a file that a person writes. */
 const writtenBytesMax = 1_048_576;
@@ -13,7 +13,7 @@ export function readWrittenText(path: string): string {
   return writtenText(readWrittenBytes(path));
 }
 
-/** The same without decoding. The file may be a pipe: `--config <(…)`. */
+/** Reads a file without decoding it. The file may be a pipe: `--config <(…)`. */
 export function readWrittenBytes(path: string, bytesMax: number = writtenBytesMax): Uint8Array {
   let file: number;
   try {
@@ -53,13 +53,13 @@ function readUpTo(file: number, bytesMax: number): Uint8Array {
 export function checkDirectory(path: string, option: string): void {
   const problem = unmeantPath(path);
   if (problem === undefined || existsSync(path)) return;
-  throw new KommanderError(`--${option}: there is no ${JSON.stringify(path)}, and ${problem}`, {
-    code: 'INVALID_OPTION',
-    details: { option, value: path },
+  throw usageError(`--${option}: there is no ${JSON.stringify(path)}, and ${problem}`, {
+    option,
+    value: path,
   });
 }
 
-/** What a path contains that shells remove and files of variables do not. */
+/** Advice if a path contains characters that a shell would remove or expand, and a file of variables leaves in place. */
 function unmeantPath(path: string): string | undefined {
   if (path === '') return 'it is empty: name a path, or leave it out';
   if (/^~/.test(path)) return 'only a shell knows what ~ is: write the whole path';

@@ -64,7 +64,7 @@ function withoutStrings(json: string): string {
   return json.replace(/"(?:[^"\\\n]|\\.)*"?/g, '""');
 }
 
-/** Of a name that is twice in one object, `JSON.parse` silently keeps the last one. */
+/** Refuses a name that occurs twice in one object: `JSON.parse` would silently keep the last value. */
 function checkJsonNames(json: string): void {
   const objects: Set<string>[] = [];
   for (const [token, text, colon] of json.matchAll(/("(?:[^"\\]|\\.)*")(\s*:)?|[{}]/g)) {

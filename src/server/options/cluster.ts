@@ -73,7 +73,7 @@ function searchProblem(
 }
 
 /**
- * The same as options of `openNode`, with a discovery that is not open yet.
+ * The cluster options in the form that `openNode` takes, with a discovery that is not open yet.
  *
  * @throws INVALID_OPTION of `--discovery`
  */

@@ -1,11 +1,12 @@
 // `--discovery`: a scheme, and for most schemes a URL. To add a discovery, add a row to the table of schemes.
 
 import { encodingRule } from '../../base/endpoint.ts';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError, messageOf } from '../../base/errors.ts';
 import { writtenAscii } from '../../base/written-text.ts';
 import { multicastDiscovery } from '../../discovery/multicast.ts';
 import { staticDiscovery } from '../../discovery/static.ts';
 import type { Discovery, Endpoint, NodeId } from '../../index.ts';
+import { usageError } from '../input/usage-error.ts';
 import { readWrittenBytes } from '../input/written-file.ts';
 import { registrySchemes } from './registry.ts';
 
@@ -116,8 +117,7 @@ function readLines(
   try {
     lines = linesIn(readWrittenBytes(path));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw invalid(`the file of secrets cannot be read: ${reason}`, error);
+    throw invalid(`the file of secrets cannot be read: ${messageOf(error)}`, error);
   }
   if (lines.length === 0) throw invalid(`the file of secrets ${path} is empty`);
   return lines;
@@ -158,6 +158,10 @@ export function withoutPassword(text: string): string {
 }
 
 function invalid(problem: string, cause?: unknown): KommanderError {
-  const details = { option: 'discovery' };
-  return new KommanderError(problem, { code: 'INVALID_OPTION', details, cause });
+  return usageError(problem, { option: 'discovery' }, cause);
+}
+
+/** The items of `--members`: `a`, or `a=host:port`. */
+export function memberItems(members: MemberList): readonly string[] {
+  return isIdList(members) ? members : Object.entries(members).map((pair) => pair.join('='));
 }

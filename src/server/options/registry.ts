@@ -1,12 +1,13 @@
 // `--discovery` for registries: the meaning of their URLs. A password is a part of the URL, as in the registries' own tools, and
 // is never shown. Where others can read the command line, use KOMMANDER_DISCOVERY or the options file.
 
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import { consulDiscovery } from '../../discovery/consul.ts';
 import { dnsDiscovery } from '../../discovery/dns.ts';
 import { etcdDiscovery } from '../../discovery/etcd.ts';
 import { redisDiscovery } from '../../discovery/redis.ts';
 import type { Discovery } from '../../index.ts';
+import { usageError } from '../input/usage-error.ts';
 
 /** @param secretOf reads a file with one secret */
 type MakeRegistry = (url: URL, secretOf: (path: string) => string) => Discovery;
@@ -114,8 +115,5 @@ function withPort(host: string, port: number): string {
 }
 
 function invalid(problem: string): KommanderError {
-  return new KommanderError(problem, {
-    code: 'INVALID_OPTION',
-    details: { option: 'discovery' },
-  });
+  return usageError(problem, { option: 'discovery' });
 }

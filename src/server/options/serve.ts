@@ -1,11 +1,11 @@
 // The options of `kommander serve`. Each is one row of the table below, from which its flag, its `KOMMANDER_*` variable, its
 // key in the file of options, its check, its type, its help and its row in docs/reference/cli.md are made.
 //
-// To add an option, add a row: the name in camelCase, a kind of value from option-values.ts, the help, and a default. Read it
+// To add an option, add a row: the name in camelCase, a kind of value from values.ts, the help, and a default. Read it
 // where it is needed as `options.NAME`, and run `npm run docs`.
 
 import { must } from '../../base/assert.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { KommanderError, messageOf } from '../../base/errors.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Endpoint } from '../../index.ts';
 import { nodeOptionTable as node } from '../../offline/index.ts';
@@ -255,7 +255,7 @@ export const serveOptionTable = {
     byDefault: defaultIn(node.checkpointBytes),
   },
   watchesMax: {
-    // Each is a request that is being worked on; half of `requestsMax` remains for others.
+    // Each watch is a request that is being worked on; half of `requestsMax` remains for others.
     value: integer('N', 1, 2_048),
     help: 'watches that may be open on this node',
     byDefault: 1_024,
@@ -294,13 +294,13 @@ export const serveOptionTable = {
   },
 } as const satisfies Readonly<Record<string, OptionRow>>;
 
-/** Where the others may be written. It is itself no key of that file. */
+/** The file in which the other options may be written. `config` itself is not a key of that file. */
 export const configOption: OptionRow = { value: file, help: 'file with options, in JSON or YAML' };
 const configName = 'config';
 
 export type ServeOptionName = keyof typeof serveOptionTable;
 
-/** What a server needs to know; checked and complete. What fits together in security is checked in `serve-security.ts`. */
+/** What a server needs to know; checked and complete. Combinations of security options are checked in `serve/security.ts`. */
 export type ServeOptions = OptionsOf<typeof serveOptionTable> & {
   readonly listen: Endpoint;
   readonly advertise: Endpoint;
@@ -421,6 +421,6 @@ function readConfig(
     return parseWrittenObject(readText(path), path);
   } catch (error) {
     if (error instanceof SyntaxError) throw fail(error.message);
-    throw fail(`cannot be read: ${error instanceof Error ? error.message : String(error)}`, error);
+    throw fail(`cannot be read: ${messageOf(error)}`, error);
   }
 }

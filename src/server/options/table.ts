@@ -3,10 +3,11 @@
 
 import * as v from 'valibot';
 import { must } from '../../base/assert.ts';
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
+import { usageError } from '../input/usage-error.ts';
 
-/** What the value of an option may be; `option-values.ts` has the kinds. */
+/** What the value of an option may be; `values.ts` has the kinds. */
 export interface OptionValue<Output> {
   /** Stands for the value in the help. Absent: the option is a switch. */
   readonly placeholder?: string;
@@ -152,9 +153,8 @@ export interface OptionProblem {
 
 export function badOptions(problems: readonly OptionProblem[], help: string): KommanderError {
   const lines = [...new Set(problems.map(({ problem }) => problem))];
-  return new KommanderError(`${lines.join('\n')}\nsee: ${help}`, {
-    code: 'INVALID_OPTION',
-    details: { option: must(problems[0], 'there is a problem').name },
+  return usageError(`${lines.join('\n')}\nsee: ${help}`, {
+    option: must(problems[0], 'there is a problem').name,
   });
 }
 

@@ -1,9 +1,8 @@
-// `kommander recover apply`. Each directory is built under another name, read again and compared with the plan before it gets
-// its own. A second run keeps the finished ones, so it continues after a crash.
+// `kommander recover apply`. Each directory is built under another name, read again and compared with the plan before it gets its final name. A second run keeps the finished directories, so it continues after a crash.
 
 import { join, resolve, sep } from 'node:path';
 import type { Command } from 'commander';
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import {
   badPlan,
   buildMember,
@@ -14,7 +13,8 @@ import {
   type Plan,
   withSurvivors,
 } from '../../offline/index.ts';
-import { isIdList } from '../options/discovery.ts';
+import { usageError } from '../input/usage-error.ts';
+import { memberItems } from '../options/discovery.ts';
 import { answerTo, canAsk } from '../terminal/confirmation.ts';
 import { show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
@@ -53,13 +53,12 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
     }),
   );
   const partitions = plan.partitions.length - 1;
-  const list = isIdList(members) ? members : Object.entries(members).map((pair) => pair.join('='));
   const lines = [
     `Made and checked the directories of cluster ${newClusterId}.`,
     'Move each to its machine, and start all of them, with your other options:',
     ...directories.map(
       ({ nodeId, path }) =>
-        `  kommander serve --node-id ${nodeId} --data ${path} --partitions ${partitions} --members ${list.join()}`,
+        `  kommander serve --node-id ${nodeId} --data ${path} --partitions ${partitions} --members ${memberItems(members).join()}`,
     ),
     `Then: kommander recover verify ${file} --url URLS`,
   ];
@@ -73,9 +72,9 @@ export async function runApply(command: Command, file: string, flags: ApplyFlags
 /** @throws INVALID_OPTION the place is neither free nor has the result of an earlier run */
 async function isFinished(plan: Plan, { nodeId, path }: Place): Promise<boolean> {
   const bad = (problem: string): KommanderError =>
-    new KommanderError(`--out: ${path} ${problem}; nothing was written, choose a new directory`, {
-      code: 'INVALID_OPTION',
-      details: { option: 'out', value: path },
+    usageError(`--out: ${path} ${problem}; nothing was written, choose a new directory`, {
+      option: 'out',
+      value: path,
     });
   const survivor = plan.survivors.find((each) => (resolve(path) + sep).startsWith(each.path + sep));
   if (survivor !== undefined)
@@ -103,8 +102,7 @@ function checkConfirmed({ id }: Plan, answer: string | undefined): void {
     answer === undefined
       ? 'read it, then pass its id with --confirm'
       : `${JSON.stringify(answer)} is not its id`;
-  throw new KommanderError(`the plan is not confirmed: ${problem}. Nothing was written`, {
-    code: 'INVALID_OPTION',
-    details: { option: 'confirm' },
+  throw usageError(`the plan is not confirmed: ${problem}. Nothing was written`, {
+    option: 'confirm',
   });
 }

@@ -2,8 +2,8 @@
 
 import { formatTimestamp, type PartitionId } from '../../index.ts';
 import { memberIds, type Plan } from '../../offline/index.ts';
+import { hashEnd } from '../store/command.ts';
 import { alignedLines } from '../terminal/table.ts';
-import { hashEnd } from '../watch/revision.ts';
 
 type Prospect = Plan['partitions'][number];
 

@@ -3,8 +3,8 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';
-import { KommanderError } from '../../base/errors.ts';
 import { type Plan, withSurvivors } from '../../offline/index.ts';
+import { usageError } from '../input/usage-error.ts';
 import { serveOptionTable } from '../options/serve.ts';
 import { checkOptions } from '../options/table.ts';
 import { show } from '../terminal/output.ts';
@@ -42,7 +42,7 @@ export async function runPlan(
   );
 }
 
-/** The file may exist if it has this very plan. @throws INVALID_OPTION */
+/** Writes the plan. The file may exist already if it contains this very plan. @throws INVALID_OPTION */
 async function savePlan(plan: Plan, path: string): Promise<void> {
   const text = `${JSON.stringify(plan, undefined, 2)}\n`;
   try {
@@ -53,10 +53,10 @@ async function savePlan(plan: Plan, path: string): Promise<void> {
     const problem = present
       ? 'exists, and does not have this plan'
       : `cannot be written (${String(cause)})`;
-    throw new KommanderError(`--out: ${path} ${problem}; choose another file`, {
-      code: 'INVALID_OPTION',
-      details: { option: 'out', value: path },
+    throw usageError(
+      `--out: ${path} ${problem}; choose another file`,
+      { option: 'out', value: path },
       cause,
-    });
+    );
   }
 }

@@ -2,7 +2,7 @@
 // so running nodes must show that they have applied them: the id of their cluster is derived from those logs.
 
 import type { Command } from 'commander';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError } from '../../base/errors.ts';
 import { describeFacts, type PartitionId } from '../../index.ts';
 import {
   loadPlan,
@@ -13,6 +13,8 @@ import {
   type StoreSurvey,
   withClosedStore,
 } from '../../offline/index.ts';
+import type { StatusJson } from '../http/json/status.ts';
+import { usageError } from '../input/usage-error.ts';
 import { jsonOf } from '../remote/requests.ts';
 import { type Target, targetAt, targetOf } from '../remote/target.ts';
 import { show } from '../terminal/output.ts';
@@ -33,10 +35,7 @@ export async function runVerify(
 ): Promise<void> {
   const { url, http, profile } = command.opts<Record<string, string>>();
   if (paths.length > 0 && (url ?? http ?? profile) !== undefined)
-    throw new KommanderError('give either directories or a running cluster', {
-      code: 'INVALID_OPTION',
-      details: { option: 'url' },
-    });
+    throw usageError('give either directories or a running cluster', { option: 'url' });
   const plan = await loadPlan(file);
   const checks = await withProgress(command, 'verifying', async (progress) => {
     if (paths.length === 0) return checkCluster(plan, targetOf(command));
@@ -84,25 +83,12 @@ export function storeProblems(plan: Plan, survey: StoreSurvey): string[] {
   );
 }
 
-interface Status {
-  readonly node: string;
-  readonly clusterId: string;
-  readonly state: string;
-  readonly partitions: readonly {
-    readonly partition: PartitionId;
-    readonly hasReplica: boolean;
-    readonly lastApplied: number;
-    readonly leader: string | null;
-    readonly stopped: unknown;
-  }[];
-}
-
 async function checkCluster(plan: Plan, { urls, credentials }: Target): Promise<Check[]> {
   const unseen = new Set(plan.partitions.map(({ partitionId }) => partitionId));
   const checks = await Promise.all(
     urls.map((url) =>
       checked(url, async () => {
-        const status = await jsonOf<Status>(targetAt(url, credentials), '/v1/status');
+        const status = await jsonOf<StatusJson>(targetAt(url, credentials), '/v1/status');
         if (status.clusterId !== plan.newClusterId)
           return { problems: [otherCluster(plan, status.clusterId)] };
         for (const { partition, hasReplica } of status.partitions)
@@ -120,7 +106,7 @@ async function checkCluster(plan: Plan, { urls, credentials }: Target): Promise<
   return problems.length === 0 ? checks : [...checks, { subject: 'cluster', problems }];
 }
 
-function nodeProblems(plan: Plan, { state, partitions }: Status): string[] {
+function nodeProblems(plan: Plan, { state, partitions }: StatusJson): string[] {
   if (state !== 'running')
     return [`the node is ${state}${state === 'forming' ? ': start all new members' : ''}`];
   const planned = new Set(plan.partitions.map(({ partitionId }) => partitionId));

@@ -10,12 +10,13 @@ import {
 } from 'node:http';
 import { request as requestHttps } from 'node:https';
 import { createSecureContext } from 'node:tls';
-import { KommanderError } from '../../base/errors.ts';
+import { KommanderError, messageOf } from '../../base/errors.ts';
 import { nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
 import { writtenPem } from '../../base/written-text.ts';
 import { readTokenFile } from '../http/tokens.ts';
 import { type Environment, tokenVariable } from '../input/client-variables.ts';
 import { parseTokens } from '../input/token-lines.ts';
+import { usageError } from '../input/usage-error.ts';
 import { readWrittenBytes } from '../input/written-file.ts';
 
 /** Milliseconds after which TCP probes an idle connection. */
@@ -32,7 +33,7 @@ export interface CredentialFlags {
 /** What authenticates the caller, and what the node's certificate is checked against. */
 export interface Credentials {
   readonly token?: string | undefined;
-  /** What is doubtful in the lines that the token comes from. */
+  /** Warnings about the lines from which the token was read. */
   readonly warnings?: readonly string[];
   /** PEM */
   readonly ca?: string | undefined;
@@ -60,14 +61,18 @@ export function credentialsOf(
     ['key', 'certificate'],
   ] as const) {
     if (flags[given] !== undefined && flags[missing] === undefined)
-      throw badFlag(missing, `--${given} needs --${missing}`);
+      throw usageError(`--${given} needs --${missing}`, { option: missing });
   }
   const [ca, cert] = [certificateOf(flags, 'ca'), certificateOf(flags, 'certificate')];
   const key = fileOf(flags, 'key');
   try {
     createSecureContext({ cert, key });
   } catch (cause) {
-    throw badFlag('key', `--key is not the key of --certificate: ${messageOf(cause)}`, cause);
+    throw usageError(
+      `--key is not the key of --certificate: ${messageOf(cause)}`,
+      { option: 'key' },
+      cause,
+    );
   }
   return { token, ca, cert, key, ...(lines?.warnings.length && { warnings: lines.warnings }) };
 }
@@ -80,7 +85,11 @@ function certificateOf(flags: CredentialFlags, name: 'ca' | 'certificate'): stri
     new X509Certificate(pem);
     return pem;
   } catch (cause) {
-    throw badFlag(name, `--${name}: ${flags[name]} does not contain a certificate in PEM`, cause);
+    throw usageError(
+      `--${name}: ${flags[name]} does not contain a certificate in PEM`,
+      { option: name },
+      cause,
+    );
   }
 }
 
@@ -90,7 +99,11 @@ function fileOf(flags: CredentialFlags, name: 'ca' | 'certificate' | 'key'): str
   try {
     return writtenPem(readWrittenBytes(file));
   } catch (cause) {
-    throw badFlag(name, `--${name}: ${file} cannot be read: ${messageOf(cause)}`, cause);
+    throw usageError(
+      `--${name}: ${file} cannot be read: ${messageOf(cause)}`,
+      { option: name },
+      cause,
+    );
   }
 }
 
@@ -212,12 +225,4 @@ function unreached(origin: string, error: NodeJS.ErrnoException): string | undef
   if (code === 'EPROTO' || code.startsWith('ERR_SSL_'))
     return `the TLS handshake with ${origin} failed (${message.trim()}): if the node does not use TLS, write http://`;
   return undefined;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}
-
-function badFlag(option: string, message: string, cause?: unknown): KommanderError {
-  return new KommanderError(message, { code: 'INVALID_OPTION', details: { option }, cause });
 }

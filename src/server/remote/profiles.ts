@@ -1,19 +1,20 @@
-// The profile file: addresses and credentials of clusters, by name. No message shows a value of it but paths and addresses.
+// The profile file: addresses and credentials of clusters, by name. Messages show no values from the file except paths and addresses.
 
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { KommanderError } from '../../base/errors.ts';
+import type { KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
 import { clientVariables, type Environment } from '../input/client-variables.ts';
 import { nameAmong } from '../input/spellings.ts';
 import { nodeUrls } from '../input/urls.ts';
+import { usageError } from '../input/usage-error.ts';
 import { plainText } from '../input/variables.ts';
 import { readWrittenText } from '../input/written-file.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
 import type { CredentialFlags } from './http-client.ts';
 
-/** Its paths are absolute. */
+/** A cluster in the profile file. The paths are absolute. */
 export interface Profile extends CredentialFlags {
   readonly name: string;
   readonly urls: readonly string[];
@@ -99,5 +100,5 @@ function homeFolder(): string {
 }
 
 export function badProfile(message: string): KommanderError {
-  return new KommanderError(message, { code: 'INVALID_OPTION', details: { option: 'profile' } });
+  return usageError(message, { option: 'profile' });
 }

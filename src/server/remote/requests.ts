@@ -19,11 +19,13 @@ import type { Target } from './target.ts';
 /** Milliseconds for one of several nodes to show that it is alive. */
 const probeMsMax = 3_000;
 /** Milliseconds until a request is abandoned: longer than any wait inside the server. */
-const requestMsMax = 30_000;
-/** Bytes of one answer: enough for the status of the largest number of partitions. */
-const answerBytesMax = 67_108_864;
+export const requestMsMax = 30_000;
+/** Milliseconds for a node's answer to arrive after the time that the node was given. */
+export const graceMs = 10_000;
+/** Bytes of one answer: enough for the largest entry, and for the status of the largest number of partitions. */
+export const answerBytesMax = 67_108_864;
 
-/** Every node would answer a change of the cluster with these. */
+/** If one node refuses a change of the cluster with one of these codes, every node would. */
 const verdictCodes: readonly ErrorCode[] = [
   'MEMBERSHIP_REFUSED',
   'PARTITION_BUSY',
@@ -68,9 +70,9 @@ export async function request(
 }
 
 /**
- * Checks that a node answers at all. A frozen one would take a write and leave its outcome unknown.
+ * Checks that a node answers at all. A frozen node would take a write and leave its outcome unknown.
  *
- * @returns false if it starts, joins, is refused, leaves or has stopped
+ * @returns false if the node is starting, joining, refused, leaving or stopped
  * @throws TRANSPORT_FAILED
  */
 export async function probe(
@@ -107,7 +109,7 @@ function mayTryNext(
   return isUnavailable && !mayHaveCommitted && !(method === 'POST' && verdictCodes.includes(code));
 }
 
-/** Probes a node while it works on a read, so that one that freezes leaves time for the next. @throws as `send` and `probe` */
+/** Probes a node while it works on a read, so that there is time to ask the next node if this one freezes. @throws as `send` and `probe` */
 async function whileAlive(
   target: Target,
   url: string,

@@ -15,7 +15,7 @@ export interface Target {
   /** At least one. */
   readonly urls: readonly string[];
   readonly credentials: Credentials;
-  /** The profile that they come from. */
+  /** The profile from which the addresses and credentials come. */
   readonly profile?: string;
   /** The one of `urls` that answered last. It is asked first. */
   answering?: string | undefined;

@@ -23,7 +23,7 @@ export interface LogTarget {
 export interface LogWriter {
   /** Adds a line, which includes its line end. */
   write(line: string): void;
-  /** Resolves when everything is written. It may never do so: the caller sets a time limit. */
+  /** Resolves when everything is written. The promise may never resolve: the caller sets a time limit. */
   flush(): Promise<void>;
   /** Writes all waiting lines synchronously, for at most a quarter of a second: for a process that ends at once. */
   flushNow(): void;

@@ -15,7 +15,7 @@ export interface Log {
   /** For the answer to an operator's signal: it is written at once, and at every level but `silent`. */
   readonly answer: Observer;
   setLevel(level: LogLevel): void;
-  /** Resolves when everything is written. It may never do so when the reader is stuck: the caller sets a time limit. */
+  /** Resolves when everything is written. The promise may never resolve when the reader is stuck: the caller sets a time limit. */
   flush(): Promise<void>;
   /** Writes what can be written at once: for a process that must end now. */
   flushNow(): void;

@@ -12,9 +12,9 @@ const connectionsMin = 8;
 const nodeConnectionsMax = 1_024;
 
 export interface ConnectionShares {
-  /** Of the HTTP API. */
+  /** Connections of the HTTP API. */
   readonly http: number;
-  /** Of the node's own port. */
+  /** Connections at the node's own port. */
   readonly node: number;
 }
 

@@ -15,7 +15,7 @@ import {
 import type { Log } from './log.ts';
 import { checkSecurity } from './security.ts';
 
-/** These may get another value. To add or remove one changes how the node is protected, which needs a restart. */
+/** A reload may change the value of these options. Adding or removing one of them changes how the node is protected, which needs a restart. */
 const reloadable: ReadonlySet<ServeOptionName> = new Set([
   'logLevel',
   'httpTokenFile',
@@ -72,7 +72,7 @@ async function reload(
   }
 }
 
-/** Only names: a value may contain a password. */
+/** The names of the options that differ. Values are left out, because they may contain a password. */
 function differences(
   inUse: ServeOptions,
   wanted: ServeOptions,

@@ -24,7 +24,7 @@ import {
   type Usage,
 } from './resize-plan.ts';
 
-/** Milliseconds between two looks at the partitions that this node leads. */
+/** Milliseconds between two checks ("looks") of the partitions that this node leads. */
 export const lookMs = 5_000;
 /** Looks between two surveys for merges, and until a split that failed or was useless is considered again. */
 export const looksPerSurvey = 12;
@@ -44,17 +44,17 @@ export interface ResizeContext {
   readonly limits: ResizeLimits;
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>;
   readonly observer: Observer;
-  /** Ends it. */
+  /** Ends the resizing. */
   readonly signal: AbortSignal;
 }
 
 interface Resizing extends ResizeContext {
   lookCount: number;
-  /** Of the partitions that this node leads. */
+  /** The usage of the partitions that this node leads. */
   led: ReadonlyMap<PartitionId, Usage>;
-  /** Of all partitions, while this node leads partition 0. */
+  /** The usage of all partitions, while this node leads partition 0. */
   surveyed: ReadonlyMap<PartitionId, Usage>;
-  /** Not split before the next survey. */
+  /** These partitions are not split before the next survey. */
   readonly postponed: Set<PartitionId>;
 }
 

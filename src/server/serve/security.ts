@@ -2,7 +2,7 @@
 // An option without effect is refused, because the operator would rely on a protection that does not exist.
 
 import { isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
-import { KommanderError } from '../../base/errors.ts';
+import { KommanderError, messageOf } from '../../base/errors.ts';
 import type { Observer } from '../../index.ts';
 import { loadTlsContents, type TlsFiles } from '../../net/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -17,6 +17,7 @@ import { restTransport } from '../../transport/rest.ts';
 import type { HttpApi, HttpApiOptions } from '../http/api.ts';
 import { checkHttpListen } from '../http/guard.ts';
 import { openTokens } from '../http/tokens.ts';
+import { usageError } from '../input/usage-error.ts';
 import { readWrittenText } from '../input/written-file.ts';
 import { parseWrittenObject } from '../input/written-object.ts';
 import type { ServeOptionName, ServeOptions } from '../options/serve.ts';
@@ -169,7 +170,7 @@ function ownFiles(options: ServeOptions, user: SecurityOption): TlsFiles {
   );
 }
 
-/** The same, with the authorities or pins for other nodes. */
+/** The node's own files, with the authorities or pins for other nodes. */
 function peerFiles(options: ServeOptions, user: SecurityOption): TlsFiles {
   const files = ownFiles(options, user);
   const { tlsCa: caFile, tlsPins } = options;
@@ -209,7 +210,7 @@ function readPinFile(file: string): Readonly<Record<string, string | readonly st
   try {
     return parseWrittenObject(readWrittenText(file), file) as ReturnType<typeof readPinFile>;
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = messageOf(cause);
     const problem = cause instanceof SyntaxError ? reason : `cannot be read: ${reason}`;
     throw misfit('tlsPins', `--tls-pins: ${file} ${problem}; expected {"b": "sha256/…"}`, cause);
   }
@@ -223,5 +224,5 @@ function twice(one: ServeOptionName, other: ServeOptionName): KommanderError {
 }
 
 function misfit(option: ServeOptionName, message: string, cause?: unknown): KommanderError {
-  return new KommanderError(message, { code: 'INVALID_OPTION', details: { option }, cause });
+  return usageError(message, { option }, cause);
 }

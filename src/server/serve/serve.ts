@@ -125,7 +125,7 @@ export function newStart({ nodeId }: ServeOptions): Start {
   return { nodeId, waitReason: undefined, isRefused: false };
 }
 
-/** Until `openNode` resolves, only its events tell what it waits for. */
+/** Until `openNode` resolves, only the node's events tell what the node waits for. */
 function notingWaits(observer: Observer, start: ServerStart): Observer {
   return (event) => {
     const { name, fields } = event;

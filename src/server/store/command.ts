@@ -15,7 +15,7 @@ export const commandEntryType = 'kv';
 export const keyValueLimits = {
   /** Bytes of a key in UTF-8; at least one. */
   keyBytesMax: 1_024,
-  /** Bytes of a value; none is allowed. */
+  /** Bytes of a value. A value may be empty. */
   valueBytesMax: 1_048_576,
 } as const;
 
@@ -113,3 +113,6 @@ function readCommand(reader: ByteReader): KeyValueCommand {
   if (reader.remaining > 0) throw new MalformedBytesError('bytes after a delete');
   return { operation: 'delete', ifIndex, key };
 }
+
+/** Hashes of keys are below this. */
+export const hashEnd = 4_294_967_296;

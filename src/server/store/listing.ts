@@ -1,5 +1,5 @@
 // Lists keys over all partitions, wherever they are. A partition answers for the version of its range in this node's map. So a
-// listing is complete once every range of one map has answered, and after a split or merge only the changed ones are asked again.
+// listing is complete once every range of one map has answered, and after a split or merge only the changed ranges are asked again.
 
 import { setMaxListeners } from 'node:events';
 import { decode, encode } from '../../base/codec.ts';
@@ -24,7 +24,7 @@ interface Listing {
   readonly selection: Omit<KeySelection, 'before'>;
   readonly read: ReadOptions & { readonly signal: AbortSignal };
   found: FoundKey[];
-  /** Enough keys up to this one were found. */
+  /** Enough keys were found before this key, so later keys are not needed. */
   before: string | undefined;
 }
 
@@ -35,7 +35,7 @@ export async function listAllKeys(
   read: Listing['read'],
 ): Promise<readonly FoundKey[]> {
   const listing: Listing = { node, selection, read, found: [], before: undefined };
-  // Each open question listens to it, which Node.js would take for a leak.
+  // Each open query adds a listener to the signal, which Node.js would take for a leak.
   setMaxListeners(0, read.signal);
   const askedVersions = new Map<PartitionId, number>();
   for (let round = 0; ; round++) {

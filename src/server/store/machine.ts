@@ -34,7 +34,7 @@ import { highestVersion, sampleKeys } from './table/surveys.ts';
 import { digestOf } from './table/totals.ts';
 import { type Change, watchFormat } from './watch-queries.ts';
 
-/** A state of more bytes is given up before a restore begins, so that the old one and the new one need not fit together. */
+/** A state of more bytes is dropped before a restore begins, so that the old and the new state need not fit into memory together. */
 export const keptBytesMax = 1_048_576;
 
 /** What `apply` returns for a command. */
@@ -62,8 +62,8 @@ export class KeyValueMachine implements StateMachine {
   #table = new KeyTable();
   #move: TableMove | undefined;
   /** Another machine reads the table, so it must not change. */
-  #isLent = false;
-  /** Set while a restore has given up the old state. It rejects, and stays, if that restore has failed. */
+  #isShared = false;
+  /** Set while a restore has given up the old state. If that restore fails, the promise rejects and stays set. */
   #restoring: Promise<void> | undefined;
   /**
    * A merge brings keys from a log that may be longer. Until this log has caught up, versions count on from here instead of
@@ -125,8 +125,7 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * Of the keys, values, versions and terms at the time of the call, whatever is applied later. It is there at once, except
-   * that it waits for the end of a short move, and there is none during a long one. The version floor is left out: if it differs, so does the next version.
+   * A digest of the keys, values, versions and terms at the time of the call, whatever is applied later. Usually it is returned at once. During a short move it waits for the end of the move, and during a long move there is no digest. The version floor is left out: if it differs, so does the next version.
    */
   stateDigest(): Uint8Array | Promise<Uint8Array> | undefined {
     // Writes wait for the digest.
@@ -136,7 +135,7 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /**
-   * Answers as `key-value-query.ts`, `key-value-requests.ts` and `watch/queries.ts` say.
+   * Answers as `query.ts`, `requests.ts` and `watch-queries.ts` say.
    *
    * @throws MalformedBytesError
    */
@@ -233,7 +232,7 @@ export class KeyValueMachine implements StateMachine {
     inside.abandon();
   }
 
-  /** Takes no longer for many keys than for few. The source lends its table, from which a move copies them. */
+  /** Takes no longer for many keys than for few. The source shares its table, from which a move copies the keys. */
   async copyRange(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): Promise<void> {
     assert(source instanceof KeyValueMachine, 'all partitions of a server hold keys');
     await this.#move?.done;
@@ -241,7 +240,7 @@ export class KeyValueMachine implements StateMachine {
     // The log of a split continues that of its source.
     if (sourceIndex === undefined) this.#versionFloor = source.versionFloor;
     else await this.#raiseFloor(range, source.#table, Math.max(source.versionFloor, sourceIndex));
-    source.#isLent = true;
+    source.#isShared = true;
     this.#replace(range, source.#table);
   }
 
@@ -269,7 +268,7 @@ export class KeyValueMachine implements StateMachine {
     this.#table.abandon();
     this.#table = table;
     this.#move = move;
-    this.#isLent = false;
+    this.#isShared = false;
   }
 
   async #size(): Promise<Uint8Array> {
@@ -296,7 +295,7 @@ export class KeyValueMachine implements StateMachine {
     this.#versionFloor = index > entry.index ? index : 0;
     const value = command.operation === 'put' ? command.value : undefined;
     this.#watching?.note(index, { key, version: index, value });
-    if (this.#isLent) this.#replace({ has: () => false }, new KeyTable());
+    if (this.#isShared) this.#replace({ has: () => false }, new KeyTable());
     if (value === undefined) this.#state.remove(key);
     else this.#state.put(key, { value, index, term: entry.term });
     return { outcome: 'applied', index };

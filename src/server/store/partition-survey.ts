@@ -37,8 +37,7 @@ export function surveySizes(
 }
 
 /**
- * The members of the partitions of a status. Where this node has no replica, or one without a leader, which may have missed
- * its own removal, the leader is asked. If none answers, the partition is `unconfirmed`, and has members only from a replica.
+ * The members of the partitions of a status. The leader is asked where this node has no replica, or has a replica that knows no leader and so may have missed its own removal. If no leader answers, the partition is `unconfirmed`, and only a local replica can tell its members.
  */
 export async function surveyMembers(
   node: KommanderNode,
@@ -71,12 +70,12 @@ export async function surveyMembers(
   };
 }
 
-/** Calls `ask` for each item, `askedPartitionsMax` at a time. The first error ends it. */
+/** Calls `ask` for each item, `askedPartitionsMax` at a time. The first error ends all further calls. */
 export async function askEach<Item>(
   items: readonly Item[],
   ask: (item: Item) => Promise<void>,
 ): Promise<void> {
-  // A loop that throws closes the generator for all of them.
+  // A loop that throws closes the generator for all loops.
   const rest = (function* () {
     yield* items;
   })();

@@ -1,5 +1,5 @@
 // What a server asks the key-value machine of a partition, on its own node or on another one: queries of format 2, and their
-// answers. Format 1 is for other programs (`key-value-query.ts`).
+// answers. Format 1 is for other programs (`query.ts`).
 
 import {
   block,
@@ -33,7 +33,7 @@ export interface ListedKey extends Omit<StoredValue, 'value'> {
 
 export interface StateSize {
   readonly keyCount: number;
-  /** Of all keys and values with their overhead: about the size of a snapshot. */
+  /** Bytes of all keys and values with their overhead: about the size of a snapshot. */
   readonly stateBytes: number;
 }
 

@@ -17,7 +17,7 @@ const footBytes = 4;
 /** No record is larger. It leaves room for nodes with a larger entry limit. */
 const recordBytesMax = 67_108_864;
 
-/** The keys of a snapshot, and its version floor (`key-value.ts`). */
+/** The keys of a snapshot, and its version floor (`machine.ts`). */
 interface ReadState {
   readonly table: KeyTable;
   readonly versionFloor: number;
@@ -39,7 +39,7 @@ export function tableSnapshot(table: KeyTable, versionFloor: number): IterableIt
   return snapshot;
 }
 
-/** The state at the first piece, which is empty: no entries are applied while a node waits for that one. */
+/** A snapshot of the state at the moment of its first piece. That piece is empty and comes at once, because a node applies no entries while it waits for the first piece. */
 export async function* moveSnapshot(
   move: TableMove,
   versionFloor: number,

@@ -38,10 +38,10 @@ export interface ChangesQuery extends Hashes {
 export interface ChangesPage {
   /** The page answers only for the hashes below this one. It may have changes of other keys too. */
   readonly endHash: number;
-  /** It has all their changes up to this version, inclusive, ascending. */
+  /** The page has all changes of those hashes up to this version, inclusive, ascending. */
   readonly through: number;
   readonly changes: readonly Change[];
-  /** The replica has no later ones. */
+  /** The replica has no later changes. */
   readonly isLast: boolean;
 }
 
@@ -63,7 +63,7 @@ export const changesCodec: Codec<readonly Change[]> = list(
   pageChangesMax,
 );
 
-/** Undefined: the replica no longer has all of them. */
+/** Undefined means that the replica no longer has all the changes that were asked for. */
 export const pageCodec: Codec<ChangesPage | undefined> = optional(
   record<ChangesPage>({ endHash: whole, through: whole, changes: changesCodec, isLast: flag }),
 );

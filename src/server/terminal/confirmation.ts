@@ -10,8 +10,8 @@ export function canAsk(command: Command): boolean {
 }
 
 /** The line that is typed; empty if the input ends first. */
-export async function answerTo(question: string): Promise<string> {
-  printError(question);
+export async function answerTo(prompt: string): Promise<string> {
+  printError(prompt);
   const lines = createInterface({ input: process.stdin, terminal: false });
   const first = await lines[Symbol.asyncIterator]().next();
   lines.close();

@@ -23,7 +23,7 @@ export function reportFailure(command: Command, error: unknown): number {
   if (error instanceof CommanderError) {
     if (error.exitCode === 0) return exitCodes.done;
     // Commander has printed the text.
-    if (isJson) printError(errorBody(usageError(error)));
+    if (isJson) printError(errorBody(commanderFailure(error)));
     return exitCodes.usage;
   }
   if (error instanceof KommanderError) {
@@ -36,7 +36,7 @@ export function reportFailure(command: Command, error: unknown): number {
   return exitCodes.failed;
 }
 
-function usageError({ code, message }: CommanderError): KommanderError {
+function commanderFailure({ code, message }: CommanderError): KommanderError {
   const problem = code === 'commander.help' ? 'a command is missing' : message;
   return new FreeKommanderError(`${problem.replace(/^error: /, '')}; see --help`, {
     code: 'INVALID_OPTION',
@@ -56,7 +56,7 @@ function textOf(error: KommanderError): string {
   return harmless(`kommander: ${error.message} (${error.code})\n${causeLine}`);
 }
 
-/** Undefined where the message contains it already. */
+/** The message of the cause; undefined if the error's own message contains it already. */
 function causeOf({ cause, message }: KommanderError): string | undefined {
   return cause instanceof Error && !message.includes(cause.message) ? cause.message : undefined;
 }

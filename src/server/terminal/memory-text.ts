@@ -9,7 +9,7 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
   quota: 'quota',
 };
 
-/** None for a node of an earlier release, which tells nothing. */
+/** There are no lines for a node of an earlier release, which does not report its memory. */
 export function memoryLines(nodeId: string, memory: MemoryStatus | undefined): string[] {
   if (!memory) return [];
   const refusal = `node ${nodeId} is full: puts to its partitions are refused; see kommander explain`;

@@ -11,7 +11,7 @@ const redrawMs = 500;
 const logMs = 10_000;
 const pollMs = 2_000;
 
-/** Says how far the work is: `3 of 8 partitions`. It is cheap. */
+/** Says how far the work is: `3 of 8 partitions`. A call is cheap. */
 export type Progress = (state: string) => void;
 
 /** Shows `task`, the latest state and the time that has passed, until `work` ends. */

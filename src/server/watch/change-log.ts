@@ -1,6 +1,6 @@
 // The changes of a node's history as bytes outside V8's heap, oldest first. As objects they would be most of the heap of a busy
 // server. A change is its version, its weight, the bytes of its value plus one or 0 for a delete (varints), the key (text) and
-// the value. It is found by its address, which counts on through all chunks.
+// the value. A change is found by its address, and addresses ascend across all chunks.
 
 import { must } from '../../base/assert.ts';
 import { ByteReader, tryWriteAscii, utf8Bytes, writeVarint } from '../../base/bytes.ts';
@@ -13,18 +13,18 @@ const sharedBytesMax = chunkBytes / 8;
 /** The four varints of a change. */
 const headBytesMax = 32;
 
-/** Its bytes are written once, so that a value may be handed out as a view. */
+/** The bytes of a chunk are written once, so that a value may be handed out as a view. */
 interface Chunk<Owner> {
   bytes: Uint8Array;
   usedBytes: number;
-  /** Of each change. */
+  /** The owner of each change, in order. */
   readonly owners: Owner[];
 }
 
 export class ChangeLog<Owner> {
-  /** The sum of `changeBytes` of the changes that it has. */
+  /** The sum of `changeBytes` of the changes in the log. */
   bytes = 0;
-  /** By their number, which is the address of their first change divided by `chunkBytes`. */
+  /** The chunks by number. A chunk's number is the address of its first change divided by `chunkBytes`. */
   readonly #chunks = new Map<number, Chunk<Owner>>();
   #lastNumber = -1;
   /** The chunk of the oldest change, and its offset and position there. */
@@ -67,7 +67,7 @@ export class ChangeLog<Owner> {
     return { key, version, value: length === 0 ? undefined : reader.view(length - 1) };
   }
 
-  /** There must be a change. */
+  /** Drops the oldest change. The log must not be empty. */
   dropOldest(): { readonly owner: Owner; readonly version: number } {
     const oldest = this.#oldest;
     const chunk = must(this.#chunks.get(oldest.number), 'the log has a change');

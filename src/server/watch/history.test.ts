@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyMove } from '../../index.ts';
 import { type Change, changeBytes } from '../store/watch-queries.ts';
-import { History, linksMax, pageOf } from './history.ts';
+import { History, handoversMax, pageOf } from './history.ts';
 
 const range = { fromHash: 0, endHash: 8 };
 const change = { key: 'a', version: 3, value: undefined };
@@ -28,7 +28,8 @@ test('the source of a merge answers only if this node has seen its end', () => {
 test('the changes before a forgotten split are gone, not empty', () => {
   const history = new History(1_000);
   history.noteCommand(history.trackOf(1), 3, change);
-  for (let count = 0; count <= linksMax; count++) history.noteMove(moveTo(2 + count, 'split'), 5);
+  for (let count = 0; count <= handoversMax; count++)
+    history.noteMove(moveTo(2 + count, 'split'), 5);
   assert.equal(pageOf(history.trackOf(2), { ...range, after: 0 }), undefined);
   assert.deepEqual(pageOf(history.trackOf(3), { ...range, after: 0 })?.changes, [change]);
 });
@@ -45,8 +46,8 @@ test('a full history has the latest changes of every size whole, and refuses to 
     history.noteCommand(history.trackOf(each.version % 2), each.version, each);
   const kept: Change[] = [];
   for (const track of [history.trackOf(0), history.trackOf(1)]) {
-    assert.equal(pageOf(track, { ...range, after: track.horizon - 1 }), undefined);
-    for (let after = track.horizon; after < track.version; ) {
+    assert.equal(pageOf(track, { ...range, after: track.keptAfter - 1 }), undefined);
+    for (let after = track.keptAfter; after < track.version; ) {
       const page = pageOf(track, { ...range, after }) ?? assert.fail();
       kept.push(...page.changes);
       after = page.through;

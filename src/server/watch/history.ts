@@ -1,6 +1,6 @@
 // The latest changes of a node's replicas, in memory. The log cannot stand in for them: it does not say which conditions held,
 // and a merge deletes it. The history is not replicated state; a restart rebuilds it from the entries that are applied again.
-// Changes stay where they were made, and a split or merge only leaves a link to there.
+// Changes stay where they were made, and a split or merge only records a handover that points to their partition.
 
 import type { KeyMove, PartitionId } from '../../index.ts';
 import {
@@ -14,28 +14,28 @@ import { ChangeLog } from './change-log.ts';
 import { countBefore } from './search.ts';
 
 /** Splits and merges that a node remembers. */
-export const linksMax = 1_024;
+export const handoversMax = 1_024;
 
 /** The history of one replica. */
 export interface Track {
   readonly log: ChangeLog<Track>;
-  /** Of its changes in the log, ascending. Invariant: all changes with versions above `horizon` are among them. */
+  /** The addresses of the replica's changes in the log, ascending. Invariant: all changes with versions above `keptAfter` are among them. */
   addresses: number[];
   /** The log has dropped this many at the beginning of `addresses`. */
   droppedCount: number;
-  horizon: number;
-  /** Invariant: no change has a higher version, and every later one has. */
+  keptAfter: number;
+  /** Invariant: no change so far has a higher version, and every later change has a higher one. */
   version: number;
-  /** It has reached the end of a merged partition. */
+  /** The replica has applied the last entry of a partition that is merged into another. */
   isSealed: boolean;
-  /** The ranges that it has taken over, ascending by `rangeVersion`. */
-  readonly links: Link[];
+  /** The ranges that the partition has taken over, ascending by `rangeVersion`. */
+  readonly handovers: Handover[];
 }
 
-interface Link extends Pick<KeyMove, 'range' | 'rangeVersion'> {
+interface Handover extends Pick<KeyMove, 'range' | 'rangeVersion'> {
   /** The changes of the range up to this version were made in the source, and later ones in the target. */
   readonly version: number;
-  /** Undefined if this node has not seen them all. */
+  /** Undefined if this node has not seen all changes of the source. */
   readonly source: Track | undefined;
 }
 
@@ -43,7 +43,7 @@ export class History {
   readonly #bytesMax: number;
   readonly #tracks = new Map<PartitionId, Track>();
   readonly #log = new ChangeLog<Track>();
-  readonly #links: { readonly target: Track; readonly link: Link }[] = [];
+  readonly #handovers: { readonly target: Track; readonly handover: Handover }[] = [];
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -56,10 +56,10 @@ export class History {
         log: this.#log,
         addresses: [],
         droppedCount: 0,
-        horizon: 0,
+        keptAfter: 0,
         version: 0,
         isSealed: false,
-        links: [],
+        handovers: [],
       };
       this.#tracks.set(partitionId, track);
     }
@@ -77,11 +77,11 @@ export class History {
   /** The replica has skipped to this version. */
   noteSnapshot(partitionId: PartitionId, version: number): void {
     const track = this.trackOf(partitionId);
-    track.horizon = version;
+    track.keptAfter = version;
     track.version = version;
   }
 
-  /** @param version of the partition in whose log the move is, at its entry */
+  /** @param version the version, at the entry of the move, of the partition whose log has that entry */
   noteMove(move: KeyMove, version: number): void {
     const { kind, range, rangeVersion } = move;
     const source = this.trackOf(move.sourceId);
@@ -92,27 +92,27 @@ export class History {
     this.trackOf(move.partitionId).version = version;
     const target = this.trackOf(move.targetId);
     const isWhole = kind === 'split' || source.isSealed;
-    const link = { range, rangeVersion, version, source: isWhole ? source : undefined };
+    const handover = { range, rangeVersion, version, source: isWhole ? source : undefined };
     // After a restart, the parent may pass its split later than the child passes a merge.
-    if (kind === 'split') target.links.unshift(link);
-    else target.links.push(link);
-    this.#links.push({ target, link });
-    for (const old of this.#links.splice(0, this.#links.length - linksMax)) {
-      old.target.horizon = Math.max(old.target.horizon, old.link.version);
-      old.target.links.splice(old.target.links.indexOf(old.link), 1);
+    if (kind === 'split') target.handovers.unshift(handover);
+    else target.handovers.push(handover);
+    this.#handovers.push({ target, handover });
+    for (const old of this.#handovers.splice(0, this.#handovers.length - handoversMax)) {
+      old.target.keptAfter = Math.max(old.target.keptAfter, old.handover.version);
+      old.target.handovers.splice(old.target.handovers.indexOf(old.handover), 1);
     }
   }
 
-  /** The partition no longer exists. Its changes remain for the links to it. */
+  /** The partition no longer exists. Its changes remain for the handovers that point to it. */
   noteEnd(partitionId: PartitionId): void {
     this.#tracks.delete(partitionId);
   }
 
   #dropOldest(): void {
     const { owner: track, version } = this.#log.dropOldest();
-    track.horizon = Math.max(track.horizon, version);
+    track.keptAfter = Math.max(track.keptAfter, version);
     track.droppedCount += 1;
-    // Shortening an array moves the rest of it, so that waits until the rest is the smaller part.
+    // Shortening an array moves the rest of it, so the array is shortened only when the rest is the smaller part.
     if (2 * track.droppedCount < track.addresses.length) return;
     track.addresses = track.addresses.slice(track.droppedCount);
     track.droppedCount = 0;
@@ -124,23 +124,23 @@ export function pageOf(owner: Track, query: ChangesQuery): ChangesPage | undefin
   const { fromHash, after = owner.version } = query;
   let { endHash } = query;
   let track = owner;
-  let followed: Link | undefined;
-  // Goes back to the partition that had the first hash at that version. Each link is older than the one before.
+  let followed: Handover | undefined;
+  // Goes back to the partition that had the first hash at that version. Each handover is older than the one before.
   for (;;) {
     const endVersion = followed?.rangeVersion ?? Number.POSITIVE_INFINITY;
-    let latest: Link | undefined;
-    for (const link of track.links) {
-      const { version, rangeVersion, range } = link;
+    let latest: Handover | undefined;
+    for (const handover of track.handovers) {
+      const { version, rangeVersion, range } = handover;
       if (version <= after || rangeVersion >= endVersion || range.endHash <= fromHash) continue;
-      if (range.fromHash <= fromHash) latest = link;
-      endHash = Math.min(endHash, latest === link ? range.endHash : range.fromHash);
+      if (range.fromHash <= fromHash) latest = handover;
+      endHash = Math.min(endHash, latest === handover ? range.endHash : range.fromHash);
     }
     if (latest === undefined) break;
     if (latest.source === undefined) return undefined;
     followed = latest;
     track = latest.source;
   }
-  if (after < track.horizon) return undefined;
+  if (after < track.keptAfter) return undefined;
   const { version } = followed ?? owner;
   const first = countThrough(track, after);
   const end = countThrough(track, version);

@@ -8,13 +8,12 @@ import { ByteReader, ByteWriter, MalformedBytesError } from '../../base/bytes.ts
 import { KommanderError } from '../../base/errors.ts';
 import { badArgument } from '../../base/http-errors.ts';
 import { type Hashes, hashOfKey } from '../../index.ts';
+import { hashEnd } from '../store/command.ts';
 import { countBefore } from './search.ts';
 
 const format = 1;
-/** Above every hash. */
-export const hashEnd = 0x1_0000_0000;
 
-/** The hashes from the end of the span before it. */
+/** A span covers the hashes from the end of the span before it up to `endHash`. */
 interface Span {
   readonly endHash: number;
   readonly version: number;
@@ -23,7 +22,7 @@ interface Span {
 /** Invariant: ascending, and the last one ends at `hashEnd`. */
 export type Revision = Span[];
 
-/** The cluster, as a node's status has it. One that is formed again has the same id, but other directories for its replica ids. */
+/** The cluster, as a node's status has it. A cluster that is formed again has the same id, but other directories for its replica ids. */
 export interface Issuer {
   readonly clusterId: string;
   readonly roster: readonly {

@@ -1,5 +1,4 @@
-// Gets changes by their hashes from the partitions that own them now, for all watchers of a server. Those that ask the same at
-// the same time share the answer. One feed per partition tells when there is more.
+// Gets changes by their hashes from the partitions that own them now, for all watchers of a server. Watchers that ask for the same changes at the same time share the answer. One feed per partition tells when there is more.
 
 import { setMaxListeners } from 'node:events';
 import { must } from '../../base/assert.ts';
@@ -106,7 +105,7 @@ export class ChangeSource {
     });
   }
 
-  /** Asks the owner of the first hash. Only a completed split or merge of that partition makes it ask again. */
+  /** Asks the owner of the first hash. The request is repeated only after a completed split or merge of that partition. */
   async #withOwner<Result>(
     { fromHash, endHash }: Hashes,
     ask: (owner: Owner, endHash: number) => Promise<Result>,

@@ -2,17 +2,11 @@
 // reader has taken the one before, so a slow reader only falls behind in the history.
 
 import type { Hashes } from '../../index.ts';
+import { hashEnd } from '../store/command.ts';
 import { askEach } from '../store/partition-survey.ts';
 import type { ChangesPage } from '../store/watch-queries.ts';
 import { changeEvent, markEvent } from './events.ts';
-import {
-  advance,
-  formatRevision,
-  hashEnd,
-  type Issuer,
-  type Revision,
-  spanAt,
-} from './revision.ts';
+import { advance, formatRevision, type Issuer, type Revision, spanAt } from './revision.ts';
 import type { ChangeSource } from './source.ts';
 
 /** A revision with more spans is sent once per page, not with every change. */
@@ -25,7 +19,7 @@ export interface Watcher {
   readonly source: ChangeSource;
   readonly issuer: Issuer;
   readonly prefix: string;
-  /** Invariant: once it is ready, its events so far are exactly the changes up to here. */
+  /** Invariant: once the watcher is ready, its events so far are exactly the changes up to this revision. */
   readonly revision: Revision;
   readonly due: Ranges;
   /** The list is complete, and events have ids. */

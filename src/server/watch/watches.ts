@@ -3,7 +3,7 @@
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { Clock, KommanderNode, Timer } from '../../index.ts';
 import { failureEvent, markEvent } from './events.ts';
-import { linksMax } from './history.ts';
+import { handoversMax } from './history.ts';
 import { firstRevision, parseRevision, revisionGone } from './revision.ts';
 import { ChangeSource } from './source.ts';
 import { addRange, checkKept, eventsOf, idOf, skipToPresent, type Watcher } from './watcher.ts';
@@ -16,7 +16,7 @@ export interface WatchRequest {
   readonly from: string | undefined;
   /** Begin with the present keys. Only without `from`. */
   readonly isListing: boolean;
-  /** Of the reader. At the limit, addresses get equal shares of the watches. */
+  /** The address of the reader. At the limit, addresses get equal shares of the watches. */
   readonly address?: string;
   /** Fires when the reader is gone. */
   readonly signal: AbortSignal;
@@ -28,7 +28,7 @@ export class Watches {
   readonly #node: KommanderNode;
   readonly #clock: Clock;
   readonly #watchesMax: number;
-  /** With their addresses, the oldest first. */
+  /** The open watchers with their addresses, the oldest first. */
   readonly #watchers = new Map<Watcher, string>();
   #source: ChangeSource | undefined;
   #timer: Timer | undefined;
@@ -71,7 +71,7 @@ export class Watches {
     const issuer = this.#node.status({ limit: 0 });
     const revision = from === undefined ? firstRevision() : parseRevision(from, issuer);
     // Each span costs a query, and ends where a partition ends now or did before a merge.
-    if (revision.length > 2 * this.#node.partitionIds().length + linksMax)
+    if (revision.length > 2 * this.#node.partitionIds().length + handoversMax)
       throw revisionGone('too many partitions were merged since');
     if (this.#watchers.size >= this.#watchesMax) this.#makeRoom(address);
     this.#source ??= this.#start();
@@ -83,7 +83,7 @@ export class Watches {
     return watcher;
   }
 
-  /** Ends the newest watch of the address with the most, unless that is about as many as `address` has. @throws QUEUE_FULL */
+  /** Ends the newest watch of the address that has the most watches, unless `address` has about as many. @throws QUEUE_FULL */
   #makeRoom(address: string): void {
     const streamsMax = this.#watchesMax;
     const message = `${streamsMax} watches are open, the maximum; use another node`;

@@ -1,13 +1,14 @@
 // `kommander backup` and `kommander restore`: a copy of a running cluster in a directory, and the data directories of the
-// first members of a new cluster from it. What they mean is decided in src/node/backup/.
+// first members of a new cluster from it. The work on files is done in src/offline/backup.
 
 import { mkdir } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { must } from '../../../base/assert.ts';
-import { KommanderError } from '../../../base/errors.ts';
+import { KommanderError, messageOf } from '../../../base/errors.ts';
+import { usageError } from '../../input/usage-error.ts';
 import { checkDirectory } from '../../input/written-file.ts';
-import { isIdList, withoutPassword } from '../../options/discovery.ts';
+import { memberItems, withoutPassword } from '../../options/discovery.ts';
 import { readServeOptions, serveOptionTable } from '../../options/serve.ts';
 import type { HttpReply } from '../../remote/http-client.ts';
 import { askedUrl, request } from '../../remote/requests.ts';
@@ -133,24 +134,21 @@ async function runRestore(
       onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
     }),
   );
-  const memberList = isIdList(members)
-    ? members
-    : Object.entries(members).map(([id, endpoint]) => `${id}=${endpoint}`);
   const found = discovery === 'static' ? '' : ` --discovery '${withoutPassword(discovery)}'`;
   show(
     command,
     { node: nodeId, clusterId, data, wal: name, partitions, members },
     () =>
       `restored node ${nodeId} of cluster ${clusterId}; when every member is, start it with its --security and\n` +
-      `  kommander serve --node-id ${nodeId} --data ${data} --wal ${name} --partitions ${partitions} --members ${memberList.join()}${found}\n`,
+      `  kommander serve --node-id ${nodeId} --data ${data} --wal ${name} --partitions ${partitions} --members ${memberItems(members).join()}${found}\n`,
   );
 }
 
 async function checkEmpty(path: string): Promise<void> {
   const bad = (problem: string): KommanderError =>
-    new KommanderError(`--data: ${path} ${problem}; restore into a new directory`, {
-      code: 'INVALID_OPTION',
-      details: { option: 'data', value: path },
+    usageError(`--data: ${path} ${problem}; restore into a new directory`, {
+      option: 'data',
+      value: path,
     });
   const { dataNamesIn } = await import('../../../offline/index.ts');
   let names: readonly string[];
@@ -158,7 +156,7 @@ async function checkEmpty(path: string): Promise<void> {
     await mkdir(resolve(path), { recursive: true, mode: 0o700 });
     names = await dataNamesIn(path);
   } catch (error) {
-    throw bad(`cannot be used (${error instanceof Error ? error.message : String(error)})`);
+    throw bad(`cannot be used (${messageOf(error)})`);
   }
   if (names.length > 0) throw bad(`is not empty (${names[0]})`);
 }

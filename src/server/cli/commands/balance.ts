@@ -1,4 +1,4 @@
-// The command `balance` and those below it.
+// `kommander balance` and its subcommands.
 
 import type { Command } from 'commander';
 import type { BalanceSettings } from '../../../index.ts';

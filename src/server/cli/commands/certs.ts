@@ -14,7 +14,6 @@ interface DevelopmentFlags {
   readonly days: string;
 }
 
-/** Adds the command. */
 export function addCertificateCommands(program: Command): void {
   const certs = addCommand(program, {
     name: 'certs',

@@ -1,11 +1,11 @@
 // `kommander verify` and `kommander rebuild`: their options, the confirmation of a rebuild, and their exit codes.
 
 import type { Command } from 'commander';
-import { KommanderError } from '../../../base/errors.ts';
 import type { ComparisonOutcome } from '../../../index.ts';
 import type { RebuildJson, VerificationJson } from '../../http/json/comparison.ts';
+import { usageError } from '../../input/usage-error.ts';
 import { nodeId } from '../../options/values.ts';
-import { callRoute } from '../../remote/requests.ts';
+import { callRoute, graceMs } from '../../remote/requests.ts';
 import { type Target, targetOf } from '../../remote/target.ts';
 import { answerTo, canAsk } from '../../terminal/confirmation.ts';
 import { exitCodes } from '../../terminal/failure.ts';
@@ -13,12 +13,10 @@ import { show } from '../../terminal/output.ts';
 import { withProgress } from '../../terminal/progress.ts';
 import { badOption, partitionIn, timeoutMsIn, valueIn } from '../arguments.ts';
 import { addClusterCommand, jsonOption } from '../command.ts';
-import { rebuildQuestion, rebuildText, verificationText } from '../text/comparison.ts';
+import { rebuildPrompt, rebuildText, verificationText } from '../text/comparison.ts';
 
 /** One replica that lags must not use up the time of all partitions. */
 const partitionMsMax = 120_000;
-/** Milliseconds for the node's own answer to arrive when the time is over. */
-const graceMs = 10_000;
 
 const exitCodeOf: Readonly<Record<ComparisonOutcome, number>> = {
   equal: exitCodes.done,
@@ -109,7 +107,7 @@ function verify(call: Call, partition: number | undefined): Promise<Verification
 
 function rebuild(call: Call, { partition, ...nodes }: Rebuild): Promise<RebuildJson> {
   const { command, target, timeoutMs } = call;
-  // The copy and the comparison after it each have the time.
+  // The copy and the comparison after it may each take `timeoutMs`.
   const request = { body: { ...nodes, timeoutMs }, waitMs: 2 * timeoutMs };
   return withProgress(command, 'rebuilding', () =>
     callSlowRoute(target, `/v1/partitions/${partition}/rebuild`, request),
@@ -139,7 +137,7 @@ function rebuildIn(partition: string, flags: RebuildFlags): Rebuild {
 /** Shows first who agrees with whom, which reveals swapped nodes. @returns undefined if nobody is there to answer */
 async function ask(call: Call, wanted: Rebuild): Promise<string | undefined> {
   if (!canAsk(call.command)) return undefined;
-  return await answerTo(rebuildQuestion(await verify(call, wanted.partition), wanted));
+  return await answerTo(rebuildPrompt(await verify(call, wanted.partition), wanted));
 }
 
 function checkConfirmed({ partition, node }: Rebuild, answer: string | undefined): void {
@@ -148,8 +146,7 @@ function checkConfirmed({ partition, node }: Rebuild, answer: string | undefined
     answer === undefined
       ? `to overwrite partition ${partition} on ${node}, add --confirm ${node}`
       : `${JSON.stringify(answer)} is not the node of --node`;
-  throw new KommanderError(`the rebuild is not confirmed: ${problem}. Nothing was changed`, {
-    code: 'INVALID_OPTION',
-    details: { option: 'confirm' },
+  throw usageError(`the rebuild is not confirmed: ${problem}. Nothing was changed`, {
+    option: 'confirm',
   });
 }

@@ -28,7 +28,7 @@ export function addExplainCommand(program: Command): void {
   })
     .argument('[PARTITION]', 'explain only this partition')
     .option('--for-key <KEY>', 'explain the partition of this key');
-  command.action(async (partition: string | undefined, flags: QuestionFlags) => {
+  command.action(async (partition: string | undefined, flags: ExplainFlags) => {
     const path = `/v1/explain${queryOf(partition, flags)}`;
     const explanation = await callRoute<Explanation>(targetOf(command), path).catch(withAdvice);
     const columns = process.stdout.columns
@@ -38,7 +38,7 @@ export function addExplainCommand(program: Command): void {
   });
 }
 
-interface QuestionFlags {
+interface ExplainFlags {
   readonly forKey?: string;
   readonly key?: string;
   readonly certificate?: string;
@@ -46,7 +46,7 @@ interface QuestionFlags {
 
 function queryOf(
   partition: string | undefined,
-  { forKey, key, certificate }: QuestionFlags,
+  { forKey, key, certificate }: ExplainFlags,
 ): string {
   if (key !== undefined && certificate === undefined && !existsSync(key))
     throw badOption(

@@ -4,11 +4,13 @@
 import { readFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
 import { MalformedBytesError, utf8Text } from '../../../base/bytes.ts';
-import { KommanderError } from '../../../base/errors.ts';
+import type { KommanderError } from '../../../base/errors.ts';
 import { harmless } from '../../../base/shown-json.ts';
 import { strangeAnswer } from '../../../client/protocol/answers.ts';
+import { consistencies } from '../../../client/protocol/batch.ts';
 import { keyPath, pageKeys, queryOf } from '../../../client/protocol/paths.ts';
 import { millisecondsIn } from '../../input/spellings.ts';
+import { usageError } from '../../input/usage-error.ts';
 import { askedUrl, bodyOf, jsonOf, request } from '../../remote/requests.ts';
 import { targetOf } from '../../remote/target.ts';
 import { keyValueLimits } from '../../store/command.ts';
@@ -33,10 +35,8 @@ interface ListFlags extends KeyFlags {
   readonly json?: boolean;
 }
 
-/** Adds the commands to the program. */
 export function addKeyCommands(program: Command): void {
   const encoded = ['--encoded', 'KEY is URL-encoded, for any character: a%00b'] as const;
-  const levels = ['linearizable', 'lease', 'bounded', 'local'];
 
   addClusterCommand(program, {
     name: 'put',
@@ -72,7 +72,10 @@ export function addKeyCommands(program: Command): void {
   })
     .argument('<KEY>')
     .addOption(
-      suggesting(new Option('--consistency <LEVEL>', levels.join(', ')), levels).default(levels[0]),
+      suggesting(
+        new Option('--consistency <LEVEL>', consistencies.join(', ')),
+        consistencies,
+      ).default(consistencies[0]),
     )
     .option('--max-staleness-ms <MS>', 'with bounded: how old the value may be')
     .option(...encoded)
@@ -187,7 +190,7 @@ function checkExact(text: string, argument: string, advice: string): void {
   throw badArgument(argument, `it is not UTF-8, and would be changed: ${advice}`);
 }
 
-/** Can be checked only on Linux. */
+/** Only Linux shows the raw bytes of the command line; elsewhere the answer is false. */
 function isCommandLineUtf8(): boolean {
   try {
     utf8Text(readFileSync('/proc/self/cmdline'));
@@ -212,8 +215,5 @@ async function standardInput(): Promise<Uint8Array> {
 }
 
 function badArgument(argument: string, problem: string): KommanderError {
-  return new KommanderError(`${argument}: ${problem}`, {
-    code: 'INVALID_OPTION',
-    details: { option: argument },
-  });
+  return usageError(`${argument}: ${problem}`, { option: argument });
 }

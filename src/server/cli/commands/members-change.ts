@@ -1,7 +1,6 @@
 // Plans a change of the members, shows it and carries it out, through the HTTP API. The node decides which steps are safe.
 // A change that takes long is continued by further requests, so that no connection has to last.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
 import type { MemberRole, WantedRole } from '../../../index.ts';
@@ -9,13 +8,14 @@ import { systemClock } from '../../../time/system-clock.ts';
 import type { MembersJson, StepsJson } from '../../http/json/members.ts';
 import { callRoute, jsonOf } from '../../remote/requests.ts';
 import type { Target } from '../../remote/target.ts';
+import { waitUntil } from '../../remote/waiting.ts';
 import { isJson, note, print, show } from '../../terminal/output.ts';
 import { type Progress, withPolling } from '../../terminal/progress.ts';
 import { stepsTable } from '../text/members.ts';
 
-/** Milliseconds of one request for a change; the next one continues. Less than a request may take. */
+/** Milliseconds that a node works on a change for one request, less than the time-out of requests. The next request continues the change. */
 const requestMs = 15_000;
-/** The same for the first one, so that the user soon hears what a change waits for. */
+/** The first request is shorter, so that the user soon hears what a change waits for. */
 const firstRequestMs = 3_000;
 /** Milliseconds for a node that was just admitted to connect. */
 const connectMsMax = 2_000;
@@ -29,7 +29,7 @@ export interface Change {
   readonly command: Command;
   readonly progress: Progress;
   readonly target: Target;
-  /** Undefined: all. */
+  /** Undefined means all partitions. */
   readonly partitions: readonly number[] | undefined;
   readonly isPlan: boolean;
   /** On the monotonic clock. */
@@ -37,12 +37,12 @@ export interface Change {
 }
 
 /** The body of `POST /v1/members`. */
-interface Wish {
+interface MembersRequest {
   readonly members: Roles;
   readonly partitions: readonly number[] | undefined;
 }
 
-/** Gives nodes their roles. With `removesOthers`, the present members that are not named are removed; later ones are not. */
+/** Gives nodes their roles. With `removesOthers`, the present members that are not named are removed. Nodes that join later stay. */
 export async function setRoles(
   change: Change,
   named: Roles,
@@ -51,7 +51,7 @@ export async function setRoles(
   const roster = await rosterFor(change, named);
   const others = removesOthers ? roster.map(({ node }) => [node, 'removed'] as const) : [];
   const members = { ...Object.fromEntries(others), ...named };
-  await fulfil(change, roster, { wishes: [{ members, partitions: change.partitions }] });
+  await fulfil(change, roster, { requests: [{ members, partitions: change.partitions }] });
 }
 
 /** Gives a node the role `to` wherever it has the role `from`. */
@@ -67,7 +67,7 @@ export async function switchRole(
   );
   if (partitions.length === 0)
     showUnchanged(change, `there is no partition where ${node} is a ${from}`);
-  else await fulfil(change, roster, { wishes: [{ members: { [node]: to }, partitions }] });
+  else await fulfil(change, roster, { requests: [{ members: { [node]: to }, partitions }] });
 }
 
 /** Takes a node out of the cluster, or only out of the partitions of the change. */
@@ -76,10 +76,10 @@ export async function removeNode(change: Change, node: string): Promise<void> {
   const roster = await rosterFor(change, { [node]: 'removed' });
   const members: Roles = { [node]: partitions === undefined ? 'removed' : 'none' };
   if (roster.every((each) => each.node !== node)) showUnchanged(change, noMemberText(roster, node));
-  else await fulfil(change, roster, { wishes: [{ members, partitions }] });
+  else await fulfil(change, roster, { requests: [{ members, partitions }] });
 }
 
-/** In each partition, `next` gets the higher of the two nodes' roles. No step changes which that is, so it can be repeated. */
+/** In each partition, `next` gets the higher of the two nodes' roles. No step changes which role is the higher, so the command can be repeated. */
 export async function replaceNode(
   change: Change,
   { old, next }: { readonly old: string; readonly next: string },
@@ -92,11 +92,11 @@ export async function replaceNode(
   if (isForGood && groups.size === 1) {
     const [role = 'none'] = groups.keys();
     const members: Roles = { [old]: 'removed', [next]: role };
-    return await fulfil(change, roster, { wishes: [{ members, partitions: undefined }] });
+    return await fulfil(change, roster, { requests: [{ members, partitions: undefined }] });
   }
-  // A role would wait for the end of its join, which may never come.
+  // A change of the old node's role would wait until that node has joined, which may never happen.
   const leaves: Roles = isForGood && replaced.phase === 'joining' ? {} : { [old]: 'none' };
-  const wishes = [...groups]
+  const requests = [...groups]
     .map(([role, group]) => ({
       members: { ...leaves, [next]: role },
       partitions: group.map(({ partition }) => partition),
@@ -105,7 +105,7 @@ export async function replaceNode(
   // If the removal is refused, that must happen before the first step.
   if (isForGood)
     await planOf(change, { members: { [old]: 'removed', [next]: 'voter' }, partitions: undefined });
-  await fulfil(change, roster, { wishes, removedLast: isForGood ? [old] : [] });
+  await fulfil(change, roster, { requests, removedLast: isForGood ? [old] : [] });
 }
 
 type Roster = MembersJson['members'];
@@ -113,21 +113,21 @@ type Roster = MembersJson['members'];
 /**
  * The members, after the named nodes that stay have finished joining: until then their roles change by themselves.
  *
- * @throws UNKNOWN_NODE one of those is not a member
+ * @throws UNKNOWN_NODE a node that stays is not a member
  */
 async function rosterFor(change: Change, named: Roles): Promise<Roster> {
   const staying = Object.entries(named).filter(([, role]) => role !== 'removed');
-  const wish = { members: Object.fromEntries(staying), partitions: [] };
-  await planOf(change, wish);
+  const wanted = { members: Object.fromEntries(staying), partitions: [] };
+  await planOf(change, wanted);
   let roster = await readRoster(change);
   const unknown = Object.keys(named).filter((id) => roster.every(({ node }) => node !== id));
   if (unknown.length > 0) {
-    // The node may be behind. For a removal, it gets the newest list from the leader.
+    // The asked node may have an old roster. To plan a removal, it fetches the newest roster from the leader.
     await planOf(change, removalOf(unknown));
     roster = await readRoster(change);
   }
   for (const { node, phase, reachable } of roster) {
-    if (phase !== 'joining' || !Object.hasOwn(wish.members, node)) continue;
+    if (phase !== 'joining' || !Object.hasOwn(wanted.members, node)) continue;
     const effect = change.isPlan ? 'the steps may be others afterwards' : 'waiting for it';
     note(
       change.command,
@@ -142,20 +142,19 @@ async function rosterFor(change: Change, named: Roles): Promise<Roster> {
   return roster;
 }
 
-/** A node that joins without a role is a member a moment before it is connected. A vote for it could be refused meanwhile. */
+/** A node that joins without a role is a member a moment before it is connected. Until it is connected, making it a voter could be refused. */
 async function awaitSpares(change: Change, nodes: readonly string[]): Promise<void> {
   const isAwaited = ({ node, reachable, voterOf, learnerOf }: Roster[number]): boolean =>
     nodes.includes(node) && !reachable && voterOf.length + learnerOf.length === 0;
-  const endMs = systemClock.monotonicMs() + Math.min(connectMsMax, restMsOf(change) / 2);
-  while (systemClock.monotonicMs() < endMs && (await readRoster(change)).some(isAwaited))
-    await pause(pollMs);
+  const waitMs = Math.min(connectMsMax, restMsOf(change) / 2);
+  await waitUntil(async () => !(await readRoster(change)).some(isAwaited), { waitMs, pollMs });
 }
 
 async function readRoster({ target }: Change): Promise<Roster> {
   return (await jsonOf<MembersJson>(target, '/v1/members')).members;
 }
 
-function removalOf(nodes: readonly string[]): Wish {
+function removalOf(nodes: readonly string[]): MembersRequest {
   const members = Object.fromEntries(nodes.map((node) => [node, 'removed'] as const));
   return { members, partitions: undefined };
 }
@@ -187,16 +186,16 @@ function roleIn({ voters, learners }: PartitionJson, nodes: readonly string[]): 
 async function fulfil(
   change: Change,
   roster: Roster,
-  work: { readonly wishes: readonly Wish[]; readonly removedLast?: readonly string[] },
+  work: { readonly requests: readonly MembersRequest[]; readonly removedLast?: readonly string[] },
 ): Promise<void> {
-  const { wishes, removedLast = [] } = work;
+  const { requests, removedLast = [] } = work;
   const plans: StepsJson[] = [];
-  for (const wish of wishes) plans.push(await planOf(change, wish));
+  for (const wanted of requests) plans.push(await planOf(change, wanted));
   const steps = plans.flatMap((plan) => plan.steps);
   const removed = [...plans.flatMap((plan) => plan.removed), ...removedLast];
   const kept = roster
     .filter(({ node, phase }) => phase === 'leaving' && !removed.includes(node))
-    .filter(({ node }) => wishes.some(({ members }) => Object.hasOwn(members, node)))
+    .filter(({ node }) => requests.some(({ members }) => Object.hasOwn(members, node)))
     .map(({ node }) => node);
   const text = [
     ...kept.map((node) => `${node} stays in the cluster\n`),
@@ -208,9 +207,9 @@ async function fulfil(
   await warnOfTwoVoters(change, steps);
   if (change.isPlan) return show(command, { outcome: 'planned', steps, removed, kept }, () => text);
   if (!isJson(command)) print(text);
-  for (const wish of wishes)
-    await withPolling(carryOut(change, wish), async (signal) => {
-      const restCount = await countSteps(change, wishes, signal);
+  for (const wanted of requests)
+    await withPolling(carryOut(change, wanted), async (signal) => {
+      const restCount = await countSteps(change, requests, signal);
       change.progress(`${Math.max(0, steps.length - restCount)} of ${steps.length} steps done`);
     });
   if (removedLast.length > 0) await carryOut(change, removalOf(removedLast));
@@ -225,42 +224,42 @@ async function warnOfTwoVoters({ command }: Change, steps: StepsJson['steps']): 
   if (text !== undefined) note(command, `warning: after this change, ${text}`);
 }
 
-/** The steps that remain. */
+/** The number of steps that remain. */
 async function countSteps(
   { target }: Change,
-  wishes: readonly Wish[],
+  requests: readonly MembersRequest[],
   signal: AbortSignal,
 ): Promise<number> {
   let count = 0;
-  for (const wish of wishes) {
-    const init = { body: { ...wish, plan: true }, signal };
+  for (const wanted of requests) {
+    const init = { body: { ...wanted, plan: true }, signal };
     count += (await callRoute<StepsJson>({ ...target }, '/v1/members', init)).steps.length;
   }
   return count;
 }
 
-/** Sends requests until the wish is fulfilled or the time is over. */
-async function carryOut(change: Change, wish: Wish): Promise<void> {
+/** Repeats the request until the members are as wanted or the time is over. */
+async function carryOut(change: Change, wanted: MembersRequest): Promise<void> {
   let late: unknown;
   let told = '';
   do {
     const timeoutMs = Math.min(told === '' ? firstRequestMs : requestMs, restMsOf(change));
     try {
-      await post(change.target, { ...wish, timeoutMs });
+      await post(change.target, { ...wanted, timeoutMs });
       return;
     } catch (error) {
       // The node that is asked has completed its own removal between two requests.
       if (
         isKommanderError(error, 'NODE_REMOVED') &&
-        wish.members[error.details.nodeId] === 'removed'
+        wanted.members[error.details.nodeId] === 'removed'
       )
         return;
       const isLate = isKommanderError(error, 'MEMBERSHIP_TIMEOUT');
       if (!isLate && !isKommanderError(error, 'NO_LEADER')) throw interrupted(error);
-      // NO_LEADER says that nothing was changed, which is true only of its own request.
+      // NO_LEADER says that nothing was changed, but an earlier request may have changed something. So an earlier error is kept.
       if (isLate || late === undefined) late = error;
       const reason = isLate ? error.details.reason : 'no leader answers';
-      const isNews = reason !== told && wish.partitions?.length !== 0;
+      const isNews = reason !== told && wanted.partitions?.length !== 0;
       if (isNews && systemClock.monotonicMs() < change.deadlineMs)
         note(change.command, `partition ${error.details.partitionId}: ${reason}`);
       told = reason;
@@ -283,13 +282,13 @@ function interrupted(error: unknown): unknown {
   );
 }
 
-function planOf({ target }: Change, wish: Wish): Promise<StepsJson> {
-  return post(target, { ...wish, plan: true });
+function planOf({ target }: Change, wanted: MembersRequest): Promise<StepsJson> {
+  return post(target, { ...wanted, plan: true });
 }
 
 function post(
   target: Target,
-  wish: Wish & { readonly plan?: true; readonly timeoutMs?: number },
+  wanted: MembersRequest & { readonly plan?: true; readonly timeoutMs?: number },
 ): Promise<StepsJson> {
-  return callRoute(target, '/v1/members', { body: wish });
+  return callRoute(target, '/v1/members', { body: wanted });
 }

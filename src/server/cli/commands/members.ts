@@ -1,4 +1,4 @@
-// The command `members` and those below it: their arguments and options. `members-change.ts` makes the changes.
+// `kommander members` and its subcommands: their arguments and options. `members-change.ts` makes the changes.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
@@ -34,7 +34,6 @@ interface ChangeFlags {
   readonly timeout: string;
 }
 
-/** Adds the commands to the program. */
 export function addMembersCommands(program: Command): void {
   const members = addClusterCommand(program, {
     name: 'members',
@@ -179,7 +178,7 @@ async function runChange(command: Command, make: (change: Change) => Promise<voi
   );
 }
 
-/** The removal of a node that is not a member succeeds, so a list or an address must not pass for one. */
+/** The removal of a node that is not a member succeeds, so a list or an address must not be taken for a node id. */
 function oneNode(argument: string, text: string): string {
   if (isNodeId(text)) return text;
   throw badOption(argument, text, 'expected the id of one node');

@@ -1,13 +1,13 @@
 // `kommander status` and `kommander transfer`.
 
 import type { Command } from 'commander';
+import type { StatusJson } from '../../http/json/status.ts';
 import { integer } from '../../options/values.ts';
 import { jsonOf } from '../../remote/requests.ts';
 import { targetOf } from '../../remote/target.ts';
 import { jsonLine, show } from '../../terminal/output.ts';
 import { partitionCountMax, partitionIn, valueIn } from '../arguments.ts';
 import { addClusterCommand, jsonOption } from '../command.ts';
-import type { StatusJson } from '../text/status.ts';
 
 export function addStatusCommand(program: Command): void {
   addClusterCommand(program, {

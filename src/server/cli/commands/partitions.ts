@@ -1,24 +1,17 @@
-// The command `partitions` and those below it. Each change is one request: the cluster finishes what has begun.
+// `kommander partitions` and its subcommands. Each change is one request: the cluster finishes what has begun.
 
 import { type Command, Option } from 'commander';
 import type { PlacementOptions } from '../../../index.ts';
-import {
-  type ChangeJson,
-  hashEnd,
-  type PartitionsJson,
-  type PlacementJson,
-} from '../../http/json/partitions.ts';
+import type { ChangeJson, PartitionsJson, PlacementJson } from '../../http/json/partitions.ts';
 import { integer, labels, replicationFactor } from '../../options/values.ts';
-import { callRoute, fetchPartitions } from '../../remote/requests.ts';
+import { callRoute, fetchPartitions, graceMs } from '../../remote/requests.ts';
 import { targetOf } from '../../remote/target.ts';
+import { hashEnd } from '../../store/command.ts';
 import { show } from '../../terminal/output.ts';
 import { withPolling, withProgress } from '../../terminal/progress.ts';
 import { partitionIn, timeoutMsIn, valueIn } from '../arguments.ts';
 import { addClusterCommand, addCommand, type CommandText, jsonOption } from '../command.ts';
 import { changeText, partitionsTable, placementText, rangeChangeLine } from '../text/partitions.ts';
-
-/** Milliseconds for the node's own answer to arrive when the time of a change is over. */
-const graceMs = 10_000;
 
 interface ChangeFlags {
   readonly plan?: true;
@@ -30,7 +23,6 @@ interface PlacementFlags {
   readonly labels?: string;
 }
 
-/** Adds the commands to the program. */
 export function addPartitionsCommands(program: Command): void {
   const partitions = addClusterCommand(program, {
     name: 'partitions',

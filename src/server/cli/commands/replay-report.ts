@@ -1,7 +1,7 @@
 // Replays the crash report of a stopped replica on a fresh core and shows the core's decision for each input. At the end, it
 // says whether the failure occurred again.
 
-import { KommanderError } from '../../../base/errors.ts';
+import { KommanderError, messageOf } from '../../../base/errors.ts';
 import { writtenText } from '../../../base/written-text.ts';
 import {
   type EvidenceBundle,
@@ -10,6 +10,7 @@ import {
   parseEvidence,
   replayEvidence,
 } from '../../../index.ts';
+import { usageError } from '../../input/usage-error.ts';
 import { readWrittenBytes } from '../../input/written-file.ts';
 import { print } from '../../terminal/output.ts';
 
@@ -39,9 +40,9 @@ export function runReplay(file: string, options: ReplayOptions): boolean {
 function firstNumber(text: string | undefined): number {
   if (text === undefined) return 1;
   if (/^[1-9]\d{0,14}$/.test(text)) return Number(text);
-  throw new KommanderError(`--from: "${text}" is not the number of an input, such as 120`, {
-    code: 'INVALID_OPTION',
-    details: { option: 'from', value: text },
+  throw usageError(`--from: "${text}" is not the number of an input, such as 120`, {
+    option: 'from',
+    value: text,
   });
 }
 
@@ -50,13 +51,12 @@ function readReport(file: string): EvidenceBundle {
   try {
     text = writtenText(readWrittenBytes(file, reportBytesMax));
   } catch (error) {
-    const reason = error instanceof Error ? error.message : String(error);
-    throw new KommanderError(`the file cannot be read: ${reason}; check the path`, {
+    throw new KommanderError(`the file cannot be read: ${messageOf(error)}; check the path`, {
       code: 'INVALID_ARGUMENT',
       details: { argument: 'FILE' },
     });
   }
-  // Its checksum is that of the lines as the node wrote them; mail and editors end them otherwise.
+  // The checksum covers the line ends that the node wrote, which mail programs and editors change.
   return parseEvidence(`${text.replaceAll('\r\n', '\n').trimEnd()}\n`);
 }
 

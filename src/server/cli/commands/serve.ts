@@ -66,7 +66,7 @@ export function addServeCommand(program: Command): void {
   });
 }
 
-/** What another start cannot mend has an exit code of its own, so that a service manager can be told not to try again. */
+/** A failure that a restart cannot fix has an exit code of its own, so that a service manager can be told not to try again. */
 function reportFailedStart(command: Command, options: ServeOptions, error: unknown): number {
   if (isKommanderError(error, 'MEMORY_FULL')) {
     const { code, details, message } = error;

@@ -1,14 +1,14 @@
 // `kommander upgrade status`. During an upgrade, only some of the given nodes can answer it.
 
-import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { badArgument } from '../../../base/http-errors.ts';
-import { systemClock } from '../../../time/system-clock.ts';
-import type { NodeJson, UpgradeJson } from '../../http/operators/upgrade.ts';
+import type { NodeJson, UpgradeJson } from '../../http/json/upgrade.ts';
 import { duration } from '../../options/values.ts';
 import { askedUrl, jsonOf } from '../../remote/requests.ts';
 import { type Target, targetOf } from '../../remote/target.ts';
+import { waitUntil } from '../../remote/waiting.ts';
 import { show } from '../../terminal/output.ts';
 import { type Progress, withProgress } from '../../terminal/progress.ts';
 import { valueIn } from '../arguments.ts';
@@ -60,21 +60,24 @@ async function awaitSafe(
   { nodeId, waitMs }: { readonly nodeId: string; readonly waitMs: number },
   progress: Progress,
 ): Promise<NodeJson> {
-  const endMs = systemClock.monotonicMs() + waitMs;
-  const isOver = (): boolean => systemClock.monotonicMs() >= endMs;
-  for (; ; await pause(pollMs)) {
+  let last: NodeJson | KommanderError | undefined;
+  const isSafe = async (): Promise<boolean> => {
     try {
-      const node = nodeIn(await askUpgraded(target), nodeId);
-      if (node.restart.isSafe || isOver()) return node;
-      progress(`${node.restart.reason}`);
+      last = nodeIn(await askUpgraded(target), nodeId);
+      if (last.restart.isSafe) return true;
+      progress(`${last.restart.reason}`);
     } catch (error) {
       // The only upgraded node may still be starting.
-      const isPassing =
-        isKommanderError(error) && (error.retryable || error.code === 'TRANSPORT_FAILED');
-      if (!isPassing || isOver()) throw error;
+      if (!isKommanderError(error) || !(error.retryable || error.code === 'TRANSPORT_FAILED'))
+        throw error;
+      last = error;
       progress(error.message);
     }
-  }
+    return false;
+  };
+  await waitUntil(isSafe, { waitMs, pollMs });
+  if (isKommanderError(last)) throw last;
+  return must(last, 'the node was asked once');
 }
 
 /** @throws UNKNOWN_NODE */

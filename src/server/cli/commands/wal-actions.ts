@@ -1,7 +1,6 @@
 // What the commands of `kommander wal` do with the store of a stopped node, and what they print.
 
 import type { Command } from 'commander';
-import { KommanderError } from '../../../base/errors.ts';
 import {
   convertStore,
   entryCounter,
@@ -10,6 +9,7 @@ import {
   reportOf,
   withClosedStore,
 } from '../../../offline/index.ts';
+import { usageError } from '../../input/usage-error.ts';
 import { credentialsOf } from '../../remote/http-client.ts';
 import { httpPeers, parsePeerUrls } from '../../remote/log-peers.ts';
 import { probe } from '../../remote/requests.ts';
@@ -81,13 +81,9 @@ async function peersOf(command: Command): Promise<RepairPeers> {
   // A default may be another cluster with the same id, such as one for staging.
   const target = (url ?? http ?? profile) === undefined ? undefined : namedTargetOf(command);
   if (target === undefined) {
-    throw new KommanderError(
-      'name the running peers with --url or --profile: a repair uses no default',
-      {
-        code: 'INVALID_OPTION',
-        details: { option: 'url' },
-      },
-    );
+    throw usageError('name the running peers with --url or --profile: a repair uses no default', {
+      option: 'url',
+    });
   }
   const probes = await Promise.allSettled(target.urls.map((url) => probe(target, url)));
   const urls = target.urls.filter(

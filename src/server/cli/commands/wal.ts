@@ -1,7 +1,7 @@
 // `kommander wal`: arguments and help of the commands for the log store of a stopped node. wal-actions.ts does the work.
 
 import { type Command, Option } from 'commander';
-import { KommanderError } from '../../../base/errors.ts';
+import { usageError } from '../../input/usage-error.ts';
 import { walNames } from '../../options/serve.ts';
 import { reportFailure } from '../../terminal/failure.ts';
 import { addClusterCommand, addCommand, jsonOption, suggesting } from '../command.ts';
@@ -128,7 +128,7 @@ function entryRange(options: InspectOptions): EntryRange | undefined {
   if (partitionId !== undefined)
     return { partitionId, from: from ?? 1, count: count ?? countDefault };
   if (from === undefined && count === undefined) return undefined;
-  throw badOption('partition', '--from and --count need --partition');
+  throw usageError('--from and --count need --partition', { option: 'partition' });
 }
 
 function integerOption(
@@ -139,12 +139,8 @@ function integerOption(
   if (text === undefined) return undefined;
   const value = /^\d{1,16}$/.test(text) ? Number(text) : Number.NaN;
   if (value >= min && value <= max) return value;
-  throw badOption(
-    option,
+  throw usageError(
     `--${option}: "${text}" is not valid: expected an integer from ${min} to ${max}`,
+    { option },
   );
-}
-
-function badOption(option: string, message: string): KommanderError {
-  return new KommanderError(message, { code: 'INVALID_OPTION', details: { option } });
 }

@@ -4,13 +4,12 @@ import { once } from 'node:events';
 import { Readable } from 'node:stream';
 import type { Command } from 'commander';
 import { assert, must } from '../../../base/assert.ts';
-import { KommanderError } from '../../../base/errors.ts';
-import { harmless } from '../../../base/shown-json.ts';
 import type { ClientOptions, WatchEvent } from '../../../client/index.ts';
+import { usageError } from '../../input/usage-error.ts';
 import { type Credentials, send } from '../../remote/http-client.ts';
 import { askedUrl, textOf } from '../../remote/requests.ts';
 import { type Target, targetOf } from '../../remote/target.ts';
-import { endWithReader } from '../../terminal/output.ts';
+import { endWithReader, jsonLine } from '../../terminal/output.ts';
 import { valueField } from '../../watch/events.ts';
 import { addClusterCommand } from '../command.ts';
 import { keyOf } from './keys.ts';
@@ -22,7 +21,6 @@ interface WatchFlags {
   readonly encoded?: true;
 }
 
-/** Adds the command to the program. */
 export function addWatchCommand(program: Command): void {
   addClusterCommand(program, {
     name: 'watch',
@@ -61,10 +59,7 @@ async function printChanges(target: Target, prefix: string, flags: WatchFlags): 
 function countOf({ count }: WatchFlags): number {
   if (count === undefined) return Number.POSITIVE_INFINITY;
   if (/^[1-9]\d*$/.test(count)) return Number(count);
-  throw new KommanderError(`--count: "${count}" is not a number of at least 1`, {
-    code: 'INVALID_OPTION',
-    details: { option: 'count' },
-  });
+  throw usageError(`--count: "${count}" is not a number of at least 1`, { option: 'count' });
 }
 
 /** The global `fetch` takes no certificates. */
@@ -87,5 +82,5 @@ function lineOf(event: WatchEvent): string {
   const { type, revision } = event;
   const change = 'key' in event && { key: event.key, index: event.index };
   const value = event.type === 'put' && valueField(event.value);
-  return `${harmless(JSON.stringify({ type, ...change, ...value, revision }))}\n`;
+  return jsonLine({ type, ...change, ...value, revision });
 }

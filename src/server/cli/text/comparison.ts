@@ -1,4 +1,4 @@
-// Comparisons on a terminal. Paths hold the keys of users, and reasons may quote them, so neither is printed as it is.
+// Comparisons on a terminal. Paths hold the keys of users, and reasons may quote them, so both are escaped.
 
 import { harmless } from '../../../base/shown-json.ts';
 import type { ComparisonOutcome } from '../../../index.ts';
@@ -24,7 +24,7 @@ export function rebuildText(json: RebuildJson): string {
 }
 
 /** What a person reads before a replica is overwritten. It ends where the answer is typed. */
-export function rebuildQuestion(
+export function rebuildPrompt(
   { partitions }: VerificationJson,
   { partition, node, from }: Pick<RebuildJson, 'partition' | 'node' | 'from'>,
 ): string {
@@ -46,7 +46,7 @@ function comparisonLines(partitions: readonly ComparisonJson[]): string[] {
   ];
 }
 
-/** A node that is down is missing in all its partitions, which one line says. */
+/** A node that is down is missing in all its partitions, so one line covers all of those partitions. */
 function skippedLines(partitions: readonly ComparisonJson[]): string[] {
   const all = partitions.flatMap(({ partition, skipped }) =>
     skipped.map((each) => ({ partition, ...each })),
@@ -75,7 +75,7 @@ function differenceLines({ partition, groups, agreedIndex, path }: ComparisonJso
   ];
 }
 
-/** A line break within a line is escaped too: a key must not pass for a line of the verdict. */
+/** A line break within a line is escaped too: a key must not be able to imitate a line of the verdict. */
 function textOf(lines: readonly string[]): string {
   return lines.map((line) => `${harmless(line).replaceAll('\n', '\\n')}\n`).join('');
 }

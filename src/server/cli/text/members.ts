@@ -4,7 +4,7 @@ import type { MembershipChange } from '../../../index.ts';
 import type { MembersJson, StepsJson } from '../../http/json/members.ts';
 import { alignedLines } from '../../terminal/table.ts';
 
-/** Phases and version appear from the first change of the list on. Until then, scripts get the table of released versions. */
+/** Phases and version appear once the roster has changed. Until then, scripts get the same table as from earlier releases. */
 export function membersTable({
   node,
   members,

@@ -1,14 +1,14 @@
 // Partitions, their changes and the balancer on a terminal. In a table, `-` is nothing and `?` is not known now.
 
-import {
-  type BalanceJson,
-  type ChangeJson,
-  hashEnd,
-  type MoveJson,
-  type PartitionJson,
-  type PartitionsJson,
-  type PlacementJson,
+import type {
+  BalanceJson,
+  ChangeJson,
+  MoveJson,
+  PartitionJson,
+  PartitionsJson,
+  PlacementJson,
 } from '../../http/json/partitions.ts';
+import { hashEnd } from '../../store/command.ts';
 import { alignedLines } from '../../terminal/table.ts';
 import { notRunningLine, stepsTable } from './members.ts';
 
@@ -63,7 +63,7 @@ export function rangeChangeLine({
     : `partition ${source} is being merged into ${target} (${phase})`;
 }
 
-/** @param source of a merge */
+/** @param source the partition that a merge removes */
 export function changeText(
   { kind, partition, partitions, voters, steps }: ChangeJson,
   source?: number,

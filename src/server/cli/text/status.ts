@@ -1,27 +1,8 @@
 // The status of a node on a terminal.
 
-import type { MemoryStatus } from '../../../index.ts';
+import type { StatusJson } from '../../http/json/status.ts';
 import { memoryLines } from '../../terminal/memory-text.ts';
 import { alignedLines } from '../../terminal/table.ts';
-
-/** `GET /v1/status` */
-export interface StatusJson {
-  readonly node: string;
-  readonly clusterId: string;
-  readonly state: string;
-  readonly roster: readonly {
-    node: string;
-    endpoint: string | null;
-    reachable: boolean;
-    phase?: string;
-  }[];
-  readonly partitions: readonly Readonly<Record<string, string | number | boolean | null>>[];
-  /** Missing in the answers of released nodes. */
-  readonly failure?: string | null;
-  readonly nextPartition?: number | null;
-  readonly memory?: MemoryStatus;
-  readonly diskFull: boolean;
-}
 
 export function statusTable(status: StatusJson): string {
   const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
@@ -33,11 +14,12 @@ export function statusTable(status: StatusJson): string {
     'commitIndex',
     'lastApplied',
     'lastIndex',
-    ...(hasSizes ? ['stateBytes'] : []),
-  ];
+    ...(hasSizes ? (['stateBytes'] as const) : []),
+  ] as const;
   const rows = status.partitions
-    .map((each): typeof each =>
-      each.hasReplica === false ? { partition: `${each.partition}`, role: 'none' } : each,
+    .map(
+      (each): Partial<typeof each> =>
+        each.hasReplica === false ? { partition: each.partition, role: 'none' } : each,
     )
     .map((each) => columns.map((name) => String(each[name] ?? '-')));
   const roster = status.roster.map(

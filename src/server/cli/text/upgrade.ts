@@ -1,6 +1,6 @@
 // The status of an upgrade for people.
 
-import type { FeatureJson, NodeJson, UpgradeJson } from '../../http/operators/upgrade.ts';
+import type { FeatureJson, NodeJson, UpgradeJson } from '../../http/json/upgrade.ts';
 import { alignedLines } from '../../terminal/table.ts';
 
 export function upgradeText(status: UpgradeJson): string {

@@ -1,9 +1,7 @@
 // The answers of the routes that compare and rebuild replicas, as the commands read them.
 
 import type { Comparison, ComparisonOutcome } from '../../../index.ts';
-
-/** What is undefined is sent as null. */
-type Absent = null | undefined;
+import type { Absent } from './partitions.ts';
 
 /** One partition, with the names that the HTTP API has for nodes and partitions. */
 export interface ComparisonJson extends Pick<Comparison, 'outcome' | 'index' | 'groups'> {

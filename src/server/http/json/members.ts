@@ -2,13 +2,13 @@
 
 import type { ClusterMember, MembershipChange } from '../../../index.ts';
 
-/** The answer of `GET /v1/members`. Released nodes do not send the optional fields. */
+/** The answer of `GET /v1/members`. Nodes of an earlier release do not send the optional fields. */
 export interface MembersJson {
   /** The node that answers. */
   readonly node?: string;
   readonly version?: number;
   readonly partitionCount?: number;
-  /** Of that node, unless it is running. */
+  /** The state of the answering node; absent if the node is running. */
   readonly state?: string;
   /** Partitions whose members no leader has confirmed. */
   readonly unconfirmed?: readonly number[];

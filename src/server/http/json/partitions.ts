@@ -12,11 +12,8 @@ import type {
 } from '../../../index.ts';
 import type { StepsJson } from './members.ts';
 
-/** Hashes of keys are below this. */
-export const hashEnd = 4_294_967_296;
-
 /** What is undefined is sent as null. */
-type Absent = null | undefined;
+export type Absent = null | undefined;
 
 export interface PartitionJson {
   readonly partition: number;
@@ -45,7 +42,7 @@ export interface PartitionsJson {
   /** The node that answers, and its memory. An earlier release tells neither. */
   readonly node?: string;
   readonly memory?: MemoryStatus;
-  /** Of that node, unless it is running. */
+  /** The state of the answering node; absent if the node is running. */
   readonly state?: string;
 }
 
@@ -59,9 +56,9 @@ export interface ChangeJson extends Pick<PartitionChange, 'kind' | 'voters'> {
 /** `POST /v1/partitions/{p}/place` */
 export interface PlacementJson {
   readonly partition: number;
-  /** Its own, or else that of the cluster. */
+  /** The partition's own factor, or else the cluster's. */
   readonly replicationFactor: number;
-  /** The nodes that have its labels and are not leaving. */
+  /** The nodes that have the partition's labels and are not leaving. */
   readonly candidates: readonly string[];
   readonly balancer: BalanceReport['state'];
 }

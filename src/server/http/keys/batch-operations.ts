@@ -79,7 +79,7 @@ export function parseValue({ value, valueBase64 }: Operation): Uint8Array {
   return bytes;
 }
 
-/** `Buffer.from` would pass over what is not. */
+/** `Buffer.from` would silently skip characters that are not base64. */
 function isBase64(value: unknown): boolean {
   return typeof value === 'string' && value.length % 4 === 0 && /^[A-Za-z\d+/]*={0,2}$/.test(value);
 }

@@ -1,4 +1,4 @@
-// `POST /v1/kv`: many operations on keys for the price of one request. It is no transaction: each runs, counts against the limits
+// `POST /v1/kv`: many operations on keys for the price of one request. A batch is not a transaction: each operation runs, counts against the limits
 // and fails as a request of its own would. Outcomes are sent as they come, so a slow partition holds back no other.
 
 import { isKommanderError } from '../../../base/errors.ts';
@@ -31,11 +31,11 @@ interface Batch {
   readonly service: KeyValueService;
   readonly parts: RouteContext['parts'];
   readonly reads: SharedReads;
-  /** Those that are not sent yet, and their partitions. */
+  /** The outcomes that are not sent yet, and their partitions. */
   readonly outcomes: Outcome[];
   readonly partitionIds: Set<number>;
   runningCount: number;
-  /** Of all values in the answer. */
+  /** Bytes of all values in the answer. */
   valueBytes: number;
   /** An unexpected error. It ends the answer, and is logged. */
   bug: { readonly error: unknown } | undefined;
@@ -63,7 +63,7 @@ export async function runBatch(service: KeyValueService, context: RouteContext):
   return { status: 200, headers, stream: linesFrom(batch, first) };
 }
 
-/** Never rejects. It has no signal, whose listeners would cost more than a read: the node's time-out ends it. */
+/** Never rejects. The operation gets no signal, because a listener would cost more than a read. The node's time-out ends the operation. */
 async function run(batch: Batch, given: unknown, at: number): Promise<void> {
   const { service, parts, outcomes } = batch;
   try {

@@ -15,7 +15,7 @@ import type { KeyValueResult } from '../../store/machine.ts';
 import { requestCodec, valueCodec } from '../../store/requests.ts';
 import type { StoredValue } from '../../store/stored-value.ts';
 
-/** For each held key, when its last holder is done. The promises never reject. */
+/** For each held key, a promise that resolves when the key's last holder is done. The promises never reject. */
 const heldKeysByNode = new WeakMap<KommanderNode, Map<string, Promise<unknown>>>();
 
 export function writeKey(
@@ -23,14 +23,14 @@ export function writeKey(
   command: KeyValueCommand,
   options: WriteOptions,
 ): Promise<RoutedCommit> {
-  const released = heldKeysByNode.get(node)?.get(command.key);
-  if (released === undefined) return writeHeldKey(node, command, options);
-  return released.then(() => writeHeldKey(node, command, options));
+  const freed = heldKeysByNode.get(node)?.get(command.key);
+  if (freed === undefined) return writeHeldKey(node, command, options);
+  return freed.then(() => writeHeldKey(node, command, options));
 }
 
 /**
  * Holds back this node's other writes of a key during `work`, so that a busy key does not starve a write of several steps.
- * No result depends on it: other nodes write meanwhile.
+ * Correctness does not depend on the hold: other nodes write meanwhile.
  */
 export async function withKeyHeld<Result>(
   node: KommanderNode,
@@ -40,10 +40,10 @@ export async function withKeyHeld<Result>(
   const heldKeys = heldKeysByNode.get(node) ?? new Map<string, Promise<unknown>>();
   heldKeysByNode.set(node, heldKeys);
   const result = Promise.resolve(heldKeys.get(key)).then(work);
-  const released = Promise.allSettled([result]);
-  heldKeys.set(key, released);
-  await released;
-  if (heldKeys.get(key) === released) heldKeys.delete(key);
+  const freed = Promise.allSettled([result]);
+  heldKeys.set(key, freed);
+  await freed;
+  if (heldKeys.get(key) === freed) heldKeys.delete(key);
   return await result;
 }
 
@@ -76,8 +76,7 @@ export async function queryKey(
 }
 
 /**
- * Whether a local read has found nothing only because the node has no cluster yet, perhaps after the loss of its disk. A
- * linearizable one then says whom the node waits for.
+ * Whether a local read has found nothing only because the node has no cluster yet, perhaps after the loss of its disk. A linearizable read then fails with an error that says whom the node waits for.
  */
 export function knowsNothing(node: KommanderNode, { consistency }: ReadOptions): boolean {
   return consistency === 'local' && node.status({ limit: 0 }).state === 'forming';

@@ -1,6 +1,6 @@
 // Writes with `If-Match` or `If-None-Match`. The log decides every condition, but its commands compare only one version. So
 // a condition that several versions satisfy is first tested against the key's version, and the write then demands that version.
-// If another write came between, the refusal names the new version, and the same is done with that one.
+// If another write came between, the refusal names the new version, and the condition is tested against that version in turn.
 
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -13,7 +13,7 @@ import type { KeyValueResult } from '../../store/machine.ts';
 import { withKeyHeld, writeHeldKey, writeKey } from './calls.ts';
 import { writeTimeoutMs } from './idempotency.ts';
 
-/** Commands of one request, besides its test. */
+/** The most writes that one request attempts after its test. */
 export const conditionalWritesMax = 64;
 /** No key reaches the 2^32 versions from here on. */
 const unreachedVersion = Number.MAX_SAFE_INTEGER - 2 ** 32;
@@ -49,7 +49,7 @@ export async function writeConditionally(
     for (let step = 1; ; step++) {
       const ifIndex = versionToDemand(write, commit);
       if (ifIndex === undefined) return commit;
-      // At this step every repetition ends. At the deadline, another one may have got further.
+      // Every repetition of the request ends at the same step, so a new idempotency key is needed. After the deadline, another repetition may have got further.
       if (step > conditionalWritesMax)
         throw overtaken('try again, with a new Idempotency-Key if it has one');
       if (systemClock.monotonicMs() > deadlineMs) throw overtaken('send the same request again');
@@ -58,7 +58,7 @@ export async function writeConditionally(
   });
 }
 
-/** Undefined if the conditions do not name them. */
+/** The versions that satisfy the conditions; undefined if the conditions do not list them. */
 function satisfyingVersions(write: ConditionalWrite): readonly number[] | undefined {
   const { ifMatch, ifNoneMatch } = write.preconditions;
   let named: readonly number[] | undefined;

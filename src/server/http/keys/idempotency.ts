@@ -7,15 +7,15 @@ import type { Operation } from '../../../client/protocol/batch.ts';
 import type { WriteOptions } from '../../../index.ts';
 import { parseInteger, type RouteContext } from '../../../net/index.ts';
 
-/** Milliseconds that the node tries, as long as it does without a key: then another node may do better. */
+/** Milliseconds for which the node tries a write, the same as without an idempotency key. After that, another node may do better. */
 export const writeTimeoutMs = 5_000;
-/** The shortest session: half of it is for the client, and half for the way and the node's own attempts. */
+/** The shortest session: half of it is for the client, and half for the network and the node's own attempts. */
 export const sessionMsMin: number = 4 * writeTimeoutMs;
 
 const wholeNumbers = { min: 0, max: Number.MAX_SAFE_INTEGER };
 /** A string of RFC 8941 §3.3.3. */
 const quotedKey = /^"((?:[ !#-[\]-~]|\\["\\]){1,255})"$/;
-/** It has no space, so that two headers, which arrive joined by one, are not taken for a key. */
+/** A bare key has no space. Two headers arrive joined by a space, and must not be taken for one key. */
 const bareKey = /^[!#-~]{1,255}$/;
 
 /**
@@ -43,7 +43,7 @@ export function parseIdempotency(
   return onceOptions({ idempotencyKey: keyIn(given), sequence, ageMs }, sessionMs);
 }
 
-/** The same for checked fields. @throws SESSION_EXPIRED */
+/** The options of a write, from fields that are checked already. @throws SESSION_EXPIRED */
 export function onceOptions(
   { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
   sessionMs: number,

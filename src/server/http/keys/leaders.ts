@@ -1,5 +1,5 @@
 // Headers from which a client learns where to send its next requests: who has answered, who leads the key's partition, and
-// which keys that partition owns. They are hints: a request that follows an old one is forwarded.
+// which keys that partition owns. They are hints: a request that follows an outdated hint is forwarded.
 
 import type { LeaderHint } from '../../../client/protocol/batch.ts';
 import type { KommanderNode, PartitionId } from '../../../index.ts';
@@ -17,7 +17,7 @@ export function leaderHeaders(node: KommanderNode, key: string): AnswerHeaders {
     : { 'kommander-node': node.nodeId, 'kommander-leader': leader, 'kommander-range': range };
 }
 
-/** The same for the partitions of a batch, as far as they still exist. */
+/** The leaders and ranges of the partitions of a batch, as far as those partitions still exist. */
 export function leaderHints(
   node: KommanderNode,
   partitionIds: readonly PartitionId[],
@@ -31,7 +31,7 @@ export function leaderHints(
   return hints;
 }
 
-/** The same object for as long as the node has the same map. */
+/** The range of each partition as text. The result is the same object for as long as the node has the same map. */
 export function rangesOf(node: KommanderNode): ReadonlyMap<PartitionId, string> {
   const known = rangesByNode.get(node);
   if (known !== undefined) return known;

@@ -15,7 +15,7 @@ import type { KeyValueService } from '../service.ts';
 /** Enough for the revision of the largest cluster, which no header could hold. */
 const revisionBytesMax = 1_048_576;
 
-/** The second one keeps nginx from collecting the events. */
+/** `x-accel-buffering` keeps nginx from collecting the events. */
 const headers = { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' };
 
 export async function watchKeys(service: KeyValueService, context: RouteContext): Promise<Answer> {
@@ -25,7 +25,7 @@ export async function watchKeys(service: KeyValueService, context: RouteContext)
   if (wantsList && query.from !== undefined)
     throw badArgument('list', 'a list shows the present: give either "list" or "from"');
   if (method === 'HEAD') return { status: 200, headers, body: '' };
-  // `EventSource` repeats its first URL when it reconnects, so the header counts more.
+  // `EventSource` repeats its first URL when it reconnects, so `last-event-id` takes precedence over the query.
   const resumed =
     method === 'POST'
       ? Buffer.from(await context.readBody(revisionBytesMax)).toString()
@@ -41,12 +41,12 @@ export async function watchKeys(service: KeyValueService, context: RouteContext)
   return { status: 200, headers, stream };
 }
 
-/** An `EventSource` gives up for good at any status but 200, so it gets an error that may pass as an event. */
+/** An `EventSource` gives up for good at any status but 200, so a transient error is sent to it as an event. */
 export function answerEventSource(error: KommanderError, request: HttpRequest): Answer | undefined {
   const { accept = '', 'last-event-id': lastId } = request.headers;
-  const mayPass = error.retryable || httpStatusOf[error.code] >= 503;
-  if (!mayPass || !/\btext\/event-stream\b/i.test(accept)) return undefined;
-  // By the HTML standard, a first event without an id would make it forget where to continue.
+  const isTransient = error.retryable || httpStatusOf[error.code] >= 503;
+  if (!isTransient || !/\btext\/event-stream\b/i.test(accept)) return undefined;
+  // By the HTML standard, a first event without an id would make the `EventSource` forget where to continue.
   const event = failureEvent(error, lastId?.toString());
   return { status: 200, headers, body: `retry: ${1_000 * retryAfterSeconds}\n${event}` };
 }

@@ -17,9 +17,10 @@ const acceptsGzip = /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i;
 
 export const explainRoute: HttpRoute = {
   isForOperators: true,
-  answer: async ({ node }, context) => jsonAnswer(200, await node.explain(questionOf(context))),
+  answer: async ({ node }, context) =>
+    jsonAnswer(200, await node.explain(explainOptionsOf(context))),
   answerStarting(start, context) {
-    questionOf(context);
+    explainOptionsOf(context);
     const { nodeId } = start;
     const findings = startingFindings(start);
     return jsonAnswer(200, { nodeId, reportedBy: [nodeId], findings } satisfies Explanation);
@@ -54,7 +55,7 @@ async function compressed({ status, body }: WholeAnswer): Promise<WholeAnswer> {
 }
 
 /** @throws INVALID_ARGUMENT */
-function questionOf({ query }: RouteContext): ExplainOptions {
+function explainOptionsOf({ query }: RouteContext): ExplainOptions {
   const { partition, key } = parseQuery(query, ['partition', 'key']);
   const range = { min: 0, max: Number.MAX_SAFE_INTEGER };
   return { partitionId: parseInteger('partition', partition, range), key };

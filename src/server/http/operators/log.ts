@@ -1,5 +1,5 @@
 // The route that serves a stretch of a partition's stored log, for a node that is being repaired: committed entries as the
-// bytes of runs, each with its checksum. Only what this node has applied, which is stored here and committed.
+// bytes of runs, each with its checksum. Only applied entries are served, because those are both stored here and committed.
 
 import { KommanderError } from '../../../base/errors.ts';
 import { badArgument } from '../../../base/http-errors.ts';

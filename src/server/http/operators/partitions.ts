@@ -111,7 +111,7 @@ export async function placePartition(
 ): Promise<Answer> {
   const partition = Number(context.captured);
   const { replicationFactor, labels = [], ...options } = await optionsOf(context, placementFields);
-  // Asked first, so that its failure cannot hide a committed change.
+  // The report is fetched first, so that a failure to get it cannot hide a committed change.
   const report = await node.explainBalance({ signal: context.signal });
   const placement = { labels, ...(replicationFactor !== undefined && { replicationFactor }) };
   await node.setPlacement(partition, placement, options);

@@ -126,7 +126,7 @@ function absenceOf(
   if (own === undefined || own.phase === 'leaving') return 'the node is leaving the cluster';
   if (own.phase === 'joining') return 'the node is joining: it still gets its replicas';
   if (hasReplicas) return undefined;
-  // Until the map has changed, this is a spare, and its peers may be too old to serve keys for it.
+  // Until the map has changed, this node is a spare, and its peers may run a release that cannot serve keys for it.
   if (mapVersion === 0) return 'the node has no replicas';
   const reachedCount = roster.filter(({ reachable }) => reachable).length;
   return 2 * reachedCount > roster.length

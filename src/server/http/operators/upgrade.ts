@@ -1,34 +1,8 @@
 // `GET /v1/upgrade`: the result of `upgradeStatus`, with the names that the HTTP API has for nodes and partitions.
 
-import type {
-  FeatureObstacle,
-  FeatureStatus,
-  NodeRelease,
-  RestartVerdict,
-  WayBack,
-} from '../../../index.ts';
 import { type Answer, jsonAnswer, parseQuery, type RouteContext } from '../../../net/index.ts';
+import type { UpgradeJson } from '../json/upgrade.ts';
 import type { KeyValueService } from '../service.ts';
-
-export interface NodeJson extends Omit<NodeRelease, 'nodeId' | 'restart'> {
-  readonly node: string;
-  readonly restart: Omit<RestartVerdict, 'partitionIds'> & {
-    readonly partitions: readonly number[];
-  };
-}
-
-export interface FeatureJson extends Omit<FeatureStatus, 'heldBackBy'> {
-  readonly heldBackBy: readonly {
-    readonly node: string;
-    readonly reason: FeatureObstacle['reason'];
-  }[];
-}
-
-export interface UpgradeJson {
-  readonly nodes: readonly NodeJson[];
-  readonly features: readonly FeatureJson[];
-  readonly wayBack: WayBack;
-}
 
 export async function getUpgrade(
   { node }: KeyValueService,

@@ -75,7 +75,7 @@ export function freeBlock(block: Block): void {
   block.capacity = 0;
 }
 
-/** Frees any number of blocks over the next turns of the event loop. It takes the array over. */
+/** Frees any number of blocks over the next turns of the event loop. The caller must not use the array afterwards. */
 export function freeSoon(blocks: Block[]): void {
   unwanted.push(blocks);
   freeing ??= freeUnwanted();
@@ -102,7 +102,7 @@ async function freeUnwanted(): Promise<void> {
   freeing = undefined;
 }
 
-/** Four between two powers of two, all multiples of 32. More would waste less, but a page that grows would move more often. */
+/** There are four capacities between two powers of two, all multiples of 32. More capacities would waste less, but a page that grows would move more often. */
 function capacityFor(byteLength: number): number {
   const step = Math.max(32, 1 << Math.max(0, 29 - Math.clz32(byteLength)));
   return Math.ceil(byteLength / step) * step;

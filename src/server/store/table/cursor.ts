@@ -1,5 +1,4 @@
-// Walks over the records of a table in the order of their keys. A cursor is valid until its table changes, so whoever takes
-// longer remembers a key and asks for a new one.
+// Walks over the records of a table in the order of their keys. A cursor is valid until its table changes, so a caller that takes longer remembers a key and makes a new cursor.
 
 import { countBelow, emptyPage, type Page, recordsOf, startOf } from './page.ts';
 import { nextPath, type PageIndex, type Path, pageAt, pathOf } from './page-index.ts';
@@ -54,7 +53,7 @@ export class Cursor {
   }
 }
 
-/** Of the cursors at the lowest key, the first. Undefined if all are at their end. */
+/** The first of the cursors that stand at the lowest key. Undefined if all are at their end. */
 export function lowestOf(cursors: readonly Cursor[]): Cursor | undefined {
   let lowest: Cursor | undefined;
   for (const cursor of cursors) {

@@ -51,13 +51,13 @@ export const absent: StoredValue = { value: new Uint8Array(0), index: 0, term: 0
 
 /** A snapshot or a move, which passes over a table in many turns of the event loop. */
 export interface Reader {
-  /** It needs no key before this one any more. */
+  /** The reader no longer needs any key before this one. */
   readonly from: string;
   /** The key is about to be written or removed. */
   noteChange?(key: string): void;
 }
 
-/** Nobody tells a state machine that its node has closed, so the collector has to. */
+/** Nobody tells a state machine that its node has closed, so the garbage collector frees the pages of its table. */
 const unreachableTables = new FinalizationRegistry(dropAllPages);
 
 /** Keys must be well-formed Unicode. */

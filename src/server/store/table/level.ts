@@ -11,11 +11,11 @@ export interface Level<Item> {
   readonly lows: string[];
   /** Invariant: all lows but the first begin with it. */
   prefix: string;
-  /** `headOf` each low behind the prefix. */
+  /** For each low, the `headOf` its characters after the prefix. */
   heads: number[];
 }
 
-/** It takes the arrays over. */
+/** The level keeps the arrays, so the caller must not use them afterwards. */
 export function levelOf<Item>(items: Item[], lows: string[]): Level<Item> {
   const level = { items, lows, prefix: '', heads: [] };
   renewHeads(level);

@@ -11,7 +11,7 @@ import { lengthOf, type Place } from './page.ts';
 
 /** Keys and kept writes that a move handles in one turn of the event loop. */
 export const stepsPerTurn = 512;
-/** Those that each write adds. So a move keeps at most one write for every seven keys, however busy the node is. */
+/** The steps that each write adds. So a move keeps at most one write for every seven keys, however busy the node is. */
 export const stepsPerWrite = 8;
 /** A long record counts as one more step for each time that it has this many bytes. */
 const stepBytes = 4_096;
@@ -35,7 +35,7 @@ interface Layer {
 export class TableMove {
   readonly table: KeyTable = new KeyTable();
   readonly done: Promise<void>;
-  /** Undefined once the table has their keys. */
+  /** Undefined once the table has all keys of the former tables. */
   #former: FormerTables | undefined;
   /** The writes that the table does not have yet, oldest first. */
   readonly #layers: Layer[] = [];
@@ -56,7 +56,7 @@ export class TableMove {
     return this.#former === undefined && this.#layers.length === 0;
   }
 
-  /** Of the former tables. */
+  /** The keys of the former tables that are not moved yet. */
   get restKeyCount(): number {
     return this.#former === undefined ? 0 : this.#formerKeyCount - this.#passedKeyCount;
   }
@@ -77,7 +77,7 @@ export class TableMove {
     return (former.range.has(key) ? former.inside : former.outside).find(key);
   }
 
-  /** As that of a table. */
+  /** Works like `KeyTable.scan`. */
   scan(from: string, visit: (key: string, place: Place) => boolean): void {
     const written = this.#layers.map(({ writes }) => writes.cursor(from)).reverse();
     const moved = this.table.cursor(from);
@@ -104,14 +104,14 @@ export class TableMove {
     this.put(key, absent);
   }
 
-  /** What `look` makes of the table once that has the present state. Later writes wait in the move until it has looked. */
+  /** Calls `look` with the table once the table has the present state. Later writes stay in the move until `look` has returned. */
   async whenReached<Result>(look: (table: KeyTable) => Result): Promise<Result> {
     if (this.isDone) return look(this.table);
     const last = this.#layers.at(-1) ?? this.#openLayer();
     return new Promise((resolve) => last.onReached.push(() => resolve(look(this.table))));
   }
 
-  /** The layer for new writes. It is neither one that somebody waits for, nor the one that the table is taking over. */
+  /** The layer for new writes. It is never a layer that a caller waits for, or the layer that is being copied into the table. */
   #openLayer(): Layer {
     const last = this.#layers.at(-1);
     const isTaken = this.#former === undefined && this.#layers.length === 1;

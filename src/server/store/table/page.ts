@@ -12,7 +12,7 @@ const offsetMask = 0xffff;
 
 export interface Page extends Block {
   count: number;
-  /** Of its records, without the directory. */
+  /** Bytes of the page's records, without the directory. */
   usedBytes: number;
 }
 
@@ -45,7 +45,7 @@ export function recordsOf(page: Page, position: number, end: number): Uint8Array
   return page.segment.bytes.subarray(startOf(page, position), startOf(page, end));
 }
 
-/** The position of a key. The tags save it the reads of other records, most of which would miss the processor's cache. */
+/** The position of a key. Comparing tags avoids reading other records, most of which would miss the processor's cache. */
 export function findKey(page: Page, key: Probe): number | undefined {
   const { bytes, words } = page.segment;
   const { count, start } = page;

@@ -38,7 +38,7 @@ const shortCodes = Array.from({ length: shortBytesMax + 1 }, (_, length) =>
   Array.from({ length }, () => 0),
 );
 
-/** It is valid until the next call. */
+/** The probe is valid until the next call. */
 export function probeOf(key: string): Probe {
   const isPlain = key.length <= probeBytes.byteLength && tryWriteAscii(probeBytes, 0, key);
   const bytes = isPlain ? probeBytes : utf8Bytes(key);

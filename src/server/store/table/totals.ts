@@ -1,5 +1,5 @@
 // What a table keeps up with every write, so that nobody has to pass over its keys: their number, their bytes, and the sum of the
-// hashes of their records. A sum does not depend on the order in which the records came. Replicas compare it, also those of
+// hashes of their records. A sum does not depend on the order in which the records came. Replicas compare the sum, also those of
 // different releases, so the hash must never change. It detects accidents, not forgeries.
 
 import { crc32 } from 'node:zlib';
@@ -17,9 +17,9 @@ let words = new DataView(copy.buffer);
 
 export interface Totals {
   keyCount: number;
-  /** Of all keys and values with their overhead. */
+  /** Bytes of all keys and values with their overhead. */
   bytes: number;
-  /** Of the records as they are stored. */
+  /** Bytes of the records as they are stored. */
   recordBytes: number;
   /** Two independent sums, each modulo 2^32. */
   firstSum: number;

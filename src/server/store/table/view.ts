@@ -13,9 +13,9 @@ export class TableView implements Reader {
   readonly keyCount: number;
   from = '';
   readonly #table: KeyTable;
-  /** What the keys that have changed held at first. */
+  /** The original records of the keys that have changed. */
   readonly #saved = new KeyTable();
-  /** All pieces use it, so that a snapshot leaves no garbage of its own size. */
+  /** All pieces share this buffer, so that a snapshot leaves no garbage of its own size. */
   #buffer = new Uint8Array(0);
   #isClosed = false;
 
@@ -63,7 +63,7 @@ export class TableView implements Reader {
     return this.#buffer.subarray(0, byteLength);
   }
 
-  /** It may be called more than once. */
+  /** Idempotent. */
   close(): void {
     this.#isClosed = true;
     this.#table.removeReader(this);

@@ -1,5 +1,4 @@
-// Metrics in the text format of Prometheus, with the usual ones of a Node.js process. The client is loaded with the server:
-// at the first scrape it would block a running node.
+// Metrics in the text format of Prometheus, with the usual ones of a Node.js process. The Prometheus client is loaded with the server: loading it at the first scrape would block a running node.
 
 import { collectDefaultMetrics, Registry } from '@prometheus-io/client';
 import { utf8Bytes } from '../../../../base/bytes.ts';
