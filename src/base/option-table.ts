@@ -122,7 +122,7 @@ export function settingsOf<Settings>(
     if ('min' in row && row.atLeast !== undefined) {
       const { option, times = 1 } = row.atLeast;
       const min = times * Number(settings[option]);
-      if (Number(value) < min)
+      if (typeof value === 'number' && value < min)
         throw refusal(name, scope, `is ${value}; expected ${atLeastText(row)}, which is ${min}`);
     }
     settings[name] = value;
@@ -182,8 +182,10 @@ export function isValid(rule: Rule, value: unknown, option: string): boolean {
 /** Objects and functions are not shown, because they may contain secrets. */
 function shownValue(value: unknown, { isSecret }: OptionRow): string {
   if (value === undefined) return 'missing';
-  if (isSecret || Object(value) === value) return 'not valid';
-  return typeof value === 'string' ? shownJson(value, 128) : String(value);
+  if (isSecret) return 'not valid';
+  if (typeof value === 'string') return shownJson(value, 128);
+  const isShown = value === null || typeof value === 'number' || typeof value === 'boolean';
+  return isShown ? String(value) : 'not valid';
 }
 
 function refusal(name: string, { prefix = '', owner }: OptionScope, what: string): KommanderError {

@@ -1,13 +1,10 @@
 // What the application says about a typed state machine, and the check of it for callers in JavaScript.
 
+import { types } from 'node:util';
 import { invalidOption } from '../base/errors.ts';
+import { aFlag, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import type { Codec, CommittedEntry } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
-import { types } from 'node:util';
-import { aFlag } from '../base/option-table.ts';
-import { type OptionTable } from '../base/option-table.ts';
-import { settingsOf } from '../base/option-table.ts';
-import { type TestRule } from '../base/option-table.ts';
 
 /** The place of a command in the log. It is the same on every replica. */
 export type CommandEntry = Pick<CommittedEntry, 'partitionId' | 'index' | 'term' | 'timestamp'>;
@@ -58,7 +55,8 @@ const isSynchronous = (value: unknown): boolean =>
 const aFunction: TestRule = { expected: 'a synchronous function', accepts: isSynchronous };
 const aCodec: TestRule = {
   expected: 'an object with encode() and decode()',
-  accepts: (codec) => isSynchronous(Object(codec).encode) && isSynchronous(Object(codec).decode),
+  accepts: (codec) =>
+    ['encode', 'decode'].every((name) => isSynchronous(Reflect.get(Object(codec), name))),
 };
 const definitionTable: OptionTable<MachineDefinition<never, never, never>> = {
   initial: { ...aFunction, isRequired: true },

@@ -68,7 +68,7 @@ function isDnsName(name: unknown): boolean {
 /** @throws INVALID_OPTION for a list with a bad address */
 function areServers(servers: unknown): boolean {
   if (!Array.isArray(servers) || servers.length === 0 || servers.length > serversMax) return false;
-  const zoned = servers.find((server) => /^\[?fe[89ab].*%/i.test(server));
+  const zoned = servers.map(String).find((server) => /^\[?fe[89ab].*%/i.test(server));
   if (zoned !== undefined) {
     const why = 'Node.js asks no name server by an address with a zone';
     throw invalidOption('servers', `names ${zoned.slice(0, 64)}: ${why}`);

@@ -216,7 +216,7 @@ function joinEndpointsOf(options: NodeOptions, bootstrapExpect: number): NodeSet
 
 function areJoinEndpoints(join: unknown): boolean {
   if (!Array.isArray(join) || join.length > memberCountMax) return false;
-  return [...join].every((endpoint) => isEndpoint(endpoint, 'join', 1));
+  return Array.from<unknown>(join).every((endpoint) => isEndpoint(endpoint, 'join', 1));
 }
 
 export function areLabels(labels: unknown): boolean {
