@@ -64,7 +64,7 @@ test('a lost connection is reported to the cores of all partitions at once, and 
   assert.equal(led.progress.get(1)?.state, 'probe');
   assert.equal(led.progress.get(3)?.state, 'replicate');
   assert.equal(followed.leader, undefined, 'it is to be replaced');
-  assert.ok(partitions.every((partition) => host.replicas.dirty.has(partition)));
+  assert.ok(partitions.every((partition) => host.replicas.turns.dirty.has(partition)));
   noteReachable(host, 'a', false);
   assert.deepEqual(
     observed.map(({ name }) => name),

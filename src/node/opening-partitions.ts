@@ -5,7 +5,7 @@ import { seededRandom } from '../base/random.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId, StoredPartition, Wal } from '../ports/wal.ts';
 import type { LogStorage } from '../raft/log.ts';
-import { shrink, skipElectionTimeout, storageReady } from '../raft/raft.ts';
+import { storageReady } from '../raft/raft.ts';
 import type { TraceEvent } from '../raft/trace.ts';
 import { type Entry, emptyConfState, type LogIndex, type Snapshot } from '../raft/types.ts';
 import type { ApplyBug } from '../typed/instance.ts';
@@ -15,13 +15,13 @@ import type { Host } from './host.ts';
 import { ownReplicaId } from './peers/members.ts';
 import { checkCopyFits } from './replica/memory/fitting.ts';
 import { machineFailed } from './replica/ranges/range-machine.ts';
-import { isCrowded } from './replica/replicas.ts';
+import { isCrowded, registerPartition } from './replica/replicas.ts';
 import { seeksLongerLog } from './replica/snapshots/longer-logs.ts';
 import { wantSnapshot } from './replica/snapshots/snapshots.ts';
 import { baseDescriptor } from './replica/snapshots/stored.ts';
 import { LogPages, type PageSource } from './replica/state/log-pages.ts';
 import { openPartition, type Partition, snapshotOf } from './replica/state/partition.ts';
-import { guard, markDirty, watch } from './replica/turns.ts';
+import { guard, markDirty } from './replica/turns.ts';
 import { noteBug } from './services/diagnosis/bugs.ts';
 import { gapsOf, originalIndex } from './shared/formats/gaps.ts';
 
@@ -35,12 +35,7 @@ export function openStored(
   trace: CoreTrace | undefined,
 ): Partition {
   const partition = openOne(host, stored, { machine: machineFor(host, stored.partitionId), trace });
-  host.replicas.partitions.set(partition.id, partition);
-  watch(host.replicas, partition);
-  if (!isCrowded(host.replicas)) return partition;
-  // The queue of campaigns spreads the first elections, at a fraction of the cost of thousands of timers.
-  if (host.node.tickCount === 0) skipElectionTimeout(partition.raft);
-  shrink(partition.raft);
+  registerPartition(host.replicas, partition);
   return partition;
 }
 
@@ -54,7 +49,7 @@ export function openAdded(
     return openStored(host, stored, trace);
   } catch (cause) {
     const partition = openOne(host, stored, { machine: undefined, trace });
-    host.replicas.partitions.set(partition.id, partition);
+    registerPartition(host.replicas, partition);
     host.replicas.loop.stopPartition(
       partition,
       machineFailed(partition, 'could not be created', cause),

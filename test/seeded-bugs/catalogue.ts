@@ -516,7 +516,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'A follower sleeps on when the node of its leader falls silent.',
     profile: 'idle',
     seed: 1,
-    places: [{ function: 'reviewLink', change: { without: 'wakeDependents' } }],
+    places: [{ function: 'reviewExchange', change: { without: 'wakeDependents' } }],
   },
 
   // Comparison

@@ -6,6 +6,7 @@ import { keepCrashReport } from './crash-reports/crash-report.ts';
 import { noReplica, outcomeUnknown } from './proposals/errors.ts';
 import { failProposals, failUnforwarded } from './proposals/proposals.ts';
 import { failReads } from './reads/reads.ts';
+import { unregisterPartition } from './replicas.ts';
 import type { Replicas } from './state/context.ts';
 import { wakeFeeds } from './state/feed.ts';
 import type { Partition } from './state/partition.ts';
@@ -30,6 +31,20 @@ export function stopPartition(replicas: Replicas, partition: Partition, cause: u
   });
   replicas.events.emit('replicationError', { partitionId: partition.id, error });
   failCallers(replicas, partition, error);
+}
+
+/** Ends a partition that has left the map. @param gone for the callers whose calls had no effect */
+export function retirePartition(
+  replicas: Replicas,
+  partition: Partition,
+  gone: KommanderError,
+): void {
+  unregisterPartition(replicas, partition);
+  partition.stopped = gone;
+  const unknown = outcomeUnknown(partition, 'the partition no longer exists');
+  failProposals(replicas, partition, unknown, gone);
+  partition.membership.waits.fail(unknown);
+  failCallers(replicas, partition, gone);
 }
 
 function replicaStopped(

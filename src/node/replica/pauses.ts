@@ -10,7 +10,7 @@ import { scheduleTurn } from './turns.ts';
 export function addPause(replicas: Replicas, partition: Partition, pause: Pause): void {
   const { applying } = partition;
   applying.pauses = [...(applying.pauses ?? []), pause].sort((a, b) => a.index - b.index);
-  replicas.toApply.add(partition);
+  replicas.turns.toApply.add(partition);
   scheduleTurn(replicas);
 }
 

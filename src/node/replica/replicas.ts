@@ -1,12 +1,14 @@
-// Questions about the replicas of a node that many of its parts ask.
+// The table of the partitions of a node, and what many parts ask about them.
 
 import { unknownPartition } from '../../cluster/map-commands.ts';
 import { isRetired } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
+import { shrink, skipElectionTimeout } from '../../raft/raft.ts';
 import { Role } from '../../raft/types.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
+import { watch } from './turns.ts';
 
 /** Whether this node leads the partition, as far as it knows. A stopped replica leads nothing. */
 export function isLeading(replicas: Replicas, partition: Partition): boolean {
@@ -28,6 +30,20 @@ export function hearsLeader(replicas: Replicas, { raft }: Pick<Partition, 'raft'
 function isTakingPart(replicas: Replicas, partition: Partition): boolean {
   if (partition.stopped !== undefined) return false;
   return replicas.node.state === 'running' || replicas.node.state === 'closing';
+}
+
+/** Adds a partition that was just opened. */
+export function registerPartition(replicas: Replicas, partition: Partition): void {
+  replicas.partitions.set(partition.id, partition);
+  watch(replicas, partition);
+  if (!isCrowded(replicas)) return;
+  // The queue of campaigns spreads the first elections, at a fraction of the cost of thousands of timers.
+  if (replicas.node.tickCount === 0) skipElectionTimeout(partition.raft);
+  shrink(partition.raft);
+}
+
+export function unregisterPartition(replicas: Replicas, { id }: Partition): void {
+  replicas.partitions.delete(id);
 }
 
 /** @throws UNKNOWN_PARTITION */

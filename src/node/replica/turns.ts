@@ -5,10 +5,12 @@ import { hasReady, step } from '../../raft/raft.ts';
 import type { Message, PeerMessage } from '../../raft/types.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
+import type { Turns } from './state/turns.ts';
+import { listBits } from './state/turns.ts';
 
 /** Schedules a turn in which the partition's core is asked for work. */
 export function markDirty(replicas: Replicas, partition: Partition): void {
-  replicas.dirty.add(partition);
+  replicas.turns.dirty.add(partition);
   watch(replicas, partition);
   scheduleTurn(replicas);
 }
@@ -22,20 +24,41 @@ export function markIfWorking(replicas: Replicas, partition: Partition): void {
 
 /** Makes the timer visit the partition, for as long as that is needed. */
 export function watch(replicas: Replicas, partition: Partition): void {
-  if (partition.quiet.isWatched) return;
-  partition.quiet.isWatched = true;
-  replicas.watched.add(partition);
+  if ((partition.listedIn & listBits.watched) !== 0) return;
+  partition.listedIn |= listBits.watched;
+  replicas.turns.watched.add(partition);
+}
+
+/** Stops the timer's visits, until something touches the partition again. */
+export function unwatch({ turns }: Replicas, partition: Partition): void {
+  partition.listedIn &= ~listBits.watched;
+  turns.watched.delete(partition);
 }
 
 /** Schedules a turn behind the input that is already waiting. */
-export function scheduleTurn(replicas: Replicas): void {
-  if (replicas.isTurnScheduled) return;
-  replicas.isTurnScheduled = true;
-  const { turnCount } = replicas;
-  replicas.settings.clock.defer(() => {
+export function scheduleTurn({ turns, settings, loop }: Replicas): void {
+  if (turns.isScheduled) return;
+  turns.isScheduled = true;
+  const { count } = turns;
+  settings.clock.defer(() => {
     // The end of a write may have started a turn in the meantime.
-    if (replicas.turnCount === turnCount) replicas.loop.runTurn();
+    if (turns.count === count) loop.runTurn();
   });
+}
+
+/** The caller is about to run a turn itself, so the work that arises until then schedules none. */
+export function expectTurn(turns: Turns): void {
+  turns.isScheduled = true;
+}
+
+/** The work that arises until `endTurn` is done in this turn. */
+export function beginTurn(turns: Turns): void {
+  turns.count += 1;
+  turns.isScheduled = true;
+}
+
+export function endTurn(turns: Turns): void {
+  turns.isScheduled = false;
 }
 
 /** Resolves when the input that is already waiting was handled. */

@@ -1,14 +1,11 @@
 // Keeps the data directory and the replica id with which each member takes part, this node included.
 
-import { assert } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
-import { reopenRaft } from '../../../raft/raft.ts';
-import type { ReplicaId } from '../../../raft/types.ts';
 import { ownReplicaId } from '../../peers/members.ts';
 import { noteReadmitted } from '../../peers/table.ts';
 import { endTransfers } from '../../replica/loop/lost-peers.ts';
-import type { Partition } from '../../replica/state/partition.ts';
+import { replaceReplicaId } from '../../replica/state/partition.ts';
 import { markDirty, scheduleTurn } from '../../replica/turns.ts';
 import { clusterIdOf, membersMetadata } from '../../shared/formats/genesis-record.ts';
 import { enterState } from '../../shared/lifecycle.ts';
@@ -85,16 +82,6 @@ export function takePart(control: Control): void {
   }
   for (const partition of control.replicas.partitions.values())
     markDirty(control.replicas, partition);
-}
-
-/** Gives an unused replica the id that its node got by the readmission. */
-function replaceReplicaId(partition: Partition, replicaId: ReplicaId): void {
-  const { log, currentTerm } = partition.raft;
-  assert(
-    log.lastIndex === 0 && currentTerm === 0,
-    'the former replica has neither voted nor stored entries',
-  );
-  partition.raft = reopenRaft(partition.raft, replicaId);
 }
 
 /**

@@ -10,10 +10,10 @@ import { lastTerm, termAt } from '../../../raft/log.ts';
 import { compactLog, leaveGroup } from '../../../raft/raft.ts';
 import { emptyConfState } from '../../../raft/types.ts';
 import { earlierMember } from '../../peers/features.ts';
-import { failCallers, failCallersOfRemoved } from '../../replica/failure.ts';
+import { failCallersOfRemoved, retirePartition } from '../../replica/failure.ts';
 import { observeMassEvent } from '../../replica/mass-events.ts';
-import { noReplica, outcomeUnknown, partitionMoved } from '../../replica/proposals/errors.ts';
-import { failProposals } from '../../replica/proposals/proposals.ts';
+import { noteRemoved } from '../../replica/membership/changes.ts';
+import { noReplica, partitionMoved } from '../../replica/proposals/errors.ts';
 import { isLending } from '../../replica/ranges/loans.ts';
 import { dependentTarget } from '../../replica/ranges/merging.ts';
 import { emptyMachine } from '../../replica/ranges/range-machine.ts';
@@ -61,7 +61,7 @@ export function releaseStrays(control: Control): void {
   const { doubted } = control.mapWork;
   const due: Partition[] = [];
   // The others sleep, which only members with a leader do, or have no data.
-  for (const partition of control.replicas.watched) {
+  for (const partition of control.replicas.turns.watched) {
     const { ranging } = partition;
     ranging.strayRounds = isStray(control, partition) ? ranging.strayRounds + 1 : 0;
     if (ranging.strayRounds >= strayRoundsMin && !doubted.has(partition)) due.push(partition);
@@ -144,7 +144,7 @@ function noteMissedRemoval(
   end: Omit<MissedRemoval, 'members'>,
 ): void {
   const members = [...voters, ...learners];
-  partition.membership.missedRemoval = { ...end, members };
+  noteRemoved(partition, { ...end, members });
   const fields = { partitionId: partition.id, members };
   observeMassEvent(control.replicas, { level: 'info', name: 'replica-found-removed', fields });
   dismissCallers(control, partition);
@@ -209,12 +209,7 @@ function stopRetired(control: Control, partition: Partition): void {
   const gone = control.cluster.map.mergedIds.includes(id)
     ? partitionMoved(id)
     : unknownPartition(control.cluster.map, id);
-  control.replicas.partitions.delete(id);
-  partition.stopped = gone;
-  const unknown = outcomeUnknown(partition, 'the partition no longer exists');
-  failProposals(control.replicas, partition, unknown, gone);
-  partition.membership.waits.fail(unknown);
-  failCallers(control.replicas, partition, gone);
+  retirePartition(control.replicas, partition, gone);
   endSnapshotReceive(partition);
   partition.snapshots.latest = undefined;
 }

@@ -63,7 +63,7 @@ function intervalMs({ time, settings }: Control): number {
 }
 
 function releaseEntries(control: Control): void {
-  for (const partition of control.replicas.watched)
+  for (const partition of control.replicas.turns.watched)
     if (partition.proposals.queue.length > 0) markDirty(control.replicas, partition);
 }
 

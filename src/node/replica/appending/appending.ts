@@ -19,6 +19,7 @@ import { diskFull, dropped } from '../proposals/errors.ts';
 import { answerAppended } from '../proposals/forwarding.ts';
 import {
   awaitApplied,
+  dequeue,
   isAbandoned,
   refuse,
   release,
@@ -52,7 +53,7 @@ export function drainProposals(replicas: Replicas, partition: Partition): void {
     return;
   }
   if (isDiskFull(replicas)) {
-    for (const proposal of proposals.queue.splice(0))
+    for (const proposal of dequeue(partition))
       refuse(replicas, partition, proposal, diskFull(replicas, partition));
     return;
   }
@@ -128,8 +129,7 @@ function payloadsOf(
 }
 
 function appendBatch(replicas: Replicas, partition: Partition, { payloads, fates }: Batch): void {
-  const { raft, proposals } = partition;
-  const { queue } = proposals;
+  const { raft } = partition;
   const term = raft.currentTerm;
   const firstIndex = raft.log.lastIndex + 1;
   let refusal: KommanderError | undefined;
@@ -143,10 +143,10 @@ function appendBatch(replicas: Replicas, partition: Partition, { payloads, fates
     if (!(error instanceof KommanderError)) throw error;
     refusal = error;
   }
-  proposals.queue = queue.slice(fates.length);
+  const taken = dequeue(partition, fates.length);
   let isAwaited = false;
   for (let at = 0; at < fates.length; at++) {
-    const proposal = queue[at] as Proposal;
+    const proposal = taken[at] as Proposal;
     isAwaited ||= proposal.origin.kind === 'peer' || proposal.systemType !== undefined;
     const fate = refusal ?? fates[at];
     if (fate === undefined) release(partition, proposal);

@@ -60,8 +60,7 @@ export function enqueueApply(
   if (from < entries.length)
     units.push({ kind: 'entries', entries: from === 0 ? entries : entries.slice(from) });
   units.push({ kind: 'done', response });
-  replicas.backlog.entryCount += entries.length;
-  replicas.toApply.add(partition);
+  replicas.turns.toApply.add(partition);
 }
 
 function specialUnit(entry: Entry): ApplyUnit | undefined {

@@ -52,7 +52,7 @@ export function resumeAfter(
   return work.then(
     () => {
       leaveStage();
-      replicas.toApply.add(partition);
+      replicas.turns.toApply.add(partition);
       markDirty(replicas, partition);
     },
     (error: unknown) => {

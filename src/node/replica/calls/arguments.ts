@@ -19,9 +19,9 @@ import { checkOptionNames } from '../../shared/unknown-options.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import { notEncoded } from '../proposals/errors.ts';
 import { copiedPayload } from '../proposals/staging.ts';
+import type { Write } from '../proposals/write.ts';
 import { checkFreshness, type Freshness } from '../reads/consistency.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Write } from '../state/proposals.ts';
 import { checkedOnce } from './write-options.ts';
 
 /** A type and data, or a list of entries; then the options. */

@@ -34,11 +34,11 @@ import { isStaying } from '../appending/refusals.ts';
 import { cannotStore, defersToLeader, mayAskLeader, noteShown } from '../lag/lagging.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
+import type { Write } from '../proposals/write.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
 import type { Freshness } from '../reads/consistency.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import type { Write } from '../state/proposals.ts';
 import { checkedRead, checkedWrite } from './arguments.ts';
 import { queryHere, type RoutedRead, writeHere } from './requests.ts';
 

@@ -13,6 +13,7 @@ import { Wait, waited } from '../../shared/wait.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { noReplica, partitionMoved } from '../proposals/errors.ts';
 import { submitProposal } from '../proposals/proposals.ts';
+import type { Write } from '../proposals/write.ts';
 import { isAtVersion } from '../ranges/fence.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
 import { knownIndex } from '../reads/consistency.ts';
@@ -25,7 +26,6 @@ import {
 } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import type { Write } from '../state/proposals.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
 import type { Read } from './arguments.ts';
 

@@ -3,7 +3,7 @@
 import type { WriteOptions } from '../../shared/api/calls.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { ticketMsMax } from '../../shared/formats/ledger-entries.ts';
-import type { Once } from '../state/proposals.ts';
+import type { Once } from '../proposals/write.ts';
 
 const keyBytesMax = 255;
 const defaultTicketMs = 60_000;

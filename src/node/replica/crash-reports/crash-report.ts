@@ -65,7 +65,7 @@ export function keepCrashReport(
     const fields = { partitionId: partition.id, directory, error };
     replicas.observe({ level: 'error', name: 'evidence-not-written', fields });
   };
-  if (replicas.crashReportCount >= filesPerStartMax) {
+  if (replicas.crashReports.count >= filesPerStartMax) {
     report(
       new Error(
         `this node has already written ${filesPerStartMax} crash reports since its start, the maximum`,
@@ -73,7 +73,7 @@ export function keepCrashReport(
     );
     return undefined;
   }
-  replicas.crashReportCount += 1;
+  replicas.crashReports.count += 1;
   try {
     return writeCrashReport(directory, crashReportOf(replicas, partition, failure));
   } catch (error) {

@@ -5,17 +5,17 @@
 import { flag, list, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { transferLeadership } from '../../../raft/raft.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
 import { nowMs } from '../../shared/context.ts';
+import { logGivenAway } from '../leadership/giving-up.ts';
+import { transferTo } from '../leadership/handing-over.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import type { Link } from '../state/quiet.ts';
-import { guard, markDirty } from '../turns.ts';
+import type { PulseExchange } from '../state/ticks/quiet.ts';
 import { cannotStore, committedIndex } from './lagging.ts';
 
 export const lagLimits = {
@@ -86,7 +86,7 @@ export function tickSurveys(replicas: Replicas): void {
 
 function takeSuspects(replicas: Replicas): Partition[] {
   const suspects: Partition[] = [];
-  for (const partition of replicas.watched) {
+  for (const partition of replicas.turns.watched) {
     const { lag, applying } = partition;
     const isDelayed = applying.lastApplied < lag.expectedIndex || isLagging(partition);
     lag.expectedIndex = committedIndex(partition);
@@ -103,24 +103,24 @@ function isRunning(partition: Partition): boolean {
 
 /** Rejects only on a bug. */
 async function survey(replicas: Replicas, suspects: readonly Partition[]): Promise<void> {
-  const { lag, links, settings } = replicas;
+  const { lag, quiet, settings } = replicas;
   const found: Survey = {
     positions: new Map(suspects.map((partition) => [partition, []])),
     wasTroubled: lag.hasLastingLag || cannotStore(replicas),
     hasSoundPeer: false,
   };
   lag.dueTick = Number.POSITIVE_INFINITY;
-  const heard = [...links.values()].filter(({ state }) => state !== 'down');
-  await Promise.all(heard.map((link) => ask(replicas, link, found)));
+  const heard = [...quiet.exchanges.values()].filter(({ state }) => state !== 'down');
+  await Promise.all(heard.map((exchange) => ask(replicas, exchange, found)));
   lag.dueTick = replicas.node.tickCount + settings.electionTicks;
   lag.judge = () => judge(replicas, found);
 }
 
-async function ask(replicas: Replicas, link: Link, found: Survey): Promise<void> {
-  const { replicaId } = link;
+async function ask(replicas: Replicas, exchange: PulseExchange, found: Survey): Promise<void> {
+  const { replicaId } = exchange;
   const shared = [...found.positions.keys()].filter(({ raft }) => raft.progress.has(replicaId));
   if (shared.length === 0 && !cannotStore(replicas)) return;
-  const progress = await progressOf(replicas, link, shared);
+  const progress = await progressOf(replicas, exchange, shared);
   const canStore = progress?.canStore === true;
   found.hasSoundPeer ||= canStore && !progress.hasLastingLag;
   for (const [at, partition] of shared.entries()) {
@@ -131,7 +131,7 @@ async function ask(replicas: Replicas, link: Link, found: Survey): Promise<void>
 
 async function progressOf(
   replicas: Replicas,
-  { peer, state }: Link,
+  { peer, state }: PulseExchange,
   partitions: readonly Partition[],
 ): Promise<Progress | undefined> {
   const deadlineMs = nowMs(replicas) + lagLimits.answerElections * replicas.settings.electionMs;
@@ -198,7 +198,7 @@ function offerLeadership(
   partition: Partition,
   peers: readonly Position[],
 ): void {
-  const { id: partitionId, raft, lag, applying } = partition;
+  const { raft, lag, applying } = partition;
   lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
   const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;
   if (!Number.isInteger(offerCount) || raft.transferee !== undefined) return;
@@ -208,8 +208,6 @@ function offerLeadership(
     .sort((a, b) => (b.appliedIndex ?? 0) - (a.appliedIndex ?? 0));
   const successor = candidates[offerCount % candidates.length];
   if (successor === undefined) return;
-  const fields = { partitionId, isLagging: true };
-  observeMassEvent(replicas, { level: 'warn', name: 'leadership-given-away', fields });
-  guard(replicas, partition, () => transferLeadership(raft, successor.replicaId));
-  markDirty(replicas, partition);
+  logGivenAway(replicas, partition, { isLagging: true });
+  transferTo(replicas, partition, successor.replicaId);
 }

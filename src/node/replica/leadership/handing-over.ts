@@ -1,13 +1,14 @@
 // Hands the leadership of many partitions to other nodes, before this node closes or rebuilds a replica.
 
 import { successors, transferLeadership } from '../../../raft/raft.ts';
+import type { ReplicaId } from '../../../raft/types.ts';
 import { Role } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/table.ts';
 import { nowMs } from '../../shared/context.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { guard, markDirty } from '../turns.ts';
+import { guard, markDirty, sendMessage } from '../turns.ts';
 
 const pollMs = 5;
 
@@ -33,12 +34,17 @@ export async function handLeadershipOver(
       if (transferCount >= transfersMax) break;
       const [successor] = successors(partition.raft);
       if (successor === undefined || partition.raft.transferee !== undefined) continue;
-      guard(replicas, partition, () => transferLeadership(partition.raft, successor));
+      transferTo(replicas, partition, successor);
       transferCount += 1;
-      markDirty(replicas, partition);
     }
     return rest.length === 0 || replicas.node.failure !== undefined;
   });
+}
+
+/** Begins a transfer of the leadership for which no caller waits. */
+export function transferTo(replicas: Replicas, partition: Partition, successor: ReplicaId): void {
+  guard(replicas, partition, () => transferLeadership(partition.raft, successor));
+  markDirty(replicas, partition);
 }
 
 /** Whether any voter could take over. The next heartbeat responses show which one is suitable. */
@@ -62,4 +68,17 @@ export async function until(
       replicas.settings.clock.setTimer(isCrowded(replicas) ? 5 * pollMs : pollMs, resolve);
     });
   }
+}
+
+/**
+ * Tells the successor again to campaign. It ignores that while it has a change of the members to apply, such as its own
+ * promotion, and writes would wait until the transfer is given up. Called at every tick.
+ */
+export function repeatHandOver(replicas: Replicas, partition: Partition): void {
+  const { raft } = partition;
+  const { id: from, transferee: to, currentTerm: term } = raft;
+  if (to === undefined || raft.transferElapsed < 2) return;
+  if (raft.progress.get(to)?.matchIndex !== raft.log.lastIndex) return;
+  sendMessage(replicas, partition, { type: 'timeoutNow', from, to, term });
+  markDirty(replicas, partition);
 }

@@ -1,72 +1,20 @@
 // Leadership as callers see it: the known leader, waiting for one, and transfers.
 
-import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
-import { Lane, type NodeId } from '../../../ports/transport.ts';
-import { transferLeadership as startTransfer, successors } from '../../../raft/raft.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import { transferLeadership as startTransfer } from '../../../raft/raft.ts';
 import type { SoftState } from '../../../raft/ready.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/table.ts';
 import { nowMs } from '../../shared/context.ts';
 import type { Wait } from '../../shared/wait.ts';
 import { observeMassEvent } from '../mass-events.ts';
-import { isLeading, leaderNode } from '../replicas.ts';
+import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { heartbeatGapTicks } from '../ticks/pacing.ts';
-import { markDirty, sendMessage, watch } from '../turns.ts';
+import { markDirty, watch } from '../turns.ts';
 import { noLeader } from './errors.ts';
-
-/**
- * After a disk failure, transfers the leadership of every partition that this node leads. Without that, the
- * partitions would have no leader for an election timeout. The successor campaigns as after any transfer, so it can
- * win only with the entries that a quorum has.
- */
-export function handOverAll(replicas: Replicas): void {
-  for (const partition of replicas.partitions.values()) {
-    if (!isLeading(replicas, partition)) continue;
-    const { raft } = partition;
-    // During a readmission, the group also has the member's former replica id, which no node answers to.
-    const successor = successors(raft).find((id) => replicas.peers.nodeIds.has(id));
-    if (successor === undefined) continue;
-    const peer = must(
-      replicas.peers.nodeIds.get(successor),
-      'the successor is the replica of a node',
-    );
-    const message = {
-      type: 'timeoutNow',
-      from: raft.id,
-      to: successor,
-      term: raft.currentTerm,
-    } as const;
-    // Send this behind the entries in the bulk lane: a successor without them could lose the election to a voter that
-    // has more.
-    replicas.peers.outbox.queue(peer, Lane.bulk, {
-      kind: 'raft',
-      partitionId: partition.id,
-      message,
-    });
-    observeMassEvent(replicas, {
-      level: 'warn',
-      name: 'leadership-given-away',
-      fields: { partitionId: partition.id, isDiskBroken: true },
-    });
-  }
-  replicas.peers.outbox.flush();
-}
-
-/**
- * Tells the successor again to campaign. It ignores that while it has a change of the members to apply, such as its own
- * promotion, and writes would wait until the transfer is given up. Called at every tick.
- */
-export function repeatHandOver(replicas: Replicas, partition: Partition): void {
-  const { raft } = partition;
-  const { id: from, transferee: to, currentTerm: term } = raft;
-  if (to === undefined || raft.transferElapsed < 2) return;
-  if (raft.progress.get(to)?.matchIndex !== raft.log.lastIndex) return;
-  sendMessage(replicas, partition, { type: 'timeoutNow', from, to, term });
-  markDirty(replicas, partition);
-}
 
 /** Reports a change of the role or the leader. */
 export function noteSoftState(replicas: Replicas, partition: Partition, { role }: SoftState): void {

@@ -4,8 +4,9 @@
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/context.ts';
 import { cannotStore, needsSurvey } from '../lag/lagging.ts';
-import { expireLeaderWaits, repeatHandOver } from '../leadership/leadership.ts';
-import { advanceReadmissions } from '../membership/readmitting.ts';
+import { repeatHandOver } from '../leadership/handing-over.ts';
+import { expireLeaderWaits } from '../leadership/leadership.ts';
+import { advanceReadmissions, noteCommitIndex } from '../membership/readmitting.ts';
 import { timedOut } from '../proposals/errors.ts';
 import { expireProposals } from '../proposals/proposals.ts';
 import { awaitsPromise } from '../reads/promises.ts';
@@ -17,13 +18,13 @@ import { hasReplica, type Partition } from '../state/partition.ts';
 import { isQueueFull } from '../storage/queue.ts';
 import { nextCampaigns, queueCampaign } from '../ticks/campaigns.ts';
 import { reviewSleep } from '../ticks/sleeping.ts';
-import { guard, markDirty, watch } from '../turns.ts';
+import { guard, markDirty, unwatch, watch } from '../turns.ts';
 
 /** Gives a tick to the cores that are awake. */
 export function tickPartitions(replicas: Replicas): void {
   const wanted: Partition[] = [];
-  for (const partition of replicas.watched) {
-    reviewSleep(replicas, partition);
+  for (const partition of replicas.turns.watched) {
+    if (reviewSleep(replicas, partition)) noteCommitIndex(partition);
     if (!takesTick(replicas, partition)) continue;
     if (!isCampaignDue(partition.raft)) tickCore(replicas, partition);
     else if (!canVote(replicas, partition)) giveUpLeader(replicas, partition);
@@ -37,7 +38,7 @@ export function tickPartitions(replicas: Replicas): void {
       tickCore(replicas, partition);
   }
   if (replicas.node.tickCount % replicas.settings.electionTicks !== 0) return;
-  for (const partition of replicas.watched) {
+  for (const partition of replicas.turns.watched) {
     guard(replicas, partition, () => advanceReadmissions(replicas, partition));
     partition.pages.clearIfUnused();
   }
@@ -45,15 +46,14 @@ export function tickPartitions(replicas: Replicas): void {
 
 /** Expires the deadlines of callers, and stops watching the partitions that need no timer. */
 export function sweepPartitions(replicas: Replicas): void {
-  for (const partition of replicas.watched) {
+  for (const partition of replicas.turns.watched) {
     if (hasCallers(partition)) {
       expireProposals(replicas, partition);
       sweepReads(replicas, partition);
       expireLeaderWaits(replicas, partition);
       partition.membership.waits.expire(nowMs(replicas), () => timedOut(partition));
     } else if (!needsTimer(replicas, partition)) {
-      partition.quiet.isWatched = false;
-      replicas.watched.delete(partition);
+      unwatch(replicas, partition);
       replicas.owner.onUnwatched(partition);
       if (isCrowded(replicas) && partition.stopped === undefined) shrink(partition.raft);
     }
@@ -97,7 +97,7 @@ function needsTimer(replicas: Replicas, partition: Partition): boolean {
   if (hasReplica(partition) ? needsSurvey(partition) : isLagging(partition)) return true;
   const isWaiting = quiet.sleep !== undefined || (quiet.isQueued && isCampaignDue(raft));
   if (!isWaiting && hasReplica(partition)) return true;
-  if (replicas.dirty.has(partition) || !partition.pages.isEmpty()) return true;
+  if (replicas.turns.dirty.has(partition) || !partition.pages.isEmpty()) return true;
   if (isWaiting) return false;
   // Without a replica: it must stop looking led, and `ranges/releasing.ts` must find what it can free.
   if (hearsLeader(replicas, { raft })) return true;

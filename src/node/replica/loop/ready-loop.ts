@@ -15,7 +15,7 @@ import type { Partition } from '../state/partition.ts';
 import { isWriterBusy } from '../storage/queue.ts';
 import { enqueueAppend, startWrite } from '../storage/writer.ts';
 import { releaseIfIdle, sendPaced } from '../ticks/pacing.ts';
-import { guard, scheduleTurn } from '../turns.ts';
+import { beginTurn, endTurn, guard, scheduleTurn } from '../turns.ts';
 
 /**
  * Applied entries and storage requests without a sync create more work, which the same turn handles. After this many
@@ -31,26 +31,24 @@ const postponedEntriesMin = 128;
 const postponedTurnsMax = 3;
 
 export function runTurn(replicas: Replicas): void {
-  replicas.turnCount += 1;
-  replicas.isTurnScheduled = false;
-  if (replicas.node.state === 'closed' || replicas.node.state === 'failed') return;
-  // Work that arises now is done in this turn.
-  replicas.isTurnScheduled = true;
+  const { turns, node } = replicas;
+  beginTurn(turns);
   try {
+    if (node.state === 'closed' || node.state === 'failed') return;
     runRounds(replicas);
   } finally {
-    replicas.isTurnScheduled = false;
+    endTurn(turns);
   }
   releaseIfIdle(replicas);
   replicas.peers.outbox.flush();
   // Requests may still be queued, because the last write was for other partitions.
   startWrite(replicas);
-  if (replicas.dirty.size > 0 || replicas.toApply.size > 0 || replicas.peers.outbox.hasItems)
+  if (turns.dirty.size > 0 || turns.toApply.size > 0 || replicas.peers.outbox.hasItems)
     scheduleTurn(replicas);
 }
 
 function runRounds(replicas: Replicas): void {
-  const { dirty, toApply, backlog } = replicas;
+  const { dirty, toApply, backlog } = replicas.turns;
   for (let round = 0; round < turnRoundsMax && dirty.size + toApply.size > 0; round++) {
     for (const partition of dirty.take()) gather(replicas, partition);
     const hasSent = replicas.peers.outbox.hasItems;
@@ -83,7 +81,10 @@ function handOut(replicas: Replicas, partition: Partition): void {
     else sendPaced(replicas, partition, message);
   }
   if (ready.storageAppend !== undefined) enqueueAppend(replicas, partition, ready.storageAppend);
-  if (ready.storageApply !== undefined) enqueueApply(replicas, partition, ready.storageApply);
+  if (ready.storageApply !== undefined) {
+    replicas.turns.backlog.entryCount += ready.storageApply.entries.length;
+    enqueueApply(replicas, partition, ready.storageApply);
+  }
   for (const readState of ready.readStates) noteReadState(replicas, partition, readState);
   if (ready.softState === undefined) return;
   noteSoftState(replicas, partition, ready.softState);

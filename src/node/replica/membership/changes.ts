@@ -28,6 +28,7 @@ import { nodesOf } from '../../peers/members.ts';
 import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import type { Replicas } from '../state/context.ts';
+import type { MissedRemoval } from '../state/membership.ts';
 import type { Partition } from '../state/partition.ts';
 import { Proposal, type ProposalOrigin } from '../state/proposals.ts';
 import { formerReplicas } from './readmission-step.ts';
@@ -209,4 +210,9 @@ function invalidChanges(what: string): KommanderError {
     `the argument changes is not valid: ${what}; pass a list with { kind, nodeId } for each node`,
     { code: 'INVALID_ARGUMENT', details: { argument: 'changes' } },
   );
+}
+
+/** Notes what the leader has told a replica that will never get the entry of its removal. */
+export function noteRemoved({ membership }: Partition, removal: MissedRemoval): void {
+  membership.missedRemoval = removal;
 }

@@ -15,10 +15,8 @@ import { isReturning, leftoverRemoval, nextReadmissionStep } from './readmission
 export function advanceReadmissions(replicas: Replicas, partition: Partition): void {
   const { raft } = partition;
   const committedBefore = partition.membership.readmissionCommitIndex;
-  partition.membership.readmissionCommitIndex =
-    raft.role === Role.leader ? raft.log.commitIndex : undefined;
-  if (committedBefore === undefined || partition.membership.readmissionCommitIndex === undefined)
-    return;
+  noteCommitIndex(partition);
+  if (committedBefore === undefined || raft.role !== Role.leader) return;
   const isCaughtUp = (replica: ReplicaId): boolean =>
     hasCaughtUp(replicas, partition, replica, committedBefore);
   const change =
@@ -28,6 +26,11 @@ export function advanceReadmissions(replicas: Replicas, partition: Partition): v
   // If a change of leader drops this entry, the next leader proposes it again.
   proposeConfChange(raft, change);
   markDirty(replicas, partition);
+}
+
+/** Notes the index that learners must reach in order to have caught up. A leader also notes it when it falls asleep. */
+export function noteCommitIndex({ raft, membership }: Partition): void {
+  membership.readmissionCommitIndex = raft.role === Role.leader ? raft.log.commitIndex : undefined;
 }
 
 /**

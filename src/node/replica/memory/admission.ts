@@ -9,11 +9,11 @@ import type { MemoryLimit } from '../../shared/api/memory.ts';
 import { typeText } from '../../shared/formats/payload.ts';
 import { memoryShares } from '../../shared/memory/limits.ts';
 import { sizeText } from '../../shared/wording.ts';
+import type { Write } from '../proposals/write.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReceipt, keyPrefix } from '../state/ledger.ts';
 import type { Shortage } from '../state/memory.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Write } from '../state/proposals.ts';
 import { measureMemory } from './measuring.ts';
 import { holdsState } from './state-sizes.ts';
 

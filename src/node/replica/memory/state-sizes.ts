@@ -39,16 +39,13 @@ export function stateSizes(replicas: Replicas): StateSize[] {
 }
 
 /** Asks the next few machines for their sizes: of the partitions that are awake, or of all. */
-export function askMachines(
-  { memory, watched, partitions }: Replicas,
-  among: 'awake' | 'all',
-): void {
-  const group = among === 'awake' ? watched : partitions;
+export function askMachines({ memory, turns, partitions }: Replicas, among: 'awake' | 'all'): void {
+  const group = among === 'awake' ? turns.watched : partitions;
   for (let count = Math.min(group.size, askedMax[among]); count > 0; count--) {
-    let partition = memory.turns[among]?.next().value;
+    let partition = memory.cursors[among]?.next().value;
     if (partition === undefined) {
-      memory.turns[among] = group.values();
-      partition = memory.turns[among].next().value;
+      memory.cursors[among] = group.values();
+      partition = memory.cursors[among].next().value;
     }
     if (partition?.machine !== undefined) memory.uses.set(partition, usedBy(partition.machine));
   }

@@ -92,14 +92,23 @@ export function isAbandoned({ origin }: Proposal): boolean {
   return origin.kind !== 'peer' && origin.wait.isSettled;
 }
 
+/** Takes the first proposals out of the queue; by default all. They stay counted. */
+export function dequeue(
+  { proposals }: Partition,
+  count: number = proposals.queue.length,
+): readonly Proposal[] {
+  const { queue } = proposals;
+  if (count < queue.length) return queue.splice(0, count);
+  proposals.queue = [];
+  return queue;
+}
+
 /** Forwards queued writes to the leader, once it is known. */
 export function rerouteQueue(replicas: Replicas, partition: Partition): void {
   const leader = leaderNode(replicas, partition);
   if (leader === undefined || partition.raft.role === Role.leader) return;
-  const { queue } = partition.proposals;
-  partition.proposals.queue = [];
   const leaving: Proposal[] = [];
-  for (const proposal of queue) {
+  for (const proposal of dequeue(partition)) {
     if (isAbandoned(proposal)) {
       release(partition, proposal);
     } else if (proposal.origin.kind !== 'peer' && proposal.mayForward) {

@@ -21,7 +21,7 @@ export function askForSizes(replicas: Replicas): void {
     return;
   const bytesMin = isOver ? 1 : Math.max(quotaBytes - stateBytes, writtenShareMin * quotaBytes);
   // Deletes may have ended, and their partition may sleep.
-  for (const partition of isOver ? replicas.partitions.values() : replicas.watched) {
+  for (const partition of isOver ? replicas.partitions.values() : replicas.turns.watched) {
     const { machine, applying, checkpoints } = partition;
     const isChanged = applying.machineIndex > checkpoints.index && checkpoints.bytes >= bytesMin;
     if (isChanged && instanceOf(machine) !== undefined) replicas.checkpoints.due.add(partition);

@@ -33,7 +33,7 @@ export function enqueueRestore(replicas: Replicas, partition: Partition, snapsho
   partition.applying.units.push({ kind: 'restore', snapshot });
   if (!isBorrowed(descriptorOf(snapshot.data))) partition.snapshots.latest = snapshot;
   settleSnapshotWait(replicas, partition);
-  replicas.toApply.add(partition);
+  replicas.turns.toApply.add(partition);
 }
 
 /** Brings the ledger and the state machine to a snapshot that has replaced the log. @throws WAL_CORRUPT, APPLY_FAILED */

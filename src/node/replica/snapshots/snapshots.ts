@@ -264,7 +264,7 @@ export function wantSnapshot(
   if (why === 'peer' && nowMs(replicas) < partition.snapshots.forPeerNotBeforeMs) return;
   if (partition.applying.units.some((unit) => unit.kind === 'snapshot')) return;
   partition.applying.units.push({ kind: 'snapshot', why });
-  replicas.toApply.add(partition);
+  replicas.turns.toApply.add(partition);
   markDirty(replicas, partition);
 }
 

@@ -72,7 +72,7 @@ export function noteBaseStored(replicas: Replicas, partition: Partition, base: L
   sweepSnapshots(replicas, partition);
   if (storage.durableBase?.range?.isReleased !== true) return;
   partition.applying.units.push({ kind: 'release' });
-  replicas.toApply.add(partition);
+  replicas.turns.toApply.add(partition);
 }
 
 /** Removes the snapshots that are no longer needed. */

@@ -48,7 +48,7 @@ export type ApplierStage =
 export interface Applying {
   /** The steps to execute, in order. */
   readonly units: ApplyUnit[];
-  /** By ascending index; undefined instead of empty. */
+  /** By ascending index; undefined instead of empty. @owner replica/pauses */
   pauses: readonly Pause[] | undefined;
   /** Changed only in `apply/stages.ts`. */
   stage: ApplierStage;

@@ -43,7 +43,6 @@ export interface ReplicaComparisons {
   difference: Verdict | undefined;
   /** Why its state machine gave no digest the last time. */
   failure: string | undefined;
-  isRebuilding: boolean;
 }
 
 /** A partition that has changed since its last comparison. */
@@ -90,7 +89,6 @@ export function comparisonsOf({ replicas }: Comparisons, id: PartitionId): Repli
       isLarge: false,
       difference: undefined,
       failure: undefined,
-      isRebuilding: false,
     };
     replicas.set(id, known);
   }

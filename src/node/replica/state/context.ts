@@ -1,26 +1,28 @@
 // The replicas of a node: its partitions, and what each part of this layer keeps for all of them.
 
 import type { PartitionId, StoredPartition, Wal } from '../../../ports/wal.ts';
-import type { Entry, ReplicaId } from '../../../raft/types.ts';
+import type { Entry } from '../../../raft/types.ts';
 import type { Peers } from '../../peers/context.ts';
 import { nowMs, type Shared } from '../../shared/context.ts';
 import { type Comparisons, newComparisons } from './comparison.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
+import type { Stall } from './leadership.ts';
 import { type LedgerWork, newLedgerWork } from './ledger.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
-import { newPacing, type Pacing } from './pacing.ts';
 import type { Partition } from './partition.ts';
-import type { Link } from './quiet.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
+import { newPacing, type Pacing } from './ticks/pacing.ts';
+import type { NodeQuiet } from './ticks/quiet.ts';
 import {
   type CheckpointSchedule,
   type NodeSnapshots,
   newCheckpointSchedule,
   newNodeSnapshots,
 } from './transfers.ts';
-import { Worklist } from './worklist.ts';
+import type { Turns } from './turns.ts';
+import { newTurns } from './turns.ts';
 import { newStorageWriter, type StorageWriter } from './writer.ts';
 
 /** All that the replicas ask of the layers above them. */
@@ -45,27 +47,21 @@ export interface Loop {
   readonly stopPartition: (partition: Partition, cause: unknown) => void;
 }
 
+/** @owner replica/crash-reports */
+interface CrashReports {
+  /** The files written since the start. */
+  count: number;
+}
+
 export interface Replicas extends Shared {
   readonly peers: Peers;
   readonly owner: ReplicaOwner;
   readonly loop: Loop;
   readonly wal: Wal;
-  /** The partitions of the map, with or without a replica here; also those that a log here is ahead with, or still needs. */
+  /** The partitions of the map, with or without a replica here; also those that a log here is ahead with, or still needs. @owner replica/replicas */
   readonly partitions: Map<PartitionId, Partition>;
-  /** Partitions whose core may have work to hand out in the next turn. */
-  readonly dirty: Worklist;
-  /** Partitions that have committed entries to apply. */
-  readonly toApply: Worklist;
-  /** The entries of those partitions, and the turns for which they have waited. */
-  readonly backlog: { entryCount: number; turnCount: number };
-  /** Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have stopped or have no replica. */
-  readonly watched: Set<Partition>;
-  /** Partitions that wait for their turn to campaign (`ticks/campaigns.ts`), each at most once. */
-  readonly campaigners: Partition[];
-  /** By the peer's current replica id. */
-  readonly links: Map<ReplicaId, Link>;
-  isTurnScheduled: boolean;
-  turnCount: number;
+  readonly turns: Turns;
+  readonly quiet: NodeQuiet<Partition>;
   readonly pacing: Pacing<Partition>;
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
@@ -77,10 +73,10 @@ export interface Replicas extends Shared {
   readonly memory: MemoryWatch;
   readonly lag: NodeLag;
   readonly voterCheck: VoterCheck;
-  /** How often each event was logged in this election timeout (`mass-events.ts`). */
+  /** How often each event was logged in this election timeout. @owner replica/mass-events */
   readonly massEvents: Map<string, number>;
-  /** Crash reports written since the start. */
-  crashReportCount: number;
+  readonly stall: Stall<Partition>;
+  readonly crashReports: CrashReports;
 }
 
 export function newReplicas(
@@ -91,14 +87,8 @@ export function newReplicas(
     ...shared,
     ...given,
     partitions: new Map(),
-    dirty: new Worklist('dirty'),
-    toApply: new Worklist('toApply'),
-    backlog: { entryCount: 0, turnCount: 0 },
-    watched: new Set(),
-    campaigners: [],
-    links: new Map(),
-    isTurnScheduled: false,
-    turnCount: 0,
+    turns: newTurns(),
+    quiet: { campaigners: [], exchanges: new Map() },
     pacing: newPacing(),
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(nowMs(shared)),
@@ -110,6 +100,7 @@ export function newReplicas(
     lag: newNodeLag(),
     voterCheck: { dueTick: 0, hasWarned: false },
     massEvents: new Map(),
-    crashReportCount: 0,
+    stall: { sinceMs: undefined, reported: new Set(), offers: new Map() },
+    crashReports: { count: 0 },
   };
 }

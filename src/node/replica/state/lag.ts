@@ -45,7 +45,7 @@ export interface NodeLag {
   hasLastingLag: boolean;
   /** That is so or the disk takes nothing, while a peer has no such trouble. So some node of a cluster always lacks this mark. */
   isOutdone: boolean;
-  /** The application's thread has not answered the node's. How long a blocked one may lead is for `worker/thread/watchdog.ts`. */
+  /** The application's thread has not answered the node's. How long a blocked one may lead is for `worker/thread/watchdog.ts`, which sets this. */
   isApplicationSilent: boolean;
 }
 

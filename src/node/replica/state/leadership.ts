@@ -15,3 +15,13 @@ export interface Leadership {
 export function newLeadership(): Leadership {
   return { waits: new Waits(), reported: undefined, found: undefined };
 }
+
+/** What the node has done about a disk that does not respond or is full (`leadership/giving-up.ts`). */
+export interface Stall<Partition> {
+  /** When the write that hangs began, on the monotonic clock. */
+  sinceMs: number | undefined;
+  /** The partitions for which that stall was logged. */
+  readonly reported: Set<Partition>;
+  /** How often each partition's leadership was offered since the disk became full. */
+  readonly offers: Map<Partition, number>;
+}

@@ -24,7 +24,7 @@ export interface MemoryWatch {
   /** What each machine has last said of its size. */
   readonly uses: WeakMap<Partition, MemoryUse>;
   /** The partitions that are asked next. */
-  readonly turns: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
+  readonly cursors: Partial<Record<'awake' | 'all', Iterator<Partition, undefined>>>;
   /** By node, this one included. */
   readonly shortages: Map<NodeId, Shortage>;
   /** What the gauge was last told. */
@@ -48,7 +48,7 @@ export function newMemoryWatch(): MemoryWatch {
     },
     firstReading: undefined,
     uses: new WeakMap(),
-    turns: {},
+    cursors: {},
     shortages: new Map(),
     phase: 'writing',
     admittedBytes: 0,

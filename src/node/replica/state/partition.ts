@@ -1,12 +1,13 @@
 // One partition on this node: its core, and the state that each component keeps for it.
 
+import { assert } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import type { FirstReplicas } from '../../../cluster/partition-map.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { LogBase, PartitionId, StoredPartition } from '../../../ports/wal.ts';
 import { type LogStorage, lastTerm } from '../../../raft/log.ts';
-import { openRaft, type Raft } from '../../../raft/raft.ts';
+import { openRaft, type Raft, reopenRaft } from '../../../raft/raft.ts';
 import type { TraceEvent } from '../../../raft/trace.ts';
 import {
   emptyConfState,
@@ -31,9 +32,7 @@ import type { Ledger } from './ledger.ts';
 import type { LogPages } from './log-pages.ts';
 import type { Membership, MissedRemoval } from './membership.ts';
 import { newMembership } from './membership.ts';
-import type { Pace } from './pacing.ts';
 import { newProposals, type Proposals } from './proposals.ts';
-import { newQuiet, type Quiet } from './quiet.ts';
 import { firstRangeState, newRanging, type Ranging } from './ranges.ts';
 import { newReads, type Reads } from './reads.ts';
 import {
@@ -45,6 +44,8 @@ import {
   type Snapshots,
 } from './snapshots.ts';
 import type { PartitionStorage } from './storage.ts';
+import type { Pace } from './ticks/pacing.ts';
+import { newQuiet, type Quiet } from './ticks/quiet.ts';
 
 export interface Partition {
   readonly id: PartitionId;
@@ -67,12 +68,14 @@ export interface Partition {
   readonly ranging: Ranging;
   readonly quiet: Quiet;
   readonly lag: Lag;
-  /** The worklists that it is in, as bits. */
+  /** The worklists that it is in, as bits. @owner replica/turns */
   listedIn: number;
+  /** Undefined until it has taken a write as a leader. @owner replica/ticks */
   pace: Pace | undefined;
+  /** Undefined until a feed has read it. @owner replica/feed */
   feeding: Feeding | undefined;
   ledger: Ledger | undefined;
-  /** Why this replica stopped; undefined while it runs. */
+  /** Why this replica stopped; undefined while it runs. @owner replica/failure */
   stopped: KommanderError | undefined;
 }
 
@@ -249,4 +252,14 @@ export function snapshotOf({ index, term, confState, data = noData }: LogBase): 
 
 export function isLogDropped({ storage, raft }: Partition): boolean {
   return storage.baseIndex > raft.log.lastIndex;
+}
+
+/** Gives an unused replica the id that its node got by the readmission. */
+export function replaceReplicaId(partition: Partition, replicaId: ReplicaId): void {
+  const { log, currentTerm } = partition.raft;
+  assert(
+    log.lastIndex === 0 && currentTerm === 0,
+    'the former replica has neither voted nor stored entries',
+  );
+  partition.raft = reopenRaft(partition.raft, replicaId);
 }

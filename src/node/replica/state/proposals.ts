@@ -10,7 +10,7 @@ import type { CommitResult } from '../../shared/api/node.ts';
 import type { Expiry, LedgerRequest } from '../../shared/formats/ledger-entries.ts';
 import { OutgoingPayload, typeBytes } from '../../shared/formats/payload.ts';
 import { isReserved, systemTypes } from '../../shared/formats/system-types.ts';
-import type { Wait, WaitLimits } from '../../shared/wait.ts';
+import type { Wait } from '../../shared/wait.ts';
 
 /**
  * Who gets the answer: a caller on this node, for a write or a membership change, or the node that forwarded it. With
@@ -140,23 +140,4 @@ export function systemProposal(
 ): Proposal {
   const payload = new OutgoingPayload(typeBytes(type), data);
   return new Proposal([payload], { isBatch: false, mayForward, origin });
-}
-
-/** How a write is made to take effect once. */
-export interface Once {
-  readonly idempotencyKey: string | undefined;
-  readonly sequence: number;
-  /** Undefined unless it opens a ticket. */
-  readonly ticketMs: number | undefined;
-}
-
-/** A checked write. Its data is copied, so it can be submitted again. */
-export interface Write extends WaitLimits {
-  readonly payloads: readonly OutgoingPayload[];
-  readonly isBatch: boolean;
-  readonly mayForward: boolean;
-  readonly key: string | Uint8Array | undefined;
-  readonly once: Once | undefined;
-  readonly isFreeing: boolean;
-  trace: WaitLimits['trace'];
 }

@@ -12,7 +12,7 @@ import { nowMs } from '../../shared/context.ts';
 import { noteDuration } from '../../shared/telemetry/probes.ts';
 import { noteMarkStored, writeMark } from '../../shared/time/marks.ts';
 import { trimCache } from '../apply/tail-cache.ts';
-import { handOverAll } from '../leadership/leadership.ts';
+import { handOverAll } from '../leadership/giving-up.ts';
 import { noteRangeStored } from '../ranges/screening.ts';
 import { endLoan } from '../ranges/splitting.ts';
 import { dropPassedDraft } from '../snapshots/receiving.ts';
@@ -21,7 +21,7 @@ import { noteBaseStored } from '../snapshots/stored.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { StorageRequest, StorageWriter } from '../state/writer.ts';
-import { markIfWorking, sendMessage, stepPartition } from '../turns.ts';
+import { expectTurn, markIfWorking, sendMessage, stepPartition } from '../turns.ts';
 import { enqueue, isDiskFull, isWriterBusy, noteBase, partitionWrite } from './queue.ts';
 
 /** Ticks between two attempts to write to a full disk. */
@@ -137,7 +137,7 @@ function store(replicas: Replicas, requests: readonly StorageRequest[]): void {
       noteDuration(replicas, 'sync', syncMs);
       noteRoom(replicas);
       // `resumeAfterWrite` runs it.
-      replicas.isTurnScheduled = true;
+      expectTurn(replicas.turns);
       if (replicas.node.state !== 'failed') complete(replicas, requests);
       resumeAfterWrite(replicas);
     },
@@ -213,7 +213,7 @@ export async function flushLazyHardStates(replicas: Replicas): Promise<void> {
 /** Continues the work that waited for an idle disk. */
 function resumeAfterWrite(replicas: Replicas): void {
   const { writer } = replicas;
-  for (const partition of writer.proposers) replicas.dirty.add(partition);
+  for (const partition of writer.proposers) replicas.turns.dirty.add(partition);
   if (writer.proposers.size > 0) writer.proposers.clear();
   wakeIdleWaits(writer);
   replicas.loop.runTurn();

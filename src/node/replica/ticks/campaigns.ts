@@ -18,16 +18,16 @@ export const lonelyCampaignsMax = 8;
 export function queueCampaign(replicas: Replicas, partition: Partition): void {
   if (partition.quiet.isQueued) return;
   partition.quiet.isQueued = true;
-  replicas.campaigners.push(partition);
+  replicas.quiet.campaigners.push(partition);
 }
 
 /** The partitions that campaign in this tick: first of `wanted`, in which callers wait, then of the queue. */
 export function nextCampaigns(replicas: Replicas, wanted: Partition[]): Set<Partition> {
-  const links = [...replicas.links.values()];
-  const isLonely = links.length > 0 && links.every(({ state }) => state === 'down');
+  const exchanges = [...replicas.quiet.exchanges.values()];
+  const isLonely = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
   const countMax = isLonely && isCrowded(replicas) ? lonelyCampaignsMax : campaignsMax;
   const next = new Set<Partition>();
-  for (const waiting of [wanted, replicas.campaigners]) {
+  for (const waiting of [wanted, replicas.quiet.campaigners]) {
     while (waiting.length > 0 && next.size < countMax) {
       const isRoom = next.size + waiting.length <= countMax;
       for (const partition of isRoom ? waiting.splice(0) : [draw(replicas, waiting)]) {

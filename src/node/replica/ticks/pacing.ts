@@ -4,8 +4,8 @@
 
 import type { AppendEntries, Heartbeat, PeerMessage } from '../../../raft/types.ts';
 import type { Replicas } from '../state/context.ts';
-import { newPace, type Pace } from '../state/pacing.ts';
 import type { Partition } from '../state/partition.ts';
+import { newPace, type Pace } from '../state/ticks/pacing.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
 
 /** After so many appends, each within `streakGapTicks` of the one before, another one is expected. */
@@ -33,7 +33,7 @@ export function noteAppended(
   pace.appendedAtTick = replicas.node.tickCount;
   if (isAwaited) pace.awaitedIndex = partition.raft.log.lastIndex;
   else if (pace.streak === streakMin) {
-    replicas.pacing.appendedInTurn = replicas.turnCount;
+    replicas.pacing.appendedInTurn = replicas.turns.count;
     replicas.pacing.lastWriter = partition;
   }
 }
@@ -59,7 +59,7 @@ function tryHold(replicas: Replicas, partition: Partition, message: AppendEntrie
   pace.held.push(message);
   if (!pace.isListed) replicas.pacing.holders.push(partition);
   pace.isListed = true;
-  replicas.pacing.heldInTurn = replicas.turnCount;
+  replicas.pacing.heldInTurn = replicas.turns.count;
   return true;
 }
 
@@ -77,8 +77,8 @@ export function heartbeatGapTicks(replicas: Replicas): number {
 }
 
 /** Of so many heartbeats, a partition with writes sends one at most. 0: it sends all. */
-function sparsePeriod({ watched, settings }: Replicas): number {
-  if (watched.size <= denseAwakeMax) return 0;
+function sparsePeriod({ turns, settings }: Replicas): number {
+  if (turns.watched.size <= denseAwakeMax) return 0;
   return Math.floor(settings.electionTicks / sparseHeartbeats / settings.heartbeatTicks);
 }
 
@@ -118,8 +118,8 @@ export function releaseIfIdle(replicas: Replicas): void {
   const { pacing } = replicas;
   if (pacing.holders.length === 0 || pacing.appendedInTurn > pacing.heldInTurn) return;
   // The callers of these entries are answered only in the next turn.
-  if (replicas.toApply.size > 0) pacing.heldInTurn = replicas.turnCount + 1;
-  if (pacing.heldInTurn >= replicas.turnCount) scheduleTurn(replicas);
+  if (replicas.turns.toApply.size > 0) pacing.heldInTurn = replicas.turns.count + 1;
+  if (pacing.heldInTurn >= replicas.turns.count) scheduleTurn(replicas);
   else if (!isWriting(replicas)) releaseOlder(replicas, 0);
 }
 

@@ -7,8 +7,8 @@ import { connect, layersOf } from '../../../../test/support/layers.ts';
 import { decode, encode } from '../../../base/codec.ts';
 import type { PulseItem } from '../../../ports/transport.ts';
 import type { Partition } from '../state/partition.ts';
-import { type Notice, newQuiet } from '../state/quiet.ts';
-import { handlePulse, noticesCodec, noticesMax, reviewLinks, sendPulses } from './pulses.ts';
+import { type Notice, newQuiet } from '../state/ticks/quiet.ts';
+import { handlePulse, noticesCodec, noticesMax, reviewExchanges, sendPulses } from './pulses.ts';
 import { reviewSleep } from './sleeping.ts';
 
 /** Node "b", which follows "a" in partition 1. */
@@ -24,7 +24,7 @@ async function follower() {
   host.replicas.partitions.clear();
   host.replicas.partitions.set(1, partition);
   connect(host, 'a');
-  reviewLinks(host.replicas);
+  reviewExchanges(host.replicas);
   return {
     host,
     partition,

@@ -1,5 +1,5 @@
 // The pulse: one heartbeat from node to node, which stands for those of all sleeping partitions. It repeats the notices of
-// `sleeping.ts` until they are confirmed. Whenever a link changes its state, the replicas that rely on it wake.
+// `sleeping.ts` until they are confirmed. Whenever an exchange changes its state, the replicas that rely on it wake.
 
 import { type Codec, decode, encode, list, optional, record, whole } from '../../../base/codec.ts';
 import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
@@ -9,7 +9,12 @@ import { takesCalls } from '../../peers/calls.ts';
 import { isTakingPart } from '../../peers/table.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
-import { type Link, type LinkState, type Notice, newLink } from '../state/quiet.ts';
+import {
+  type ExchangeState,
+  type Notice,
+  newExchange,
+  type PulseExchange,
+} from '../state/ticks/quiet.ts';
 import { guard, scheduleTurn } from '../turns.ts';
 import { dismissFollower, handleNotice, wake } from './sleeping.ts';
 
@@ -27,20 +32,20 @@ export const noticesCodec: Codec<readonly Notice[]> = list(
   noticesMax,
 );
 
-/** Keeps one link for each peer, and notices their changes. Called at every tick, before the partitions get it. */
-export function reviewLinks(replicas: Replicas): void {
-  const { links } = replicas;
+/** Keeps one exchange for each peer, and notices their changes. Called at every tick, before the partitions get it. */
+export function reviewExchanges(replicas: Replicas): void {
+  const { exchanges } = replicas.quiet;
   const { nodeIds } = replicas.peers;
   for (const [replicaId, peer] of nodeIds) {
-    if (peer !== replicas.settings.nodeId && !links.has(replicaId))
-      links.set(replicaId, newLink(peer, replicaId));
+    if (peer !== replicas.settings.nodeId && !exchanges.has(replicaId))
+      exchanges.set(replicaId, newExchange(peer, replicaId));
   }
-  for (const link of links.values()) {
-    if (nodeIds.has(link.replicaId)) {
-      reviewLink(replicas, link);
+  for (const exchange of exchanges.values()) {
+    if (nodeIds.has(exchange.replicaId)) {
+      reviewExchange(replicas, exchange);
     } else {
-      links.delete(link.replicaId);
-      wakeDependents(replicas, link);
+      exchanges.delete(exchange.replicaId);
+      wakeDependents(replicas, exchange);
     }
   }
 }
@@ -49,72 +54,72 @@ export function reviewLinks(replicas: Replicas): void {
 export function sendPulses(replicas: Replicas): void {
   const { heartbeatTicks, electionTicks } = replicas.settings;
   const pulseTicks = Math.max(heartbeatTicks, Math.floor(electionTicks / idlePulses));
-  for (const link of replicas.links.values()) {
+  for (const exchange of replicas.quiet.exchanges.values()) {
     const notices: Notice[] = [];
-    for (const notice of link.state === 'up' ? link.unconfirmed.values() : []) {
+    for (const notice of exchange.state === 'up' ? exchange.unconfirmed.values() : []) {
       if (notices.push(notice) === noticesMax) break;
     }
     if (notices.length > 0 || replicas.node.tickCount % pulseTicks === 0)
-      sendPulse(replicas, link, notices);
+      sendPulse(replicas, exchange, notices);
   }
 }
 
 /** @throws MalformedBytesError */
 export function handlePulse(replicas: Replicas, from: NodeId, pulse: PulseItem): void {
-  const link = replicas.links.get(replicas.peers.replicaIds.get(from) ?? 0);
-  if (link === undefined) return;
+  const exchange = replicas.quiet.exchanges.get(replicas.peers.replicaIds.get(from) ?? 0);
+  if (exchange === undefined) return;
   const notices = decode(noticesCodec, pulse.bytes);
-  if (pulse.startedAt !== link.startedAt) {
+  if (pulse.startedAt !== exchange.startedAt) {
     // A late pulse of an earlier start. If the later one is silent, the peer's clock may have been set back instead.
-    if (pulse.startedAt < link.startedAt && isHeard(replicas, link)) return;
-    link.startedAt = pulse.startedAt;
-    link.receivedNumber = 0;
-    wakeDependents(replicas, link);
+    if (pulse.startedAt < exchange.startedAt && isHeard(replicas, exchange)) return;
+    exchange.startedAt = pulse.startedAt;
+    exchange.receivedNumber = 0;
+    wakeDependents(replicas, exchange);
   }
-  link.heardAtTick = replicas.node.tickCount;
-  link.isHeardBack = pulse.heardStartedAt === replicas.node.startedAt;
-  reviewLink(replicas, link);
-  if (!link.isHeardBack) return;
-  for (const { number, partitionId } of link.unconfirmed.values()) {
+  exchange.heardAtTick = replicas.node.tickCount;
+  exchange.isHeardBack = pulse.heardStartedAt === replicas.node.startedAt;
+  reviewExchange(replicas, exchange);
+  if (!exchange.isHeardBack) return;
+  for (const { number, partitionId } of exchange.unconfirmed.values()) {
     if (number > pulse.receivedNumber) break;
-    link.unconfirmed.delete(partitionId);
+    exchange.unconfirmed.delete(partitionId);
   }
   for (const notice of notices) {
-    if (notice.number <= link.receivedNumber) continue;
-    link.receivedNumber = notice.number;
-    handleNotice(replicas, link, notice);
+    if (notice.number <= exchange.receivedNumber) continue;
+    exchange.receivedNumber = notice.number;
+    handleNotice(replicas, exchange, notice);
   }
-  if (notices.length > 0) sendPulse(replicas, link, []);
+  if (notices.length > 0) sendPulse(replicas, exchange, []);
 }
 
-function sendPulse(replicas: Replicas, link: Link, notices: readonly Notice[]): void {
-  if (!takesCalls(replicas.peers, link.peer)) return;
-  replicas.peers.outbox.queue(link.peer, Lane.control, {
+function sendPulse(replicas: Replicas, exchange: PulseExchange, notices: readonly Notice[]): void {
+  if (!takesCalls(replicas.peers, exchange.peer)) return;
+  replicas.peers.outbox.queue(exchange.peer, Lane.control, {
     kind: 'pulse',
     startedAt: replicas.node.startedAt,
-    heardStartedAt: isHeard(replicas, link) ? link.startedAt : 0,
-    receivedNumber: link.receivedNumber,
+    heardStartedAt: isHeard(replicas, exchange) ? exchange.startedAt : 0,
+    receivedNumber: exchange.receivedNumber,
     bytes: encode(noticesCodec, notices),
   });
   scheduleTurn(replicas);
 }
 
-function reviewLink(replicas: Replicas, link: Link): void {
-  const state = stateOf(replicas, link);
-  if (state === link.state) return;
-  link.state = state;
-  wakeDependents(replicas, link);
+function reviewExchange(replicas: Replicas, exchange: PulseExchange): void {
+  const state = stateOf(replicas, exchange);
+  if (state === exchange.state) return;
+  exchange.state = state;
+  wakeDependents(replicas, exchange);
 }
 
-function stateOf(replicas: Replicas, link: Link): LinkState {
-  const { peer } = link;
+function stateOf(replicas: Replicas, exchange: PulseExchange): ExchangeState {
+  const { peer } = exchange;
   if (!isTakingPart(replicas.peers.table.get(peer))) return 'down';
   if (!takesCalls(replicas.peers, peer)) return 'unsupported';
-  return isHeard(replicas, link) && link.isHeardBack ? 'up' : 'down';
+  return isHeard(replicas, exchange) && exchange.isHeardBack ? 'up' : 'down';
 }
 
 /** Counted in ticks, so that a node that stood still accuses nobody. */
-function isHeard(replicas: Replicas, { heardAtTick }: Link): boolean {
+function isHeard(replicas: Replicas, { heardAtTick }: PulseExchange): boolean {
   return (
     heardAtTick !== undefined &&
     replicas.node.tickCount - heardAtTick < replicas.settings.electionTicks
@@ -122,15 +127,16 @@ function isHeard(replicas: Replicas, { heardAtTick }: Link): boolean {
 }
 
 /** Tells the sleeping replicas that follow the peer or lead it. */
-function wakeDependents(replicas: Replicas, link: Link): void {
-  const { replicaId } = link;
-  const isSilent = !isHeard(replicas, link);
+function wakeDependents(replicas: Replicas, exchange: PulseExchange): void {
+  const { replicaId } = exchange;
+  const isSilent = !isHeard(replicas, exchange);
   for (const partition of replicas.partitions.values()) {
     const { raft, quiet } = partition;
     const leader = quiet.sleep?.leader;
     if (leader === raft.id && raft.progress.has(replicaId)) {
-      if (link.state === 'down') guard(replicas, partition, () => reportSilent(raft, replicaId));
-      if (link.state === 'down' && isCrowded(replicas)) dismissFollower(partition, link);
+      if (exchange.state === 'down')
+        guard(replicas, partition, () => reportSilent(raft, replicaId));
+      if (exchange.state === 'down' && isCrowded(replicas)) dismissFollower(partition, exchange);
       else wake(replicas, partition);
     } else if (leader === replicaId) {
       wake(replicas, partition);

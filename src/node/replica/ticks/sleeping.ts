@@ -9,31 +9,30 @@ import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
-import type { Link, Notice, Sleep } from '../state/quiet.ts';
+import type { Notice, PulseExchange, Sleep } from '../state/ticks/quiet.ts';
 import { guard, watch } from '../turns.ts';
 
-/** Wakes a replica whose state has changed, or lets an idle leader fall asleep. Called before each tick of a watched one. */
-export function reviewSleep(replicas: Replicas, partition: Partition): void {
+/** Wakes a replica whose state has changed, or lets an idle leader fall asleep. Called before each tick of a watched replica. @returns whether a leader has fallen asleep */
+export function reviewSleep(replicas: Replicas, partition: Partition): boolean {
   const { quiet, raft } = partition;
   if (quiet.sleep !== undefined) {
     if (!canSleepOn(replicas, partition, quiet.sleep)) wake(replicas, partition);
-    return;
+    return false;
   }
-  if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(replicas))) return;
+  if (raft.role !== Role.leader || (partition.id === 0 && !isCrowded(replicas))) return false;
   quiet.idleTicks = quiet.idleIndex === raft.log.lastIndex ? quiet.idleTicks + 1 : 0;
   quiet.idleIndex = raft.log.lastIndex;
   const { heartbeatTicks, electionTicks } = replicas.settings;
   const idleTicksMin =
     isCrowded(replicas) && !isSteady(partition) ? 2 * heartbeatTicks : electionTicks / 2;
-  if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return;
+  if (quiet.idleTicks < idleTicksMin || hasReady(raft)) return false;
   const partners = sleepingFollowers(replicas, raft);
-  if (partners === undefined) return;
+  if (partners === undefined) return false;
   const sleep = { term: raft.currentTerm, index: raft.log.lastIndex, leader: raft.id, partners };
-  if (!isAt(partition, sleep)) return;
+  if (!isAt(partition, sleep)) return false;
   quiet.sleep = sleep;
-  // What the next round of the timer would note, for `hasCaughtUp`.
-  partition.membership.readmissionCommitIndex = sleep.index;
-  for (const link of partners) notify(link, partition.id, sleep);
+  for (const exchange of partners) notify(exchange, partition.id, sleep);
+  return true;
 }
 
 /** Its last writes followed each other closely. Falling asleep between them would cost more than the heartbeats. */
@@ -45,17 +44,20 @@ function isSteady({ pace }: Partition): boolean {
 export function wake(replicas: Replicas, partition: Partition): void {
   const { quiet } = partition;
   if (quiet.sleep === undefined) return;
-  for (const link of quiet.sleep.partners) notify(link, partition.id, undefined);
+  for (const exchange of quiet.sleep.partners) notify(exchange, partition.id, undefined);
   quiet.sleep = undefined;
   quiet.idleTicks = 0;
   watch(replicas, partition);
 }
 
 /** Ends the sleep of one follower. The leader's next review lets it sleep on if the others are a quorum. */
-export function dismissFollower({ id, quiet }: Partition, link: Link): void {
+export function dismissFollower({ id, quiet }: Partition, exchange: PulseExchange): void {
   if (quiet.sleep === undefined) return;
-  notify(link, id, undefined);
-  quiet.sleep = { ...quiet.sleep, partners: quiet.sleep.partners.filter((each) => each !== link) };
+  notify(exchange, id, undefined);
+  quiet.sleep = {
+    ...quiet.sleep,
+    partners: quiet.sleep.partners.filter((each) => each !== exchange),
+  };
 }
 
 /** A partner that campaigns is awake, even if its notice has not arrived. Other candidates wake nobody. */
@@ -71,21 +73,21 @@ export function noteCandidate(
 /** Every notice ends the present sleep. A follower that cannot join the new one says so, which wakes its leader. */
 export function handleNotice(
   replicas: Replicas,
-  link: Link,
+  exchange: PulseExchange,
   { partitionId, asleepAt }: Notice,
 ): void {
   const partition = replicas.partitions.get(partitionId);
   if (partition !== undefined) {
     // Its leader needs no answer, and would take one for the end of its next sleep.
-    if (partition.quiet.sleep?.leader === link.replicaId) partition.quiet.sleep = undefined;
+    if (partition.quiet.sleep?.leader === exchange.replicaId) partition.quiet.sleep = undefined;
     wake(replicas, partition);
     watch(replicas, partition);
   }
   if (asleepAt === undefined) return;
   const { term, index } = asleepAt;
-  const sleep = { term, index, leader: link.replicaId, partners: [link] };
-  if (partition === undefined || link.state !== 'up' || !isAt(partition, sleep)) {
-    notify(link, partitionId, undefined);
+  const sleep = { term, index, leader: exchange.replicaId, partners: [exchange] };
+  if (partition === undefined || exchange.state !== 'up' || !isAt(partition, sleep)) {
+    notify(exchange, partitionId, undefined);
     return;
   }
   // With its timer stopped at 0, it helps nobody to depose the leader.
@@ -108,27 +110,31 @@ function isAt(partition: Partition, { leader, term, index }: Sleep): boolean {
 }
 
 /** The followers that a leader can sleep with: all but those that are down. Undefined while it needs its ticks. */
-function sleepingFollowers(replicas: Replicas, raft: Raft): Link[] | undefined {
+function sleepingFollowers(replicas: Replicas, raft: Raft): PulseExchange[] | undefined {
   const { log, confState } = raft;
   if (log.appliedIndex < log.lastIndex || confState.votersOutgoing.length > 0) return undefined;
   if (raft.transferee !== undefined || raft.reads.rounds.length > 0) return undefined;
-  const followers: Link[] = [];
+  const followers: PulseExchange[] = [];
   const present = new Map([[raft.id, true]]);
   for (const [id, { state, matchIndex, isRecentlyActive }] of raft.progress) {
     if (id === raft.id) continue;
-    // A replica without a link is that of a removed or readmitted node, which the leader has yet to replace.
-    const link = replicas.links.get(id);
-    if (link?.state === 'down' && !isRecentlyActive && state !== 'snapshot') continue;
-    if (link?.state !== 'up' || !isRecentlyActive) return undefined;
+    // A replica without an exchange is that of a removed or readmitted node, which the leader has yet to replace.
+    const exchange = replicas.quiet.exchanges.get(id);
+    if (exchange?.state === 'down' && !isRecentlyActive && state !== 'snapshot') continue;
+    if (exchange?.state !== 'up' || !isRecentlyActive) return undefined;
     if (state !== 'replicate' || matchIndex < log.lastIndex) return undefined;
-    followers.push(link);
+    followers.push(exchange);
     present.set(id, true);
   }
   return voteResult(confState, present) === 'won' ? followers : undefined;
 }
 
-function notify(link: Link, partitionId: PartitionId, asleepAt: LogPosition | undefined): void {
-  link.noticeCount += 1;
-  link.unconfirmed.delete(partitionId);
-  link.unconfirmed.set(partitionId, { number: link.noticeCount, partitionId, asleepAt });
+function notify(
+  exchange: PulseExchange,
+  partitionId: PartitionId,
+  asleepAt: LogPosition | undefined,
+): void {
+  exchange.noticeCount += 1;
+  exchange.unconfirmed.delete(partitionId);
+  exchange.unconfirmed.set(partitionId, { number: exchange.noticeCount, partitionId, asleepAt });
 }

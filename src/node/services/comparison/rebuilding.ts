@@ -20,7 +20,6 @@ import { isLending } from '../../replica/ranges/loans.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { useSnapshot } from '../../replica/snapshots/snapshots.ts';
 import { discarded, holdSnapshot, releaseSnapshot } from '../../replica/snapshots/stored.ts';
-import { comparisonsOf } from '../../replica/state/comparison.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import { checkpointProposal } from '../../replica/state/proposals.ts';
 import { enqueueCommit } from '../../replica/storage/queue.ts';
@@ -127,18 +126,17 @@ export const rebuildTopic: Topic<RebuildRequest, LogIndex, Services> = {
   response: whole,
   async answer(services, { partitionId, from, timeoutMs, isRenewing }) {
     const partition = partitionOf(services.replicas, partitionId);
-    const known = comparisonsOf(services.replicas.comparisons, partitionId);
-    if (known.isRebuilding) throw busy(partition, 'it is being rebuilt already');
+    if (services.rebuilding.has(partitionId)) throw busy(partition, 'it is being rebuilt already');
     checkRebuildable(services, partition, from);
     const ending = new AbortController();
     const timer = services.settings.clock.setTimer(timeoutMs, () => ending.abort());
-    known.isRebuilding = true;
+    services.rebuilding.add(partitionId);
     try {
       const work = { services, partition, from, signal: ending.signal };
       if (isRenewing) await writeCheckpoint(work);
       return await rebuildHere(work);
     } finally {
-      known.isRebuilding = false;
+      services.rebuilding.delete(partitionId);
       timer.cancel();
     }
   },

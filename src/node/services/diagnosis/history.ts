@@ -75,8 +75,8 @@ function noteDelays(services: Services): void {
     (id) => services.replicas.partitions.get(id) ?? [],
   );
   for (const partition of new Set([
-    ...services.replicas.watched,
-    ...services.replicas.campaigners,
+    ...services.replicas.turns.watched,
+    ...services.replicas.quiet.campaigners,
     ...delayed,
   ])) {
     if (partition.stopped !== undefined || !hasReplica(partition)) continue;

@@ -17,11 +17,11 @@ import {
 import type { RoutedRead } from '../../replica/calls/requests.ts';
 import { queryHere, readAndUse, routedRead, writeHere } from '../../replica/calls/requests.ts';
 import { checkRoom } from '../../replica/memory/admission.ts';
+import type { Write } from '../../replica/proposals/write.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { Replicas } from '../../replica/state/context.ts';
 import type { Partition } from '../../replica/state/partition.ts';
-import type { Write } from '../../replica/state/proposals.ts';
 import type { ReadOptions } from '../../shared/api/calls.ts';
 import type { Route, RoutedAnswer, RoutedCommit } from '../../shared/api/routing.ts';
 import { badArgument } from '../../shared/bad-argument.ts';

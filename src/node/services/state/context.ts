@@ -1,5 +1,6 @@
 // What the methods of the public node work with.
 
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { Control } from '../../control/state/context.ts';
 import type { Peers } from '../../peers/context.ts';
 import type { Replicas } from '../../replica/state/context.ts';
@@ -13,6 +14,8 @@ export interface Services extends Shared {
   readonly control: Control;
   readonly history: History;
   readonly backups: Backups;
+  /** The partitions whose replica on this node is being rebuilt. @owner services/comparison */
+  readonly rebuilding: Set<PartitionId>;
 }
 
 export function newServices(shared: Shared, control: Control): Services {
@@ -24,5 +27,6 @@ export function newServices(shared: Shared, control: Control): Services {
     control,
     history: newHistory(nowMs(shared)),
     backups: newBackups(),
+    rebuilding: new Set(),
   };
 }

@@ -1,18 +1,16 @@
 // What a node keeps so that idle partitions need no ticks and no heartbeats (docs/internals/quiet.md).
 
-import type { Timestamp } from '../../../ports/clock.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import type { LogPosition } from '../../../raft/log.ts';
-import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import type { Timestamp } from '../../../../ports/clock.ts';
+import type { NodeId } from '../../../../ports/transport.ts';
+import type { PartitionId } from '../../../../ports/wal.ts';
+import type { LogPosition } from '../../../../raft/log.ts';
+import type { LogIndex, ReplicaId } from '../../../../raft/types.ts';
 
 /** Of one replica. */
 export interface Quiet {
   /** Present while its core gets no ticks. */
   sleep: Sleep | undefined;
-  /** Whether it is in `replicas.watched`. Every message asks, and this is cheaper than the set. */
-  isWatched: boolean;
-  /** Whether it is in `replicas.campaigners`. */
+  /** Whether it is in `replicas.quiet.campaigners`. */
   isQueued: boolean;
   /** As a leader: the ticks for which it has been awake with a log that ends at `idleIndex`. */
   idleTicks: number;
@@ -23,26 +21,26 @@ export interface Quiet {
 export interface Sleep extends LogPosition {
   readonly leader: ReplicaId;
   /** Who is told when it wakes: a follower's leader, or the followers that sleep with a leader. */
-  readonly partners: readonly Link[];
+  readonly partners: readonly PulseExchange[];
 }
 
 /** Tells a peer that a leader has fallen asleep, or that a replica is awake. */
 export interface Notice {
-  /** Counts from 1 for each link. */
+  /** Counts from 1 for each exchange. */
   readonly number: number;
   readonly partitionId: PartitionId;
   readonly asleepAt: LogPosition | undefined;
 }
 
 /** `up`: each node hears the pulses of the other. `unsupported`: the peer is connected, but not known to take pulses. */
-export type LinkState = 'up' | 'down' | 'unsupported';
+export type ExchangeState = 'up' | 'down' | 'unsupported';
 
 /** This node's side of the pulses that it exchanges with one peer. */
-export interface Link {
+export interface PulseExchange {
   readonly peer: NodeId;
   readonly replicaId: ReplicaId;
   /** Invariant: the partners of sleeping replicas are `up`. */
-  state: LinkState;
+  state: ExchangeState;
   /** Of the peer's last pulse: the start that sent it, when it came, and whether the peer heard this start. */
   startedAt: Timestamp;
   heardAtTick: number | undefined;
@@ -54,11 +52,19 @@ export interface Link {
   noticeCount: number;
 }
 
-export function newQuiet(): Quiet {
-  return { sleep: undefined, isWatched: false, isQueued: false, idleTicks: 0, idleIndex: 0 };
+/** Of the node. */
+export interface NodeQuiet<Partition> {
+  /** Partitions that wait for their turn to campaign (`ticks/campaigns.ts`), each at most once. */
+  readonly campaigners: Partition[];
+  /** By the peer's current replica id. */
+  readonly exchanges: Map<ReplicaId, PulseExchange>;
 }
 
-export function newLink(peer: NodeId, replicaId: ReplicaId): Link {
+export function newQuiet(): Quiet {
+  return { sleep: undefined, isQueued: false, idleTicks: 0, idleIndex: 0 };
+}
+
+export function newExchange(peer: NodeId, replicaId: ReplicaId): PulseExchange {
   return {
     peer,
     replicaId,

@@ -6,7 +6,7 @@ import { layersOf } from '../../../../test/support/layers.ts';
 import { Lane } from '../../../ports/transport.ts';
 import { Role } from '../../../raft/types.ts';
 import type { Partition } from '../state/partition.ts';
-import { handOverAll } from './leadership.ts';
+import { handOverAll } from './giving-up.ts';
 
 test('a leader whose disk fails asks a voter that is a node, not the former number of one that was readmitted', async () => {
   const voter = (matchIndex: number): object => ({ matchIndex, isRecentlyActive: true });

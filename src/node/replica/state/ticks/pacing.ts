@@ -1,6 +1,6 @@
 // What a leader keeps in order to leave out messages (`pacing.ts`).
 
-import type { AppendEntries, LogIndex } from '../../../raft/types.ts';
+import type { AppendEntries, LogIndex } from '../../../../raft/types.ts';
 
 /** Of a partition that has taken writes as a leader. */
 export interface Pace {

@@ -1,0 +1,23 @@
+// A write of a caller whose arguments are checked (`calls/arguments.ts`), before it becomes a proposal.
+
+import type { OutgoingPayload } from '../../shared/formats/payload.ts';
+import type { WaitLimits } from '../../shared/wait.ts';
+
+/** A checked write. Its data is copied, so it can be submitted again. */
+export interface Write extends WaitLimits {
+  readonly payloads: readonly OutgoingPayload[];
+  readonly isBatch: boolean;
+  readonly mayForward: boolean;
+  readonly key: string | Uint8Array | undefined;
+  readonly once: Once | undefined;
+  readonly isFreeing: boolean;
+  trace: WaitLimits['trace'];
+}
+
+/** How a write is made to take effect once. */
+export interface Once {
+  readonly idempotencyKey: string | undefined;
+  readonly sequence: number;
+  /** Undefined unless it opens a ticket. */
+  readonly ticketMs: number | undefined;
+}

@@ -1,0 +1,70 @@
+// What the loop has to do: which partitions the next turn and the next tick visit.
+
+import type { Partition } from './partition.ts';
+
+export interface Turns {
+  /** Partitions whose core may have work to hand out in the next turn. */
+  readonly dirty: Worklist;
+  /** Partitions that have committed entries to apply. */
+  readonly toApply: Worklist;
+  /** The entries of those partitions, and the turns for which they have waited. */
+  readonly backlog: Backlog;
+  /** Partitions that the timer visits. The others have no callers, and sleep, wait to campaign, have stopped or have no replica. */
+  readonly watched: Set<Partition>;
+  /** A turn is running or about to begin, so new work needs no other one. */
+  isScheduled: boolean;
+  /** The turns that have begun. */
+  count: number;
+}
+
+/** @owner replica/loop */
+interface Backlog {
+  entryCount: number;
+  turnCount: number;
+}
+
+export function newTurns(): Turns {
+  return {
+    dirty: new Worklist('dirty'),
+    toApply: new Worklist('toApply'),
+    backlog: { entryCount: 0, turnCount: 0 },
+    watched: new Set(),
+    isScheduled: false,
+    count: 0,
+  };
+}
+
+/** The bits of `Partition.listedIn`. Every message adds its partition to a list, and a bit is cheaper to test than a set. */
+export const listBits = { dirty: 1, toApply: 2, watched: 4 } as const;
+
+/** Partitions that wait for the next turn, each once. */
+class Worklist {
+  readonly #bit: number;
+  #partitions: Partition[] = [];
+
+  constructor(name: keyof typeof listBits) {
+    this.#bit = listBits[name];
+  }
+
+  get size(): number {
+    return this.#partitions.length;
+  }
+
+  has(partition: Partition): boolean {
+    return (partition.listedIn & this.#bit) !== 0;
+  }
+
+  add(partition: Partition): void {
+    if (this.has(partition)) return;
+    partition.listedIn |= this.#bit;
+    this.#partitions.push(partition);
+  }
+
+  /** Empties the list. @returns the partitions in the order in which they were added */
+  take(): readonly Partition[] {
+    const partitions = this.#partitions;
+    this.#partitions = [];
+    for (const partition of partitions) partition.listedIn &= ~this.#bit;
+    return partitions;
+  }
+}
