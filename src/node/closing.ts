@@ -5,6 +5,7 @@ import { KommanderError } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
 import type { Host } from './host.ts';
 import { failCalls } from './peers/calls.ts';
+import { endPauses } from './peers/retry.ts';
 import { failCallers } from './replica/failure.ts';
 import { handLeadershipOver, until } from './replica/leadership/handing-over.ts';
 import { endSnapshotReceives } from './replica/snapshots/receiving.ts';
@@ -68,7 +69,7 @@ async function close(host: Host): Promise<void> {
   if (host.node.failure !== undefined) host.peers.outbox.clear();
   for (const partition of partitions()) failCallers(host.replicas, partition, closed, unwritten);
   failCalls(host.peers);
-  for (const wake of host.peers.sleepers) wake();
+  endPauses(host.peers);
   enterState(host.node, 'closed');
   // Requests that a blocked disk has not stored were never acknowledged.
   host.replicas.writer.queue = [];

@@ -42,7 +42,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'sessions',
     seed: 4,
-    places: [{ function: 'uncertain', beside: 'insist', change: { condition: 'always' } }],
+    places: [{ function: 'uncertain', beside: 'retry', change: { condition: 'always' } }],
   },
   {
     id: 'other-data-gets-the-result',

@@ -1,8 +1,8 @@
 // Connects the balancer to its node: the tick, the calls of peers, and the methods for callers.
 
-import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import { type MapCommand, nextMap } from '../../../cluster/map-commands.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/retry.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { BalanceMethods } from '../../shared/api/balance.ts';
@@ -10,7 +10,7 @@ import type { WaitOptions } from '../../shared/api/calls.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
 import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
 import { awaitFinished } from '../map/changing.ts';
-import { checkNoEarlierMember, commitMap, persistently, refreshMap } from '../map/committing.ts';
+import { checkNoEarlierMember, commitMap, refreshMap } from '../map/committing.ts';
 import type { Call } from '../members/leader-calls.ts';
 import type { Control } from '../state/context.ts';
 import { explainTopic } from './explaining.ts';
@@ -63,11 +63,9 @@ export function balanceMethods(control: Control): BalanceMethods {
     async explainBalance(options) {
       const { limits } = await beginCall(control, options);
       const question = { topic: explainTopic, request: undefined, limits };
-      return persistently(control, limits, () =>
+      return retry(control.peers, limits, whenMisrouted, () =>
         callLeader(control.replicas, partitionOf(control.replicas, 0), question).catch(
-          (error: unknown) => {
-            throw isKommanderError(error) ? withoutEffect(error) : error;
-          },
+          throwWithoutEffect,
         ),
       );
     },

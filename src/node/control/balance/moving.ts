@@ -12,7 +12,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
-import { ledPartition } from '../../replica/leadership/leader-calls.ts';
+import { expectLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitTransfer } from '../../replica/leadership/leadership.ts';
 import { hasCaughtUp } from '../../replica/membership/readmitting.ts';
 import { partitionOf } from '../../replica/replicas.ts';
@@ -53,7 +53,7 @@ export async function makeMove(control: Control, move: Move, premises: string): 
     return;
   }
   const partition = partitionOf(control.replicas, partitionId);
-  partition.leadership.found = leader;
+  expectLeader(partition, leader);
   await changePartitions(call, {
     partitions: [partition],
     replicaIds: new Map(control.peers.replicaIds),

@@ -2,17 +2,16 @@
 // A node opens every partition of the map, with or without a replica, and stores it in one batch with the map.
 
 import { encode } from '../../../base/codec.ts';
-import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
 import { mapCodec } from '../../../cluster/map-format.ts';
-import { changeOf, isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
-import { backOff } from '../../peers/retry.ts';
+import { isRetired, type PartitionMap } from '../../../cluster/partition-map.ts';
+import { endPauses } from '../../peers/retry.ts';
+import { expectLeader } from '../../replica/leadership/leader-calls.ts';
 import { addPartition, nobody } from '../../replica/ranges/adding.ts';
 import { campaignEagerly } from '../../replica/ranges/first-leader.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import { hasReplica } from '../../replica/state/partition.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
 import { metaKeys } from '../../shared/formats/meta.ts';
-import type { WaitLimits } from '../../shared/wait.ts';
 import { tellPeers } from '../formation/genesis-message.ts';
 import type { Control } from '../state/context.ts';
 
@@ -30,8 +29,9 @@ export function adoptMap(control: Control, map: PartitionMap): void {
       partitionId,
       origin.kind === 'created' ? origin : nobody,
     );
-    if (origin.kind === 'split')
-      expectLeader(partition, control.replicas.partitions.get(origin.parentId));
+    const parent = origin.kind === 'split' && control.replicas.partitions.get(origin.parentId);
+    // The parent's leader will lead the new partition, so a node without a replica need not search for it.
+    if (parent && !hasReplica(parent)) expectLeader(partition, parent.leadership.found);
     const {
       id,
       confState: { voters },
@@ -41,14 +41,9 @@ export function adoptMap(control: Control, map: PartitionMap): void {
   noteRetired(control);
   // Nodes without a replica of partition 0 should not route by the old map for long.
   if (isLeading(control.replicas, partitionOf(control.replicas, 0))) tellPeers(control);
-  for (const wake of control.peers.sleepers) wake();
+  endPauses(control.peers);
   control.observe({ level: 'debug', name: 'map-changed', fields: { version } });
   control.events.emit('partitionsChanged', { version });
-}
-
-/** The parent's leader will lead the new partition, so a node without a replica need not search for it. */
-function expectLeader({ leadership }: Partition, parent: Partition | undefined): void {
-  if (parent !== undefined && !hasReplica(parent)) leadership.found = parent.leadership.found;
 }
 
 /** Finds the partitions that have left the map; `ranges/releasing.ts` drops them. */
@@ -57,34 +52,4 @@ export function noteRetired(control: Control): void {
     if (isRetired(control.cluster.map, partition.id))
       control.replicas.ranges.retired.add(partition);
   }
-}
-
-/** An attempt that has failed. */
-interface Miss {
-  readonly error: KommanderError;
-  /** Of the map by which it was routed. */
-  readonly version: number;
-  /** Earlier misses with that map. */
-  readonly count: number;
-}
-
-/** Pauses until a routed request is worth repeating. @returns the `count` of its next miss @throws ABORTED */
-export async function pauseAfter(
-  control: Control,
-  limits: WaitLimits,
-  { error, version, count }: Miss,
-): Promise<number> {
-  if (control.cluster.map.version === version)
-    await backOff(
-      control.peers,
-      limits,
-      needsNextMap(control, error) ? Number.POSITIVE_INFINITY : count,
-    );
-  return control.cluster.map.version === version ? count + 1 : 0;
-}
-
-/** Attempts before the next map would fail too, and slow the change down. */
-function needsNextMap({ cluster: { map } }: Control, error: KommanderError): boolean {
-  if (!isKommanderError(error, 'PARTITION_MOVED')) return false;
-  return changeOf(map, error.details.partitionId)?.phase === 'applying';
 }

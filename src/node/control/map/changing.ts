@@ -14,7 +14,7 @@ import {
 import { changeAt, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { nodesOf } from '../../peers/members.ts';
-import { backOff } from '../../peers/retry.ts';
+import { poll } from '../../peers/retry.ts';
 import { checkedKey } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type {
@@ -24,8 +24,7 @@ import type {
   PartitionMethods,
 } from '../../shared/api/map.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
-import { checkedOptions, checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { nowMs } from '../../shared/context.ts';
+import { checkedOptions, limitsOf } from '../../shared/call-options.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import { addLatecomers, checkedPlacement, firstReplicas } from '../balance/placing.ts';
 import {
@@ -210,21 +209,13 @@ export async function awaitFinished(
   { partitionId, version }: { readonly partitionId: PartitionId; readonly version: number },
 ): Promise<void> {
   const rest = 'the change has begun, and the cluster finishes it by itself: see the partition map';
+  const isFinished = (): boolean =>
+    control.cluster.map.version >= version && changeAt(control.cluster.map, version) === undefined;
   try {
-    while (
-      control.cluster.map.version < version ||
-      changeAt(control.cluster.map, version) !== undefined
-    ) {
-      checkOpen(control.replicas);
-      if (nowMs(control) >= limits.deadlineMs) {
-        const details = { partitionId };
-        throw new KommanderError(`the time is over; ${rest}`, {
-          code: 'PARTITION_TIMEOUT',
-          details,
-        });
-      }
-      await backOff(control.peers, limits, Number.POSITIVE_INFINITY);
-    }
+    await poll(control.peers, limits, isFinished);
+    if (isFinished()) return;
+    const details = { partitionId };
+    throw new KommanderError(`the time is over; ${rest}`, { code: 'PARTITION_TIMEOUT', details });
   } catch (cause) {
     if (!isKommanderError(cause) || cause.mayHaveCommitted) throw cause;
     const { code, details } = cause;

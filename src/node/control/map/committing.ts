@@ -9,6 +9,7 @@ import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer, takesCalls } from '../../peers/calls.ts';
 import { earlierMember, holdRefusal, obstaclesOf } from '../../peers/features.ts';
+import { retry, whenMisrouted } from '../../peers/retry.ts';
 import { connectedPeers } from '../../peers/table.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
@@ -16,14 +17,13 @@ import { submitRead } from '../../replica/reads/reads.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { LocalOrigin, systemProposal } from '../../replica/state/proposals.ts';
 import type { CommitResult, ReadResult } from '../../shared/api/node.ts';
-import { checkOpen, limitsOf } from '../../shared/call-options.ts';
-import { nowMs } from '../../shared/context.ts';
+import { limitsOf } from '../../shared/call-options.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { formingReason } from '../../shared/forming-reason.ts';
 import { type WaitLimits, waited } from '../../shared/wait.ts';
 import { roundTripLimits, writeLimits } from '../members/leader-calls.ts';
 import type { Control } from '../state/context.ts';
-import { adoptMap, pauseAfter } from './adoption.ts';
+import { adoptMap } from './adoption.ts';
 
 /** Of the map right after a command. */
 export type Committed = Pick<PartitionMap, 'version' | 'nextPartitionId'>;
@@ -39,7 +39,7 @@ export function commitMap(
   request: MapCommand,
   limits: WaitLimits,
 ): Promise<Committed> {
-  return persistently(control, limits, () => {
+  return retry(control.peers, limits, whenMisrouted, () => {
     const call = { topic: commitTopic, request, limits: writeLimits({ control, limits }) };
     return callLeader(control.replicas, partitionOf(control.replicas, 0), call);
   });
@@ -86,7 +86,7 @@ function checkMapUpgraded(control: Control): void {
 
 /** Waits until this node knows every change of the map that was committed before. @throws NO_LEADER, ABORTED, NODE_CLOSED */
 export async function refreshMap(control: Control, limits: WaitLimits): Promise<void> {
-  await persistently(control, limits, async () => {
+  await retry(control.peers, limits, whenMisrouted, async () => {
     if (earlierMember(control.peers) !== undefined) return;
     const system = partitionOf(control.replicas, 0);
     const call = { request: undefined, limits: roundTripLimits({ control, limits }) };
@@ -161,43 +161,5 @@ export async function fetchMap(control: Control): Promise<void> {
     control.observe({ level, name: 'map-not-fetched', fields: { peer, error } });
   } finally {
     mapWork.isFetching = false;
-  }
-}
-
-/** Errors after which another attempt may find the right node or the right partition. */
-const misses: ReadonlySet<string> = new Set([
-  'PARTITION_MOVED',
-  'NO_REPLICA',
-  'NO_LEADER',
-  'NOT_LEADER',
-  'PROPOSAL_DROPPED',
-  'PROPOSAL_LOST',
-  'PEER_UNAVAILABLE',
-]);
-
-/**
- * Repeats `attempt` until the deadline, as long as it misses without any effect.
- *
- * @throws the error of the last attempt, also when `queuedEntriesMax` callers are pausing; ABORTED, NODE_CLOSED
- */
-export async function persistently<Result>(
-  control: Control,
-  limits: WaitLimits,
-  attempt: () => Promise<Result>,
-  retried: ReadonlySet<string> = misses,
-): Promise<Result> {
-  for (let count = 0; ; ) {
-    checkOpen(control.replicas);
-    const { version } = control.cluster.map;
-    try {
-      return await attempt();
-    } catch (error) {
-      if (!isKommanderError(error) || error.mayHaveCommitted || !retried.has(error.code))
-        throw error;
-      if (control.peers.sleepers.size >= control.settings.queuedEntriesMax) throw error;
-      limits.trace?.attemptFailed(error);
-      count = await pauseAfter(control, limits, { error, version, count });
-      if (nowMs(control) >= limits.deadlineMs) throw error;
-    }
   }
 }

@@ -8,10 +8,9 @@ import { changeAt, type RangeChange } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { reasonOf } from '../../../typed/thrown.ts';
-import { backOff } from '../../peers/retry.ts';
+import { backOff, poll } from '../../peers/retry.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';
-import { nowMs } from '../../shared/context.ts';
 import {
   askLeader,
   backgroundCall,
@@ -162,22 +161,15 @@ async function awaitStored(
   const limits = roundTripLimits(call);
   const missing = new Set(voters);
   const isEnough = (): boolean => 2 * missing.size < voters.length;
-  const watch = async (nodeId: NodeId): Promise<void> => {
-    for (
-      let attempt = 0;
-      !isEnough() && nowMs(control) < limits.deadlineMs && isDriver(control);
-      attempt++
-    ) {
-      if (missing.has(nodeId)) {
-        const replica = await askReplica(control, nodeId, { request: partitionId, limits });
-        if (replica !== undefined && replica.storedVersion >= version) missing.delete(nodeId);
-      }
-      // Writes may be waiting, so the pauses grow slowly.
-      if (!isEnough()) await backOff(control.peers, limits, attempt / 4);
-    }
+  const isOver = (): boolean => isEnough() || !isDriver(control);
+  const look = async (nodeId: NodeId): Promise<boolean> => {
+    if (isOver() || !missing.has(nodeId)) return isOver();
+    const replica = await askReplica(control, nodeId, { request: partitionId, limits });
+    if (replica !== undefined && replica.storedVersion >= version) missing.delete(nodeId);
+    return isOver();
   };
-  // A silent node must not hold the others up.
-  await Promise.race(voters.map(watch));
+  // A silent node must not hold the others up. Writes may be waiting, so the pauses grow slowly.
+  await Promise.race(voters.map((nodeId) => poll(control.peers, limits, () => look(nodeId), 0.25)));
   if (!isEnough())
     throw partitionBusy(partitionId, `${[...missing].join(', ')} must store its state`);
   return voters.filter((nodeId) => !missing.has(nodeId));

@@ -8,7 +8,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer } from '../../peers/calls.ts';
-import { backOff } from '../../peers/retry.ts';
+import { poll } from '../../peers/retry.ts';
 import { ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { submitProposal } from '../../replica/proposals/proposals.ts';
 import { securedVersion } from '../../replica/ranges/fence.ts';
@@ -61,13 +61,7 @@ async function awaitSource(control: Control, step: RangeStep): Promise<void> {
   const source = control.replicas.partitions.get(step.sourceId);
   if (source === undefined || !hasReplica(source)) return;
   const limits = { deadlineMs: nowMs(control) + control.settings.electionMs, signal: undefined };
-  while (
-    securedVersion(control.replicas, source) < step.version &&
-    nowMs(control) < limits.deadlineMs
-  ) {
-    checkOpen(control.replicas);
-    await backOff(control.peers, limits, Number.POSITIVE_INFINITY);
-  }
+  await poll(control.peers, limits, () => securedVersion(control.replicas, source) >= step.version);
 }
 
 interface ReplicaFacts {

@@ -7,6 +7,7 @@ import type { PartitionMembers } from '../../../cluster/member-plan.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { NodeId, ProposeResponseItem } from '../../../ports/transport.ts';
 import { connectedIds, isConnected } from '../../peers/table.ts';
+import { searchLeader } from '../../replica/leadership/leader-calls.ts';
 import {
   answerAsLeader,
   answerIn,
@@ -15,8 +16,7 @@ import {
   type LeaderQuestion,
 } from '../../replica/membership/members-answer.ts';
 import { sendProposal } from '../../replica/proposals/proposals.ts';
-import { leaderNode } from '../../replica/replicas.ts';
-import { hasReplica, type Partition } from '../../replica/state/partition.ts';
+import type { Partition } from '../../replica/state/partition.ts';
 import { systemProposal } from '../../replica/state/proposals.ts';
 import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
@@ -79,35 +79,45 @@ export async function findMembers(
 ): Promise<Found> {
   const { control } = call;
   const { missing = moreSteps, settles = false } = options;
-  let hint: NodeId | undefined;
-  for (let attempt = 0; ; attempt++) {
-    const peers = connectedIds(control.peers).sort();
-    // A node that was removed may know an earlier leader for ever, so every other question goes to somebody else.
-    const known = attempt % 2 === 0 ? likelyLeader(control, partition) : undefined;
-    const asked = hint ?? known ?? peers[Math.floor(attempt / 2) % peers.length];
-    checkRunning(control);
-    if (isRetired(control.cluster.map, partition.id))
-      throw unknownPartition(control.cluster.map, partition.id);
-    const heard =
-      asked === undefined
-        ? { reason: 'no other node is connected' }
-        : await askLeader(call, partition, asked, { settles, successor: undefined });
-    if (!hasReplica(partition))
-      partition.leadership.found =
-        'voters' in heard && asked !== control.settings.nodeId ? asked : undefined;
+  const { replicas, peers } = control;
+  let isFirst = true;
+  /** The last answer in the present search. */
+  let miss: NoAnswer | undefined;
+  const ask = async (nodeId: NodeId): Promise<Found> => {
+    // While no node knows a leader that can be asked, an election needs time.
+    if (miss !== undefined && !isAskable(control, miss.leader))
+      await pause(call, partition, miss.reason);
+    checkSearchable(control, partition);
+    const heard = await askLeader(call, partition, nodeId, { settles, successor: undefined });
     if ('voters' in heard) return heard;
-    if (call.isChanging && attempt === 0 && isOver(call)) throw timedOut(call, partition, missing);
-    hint = heard.leader;
-    // A leader that another node has named is asked at once, but not every time: two nodes may name each other.
-    if (hint === undefined || attempt % 2 === 1) await pause(call, partition, heard.reason);
+    if (isFirst && call.isChanging && isOver(call)) throw timedOut(call, partition, missing);
+    isFirst = false;
+    miss = heard;
+    // The search goes on after silence too: a node that was removed may know an earlier leader for ever.
+    const details = { partitionId: partition.id, leader: heard.leader };
+    throw new KommanderError(heard.reason, { code: 'NOT_LEADER', details });
+  };
+  for (; ; miss = undefined) {
+    checkSearchable(control, partition);
+    try {
+      return await searchLeader(replicas, partition, connectedIds(peers), ask);
+    } catch (error) {
+      if (!isKommanderError(error, 'NO_LEADER') && !isKommanderError(error, 'NOT_LEADER'))
+        throw error;
+    }
+    if (isFirst && call.isChanging && isOver(call)) throw timedOut(call, partition, missing);
+    await pause(call, partition, miss?.reason ?? 'no other node is connected');
   }
 }
 
-function likelyLeader(control: Control, partition: Partition): NodeId | undefined {
-  const { found } = partition.leadership;
-  const isBetter =
-    !hasReplica(partition) && found !== undefined && isConnected(control.peers, found);
-  return isBetter ? found : leaderNode(control.replicas, partition);
+function isAskable({ settings, peers }: Control, nodeId: NodeId | undefined): boolean {
+  return nodeId !== undefined && (nodeId === settings.nodeId || isConnected(peers, nodeId));
+}
+
+/** @throws NODE_CLOSED, UNKNOWN_PARTITION */
+function checkSearchable(control: Control, { id }: Partition): void {
+  checkRunning(control);
+  if (isRetired(control.cluster.map, id)) throw unknownPartition(control.cluster.map, id);
 }
 
 /** Why a node did not tell the members, and which leader it knows. */
@@ -143,7 +153,7 @@ export async function askLeader(
       );
     });
   } catch (error) {
-    return { reason: passing(error).message };
+    return { reason: transientReason(error) };
   }
   const answer = answerIn(response);
   if (answer !== undefined) return foundAt(asked, partition, answer);
@@ -164,9 +174,14 @@ function foundAt(leader: NodeId, { id: partitionId }: Partition, answer: LeaderA
   return { partitionId, leader, ...answer };
 }
 
-/** An error that another attempt may not meet; a leader may not have heard of a new node yet. @throws all others */
-export function passing(error: unknown): KommanderError {
-  if (isKommanderError(error) && (error.retryable || error.code === 'UNKNOWN_NODE')) return error;
+/**
+ * The message of an error that another attempt may not meet. That includes UNKNOWN_NODE: a leader may not have heard of a new node yet.
+ *
+ * @throws any other error
+ */
+export function transientReason(error: unknown): string {
+  if (isKommanderError(error) && (error.retryable || error.code === 'UNKNOWN_NODE'))
+    return error.message;
   throw error;
 }
 

@@ -33,9 +33,9 @@ import {
   findMembers,
   isOver,
   moreSteps,
-  passing,
   pause,
   timedOut,
+  transientReason,
   writeLimits,
 } from './leader-calls.ts';
 
@@ -115,7 +115,7 @@ export async function changeWithNewPartitions(
     rounds.push(await changePartitions(call, { ...goal, partitions }));
     for (const { id } of partitions) done.add(id);
     await refreshMap(control, call.limits).catch((error: unknown) => {
-      throw timedOut(call, partitionOf(control.replicas, 0), passing(error).message);
+      throw timedOut(call, partitionOf(control.replicas, 0), transientReason(error));
     });
     const rest = partitionIdsOf(control.cluster.map).filter((id) => !done.has(id) && isMeant(id));
     partitions = rest.map((id) => partitionOf(control.replicas, id));
@@ -314,7 +314,7 @@ async function tryChange(
     });
     return refused?.message ?? 'the change is not complete';
   } catch (error) {
-    return passing(error).message;
+    return transientReason(error);
   }
 }
 

@@ -19,9 +19,9 @@ import {
   type Call,
   earlierVersion,
   findMembers,
-  passing,
   pause,
   roundTripLimits,
+  transientReason,
 } from '../members/leader-calls.ts';
 import type { Control } from '../state/context.ts';
 
@@ -81,7 +81,7 @@ async function tryPropose(call: Call, leader: NodeId, roster: Roster): Promise<s
     });
     return refused?.message;
   } catch (error) {
-    return passing(error).message;
+    return transientReason(error);
   }
 }
 

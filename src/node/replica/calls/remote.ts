@@ -32,7 +32,7 @@ import {
 import { type WaitLimits, waited } from '../../shared/wait.ts';
 import { isStaying } from '../appending/refusals.ts';
 import { cannotStore, defersToLeader, mayAskLeader, noteShown } from '../lag/lagging.ts';
-import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
+import { callLeader, expectLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
 import type { Write } from '../proposals/write.ts';
 import { awaitedParent } from '../ranges/splitting.ts';
@@ -228,11 +228,8 @@ export async function transferThere(
     to: String(to),
     timeoutMs: restMs(replicas, limits),
   };
-  partition.leadership.found = await callLeader(replicas, partition, {
-    topic: transferTopic,
-    request,
-    limits,
-  });
+  const call = { topic: transferTopic, request, limits };
+  expectLeader(partition, await callLeader(replicas, partition, call));
 }
 
 export const transferTopic: Topic<RemoteTransfer, NodeId, Replicas> = {

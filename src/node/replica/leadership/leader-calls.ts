@@ -1,4 +1,4 @@
-// Calls the leader of a partition, wherever it is.
+// The one search for the leader of a partition, and the calls to it. Only this file writes `leadership.found`.
 
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -16,24 +16,40 @@ import { noLeader } from './errors.ts';
  *
  * @throws NO_LEADER, and as `callPeer`
  */
-export async function callLeader<Request, Response>(
+export function callLeader<Request, Response>(
   replicas: Replicas,
   partition: Partition,
   call: PeerCall<Request, Response> | ((leader: NodeId) => PeerCall<Request, Response>),
 ): Promise<Response> {
-  const ask = (peer: NodeId): Promise<Response> =>
-    callPeer(replicas.peers, peer, typeof call === 'function' ? call(peer) : call);
+  const { peers } = replicas;
+  const candidates = connectedIds(peers).filter((peer) => takesCalls(peers, peer));
+  return searchLeader(replicas, partition, candidates, (nodeId) =>
+    callPeer(peers, nodeId, typeof call === 'function' ? call(nodeId) : call),
+  );
+}
+
+/**
+ * Asks the likely leader, then the node that a refusal names or else any other, until one answers. A node that takes itself for the
+ * leader asks only itself.
+ *
+ * @param untried the peers that may be asked, each at most once; the search uses up this list
+ * @param ask rejects with NOT_LEADER to let the search go on
+ * @throws NO_LEADER no peer is left; the other errors of `ask`
+ */
+export async function searchLeader<Response>(
+  replicas: Replicas,
+  partition: Partition,
+  untried: NodeId[],
+  ask: (nodeId: NodeId) => Promise<Response>,
+): Promise<Response> {
   const { leadership } = partition;
-  const untried = connectedIds(replicas.peers).filter((peer) => takesCalls(replicas.peers, peer));
-  let hint: unknown = hasReplica(partition) ? leaderNode(replicas, partition) : leadership.found;
-  if (hint === replicas.settings.nodeId) return ask(replicas.settings.nodeId);
-  while (untried.length > 0) {
+  const likely = hasReplica(partition) ? leaderNode(replicas, partition) : leadership.found;
+  if (likely === replicas.settings.nodeId) return ask(likely);
+  for (let hint: unknown = likely; untried.length > 0; ) {
     const hinted = untried.indexOf(hint as NodeId);
     // At random, so that a silent peer does not use up the time of every call.
-    const [peer = ''] = untried.splice(
-      hinted >= 0 ? hinted : replicas.random.below(untried.length),
-      1,
-    );
+    const at = hinted >= 0 ? hinted : replicas.random.below(untried.length);
+    const [peer = ''] = untried.splice(at, 1);
     try {
       const response = await ask(peer);
       leadership.found = peer;
@@ -44,7 +60,13 @@ export async function callLeader<Request, Response>(
       hint = error.details.leader;
     }
   }
+  if (leadership.found === likely) leadership.found = undefined;
   throw noLeader(replicas, partition);
+}
+
+/** Makes a search begin at this node while the partition has no replica here. */
+export function expectLeader({ leadership }: Partition, leader: NodeId | undefined): void {
+  leadership.found = leader;
 }
 
 /** For the answer to `callLeader`: the partition, if this node leads it. @throws NOT_LEADER */

@@ -10,6 +10,7 @@ import { offerSnapshot } from '../../../raft/raft.ts';
 import type { AppendEntries, Entry } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer } from '../../peers/calls.ts';
+import { endPauses } from '../../peers/retry.ts';
 import { limitsOf } from '../../shared/call-options.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
@@ -58,7 +59,7 @@ export function noteRangeStored(replicas: Replicas, partition: Partition): void 
   resumeHeld(replicas, partition);
   if (target !== undefined) resumeHeld(replicas, target);
   if (changeOf(replicas.cluster.map, partition.id) === undefined) return;
-  for (const wake of replicas.peers.sleepers) wake();
+  endPauses(replicas.peers);
 }
 
 /** Screens the append that came too early once more; the leader would repeat it only after a heartbeat. */

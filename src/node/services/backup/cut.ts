@@ -5,9 +5,9 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf, indexed, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { persistently, refreshMap } from '../../control/map/committing.ts';
+import { refreshMap } from '../../control/map/committing.ts';
 import { earlierMember } from '../../peers/features.ts';
-import { backOff } from '../../peers/retry.ts';
+import { backOff, retry, retryOn } from '../../peers/retry.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import type { HeldCopy } from '../state/backup.ts';
@@ -119,7 +119,7 @@ function findSources(cut: Cut): Promise<void> {
   });
 }
 
-const leaderMisses: ReadonlySet<string> = new Set(['NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE']);
+const whenLeaderless = retryOn('NO_LEADER', 'NO_REPLICA', 'PEER_UNAVAILABLE');
 
 function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
   const { services } = work;
@@ -130,7 +130,7 @@ function catchUp(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
       return catchUpThere(work, range);
     return { ...(await catchUpHere(work, range)), nodeId: services.settings.nodeId };
   };
-  return persistently(services.control, stepLimits(work), attempt, leaderMisses);
+  return retry(services.peers, stepLimits(work), whenLeaderless, attempt);
 }
 
 async function hold(cut: Cut, source: Source): Promise<HeldCopy> {

@@ -1,6 +1,7 @@
 // Copies the partitions of which the node that makes a backup has no replica. Their leader lends it a copy: it holds one, and
 // gives it piece by piece. Every call may be repeated. A loan that is not renewed ends by itself.
 
+import { must } from '../../../base/assert.ts';
 import {
   block,
   list,
@@ -11,14 +12,13 @@ import {
   variant,
   whole,
 } from '../../../base/codec.ts';
-import { FreeKommanderError, isKommanderError, withoutEffect } from '../../../base/errors.ts';
+import { FreeKommanderError, isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { persistently } from '../../control/map/committing.ts';
 import { roundTripLimits } from '../../control/members/leader-calls.ts';
 import type { PeerCall, Topic } from '../../peers/calls.ts';
 import { callPeer } from '../../peers/calls.ts';
-import { backOff } from '../../peers/retry.ts';
+import { poll, retry, retryOn, throwWithoutEffect } from '../../peers/retry.ts';
 import { callLeader, ledPartition } from '../../replica/leadership/leader-calls.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import type { ReadResult } from '../../shared/api/node.ts';
@@ -81,11 +81,11 @@ export async function holdThere(
     }
   }
   try {
-    for (let attempt = 0; ; attempt++) {
-      const facts = await ask(work, peer, { topic: holdTopic, request: { ...wanted, ...name } });
-      if (facts !== undefined) return { facts, pieces, release };
-      await backOff(services.peers, stepLimits(work), attempt);
-    }
+    // A snapshot takes as long as its state needs.
+    const facts = await poll(services.peers, { deadlineMs: Infinity, signal: work.signal }, () =>
+      ask(work, peer, { topic: holdTopic, request: { ...wanted, ...name } }),
+    );
+    return { facts: must(facts, 'a poll without a deadline ends with a result'), pieces, release };
   } catch (error) {
     release();
     throw error;
@@ -117,7 +117,7 @@ function keepRenewing(services: Services, peer: NodeId, request: LoanName): () =
   };
 }
 
-const unanswered: ReadonlySet<string> = new Set(['PEER_UNAVAILABLE']);
+const whenUnanswered = retryOn('PEER_UNAVAILABLE');
 const diskErrors: ReadonlySet<string> = new Set(['DISK_FULL', 'SNAPSHOT_CORRUPT', 'WAL_CORRUPT']);
 
 function ask<Request, Response>(
@@ -132,7 +132,7 @@ function ask<Request, Response>(
       ...call,
       limits: roundTripLimits({ control: services.control, limits }),
     }).catch(throwWithoutEffect);
-  return persistently(services.control, limits, attempt, unanswered).catch((error: unknown) => {
+  return retry(services.peers, limits, whenUnanswered, attempt).catch((error: unknown) => {
     if (!isKommanderError(error) || !diskErrors.has(error.code)) throw error;
     const { code, details, message } = error;
     throw new FreeKommanderError(`on node "${peer}": ${message}`, {
@@ -141,10 +141,6 @@ function ask<Request, Response>(
       mayHaveCommitted: false,
     });
   });
-}
-
-function throwWithoutEffect(error: unknown): never {
-  throw isKommanderError(error) ? withoutEffect(error) : error;
 }
 
 const loanName = { partitionId: whole, loanId: whole };

@@ -8,8 +8,8 @@ import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { persistently } from '../../control/map/committing.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/calls.ts';
+import { retry, whenMoved } from '../../peers/retry.ts';
 import { restoreApplied } from '../../replica/apply/applier.ts';
 import { checkServing, notOffered } from '../../replica/calls/requests.ts';
 import { replicaNodes } from '../../replica/comparison/verdicts.ts';
@@ -40,9 +40,6 @@ import { verifyOne } from './verifying.ts';
 
 /** The default time: the state may have many gigabytes. */
 const rebuildMsMax = 600_000;
-/** The trusted replica answers this while it has applied less than this one. */
-const behind: ReadonlySet<string> = new Set(['PARTITION_MOVED']);
-
 interface RebuildRequest {
   readonly partitionId: PartitionId;
   readonly from: NodeId;
@@ -227,12 +224,9 @@ async function copyState({ services, partition, from, signal }: Work): Promise<C
     rangeVersion: ranging.applied.version,
     index: applying.lastApplied,
   };
-  const hold = (): ReturnType<typeof holdThere> => holdThere({ services, signal }, from, wanted);
-  const held = await persistently(
-    services.control,
-    limitsOf(services.replicas, { signal }),
-    hold,
-    behind,
+  // The trusted replica answers PARTITION_MOVED while it has applied less than this one.
+  const held = await retry(services.peers, limitsOf(services.replicas, { signal }), whenMoved, () =>
+    holdThere({ services, signal }, from, wanted),
   );
   try {
     const { facts } = held;

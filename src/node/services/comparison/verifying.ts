@@ -2,8 +2,8 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { persistently } from '../../control/map/committing.ts';
 import { isUnknownCall } from '../../peers/calls.ts';
+import { retry, retryOn } from '../../peers/retry.ts';
 import {
   compareTopic,
   earlierRelease,
@@ -20,7 +20,7 @@ import type { Services } from '../state/context.ts';
 
 /** Partitions that are compared at a time. */
 const concurrencyMax = 4;
-const leaderless: ReadonlySet<string> = new Set(['NO_LEADER', 'NOT_LEADER']);
+const whenLeaderless = retryOn('NO_LEADER', 'NOT_LEADER');
 
 /** `verify` of a node. */
 export async function verify(
@@ -70,7 +70,7 @@ export async function verifyOne(
   // A partition without a quorum must not hold up the others for minutes.
   const deadlineMs = Math.min(limits.deadlineMs, limitsOf(services.replicas, {}).deadlineMs);
   try {
-    return await persistently(services.control, { ...limits, deadlineMs }, attempt, leaderless);
+    return await retry(services.peers, { ...limits, deadlineMs }, whenLeaderless, attempt);
   } catch (error) {
     if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
     checkOpen(services.replicas);

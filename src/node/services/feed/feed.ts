@@ -5,7 +5,7 @@ import { assert } from '../../../base/assert.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { backOff } from '../../peers/retry.ts';
+import { poll } from '../../peers/retry.ts';
 import { keysMoved, moveOf } from '../../replica/feed/moves.ts';
 import {
   aheadEntriesMax,
@@ -16,7 +16,7 @@ import {
 import { stepIn } from '../../replica/ranges/fence.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../shared/api/feed.ts';
 import { badArgument } from '../../shared/bad-argument.ts';
-import { checkedOptions, checkOpen } from '../../shared/call-options.ts';
+import { checkedOptions } from '../../shared/call-options.ts';
 import { gapsOf, originalEntry, originalIndex } from '../../shared/formats/gaps.ts';
 import { applicationEntries } from '../../shared/formats/ledger-entries.ts';
 import { aborted } from '../../shared/wait.ts';
@@ -81,10 +81,7 @@ async function announce(
 ): Promise<void> {
   const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: signal ?? undefined };
   // The consumer may open the target's feed at once, so this node must know that partition. The map spreads from any peer.
-  for (let attempt = 0; services.cluster.map.version < move.rangeVersion; attempt++) {
-    checkOpen(services.replicas);
-    await backOff(services.peers, limits, attempt);
-  }
+  await poll(services.peers, limits, () => services.cluster.map.version >= move.rangeVersion);
   if (signal?.aborted) throw aborted(signal, false);
   if (onMove === undefined) throw keysMoved(move);
   await onMove(move);

@@ -8,7 +8,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { callPeer } from '../../peers/calls.ts';
 import { obstaclesOf, peerHas } from '../../peers/features.ts';
-import { backOff } from '../../peers/retry.ts';
+import { backOff, poll } from '../../peers/retry.ts';
 import { connectedIds } from '../../peers/table.ts';
 import {
   feedLimits,
@@ -62,7 +62,7 @@ export async function nextPage(services: Services, cursor: Cursor): Promise<read
       cursor.peer = undefined;
       return own.entries;
     }
-    const answer = await askPeers(services, cursor, request, own);
+    const answer = await askPeers(services, cursor, request, own.firstIndex);
     if (answer.kind === 'page') {
       noteServed(services, partitionId, answer.entries);
       return answer.entries;
@@ -102,19 +102,16 @@ export async function isReached(services: Services, cursor: Cursor): Promise<boo
     fromIndex,
     waitMs: feedLimits.waitElections * services.settings.electionMs,
   };
-  for (let attempt = 0; nowMs(services) < limits.deadlineMs; attempt++) {
+  const found = await poll(services.peers, limits, async () => {
     checkPartition(services, partitionId);
     const lastIndex = withLog(services.replicas, partitionId)?.raft.log.lastIndex ?? 0;
-    if (lastIndex > 0) return lastIndex >= fromIndex;
-    const answer = await askPeers(services, cursor, request, {
-      kind: 'missing',
-      firstIndex: undefined,
-    });
-    if (answer.kind === 'page') return answer.entries.length > 0;
-    if (answer.firstIndexes.some((index) => index > fromIndex)) return true;
-    await backOff(services.peers, limits, attempt);
-  }
-  throw noSource(services, partitionId);
+    if (lastIndex > 0) return { isReached: lastIndex >= fromIndex };
+    const answer = await askPeers(services, cursor, request);
+    if (answer.kind === 'page') return { isReached: answer.entries.length > 0 };
+    return answer.firstIndexes.some((index) => index > fromIndex) && { isReached: true };
+  });
+  if (found === undefined) throw noSource(services, partitionId);
+  return found.isReached;
 }
 
 /** @throws NODE_CLOSED, UNKNOWN_PARTITION, and what has stopped this node's replica */
@@ -130,12 +127,12 @@ async function askPeers(
   services: Services,
   cursor: Cursor,
   waiting: PageRequest,
-  own: Extract<PageAnswer, { kind: 'missing' }>,
+  ownFirstIndex?: LogIndex,
 ): Promise<Extract<PageAnswer, { kind: 'page' }> | Lack> {
   const peers = connectedIds(services.peers).filter((peer) =>
     peerHas(services.peers, peer, 'feeds'),
   );
-  const firstIndexes = [own.firstIndex];
+  const firstIndexes = [ownFirstIndex];
   while (peers.length > 0) {
     const known = cursor.peer === undefined ? -1 : peers.indexOf(cursor.peer);
     const [peer = ''] = peers.splice(known >= 0 ? known : services.random.below(peers.length), 1);

@@ -4,7 +4,7 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { persistently } from '../../control/map/committing.ts';
+import { retry, whenMisrouted, whenMoved } from '../../peers/retry.ts';
 import type { WriteArguments } from '../../replica/calls/arguments.ts';
 import { checkedKey, checkedRead, checkedWrite } from '../../replica/calls/arguments.ts';
 import {
@@ -30,8 +30,6 @@ import { writeOnce } from '../sessions/sessions.ts';
 import type { Services } from '../state/context.ts';
 
 export { hashOfKey };
-
-const movedRange: ReadonlySet<string> = new Set(['PARTITION_MOVED']);
 
 /** @throws INVALID_ARGUMENT */
 export function routeOf(services: Services, key: unknown): Route {
@@ -72,7 +70,7 @@ async function readWith<Result>(
     const routed = routedRead(read, routedVersion(services.replicas, partition.id));
     return readAndUse(services.replicas, partition, routed, () => reader(partition.id));
   };
-  return await persistently(services.control, read, attempt, movedRange);
+  return await retry(services.peers, read, whenMoved, attempt);
 }
 
 async function replicate(
@@ -106,10 +104,8 @@ async function replicate(
     );
     return { partitionId: partition.id, index, term, timestamp, result };
   };
-  return probed(
-    probe,
-    persistently(services.control, write, attempt, write.mayForward ? undefined : movedRange),
-  );
+  const policy = write.mayForward ? whenMisrouted : whenMoved;
+  return probed(probe, retry(services.peers, write, policy, attempt));
 }
 
 /** Queries the partition that `owner` names at each attempt, from any node. */
@@ -136,12 +132,7 @@ export async function query(
     );
     return { partitionId: partition.id, index, term, answer };
   };
-  return await persistently(
-    services.control,
-    read,
-    attempt,
-    read.mayForward ? undefined : movedRange,
-  );
+  return await retry(services.peers, read, read.mayForward ? whenMisrouted : whenMoved, attempt);
 }
 
 /** A local query needs no other node: without a leader, a replica that lags answers it. */

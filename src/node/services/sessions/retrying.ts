@@ -1,20 +1,23 @@
-// Repeats a request until its outcome is known or its time is over. The leader gives at most one of the attempts an effect.
+// Brings a request of the ledger to the leader, and repeats it until its outcome is known or its time is over. The leader gives at
+// most one of the attempts an effect.
 
-import { FreeKommanderError, isKommanderError, type KommanderError } from '../../../base/errors.ts';
+import { must } from '../../../base/assert.ts';
+import type { KommanderError } from '../../../base/errors.ts';
 import { partitionOfHash } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { pauseAfter } from '../../control/map/adoption.ts';
 import { peerHas } from '../../peers/features.ts';
+import type { RetryPolicy } from '../../peers/retry.ts';
+import { retry } from '../../peers/retry.ts';
 import { askHere, askThere } from '../../replica/calls/ledger-calls.ts';
 import { isWrittenHere, mayWriteThere } from '../../replica/calls/remote.ts';
 import { checkSessionsAvailable, maySessionsCome } from '../../replica/ledger/first-use.ts';
+import type { Attempt } from '../../replica/ledger/submitting.ts';
 import { partitionMoved, unledWrite } from '../../replica/proposals/errors.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { isInUse, type Outcome, type Receipt } from '../../replica/state/ledger.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { RoutedCommit } from '../../shared/api/routing.ts';
-import { checkOpen } from '../../shared/call-options.ts';
 import { nowMs } from '../../shared/context.ts';
 import { type LedgerRequest, ledgerPayload } from '../../shared/formats/ledger-entries.ts';
 import { unpackResults } from '../../shared/formats/results.ts';
@@ -27,19 +30,12 @@ export interface Destination {
   readonly hash: number | undefined;
 }
 
-interface Errand {
+interface Routing {
   readonly to: Destination;
-  /** Of the partition when the call began. */
+  /** The version of the partition's range when the call began. */
   readonly rangeVersion: number;
   readonly mayForward: boolean;
   readonly limits: WaitLimits;
-}
-
-export interface Answer {
-  readonly outcome: Outcome;
-  readonly partition: Partition;
-  /** An attempt before the last one may have taken effect. */
-  readonly wasUncertain: boolean;
 }
 
 /** The time of the first attempt. It doubles whenever it runs out, so that a slow leader is not flooded. */
@@ -56,62 +52,83 @@ const overloads: ReadonlySet<string> = new Set([
   'TOO_MANY_TICKETS',
 ]);
 
-/** @throws the error of the last attempt; its `mayHaveCommitted` speaks for all of them */
-export async function insist(
-  services: Services,
-  request: LedgerRequest,
-  errand: Errand,
-): Promise<Answer> {
-  const { to, mayForward, limits } = errand;
-  const payload = ledgerPayload(request);
-  const { electionMs } = services.settings;
-  let attemptMs = firstAttemptElectionTimeouts * electionMs;
-  let wasUncertain = false;
-  let handedOverMs: number | undefined;
-  for (let count = 0; ; ) {
-    const deadlineMs = Math.min(limits.deadlineMs, nowMs(services) + attemptMs);
-    const { version } = services.cluster.map;
-    try {
-      const partition = readyPartition(services, to);
-      limits.trace?.routed(partition.id);
-      if (request.kind !== 'decide') checkUnderstood(services, partition);
-      const rangeVersion =
-        to.hash === undefined
-          ? errand.rangeVersion
-          : routedVersion(services.replicas, partition.id);
-      const ask = !mayForward || isWrittenHere(services.replicas, partition) ? askHere : askThere;
-      const mayMove = mayForward && mayWriteThere(partition);
-      const attempt = {
-        request,
-        payload,
-        rangeVersion,
-        mayForward,
-        limits: { deadlineMs, signal: limits.signal, trace: limits.trace, mayMove },
-      };
-      return { outcome: await ask(services.replicas, partition, attempt), partition, wasUncertain };
-    } catch (error) {
-      if (!isKommanderError(error)) throw error;
-      wasUncertain ||= error.mayHaveCommitted;
-      const fail = (last: KommanderError): never => {
-        throw wasUncertain ? uncertain(last) : last;
-      };
-      const mayHandOver =
-        error.code === 'DISK_FULL' && mayForward && services.peers.replicaIds.size > 1;
-      if (mayHandOver) handedOverMs ??= nowMs(services) + handOverElectionTimeouts * electionMs;
-      const isPassing = mayHandOver && nowMs(services) < (handedOverMs ?? 0);
-      const isOverload = overloads.has(error.code) && !isPassing && !wasUncertain;
-      if (isOverload || !mayRepeat(services, error, errand)) fail(error);
-      limits.trace?.attemptFailed(error);
-      if (nowMs(services) >= deadlineMs) attemptMs *= 2;
-      count = await pauseAfter(services.control, limits, { error, version, count }).catch(fail);
-      if (nowMs(services) >= limits.deadlineMs) fail(error);
-    }
+/** The attempts of one request, and the policy by which they are repeated. */
+export class Submission implements RetryPolicy {
+  readonly isIdempotent = true;
+  /** An attempt that has failed may have taken effect. */
+  wasUncertain = false;
+  readonly #services: Services;
+  readonly #request: LedgerRequest;
+  readonly #payload: Attempt['payload'];
+  readonly #routing: Routing;
+  #partition: Partition | undefined;
+  #attemptMs: number;
+  #attemptDeadlineMs = Infinity;
+  /** Until when DISK_FULL is repeated; undefined before the first one. */
+  #handOverEndMs: number | undefined;
+
+  constructor(services: Services, request: LedgerRequest, routing: Routing) {
+    this.#services = services;
+    this.#request = request;
+    this.#payload = ledgerPayload(request);
+    this.#routing = routing;
+    this.#attemptMs = firstAttemptElectionTimeouts * services.settings.electionMs;
+  }
+
+  /** The partition to which the last attempt went. */
+  get partition(): Partition {
+    return must(this.#partition, 'an attempt was made');
+  }
+
+  /** @throws as `retry` */
+  send(): Promise<Outcome> {
+    return retry(this.#services.peers, this.#routing.limits, this, Submission.#attempt);
+  }
+
+  static #attempt(submission: Submission): Promise<Outcome> {
+    const services = submission.#services;
+    const request = submission.#request;
+    const { replicas } = services;
+    const { to, rangeVersion, mayForward, limits } = submission.#routing;
+    const deadlineMs = Math.min(limits.deadlineMs, nowMs(services) + submission.#attemptMs);
+    submission.#attemptDeadlineMs = deadlineMs;
+    const partition = readyPartition(services, to);
+    submission.#partition = partition;
+    limits.trace?.routed(partition.id);
+    if (request.kind !== 'decide') checkUnderstood(services, partition);
+    const ask = !mayForward || isWrittenHere(replicas, partition) ? askHere : askThere;
+    const mayMove = mayForward && mayWriteThere(partition);
+    return ask(replicas, partition, {
+      request,
+      payload: submission.#payload,
+      rangeVersion: to.hash === undefined ? rangeVersion : routedVersion(replicas, partition.id),
+      mayForward,
+      limits: { deadlineMs, signal: limits.signal, trace: limits.trace, mayMove },
+    });
+  }
+
+  mayRetry({ code, retryable }: KommanderError, wasUncertain: boolean): boolean {
+    const { to, mayForward } = this.#routing;
+    this.wasUncertain = wasUncertain;
+    if (nowMs(this.#services) >= this.#attemptDeadlineMs) this.#attemptMs *= 2;
+    const isHandingOver = code === 'DISK_FULL' && this.#awaitsHandOver();
+    if (overloads.has(code) && !isHandingOver && !wasUncertain) return false;
+    if (code === 'PARTITION_MOVED') return to.hash !== undefined;
+    if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
+    if (code === 'UPGRADE_NEEDED') return maySessionsCome(this.#services.replicas);
+    return retryable;
+  }
+
+  #awaitsHandOver(): boolean {
+    const { peers, settings } = this.#services;
+    if (!this.#routing.mayForward || peers.replicaIds.size <= 1) return false;
+    this.#handOverEndMs ??= nowMs(peers) + handOverElectionTimeouts * settings.electionMs;
+    return nowMs(peers) < this.#handOverEndMs;
   }
 }
 
-/** @throws NODE_CLOSED, UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER */
+/** @throws UNKNOWN_PARTITION, PARTITION_MOVED, NO_LEADER */
 function readyPartition(services: Services, { partitionId, hash }: Destination): Partition {
-  checkOpen(services.replicas);
   const { ranges, entries, mergedIds } = services.cluster.map;
   const id = hash === undefined ? partitionId : partitionOfHash(ranges, hash);
   if (!entries.has(id) && mergedIds.includes(id)) throw partitionMoved(id);
@@ -126,29 +143,8 @@ function checkUnderstood(services: Services, { ledger, leadership: { found } }: 
     checkSessionsAvailable(services.replicas);
 }
 
-function mayRepeat(
-  services: Services,
-  { code, retryable }: KommanderError,
-  { to, mayForward }: Errand,
-): boolean {
-  if (services.peers.sleepers.size >= services.settings.queuedEntriesMax) return false;
-  if (code === 'PARTITION_MOVED') return to.hash !== undefined;
-  if (code === 'NOT_LEADER' || code === 'NO_REPLICA') return mayForward;
-  if (code === 'UPGRADE_NEEDED') return maySessionsCome(services.replicas);
-  return retryable;
-}
-
-function uncertain(error: KommanderError): KommanderError {
-  if (error.mayHaveCommitted) return error;
-  const { code, details } = error;
-  return new FreeKommanderError(
-    `an attempt of this write may have committed, and the last one failed with ${code}; repeat it only with the same idempotencyKey or ticket`,
-    { code, details, cause: error, mayHaveCommitted: true },
-  );
-}
-
 /** What the caller gets for a receipt. @throws RESULT_UNAVAILABLE */
-export function commitOf({ outcome, partition }: Answer, receipt: Receipt): RoutedCommit {
+export function commitOf(partition: Partition, outcome: Outcome, receipt: Receipt): RoutedCommit {
   const { place, ticket, isBatch } = receipt;
   const { partitionId, index, term, timestamp } = place;
   const repeated = outcome.isRecalled;

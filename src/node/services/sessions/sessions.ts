@@ -19,7 +19,7 @@ import { typeText } from '../../shared/formats/payload.ts';
 import type { Probe } from '../../shared/state/telemetry.ts';
 import { probed } from '../../shared/telemetry/probes.ts';
 import type { Services } from '../state/context.ts';
-import { commitOf, type Destination, insist } from './retrying.ts';
+import { commitOf, type Destination, Submission } from './retrying.ts';
 
 /** @throws as `replicate` */
 export async function writeOnce(
@@ -85,17 +85,18 @@ async function writeIn(
   // Stamps from a wrong clock may have raised the horizon above the time.
   let knownHorizon = services.replicas.partitions.get(to.partitionId)?.ledger?.horizon ?? 0;
   const rangeVersion = routedVersion(services.replicas, to.partitionId);
-  const errand = { to, rangeVersion, mayForward: write.mayForward, limits: write };
+  const routing = { to, rangeVersion, mayForward: write.mayForward, limits: write };
   const begunMs = nowMs(services);
   for (;;) {
     const stamp = Math.max(knownHorizon + 1, services.time.hybrid.now());
     const request = stampedRequest(services, { ...session, stamp }, routed);
-    const answer = await insist(services, request, errand);
-    const { receipt, horizon } = answer.outcome;
-    const { id: partitionId } = answer.partition;
+    const submission = new Submission(services, request, routing);
+    const outcome = await submission.send();
+    const { receipt, horizon } = outcome;
+    const { id: partitionId } = submission.partition;
     if (receipt?.id?.sequence === session.sequence) {
       if (!hasFingerprint(request, receipt.id.fingerprint)) throw keyReused(partitionId);
-      return commitOf(answer, receipt);
+      return commitOf(submission.partition, outcome, receipt);
     }
     if ((receipt?.id?.sequence ?? 0) > session.sequence)
       throw sessionExpired(partitionId, 'its key was used with a higher sequence');
@@ -103,11 +104,11 @@ async function writeIn(
     const isLate =
       write.once?.idempotencyKey !== undefined &&
       nowMs(services) - begunMs >= graceMs(services.replicas);
-    if (answer.wasUncertain || isLate)
+    if (submission.wasUncertain || isLate)
       throw sessionExpired(partitionId, 'the call took too long for sessionMs');
     // The stamp was below the horizon, but no attempt can have had an effect: the write may begin anew.
     knownHorizon = Math.max(stamp, horizon);
-    if (nowMs(services) >= write.deadlineMs) throw dropped(answer.partition);
+    if (nowMs(services) >= write.deadlineMs) throw dropped(submission.partition);
   }
 }
 

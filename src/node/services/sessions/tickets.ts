@@ -1,10 +1,9 @@
 // Commits, rolls back and lists tickets, from any node. `sessions.ts` opens them.
 
 import { list, record, text, whole } from '../../../base/codec.ts';
-import { isKommanderError, withoutEffect } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { persistently } from '../../control/map/committing.ts';
 import type { Topic } from '../../peers/calls.ts';
+import { retry, throwWithoutEffect, whenMisrouted } from '../../peers/retry.ts';
 import { checkedRead } from '../../replica/calls/arguments.ts';
 import type { Addressed } from '../../replica/calls/remote.ts';
 import { addressed, isReadHere } from '../../replica/calls/remote.ts';
@@ -15,7 +14,7 @@ import { tableSizeMax } from '../../replica/ledger/ledger-format.ts';
 import { homeOfTicket } from '../../replica/ledger/ticket-names.ts';
 import { routedVersion } from '../../replica/ranges/fence.ts';
 import { partitionOf } from '../../replica/replicas.ts';
-import type { Receipt } from '../../replica/state/ledger.ts';
+import type { Outcome, Receipt } from '../../replica/state/ledger.ts';
 import type { Partition } from '../../replica/state/partition.ts';
 import type { WaitOptions } from '../../shared/api/calls.ts';
 import type { OpenTicket, TicketMethods } from '../../shared/api/tickets.ts';
@@ -24,24 +23,20 @@ import { noCommands } from '../../shared/formats/ledger-entries.ts';
 import { checkOptionNames } from '../../shared/unknown-options.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import type { Services } from '../state/context.ts';
-import { type Answer, commitOf, insist } from './retrying.ts';
+import { commitOf, Submission } from './retrying.ts';
 
 export function ticketMethods(services: Services): TicketMethods {
   return {
     async commit(ticket, options) {
-      const { answer, receipt } = await decide(
-        services,
-        { ticket, decision: 'committed' },
-        options,
-      );
-      return commitOf(answer, receipt);
+      const decided = await decide(services, { ticket, decision: 'committed' }, options);
+      return commitOf(decided.partition, decided.outcome, decided.receipt);
     },
     async rollback(ticket, options) {
       await decide(services, { ticket, decision: 'rolledBack' }, options);
     },
     async tickets(partitionId, options) {
       const limits = limitsOf(services.replicas, checkedOptions(options));
-      return persistently(services.control, limits, () =>
+      return retry(services.peers, limits, whenMisrouted, () =>
         listTickets(services, partitionId, limits),
       );
     },
@@ -52,27 +47,29 @@ async function decide(
   services: Services,
   { ticket, decision }: { readonly ticket: string; readonly decision: 'committed' | 'rolledBack' },
   options: WaitOptions | undefined,
-): Promise<{ readonly answer: Answer; readonly receipt: Receipt }> {
+): Promise<{
+  readonly partition: Partition;
+  readonly outcome: Outcome;
+  readonly receipt: Receipt;
+}> {
   const checked = checkedOptions(options);
   checkOptionNames(services, checked);
   const to = homeOfTicket(ticket);
   const limits = limitsOf(services.replicas, checked, retryingMs(services.replicas));
-  const errand = {
+  const rangeVersion = routedVersion(services.replicas, to.partitionId);
+  const request = { kind: 'decide', ticket, decision, ...noCommands } as const;
+  const submission = new Submission(services, request, {
     to,
-    rangeVersion: routedVersion(services.replicas, to.partitionId),
+    rangeVersion,
     mayForward: true,
     limits,
-  };
-  const answer = await insist(
-    services,
-    { kind: 'decide', ticket, decision, ...noCommands },
-    errand,
-  );
-  const { receipt } = answer.outcome;
+  });
+  const outcome = await submission.send();
+  const { receipt } = outcome;
   if (receipt?.decision === undefined) throw unknownTicket(ticket);
   if ((receipt.decision === 'committed') !== (decision === 'committed'))
     throw ticketDecided(ticket, receipt.decision);
-  return { answer, receipt };
+  return { partition: submission.partition, outcome, receipt };
 }
 
 async function listTickets(
@@ -86,9 +83,7 @@ async function listTickets(
     return listHere(services, partition, { ...limits, rangeVersion, mayMove: true });
   const request = { partitionId, rangeVersion, timeoutMs: restMs(services.replicas, limits) };
   return callLeader(services.replicas, partition, { topic: ticketsTopic, request, limits }).catch(
-    (error: unknown) => {
-      throw isKommanderError(error) ? withoutEffect(error) : error;
-    },
+    throwWithoutEffect,
   );
 }
 
