@@ -6,7 +6,7 @@ import { elect, ledCluster, stateOf } from '../../test/support/core-cluster.ts';
 import { connect, layersOf } from '../../test/support/layers.ts';
 import type { Frame } from '../ports/transport.ts';
 import { emptyConfState } from '../raft/types.ts';
-import { takePart } from './control/formation/admissions.ts';
+import { takePart } from './control/gossip/admissions.ts';
 import { noteReachable, receiveFrame } from './inbox.ts';
 import { stopPartition } from './replica/failure.ts';
 import { partitionOf } from './replica/replicas.ts';

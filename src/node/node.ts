@@ -10,6 +10,7 @@ import { forgetLeader } from '../raft/raft.ts';
 import type { Machine } from '../typed/machine.ts';
 import { closeHost } from './closing.ts';
 import { balanceMethods } from './control/balance/balancer.ts';
+import { hasLeft } from './control/gossip/roster.ts';
 import { partitionMethods } from './control/map/changing.ts';
 import {
   readmissionOf,
@@ -17,7 +18,6 @@ import {
   readmissionResult,
 } from './control/members/readmission.ts';
 import { setMembers } from './control/members/set-members.ts';
-import { hasLeft } from './control/roster/adoption.ts';
 import type { Host } from './host.ts';
 import { openHost } from './opening.ts';
 import type { WriteArguments } from './replica/calls/arguments.ts';

@@ -18,17 +18,17 @@ import {
 import type { Wal } from '../ports/wal.ts';
 import { drawNonce } from '../time/seed.ts';
 import { callsOnceJoined } from './calls.ts';
-import { connectMembers, noteDiscovered } from './control/formation/endpoints.ts';
-import type { FirstState } from './control/formation/first-state.ts';
-import { answerAsMember } from './control/joining/admitting.ts';
-import { findCluster } from './control/joining/joining.ts';
-import { answerAsNewcomer, type Newcomer, writeAcceptor } from './control/joining/newcomer.ts';
 import {
   type Answer,
   decodeQuestion,
   encodeAnswer,
   type Question,
-} from './control/joining/questions.ts';
+} from './control/gossip/direct-requests.ts';
+import { connectMembers, noteDiscovered } from './control/gossip/endpoints.ts';
+import { answerAsMember } from './control/joining/admitting.ts';
+import type { FirstState } from './control/joining/first-state.ts';
+import { findCluster } from './control/joining/joining.ts';
+import { answerAsNewcomer, type Newcomer, writeAcceptor } from './control/joining/newcomer.ts';
 import type { Host } from './host.ts';
 import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
 import { clusterIdOf, formedBy, recoveredFrom } from './shared/formats/genesis-record.ts';

@@ -3,8 +3,8 @@
 import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { partitionIdsOf } from '../cluster/partition-map.ts';
 import { emptyConfState } from '../raft/types.ts';
+import { shownMember } from './control/gossip/roster.ts';
 import { partsOf } from './control/members/readmission.ts';
-import { shownMember } from './control/roster/adoption.ts';
 import type { Host } from './host.ts';
 import { isConnected, otherDirectoryOf } from './peers/table.ts';
 import { stateBytesOf } from './replica/memory/state-sizes.ts';

@@ -2,7 +2,11 @@
 // new cluster from survivors (`recovery`), and look at a directory and at other nodes before a start. The server imports only this
 // file. What users may call too (`backup`, `inspection.ts`, `replay.ts`) is exported by src/index.ts, which must not load the engines.
 
-export type { Heard, MemberAnswer, NewcomerAnswer } from '../node/control/joining/questions.ts';
+export type {
+  Heard,
+  MemberAnswer,
+  NewcomerAnswer,
+} from '../node/control/gossip/direct-requests.ts';
 export { nodeOptionTable } from '../node/shared/options.ts';
 export type { StoreDamage } from '../wal/closed/store-reader.ts';
 export type { StoreSurvey, SurveyedPartition } from '../wal/closed/store-survey.ts';

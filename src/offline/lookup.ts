@@ -2,7 +2,7 @@
 // which changes nothing. The handshake of a peer would make the cluster take this process for a copy of the node.
 
 import type { KommanderError } from '../base/errors.ts';
-import { askNode, type Heard } from '../node/control/joining/questions.ts';
+import { askNode, type Heard } from '../node/control/gossip/direct-requests.ts';
 import { silentObserver } from '../ports/observer.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import { systemClock as clock } from '../time/system-clock.ts';

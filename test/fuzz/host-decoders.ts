@@ -16,13 +16,13 @@ import {
   encodeSystemState,
   genesisState,
 } from '../../src/cluster/system-state.ts';
-import { decodeStarts, encodeStarts } from '../../src/node/control/formation/starts.ts';
 import {
   decodeAnswer,
   decodeQuestion,
   encodeAnswer,
   encodeQuestion,
-} from '../../src/node/control/joining/questions.ts';
+} from '../../src/node/control/gossip/direct-requests.ts';
+import { decodeStarts, encodeStarts } from '../../src/node/control/gossip/starts.ts';
 import {
   encodeCrashReport,
   parseCrashReport,
@@ -222,7 +222,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'join-question',
-    covers: ['node/control/joining/questions.ts#decodeQuestion'],
+    covers: ['node/control/gossip/direct-requests.ts#decodeQuestion'],
     form: 'bytes',
     samples: [
       encodeQuestion({ kind: 'lookup', endpoint: 'd:1' }),
@@ -244,7 +244,7 @@ export const hostDecoders: readonly Decoder[] = [
   decoderOf({
     name: 'join-answer',
     covers: [
-      'node/control/joining/questions.ts#decodeAnswer',
+      'node/control/gossip/direct-requests.ts#decodeAnswer',
       'node/shared/formats/genesis-record.ts#readGenesis',
     ],
     form: 'bytes',
@@ -325,7 +325,7 @@ export const hostDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'starts',
-    covers: ['node/control/formation/starts.ts#decodeStarts'],
+    covers: ['node/control/gossip/starts.ts#decodeStarts'],
     form: 'bytes',
     samples: [
       encodeStarts([

@@ -15,7 +15,7 @@ import {
   encodeSystemState,
   genesisState,
 } from '../../src/cluster/system-state.ts';
-import { decodeStarts, encodeStarts } from '../../src/node/control/formation/starts.ts';
+import { decodeStarts, encodeStarts } from '../../src/node/control/gossip/starts.ts';
 import {
   decodeGenesis,
   encodeGenesis,

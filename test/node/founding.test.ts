@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { decodeQuestion } from '../../src/node/control/joining/questions.ts';
+import { decodeQuestion } from '../../src/node/control/gossip/direct-requests.ts';
 import type { Transport } from '../../src/ports/transport.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { membersOf, through } from '../support/changing-cluster.ts';

@@ -6,7 +6,7 @@ import {
   decodeAnswer,
   encodeAnswer,
   type NewcomerAnswer,
-} from '../../src/node/control/joining/questions.ts';
+} from '../../src/node/control/gossip/direct-requests.ts';
 import type { GenesisItem, Transport } from '../../src/ports/transport.ts';
 
 /** Renames what arrives of `type` to a type of the library that no node has ever heard of. */

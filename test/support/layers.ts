@@ -5,7 +5,7 @@ import { must } from '../../src/base/assert.ts';
 import { ownGeneration } from '../../src/base/release.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import { buildHost } from '../../src/node/building.ts';
-import { firstStateOf } from '../../src/node/control/formation/first-state.ts';
+import { firstStateOf } from '../../src/node/control/joining/first-state.ts';
 import type { Host } from '../../src/node/host.ts';
 import { tryNoteConnected } from '../../src/node/peers/contact.ts';
 import { noteVersions } from '../../src/node/peers/table.ts';

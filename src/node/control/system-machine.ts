@@ -22,9 +22,9 @@ import type { Partition } from '../replica/state/partition.ts';
 import { markDirty } from '../replica/turns.ts';
 import { decodePayload, OutgoingPayload, typeBytes } from '../shared/formats/payload.ts';
 import { systemTypes } from '../shared/formats/system-types.ts';
-import { noteAdmission } from './formation/admissions.ts';
+import { noteAdmission } from './gossip/admissions.ts';
+import { adoptRoster } from './gossip/roster.ts';
 import { adoptMap } from './map/adoption.ts';
-import { adoptRoster } from './roster/adoption.ts';
 import type { Control } from './state/context.ts';
 
 /** Applies a library entry that does not concern the application's state machine. @returns its result for the proposer */

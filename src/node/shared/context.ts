@@ -16,7 +16,7 @@ import type { Timekeeping } from './time/state.ts';
 /** The newest committed tables of the cluster that this node knows. The layer `control` adopts them. */
 export interface Cluster {
   readonly genesis: Genesis;
-  /** @owner control/roster */
+  /** @owner control/gossip */
   roster: Roster;
   /** @owner control/map */
   map: PartitionMap;

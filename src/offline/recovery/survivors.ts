@@ -4,8 +4,8 @@ import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { PartitionMap } from '../../cluster/partition-map.ts';
 import type { Roster } from '../../cluster/roster.ts';
 import { decodeSystemState, type SystemState } from '../../cluster/system-state.ts';
-import { isBehind, nextStart, storedStarts } from '../../node/control/formation/starts.ts';
-import { findStarts } from '../../node/control/formation/untimed-starts.ts';
+import { isBehind, nextStart, storedStarts } from '../../node/control/gossip/starts.ts';
+import { findStarts } from '../../node/control/gossip/untimed-starts.ts';
 import {
   type Admission,
   clusterIdOf,

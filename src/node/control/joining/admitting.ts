@@ -9,12 +9,7 @@ import { connectedPeers, tryNoteEmptied } from '../../peers/table.ts';
 import { membershipRefused } from '../../replica/membership/changes.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { clusterIdOf } from '../../shared/formats/genesis-record.ts';
-import { readmitCommand } from '../formation/admissions.ts';
-import { ownEndpoint } from '../formation/endpoints.ts';
-import { backgroundCall } from '../members/leader-calls.ts';
-import { commitRoster, rosterRefusal } from '../roster/committing.ts';
-import type { Control } from '../state/context.ts';
-import type { JoinAttempt } from '../state/roster.ts';
+import { readmitCommand } from '../gossip/admissions.ts';
 import {
   aboutSelf,
   askNode,
@@ -22,7 +17,12 @@ import {
   type MemberAnswer,
   type NewcomerAnswer,
   type Question,
-} from './questions.ts';
+} from '../gossip/direct-requests.ts';
+import { ownEndpoint } from '../gossip/endpoints.ts';
+import { backgroundCall } from '../members/leader-calls.ts';
+import { commitRoster, rosterRefusal } from '../members/roster-changes.ts';
+import type { Control } from '../state/context.ts';
+import type { JoinAttempt } from '../state/roster.ts';
 
 /** Nodes that one member admits at a time. Others ask again. */
 const joinsMax = 8;

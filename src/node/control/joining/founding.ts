@@ -4,8 +4,8 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { boundRecord, foundingQuorum } from '../../../cluster/acceptor.ts';
 import { genesisState, type SystemState } from '../../../cluster/system-state.ts';
+import type { Heard, NewcomerAnswer, Question } from '../gossip/direct-requests.ts';
 import { answerAsNewcomer, askAll, type Newcomer } from './newcomer.ts';
-import type { Heard, NewcomerAnswer, Question } from './questions.ts';
 
 type Acceptor = Heard<NewcomerAnswer>;
 

@@ -6,11 +6,11 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
 import { chosenGenesis, clusterIdOf } from '../../shared/formats/genesis-record.ts';
-import { wiped } from '../formation/admissions.ts';
-import { checkPartitions, type FirstState } from '../formation/first-state.ts';
+import { wiped } from '../gossip/admissions.ts';
+import type { Heard, MemberAnswer } from '../gossip/direct-requests.ts';
+import { checkPartitions, type FirstState } from './first-state.ts';
 import { tryFound } from './founding.ts';
 import { askAll, type Newcomer } from './newcomer.ts';
-import type { Heard, MemberAnswer } from './questions.ts';
 import { type Leads, lookUpAll } from './search.ts';
 
 /** What a round ends with: the cluster, or the error to give if the time is over. */

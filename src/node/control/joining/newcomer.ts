@@ -15,7 +15,13 @@ import type { Endpoint, NodeId, Transport } from '../../../ports/transport.ts';
 import type { Wal } from '../../../ports/wal.ts';
 import { metaKeys } from '../../shared/formats/meta.ts';
 import type { NodeSettings } from '../../shared/options.ts';
-import { aboutSelf, askNode, type Heard, type NewcomerAnswer, type Question } from './questions.ts';
+import {
+  aboutSelf,
+  askNode,
+  type Heard,
+  type NewcomerAnswer,
+  type Question,
+} from '../gossip/direct-requests.ts';
 
 export interface Newcomer {
   readonly settings: NodeSettings;

@@ -6,8 +6,8 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
 import type { Endpoint } from '../../../ports/transport.ts';
 import { chosenGenesis, type Genesis } from '../../shared/formats/genesis-record.ts';
+import type { Heard } from '../gossip/direct-requests.ts';
 import { askAll, type Newcomer, noteHint } from './newcomer.ts';
-import type { Heard } from './questions.ts';
 
 /** Where a round begins. */
 export interface Leads {

@@ -12,7 +12,7 @@ import { isLeading, partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
 import { scheduleTurn } from '../../replica/turns.ts';
 import { metaKeys } from '../../shared/formats/meta.ts';
-import { tellPeers } from '../formation/genesis-message.ts';
+import { tellPeers } from '../gossip/sending.ts';
 import type { Control } from '../state/context.ts';
 
 /** Takes a committed map, if it is newer than the known one. */

@@ -7,7 +7,7 @@ import { repeatCampaigns } from '../../replica/ranges/first-leader.ts';
 import { stopStrandedLenders } from '../../replica/ranges/loans.ts';
 import { storeRanges } from '../../replica/ranges/storing.ts';
 import { partitionOf } from '../../replica/replicas.ts';
-import { sendGenesis } from '../formation/genesis-message.ts';
+import { sendGenesis } from '../gossip/sending.ts';
 import type { Control } from '../state/context.ts';
 import { fetchMap } from './committing.ts';
 import { driveChanges } from './driving.ts';

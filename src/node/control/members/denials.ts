@@ -5,7 +5,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import { type PeerMessage, Role } from '../../../raft/types.ts';
 import type { Partition } from '../../replica/state/partition.ts';
-import { rejectForgetful } from '../formation/genesis.ts';
+import { rejectForgetful } from '../gossip/receiving.ts';
 import type { Control } from '../state/context.ts';
 
 /**

@@ -20,7 +20,6 @@ import { badArgument } from '../../shared/bad-argument.ts';
 import type { WaitLimits } from '../../shared/wait.ts';
 import { changePlaced, placedGoal } from '../balance/placing.ts';
 import { refreshMap } from '../map/committing.ts';
-import { checkUpgraded, commitRoster, refreshRoster } from '../roster/committing.ts';
 import type { Control } from '../state/context.ts';
 import { type Call, pause, timedOut, writeLimits } from './leader-calls.ts';
 import {
@@ -29,6 +28,7 @@ import {
   type PartitionSteps,
   planPartitions,
 } from './partition-steps.ts';
+import { checkUpgraded, commitRoster, refreshRoster } from './roster-changes.ts';
 
 export interface SetMembersCall extends WaitLimits {
   readonly wanted: unknown;

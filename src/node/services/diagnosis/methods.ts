@@ -3,7 +3,7 @@
 import { KommanderError } from '../../../base/errors.ts';
 import { partitionOfKey } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { shownMember } from '../../control/roster/adoption.ts';
+import { shownMember } from '../../control/gossip/roster.ts';
 import { readPeerClocks } from '../../peers/clocks.ts';
 import { checkedKey } from '../../replica/calls/arguments.ts';
 import { partitionOf } from '../../replica/replicas.ts';

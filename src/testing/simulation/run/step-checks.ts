@@ -2,7 +2,7 @@
 // something happened, and find processes and replicas that have failed without a reason.
 
 import { isKommanderError } from '../../../base/errors.ts';
-import { hasLeft } from '../../../node/control/roster/adoption.ts';
+import { hasLeft } from '../../../node/control/gossip/roster.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import { lastTerm, termAt } from '../../../raft/log.ts';
 import { quorumIndex } from '../../../raft/quorum.ts';

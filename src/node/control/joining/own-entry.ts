@@ -14,12 +14,12 @@ import {
 } from '../../../cluster/roster.ts';
 import { partitionOf } from '../../replica/replicas.ts';
 import { hasReplica } from '../../replica/state/partition.ts';
-import { ownEndpoint } from '../formation/endpoints.ts';
+import { ownEndpoint } from '../gossip/endpoints.ts';
 import { refreshMap } from '../map/committing.ts';
 import { backgroundCall, type Call, pause } from '../members/leader-calls.ts';
 import { changeWithNewPartitions, type Goal } from '../members/partition-steps.ts';
+import { commitRoster } from '../members/roster-changes.ts';
 import type { Control } from '../state/context.ts';
-import { commitRoster } from './committing.ts';
 
 /** Begins what is to be done, unless it is under way. */
 export function advanceOwnEntry(control: Control): void {

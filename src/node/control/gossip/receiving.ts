@@ -17,7 +17,6 @@ import { noteAddress, noteEndpoint } from '../../peers/addresses.ts';
 import type { Peer } from '../../peers/table.ts';
 import { trust, tryDistrust } from '../../peers/table.ts';
 import { followMap } from '../map/upkeep.ts';
-import { hasLeft, hearRoster } from '../roster/adoption.ts';
 import type { Control } from '../state/context.ts';
 import {
   isOtherDirectory,
@@ -26,8 +25,9 @@ import {
   rejectDirectory,
   takePart,
 } from './admissions.ts';
-import { sendGenesis, tellPeers } from './genesis-message.ts';
 import { hearRelease } from './releases.ts';
+import { hasLeft, hearRoster } from './roster.ts';
+import { sendGenesis, tellPeers } from './sending.ts';
 import { forgetStarts, noteStarts, voidDirectory } from './starts.ts';
 
 /** Handles a peer's genesis state. @throws MalformedBytesError */

@@ -14,7 +14,8 @@ import type { CommitResult } from '../../shared/api/node.ts';
 import { nowMs } from '../../shared/context.ts';
 import { systemTypes } from '../../shared/formats/system-types.ts';
 import { waited } from '../../shared/wait.ts';
-import { sendGenesis } from '../formation/genesis-message.ts';
+import { sendGenesis } from '../gossip/sending.ts';
+import type { Control } from '../state/context.ts';
 import {
   type Call,
   earlierVersion,
@@ -22,8 +23,7 @@ import {
   pause,
   roundTripLimits,
   transientReason,
-} from '../members/leader-calls.ts';
-import type { Control } from '../state/context.ts';
+} from './leader-calls.ts';
 
 /**
  * Resolves when this node knows a roster that needs no change.

@@ -10,11 +10,11 @@ import { noteEndpoint } from '../../peers/addresses.ts';
 import { connectedPeers } from '../../peers/table.ts';
 import { hearsLeader, partitionOf } from '../../replica/replicas.ts';
 import { clusterIdOf, hasReplaced } from '../../shared/formats/genesis-record.ts';
-import { ownEndpoint } from '../formation/endpoints.ts';
-import { askNode, type Heard, type MemberAnswer } from '../joining/questions.ts';
 import { isFoundedTogether } from '../joining/search.ts';
 import type { Control } from '../state/context.ts';
-import { hearRoster } from './adoption.ts';
+import { askNode, type Heard, type MemberAnswer } from './direct-requests.ts';
+import { ownEndpoint } from './endpoints.ts';
+import { hearRoster } from './roster.ts';
 
 /** Endpoints that are asked at a time. The next call continues with the others. */
 const lookupsMax = 3;

@@ -4,12 +4,12 @@
 import { peerLacks } from '../../peers/features.ts';
 import { connectedPeers } from '../../peers/table.ts';
 import { isWriterBusy } from '../../replica/storage/queue.ts';
-import { connectMissing } from '../formation/endpoints.ts';
-import { sendGenesis } from '../formation/genesis-message.ts';
+import { advanceOwnEntry, afterMove } from '../joining/own-entry.ts';
 import type { Control } from '../state/context.ts';
-import { disconnectRemoved, nodeRemoved } from './adoption.ts';
+import { connectMissing } from './endpoints.ts';
 import { lookAround } from './lookups.ts';
-import { advanceOwnEntry, afterMove } from './own-entry.ts';
+import { disconnectRemoved, nodeRemoved } from './roster.ts';
+import { sendGenesis } from './sending.ts';
 
 /** Called at every tick. */
 export function tickRoster(control: Control): void {

@@ -10,7 +10,7 @@ import { markDirty, scheduleTurn } from '../../replica/turns.ts';
 import { clusterIdOf, membersMetadata } from '../../shared/formats/genesis-record.ts';
 import { enterState } from '../../shared/lifecycle.ts';
 import type { Control } from '../state/context.ts';
-import { tellPeers } from './genesis-message.ts';
+import { tellPeers } from './sending.ts';
 
 /**
  * Records that a member was admitted with a directory and a replica id, by the genesis, by a readmission applied

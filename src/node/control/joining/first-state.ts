@@ -21,7 +21,7 @@ import {
 } from '../../shared/formats/genesis-record.ts';
 import { checkRestored, decodeMetadata, metaKeys } from '../../shared/formats/meta.ts';
 import type { FirstMembers, NodeSettings } from '../../shared/options.ts';
-import { nodeRemoved } from '../roster/adoption.ts';
+import { nodeRemoved } from '../gossip/roster.ts';
 
 /** The cluster that a node belongs to. */
 export interface FirstState {

@@ -16,15 +16,9 @@ import { ownReplicaId } from '../../peers/members.ts';
 import { addPeer, forgetPeer } from '../../peers/table.ts';
 import { releasePeer } from '../../replica/loop/lost-peers.ts';
 import type { ClusterMember } from '../../shared/api/node.ts';
-import {
-  isOtherDirectory,
-  noteAdmission,
-  rejectDirectory,
-  storeMembers,
-} from '../formation/admissions.ts';
-
-import { tellPeers } from '../formation/genesis-message.ts';
 import type { Control } from '../state/context.ts';
+import { isOtherDirectory, noteAdmission, rejectDirectory, storeMembers } from './admissions.ts';
+import { tellPeers } from './sending.ts';
 
 /**
  * Takes the roster of another node, unless the cluster does not know that node's directory.
