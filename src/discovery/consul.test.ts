@@ -59,7 +59,7 @@ registryRules('consul', false, () => startConsul());
 
 const limits = { timeout: 60_000 };
 
-test('consul: waiting for a change is one question that blocks', limits, async () => {
+test('consul: waiting for a change is one query that blocks', limits, async () => {
   await using consul = await startConsul();
   await using a = await announced(consul, 'a', { ttlMs: 3_600_000 });
   await until(() => consul.server.blockedCount > 0);

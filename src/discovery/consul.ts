@@ -3,14 +3,13 @@
 
 import { parseEndpoint } from '../base/endpoint.ts';
 import { settingsOf } from '../base/option-table.ts';
-import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
+import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import {
   fieldOf,
   type HttpAnswer,
   type HttpCall,
   httpCaller,
-  jsonOf,
   listOf,
   textOf,
 } from './registry/http-caller.ts';
@@ -18,11 +17,11 @@ import {
   type ConsulDiscoveryOptions,
   consulOptionTable,
   firstUserOf,
-  type RegistrySettings,
   type RegistryUser,
   urlsOf,
 } from './registry/options.ts';
 import type { Advice } from './registry/refusals.ts';
+import type { RegistryParts } from './registry/registry.ts';
 import { type Registry, registryDiscovery } from './registry/registry.ts';
 
 export type { ConsulDiscoveryOptions };
@@ -37,9 +36,7 @@ export function consulDiscovery(options: ConsulDiscoveryOptions): Discovery {
   const urls = urlsOf(url);
   return registryDiscovery({
     ...settings,
-    async connect(context) {
-      return consulRegistry({ urls, token, settings, context });
-    },
+    connect: async (context) => consulRegistry({ urls, settings, context }, token),
   });
 }
 
@@ -50,7 +47,7 @@ const pauseMs = 1_000;
 const nodeReadAdvice =
   'the ACL token lacks node:read for the machines of the nodes: node_prefix "" { policy = "read" }';
 
-/** Advice for its errors. */
+/** Advice for the errors of Consul. */
 const advice: readonly Advice[] = [
   [/ACL not found/, 'it does not know the token'],
   [
@@ -63,13 +60,7 @@ const advice: readonly Advice[] = [
 /** The shortest time after which Consul removes an instance with a failed check. */
 const forgottenAfter = '1m';
 
-function consulRegistry(parts: {
-  readonly urls: readonly URL[];
-  readonly token: string | undefined;
-  readonly settings: RegistrySettings;
-  readonly context: DiscoveryContext;
-}): Registry {
-  const { urls, token, settings, context } = parts;
+function consulRegistry({ urls, settings, context }: RegistryParts, token?: string): Registry {
   const { nodeId, endpoint } = context.self;
   const user = firstUserOf(urls);
   const http = httpCaller({ urls, advice, secrets: token === undefined ? [] : [token] });
@@ -79,12 +70,12 @@ function consulRegistry(parts: {
     ...(token !== undefined && { 'x-consul-token': token }),
     ...(user !== undefined && { authorization: basicOf(user) }),
   };
-  /** Of the last list; 0: the next query returns at once. */
+  /** Consul's index of the last list. With 0, the next query returns at once. */
   let index = 0;
-  /** The last list lacks entries that the token may not read. Consul 1.11 and later report it, if there is a token. */
+  /** The last list lacks entries that the token may not read. Consul 1.11 and later say so, if there is a token. */
   let isFiltered = false;
 
-  /** The instance with this id, and whether its check passes. Status 404: there is none; 503: the check fails. */
+  /** The endpoint of the instance with this id. Undefined if there is none (status 404), or if it is another node's and fails its check (503). */
   function holder(signal: AbortSignal): Promise<Endpoint | undefined> {
     return http.call({
       method: 'GET',
@@ -94,7 +85,7 @@ function consulRegistry(parts: {
       isAnswer: ({ status }) => [404, 429, 503].includes(status),
       read({ status, text }) {
         if (status === 404) return undefined;
-        const found = textOf(fieldOf(jsonOf(text), 'Service', 'Meta', 'endpoint'));
+        const found = textOf(fieldOf(JSON.parse(text), 'Service', 'Meta', 'endpoint'));
         return status === 503 && found !== endpoint ? undefined : found;
       },
     });
@@ -130,9 +121,9 @@ function consulRegistry(parts: {
     });
   }
 
-  function ask<Result>(question: Pick<HttpCall<Result>, 'read' | 'isWatch' | 'signal'>, wait = '') {
+  function ask<Result>(call: Pick<HttpCall<Result>, 'read' | 'isWatch' | 'signal'>, wait = '') {
     const path = `/v1/health/service/${service}?passing=true${wait}`;
-    return http.call({ method: 'GET', path, headers, ...question });
+    return http.call({ method: 'GET', path, headers, ...call });
   }
 
   return {
@@ -163,7 +154,7 @@ function consulRegistry(parts: {
         read(answer) {
           index = indexOf(answer);
           isFiltered = answer.headers['x-consul-results-filtered-by-acls'] === 'true';
-          return listOf(jsonOf(answer.text)).map(nodeOf).sort(byEndpoint);
+          return listOf(JSON.parse(answer.text)).map(nodeOf).sort(byEndpoint);
         },
       }),
     // At least 1: with 0 every query would return at once.

@@ -38,7 +38,7 @@ const wholeNames: SearchRules = { domains: [], dotsMin: 1 };
 
 function dnsRegistry(parts: Omit<DnsSettings, 'holdMs'>): Registry {
   const { name, port, servers, pollMs, timeoutMs } = parts;
-  /** Reused, because it remembers which name servers do not answer. */
+  /** The resolver is reused, because it remembers which name servers do not answer. */
   let resolver = resolverOf(servers, timeoutMs);
   return {
     name: `dns name ${name}`,

@@ -2,14 +2,13 @@
 // lease that it keeps alive. A watch reports changes.
 
 import { settingsOf } from '../base/option-table.ts';
-import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
+import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import type { Endpoint } from '../ports/transport.ts';
 import {
   fieldOf,
   type HttpCall,
   type HttpCaller,
   httpCaller,
-  jsonOf,
   listOf,
   textOf,
 } from './registry/http-caller.ts';
@@ -18,11 +17,11 @@ import {
   type EtcdDiscoveryOptions,
   etcdOptionTable,
   firstUserOf,
-  type RegistrySettings,
   type RegistryUser,
   urlsOf,
 } from './registry/options.ts';
 import type { Advice } from './registry/refusals.ts';
+import type { RegistryParts } from './registry/registry.ts';
 import { type Registry, registryDiscovery } from './registry/registry.ts';
 
 export type { EtcdDiscoveryOptions };
@@ -37,16 +36,14 @@ export function etcdDiscovery(options: EtcdDiscoveryOptions): Discovery {
   const urls = urlsOf(url);
   return registryDiscovery({
     ...settings,
-    async connect(context) {
-      return etcdRegistry({ urls, settings, context });
-    },
+    connect: async (context) => etcdRegistry({ urls, settings, context }),
   });
 }
 
 /** Combines changes that follow each other quickly. */
 const pauseMs = 200;
 
-/** Advice for its errors. */
+/** Advice for the errors of etcd. */
 const advice: readonly Advice[] = [
   [
     /^404/,
@@ -61,12 +58,7 @@ const advice: readonly Advice[] = [
   [/database space exceeded/, 'it is full: compact and defragment it, then "etcdctl alarm disarm"'],
 ];
 
-function etcdRegistry(parts: {
-  readonly urls: readonly URL[];
-  readonly settings: RegistrySettings;
-  readonly context: DiscoveryContext;
-}): Registry {
-  const { urls, settings, context } = parts;
+function etcdRegistry({ urls, settings, context }: RegistryParts): Registry {
   const { nodeId, endpoint } = context.self;
   const http = httpCaller({ urls, advice });
   const name = `etcd at ${http.hosts}`;
@@ -76,7 +68,7 @@ function etcdRegistry(parts: {
   // The first key after all those with the prefix: "0" follows "/".
   const range = { key: base64(prefix), range_end: base64(`kommander/${settings.cluster}0`) };
   let leaseId: string | undefined;
-  /** Of the last list: the watch begins after it. */
+  /** The revision of the last list, after which the watch begins. */
   let revision = 0;
 
   /** Keeps the lease alive, or requests a new one when it has expired. */
@@ -180,7 +172,7 @@ function authenticated(
   http: HttpCaller,
   user: RegistryUser | undefined,
 ): (call: EtcdCall) => Promise<unknown> {
-  /** Empty: authentication is switched off there. */
+  /** The token is empty if etcd has authentication switched off. */
   let token: string | undefined;
 
   function post({ lines, ...call }: EtcdCall & Pick<HttpCall<unknown>, 'isAnswer'>) {
@@ -190,7 +182,7 @@ function authenticated(
       // With this header etcd fails at once when it has no leader, instead of after 7 seconds.
       headers: { 'grpc-metadata-hasleader': 'true', ...(token && { authorization: token }) },
       ...(lines !== undefined && { isEnough: (text) => text.split('\n').length > lines }),
-      read: ({ text }) => jsonOf(text.split('\n')[(lines ?? 1) - 1] ?? ''),
+      read: ({ text }): unknown => JSON.parse(text.split('\n')[(lines ?? 1) - 1] ?? ''),
     });
   }
 

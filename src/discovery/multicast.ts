@@ -9,7 +9,6 @@ import type { Timer } from '../ports/clock.ts';
 import type { Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import {
   type AnnouncedNodes,
-  type Conflict,
   expire,
   type Heard,
   hear,
@@ -57,6 +56,8 @@ export interface MulticastDiscovery extends Discovery {
 
 /** The state of an open discovery. */
 interface Session {
+  readonly settings: MulticastSettings;
+  readonly counters: Counters;
   readonly context: DiscoveryContext;
   readonly report: () => void;
   readonly table: AnnouncedNodes;
@@ -115,12 +116,12 @@ export function multicastDiscovery(options: MulticastOptions = {}): MulticastDis
     async open(changed, context) {
       assert(session === undefined && closing === undefined, 'a discovery is opened once');
       checkOwnEndpoint(context);
-      const table = newAnnouncedNodes({
-        expiryMs: settings.expiryMs,
-        isSigned: settings.secrets.length > 0,
-      });
+      const isSigned = settings.secrets.length > 0;
+      const table = newAnnouncedNodes({ expiryMs: settings.expiryMs, isSigned });
       const report = (): void => changed(presentNodes(table));
       session = {
+        settings,
+        counters,
         context,
         report,
         table,
@@ -131,31 +132,30 @@ export function multicastDiscovery(options: MulticastOptions = {}): MulticastDis
         hasLeftOut: false,
         isClosed: false,
       };
-      await start(settings, session, counters, presentInterfaces(settings, session, refuseMissing));
+      await start(session);
     },
     close() {
-      closing ??= session === undefined ? Promise.resolve() : end(settings, session);
+      closing ??= session === undefined ? Promise.resolve() : end(session);
       return closing;
     },
     stats: () => ({ ...counters, refusedCounts: { ...counters.refusedCounts } }),
   };
 }
 
-async function start(
-  settings: MulticastSettings,
-  session: Session,
-  counters: Counters,
-  interfaces: readonly MulticastInterface[],
-): Promise<void> {
-  const { observer } = session.context;
+async function start(session: Session): Promise<void> {
+  const { settings, counters, context } = session;
   const sockets = await openMulticastSockets({
     ...settings,
-    interfaces,
+    interfaces: presentInterfaces(session, refuseMissing),
     isNamed: settings.interfaces !== undefined,
-    received: (bytes, from) => receive(settings, session, counters, { bytes, from }),
+    received: (bytes, from) => receive(session, bytes, from),
     failed(where, error) {
       counters.socketFailureCount += 1;
-      observer({ level: 'warn', name: 'discovery-socket-failed', fields: { where, error } });
+      context.observer({
+        level: 'warn',
+        name: 'discovery-socket-failed',
+        fields: { where, error },
+      });
     },
   });
   if (session.isClosed) {
@@ -163,42 +163,42 @@ async function start(
     return;
   }
   session.sockets = sockets;
-  announce(settings, session, 'here');
+  announce(session, 'here');
   session.report();
-  tick(settings, session);
+  tick(session);
 }
 
-async function end(settings: MulticastSettings, session: Session): Promise<void> {
+async function end(session: Session): Promise<void> {
   session.isClosed = true;
   session.timer?.cancel();
   if (session.sockets === undefined) return;
-  announce(settings, session, 'goodbye');
+  announce(session, 'goodbye');
   await session.sockets.close();
 }
 
 /** Announces this node periodically, and checks which nodes have expired. */
-function tick(settings: MulticastSettings, session: Session): void {
+function tick(session: Session): void {
   const { clock } = session.context;
-  session.timer = clock.setTimer(settings.intervalMs, () => {
+  session.timer = clock.setTimer(session.settings.intervalMs, () => {
     // Interfaces can appear and disappear at any time.
-    session.sockets?.refresh(presentInterfaces(settings, session, () => {}));
-    announce(settings, session, 'here');
+    session.sockets?.refresh(presentInterfaces(session, () => {}));
+    announce(session, 'here');
     // After a pause of this process, first handle the announcements that arrived meanwhile.
     clock.defer(() => {
       if (session.isClosed) return;
       if (expire(session.table, now(session))) reportSoon(session);
-      tick(settings, session);
+      tick(session);
     });
   });
 }
 
 /** The interfaces to use now. Reports once when there are more than can be used. */
 function presentInterfaces(
-  { family, interfaces: named }: MulticastSettings,
   session: Session,
   missing: Parameters<typeof interfacesFor>[1],
 ): readonly MulticastInterface[] {
   const { self, observer } = session.context;
+  const { family, interfaces: named } = session.settings;
   const ownHost = parseEndpoint(self.endpoint, { option: 'advertise' }).host;
   const { interfaces, leftOut } = interfacesFor({ family, named, ownHost }, missing);
   if (leftOut.length > 0 && !session.hasLeftOut) {
@@ -224,7 +224,7 @@ function refuseMissing(name: string, present: string): never {
   );
 }
 
-function announce(settings: MulticastSettings, session: Session, kind: Announcement['kind']): void {
+function announce(session: Session, kind: Announcement['kind']): void {
   const { nodeId, startId, endpoint } = session.context.self;
   const at = now(session);
   // Our clock was far ahead and has been corrected. Nodes with correct clocks rejected the later stamps, so start again.
@@ -233,20 +233,16 @@ function announce(settings: MulticastSettings, session: Session, kind: Announcem
   const announcement = { kind, nodeId, startId, endpoint, stamp: session.stamp };
   // Our own announcement counts when it is sent; its copy from the network is a repetition.
   hear(session.table, announcement, at);
-  session.sockets?.send(encodeAnnouncement(settings, announcement));
+  session.sockets?.send(encodeAnnouncement(session.settings, announcement));
 }
 
-function receive(
-  settings: MulticastSettings,
-  session: Session,
-  counters: Counters,
-  datagram: { readonly bytes: Uint8Array; readonly from: string },
-): void {
+function receive(session: Session, bytes: Uint8Array, from: string): void {
+  const { settings, counters } = session;
   if (session.isClosed) return;
   counters.receivedCount += 1;
-  const announcement = decodeAnnouncement(settings, datagram.bytes);
+  const announcement = decodeAnnouncement(settings, bytes);
   if (typeof announcement === 'string') {
-    refuse(session, counters, announcement, datagram.from);
+    refuse(session, announcement, from);
     return;
   }
   // Only this process uses its start id, so this is a copy of its own announcement.
@@ -256,26 +252,19 @@ function receive(
   }
   const heard = hear(session.table, announcement, now(session));
   if (heard.outcome === 'changed') reportSoon(session);
-  else if (heard.outcome !== 'same') refuse(session, counters, heard.outcome, datagram.from);
+  else if (heard.outcome !== 'same') refuse(session, heard.outcome, from);
   if (heard.outcome === 'taken' && heard.conflict !== undefined) {
-    reportConflict(session, heard.conflict);
+    const fields = { ...heard.conflict };
+    session.context.observer({ level: 'error', name: 'node-id-claimed-twice', fields });
   }
 }
 
-function refuse(
-  { context }: Session,
-  { refusedCounts }: Counters,
-  reason: MulticastRefusal,
-  from: string,
-): void {
+function refuse({ context, counters }: Session, reason: MulticastRefusal, from: string): void {
+  const { refusedCounts } = counters;
   refusedCounts[reason] += 1;
   if (refusedCounts[reason] > 1 || !notableRefusals.has(reason)) return;
   const fields = { reason, from };
   context.observer({ level: 'warn', name: 'announcement-refused', fields });
-}
-
-function reportConflict({ context }: Session, conflict: Conflict): void {
-  context.observer({ level: 'error', name: 'node-id-claimed-twice', fields: { ...conflict } });
 }
 
 /** Combines the changes of many announcements into one report. */

@@ -3,16 +3,12 @@
 
 import { invalidOption } from '../base/errors.ts';
 import { settingsOf } from '../base/option-table.ts';
-import type { DiscoveredNode, Discovery, DiscoveryContext } from '../ports/discovery.ts';
+import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import { importRedis, type RedisBinding } from './redis/client.ts';
 import { redisConnection } from './redis/connection.ts';
 import { entriesMax } from './registry/known-nodes.ts';
-import {
-  type RedisDiscoveryOptions,
-  type RegistrySettings,
-  redisOptionTable,
-  urlsOf,
-} from './registry/options.ts';
+import { type RedisDiscoveryOptions, redisOptionTable, urlsOf } from './registry/options.ts';
+import type { RegistryParts } from './registry/registry.ts';
 import { type Registry, registryDiscovery } from './registry/registry.ts';
 
 export type { RedisDiscoveryOptions };
@@ -31,7 +27,7 @@ export function redisDiscovery(options: RedisDiscoveryOptions): Discovery {
   return registryDiscovery({
     ...settings,
     async connect(context) {
-      return redisRegistry(await importRedis(), { urls, pollMs, settings, context });
+      return redisRegistry(await importRedis(), { urls, settings, context }, pollMs);
     },
   });
 }
@@ -69,16 +65,8 @@ for _, id in ipairs(redis.call('srandmember', KEYS[1], ARGV[2])) do
 end
 return found`;
 
-function redisRegistry(
-  binding: RedisBinding,
-  parts: {
-    readonly urls: readonly URL[];
-    readonly pollMs: number;
-    readonly settings: RegistrySettings;
-    readonly context: DiscoveryContext;
-  },
-): Registry {
-  const { urls, pollMs, settings, context } = parts;
+function redisRegistry(binding: RedisBinding, parts: RegistryParts, pollMs: number): Registry {
+  const { urls, settings, context } = parts;
   const { nodeId, endpoint } = context.self;
   // The braces keep all our keys on one server of a Redis cluster.
   const prefix = `kommander:{${settings.cluster}}:`;

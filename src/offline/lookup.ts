@@ -6,7 +6,7 @@ import { askNode, type Heard } from '../node/control/gossip/direct-requests.ts';
 import { silentObserver } from '../ports/observer.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import { systemClock as clock } from '../time/system-clock.ts';
-import { QuestionClient } from '../transport/direct/request-client.ts';
+import { DirectClient } from '../transport/direct/request-client.ts';
 import { openSecurity } from '../transport/security/security.ts';
 import type { SecurityOptions } from '../transport/security/security-options.ts';
 import { SessionMonitor } from '../transport/shared/session-monitor.ts';
@@ -40,7 +40,7 @@ export async function lookUpNodes(
     observer: silentObserver,
   });
   const sessions = new SessionMonitor(clock, settings.connectTimeoutMs);
-  const client = new QuestionClient({
+  const client = new DirectClient({
     settings,
     security,
     sessions,

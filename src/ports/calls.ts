@@ -1,5 +1,4 @@
-// Calls that other programs can make to a node over the network. The node answers them. A transport decides in which
-// formats it offers them, which callers are authorized, and how many calls run at once. The arguments are untrusted.
+// Calls that other programs can make to a node over the network. The node answers the calls. A transport decides in which formats it offers the calls, which callers are authorized, and how many calls run at once. The arguments are untrusted.
 
 import type { LogIndex, ReplicaId, Term } from '../raft/types.ts';
 import type { Timestamp } from './clock.ts';
@@ -10,7 +9,7 @@ import type { PartitionId } from './wal.ts';
 export interface ProposeCall {
   readonly partitionId: PartitionId;
   readonly type: string;
-  /** The content at the time of the call counts. */
+  /** The bytes are taken as they are at the time of the call. */
   readonly data: Uint8Array;
   readonly signal?: AbortSignal;
 }
@@ -45,7 +44,7 @@ export interface ReadAnswer {
   readonly answer: Uint8Array;
 }
 
-/** A node of the cluster, as far as this one knows. */
+/** A node of the cluster, as far as this node knows. */
 export interface MemberFacts {
   readonly nodeId: NodeId;
   readonly endpoint: Endpoint | undefined;
@@ -85,7 +84,7 @@ export interface NodeCalls {
   readonly entryBytesMax: number;
   /** The JSON of `status()`. */
   statusJson(): string;
-  /** Whether the node takes part in its cluster. It does not while it forms the cluster or closes, or after a failure. */
+  /** Whether the node takes part in its cluster. This is false while the node forms the cluster or closes, or after a failure. */
   isReady(): boolean;
   /** @throws NOT_OFFERED, REQUEST_REFUSED nothing was written; and as `replicate` */
   propose(call: ProposeCall): Promise<ProposeAnswer>;

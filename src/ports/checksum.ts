@@ -10,7 +10,7 @@ const table = Int32Array.from({ length: 256 }, (_, byte) => {
   return sum;
 });
 
-/** The CRC-32 of `bytes[start, end)`. @param seed the checksum of what precedes them */
+/** The CRC-32 of `bytes[start, end)`. @param seed the checksum of the preceding bytes */
 export function checksum(bytes: Uint8Array, start: number, end: number, seed = 0): number {
   if (end - start > shortBytesMax) return crc32(bytes.subarray(start, end), seed);
   let sum = ~seed;

@@ -21,8 +21,7 @@ export interface Clock {
   /** Calls `callback` once, after input that is already waiting was handled (`setImmediate` in Node.js). */
   defer(callback: () => void): void;
   /**
-   * Keeps the process alive until the returned timer is cancelled. An open node uses it, whatever its transport. Clocks
-   * for tests leave it out.
+   * Keeps the process alive until the returned timer is cancelled. An open node calls this method, whatever its transport. Clocks for tests leave the method out.
    */
   keepAlive?(): Timer;
 }
@@ -38,13 +37,13 @@ export interface HybridClock {
   /**
    * A timestamp greater than all that this clock has returned or observed.
    *
-   * @param count events that take it and the timestamps after it (default 1)
+   * @param count how many events take the returned timestamp and the following ones (default 1)
    */
   now(count?: number): Timestamp;
   /**
    * Merges a peer's timestamp.
    *
-   * @throws CLOCK_DRIFT it is too far ahead of the local wall clock, and was not merged
+   * @throws CLOCK_DRIFT the timestamp is too far ahead of the local wall clock, and was not merged
    */
   observe(remote: Timestamp): void;
 }

@@ -10,9 +10,9 @@ export interface DiscoveredNode {
   readonly endpoint: Endpoint;
 }
 
-/** What a node passes to its discovery. One that announces nothing and sets no timers does not need it. */
+/** What a node passes to its discovery. A discovery that announces nothing and sets no timers does not need the context. */
 export interface DiscoveryContext {
-  /** The node itself, which already listens. A discovery may announce it to the others. */
+  /** The node itself, which already listens. A discovery may announce this node to the others. */
   readonly self: {
     readonly nodeId: NodeId;
     readonly endpoint: Endpoint;
@@ -25,7 +25,7 @@ export interface DiscoveryContext {
 
 export interface Discovery {
   /**
-   * A fixed list of all nodes with their ids. It names the first members when the option `members` does not. A discovery
+   * A fixed list of all nodes with their ids. The list names the first members when the option `members` does not. A discovery
    * that searches for nodes has no such list.
    */
   readonly fixedNodes?: Readonly<Record<NodeId, Endpoint>>;
@@ -33,7 +33,7 @@ export interface Discovery {
    * Starts, and calls `changed` with all known nodes, now and after each change. The node itself may be among them. No id
    * has two endpoints.
    *
-   * @throws INVALID_OPTION an endpoint is malformed, or other nodes could not reach that of this node
+   * @throws INVALID_OPTION an endpoint is malformed, or other nodes could not reach the endpoint of this node
    * @throws DISCOVERY_FAILED it cannot search for nodes
    */
   open(

@@ -8,7 +8,7 @@ export interface MemoryReading {
   readonly heapLimitBytes: number;
   /** The resident memory of the process, without the free space and the garbage in its heap. */
   readonly residentBytes: number;
-  /** What the process may have: the limit of its container, or what the machine has left for it. */
+  /** The memory that the process may use: the limit of its container, or what the machine has left for it. */
   readonly residentLimitBytes: number;
 }
 
@@ -19,8 +19,7 @@ export interface MemoryNeeds {
   /** A limit of the resident memory that the application has set. */
   readonly residentLimitBytes: number | undefined;
   /**
-   * `restoring`: a state is being built, and only the last safe share of a limit matters. `snapshotting`: the heap holds up to
-   * the spare more than it will afterwards. `refusing`: the node waits for memory to be freed, which shows only after a collection.
+   * `restoring`: a state is being built, and only the highest share of a limit that is still safe matters. `snapshotting`: the heap holds up to `spareHeapBytes` more than it will afterwards. `refusing`: the node waits for memory to be freed, which becomes visible only after a collection.
    */
   readonly phase: 'writing' | 'restoring' | 'snapshotting' | 'refusing';
 }

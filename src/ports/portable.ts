@@ -1,4 +1,4 @@
-// Lets another thread make an adapter again: objects with methods cannot be sent there.
+// Lets another thread make an adapter again: objects with methods cannot be sent to a thread.
 
 import { sharedTable } from '../base/copies.ts';
 
@@ -8,11 +8,11 @@ export interface Blueprint {
   readonly module: string;
   /** The name of an exported function. */
   readonly factory: string;
-  /** Plain data, but for an `Observer` named `logger`. */
+  /** Plain data, except for an `Observer` named `logger`. */
   readonly options: object;
 }
 
-/** Not a property: a wrapper `{ ...adapter, write }` would inherit it, and the thread would run without the wrapper. */
+/** The blueprint is not a property of the adapter: a wrapper `{ ...adapter, write }` would inherit a property, and the thread would run without the wrapper. */
 const blueprints = sharedTable<Blueprint>('blueprints');
 
 /** Makes a log store or transport usable with the option `worker`. @returns `adapter` */

@@ -55,23 +55,21 @@ export interface SnapshotWriter {
   /** The bytes may be used again once the promise has resolved. @throws DISK_FULL, WAL_FAILED */
   append(bytes: Uint8Array): Promise<void>;
   /**
-   * Completes the snapshot. Once the promise has resolved, it survives a power loss; until then it is unfinished.
+   * Completes the snapshot. Once the promise has resolved, the snapshot survives a power loss; until then it is unfinished.
    *
    * @throws DISK_FULL, WAL_FAILED
    */
   finish(): Promise<SnapshotFacts>;
-  /** Lets go of it; it stays unfinished. The last bytes may be lost. */
+  /** Closes the snapshot, which stays unfinished. The last bytes may be lost. */
   suspend(): Promise<void>;
-  /** Removes it. */
+  /** Removes the snapshot. */
   discard(): Promise<void>;
 }
 
 /** A finished snapshot that is being read. */
 export interface SnapshotReader {
   /**
-   * Reads bytes of it: fewer than `byteLengthMax` at its end, or where the store finds it cheaper; none behind the end.
-   * Only checked bytes are given out; they are nobody else's. `buffer`, of `byteLengthMax + readMarginBytes` bytes, may
-   * be used for them.
+   * Reads bytes of the snapshot. The result is shorter than `byteLengthMax` at the end of the snapshot or where a shorter read is cheaper, and empty behind the end. The returned bytes are checked, and belong to the caller. The store may put them into `buffer`, which has `byteLengthMax + readMarginBytes` bytes.
    *
    * @throws SNAPSHOT_CORRUPT these bytes are damaged
    * @throws WAL_FAILED they cannot be read

@@ -11,7 +11,7 @@ export interface CommittedEntry {
   readonly index: LogIndex;
   readonly term: Term;
   readonly timestamp: Timestamp;
-  /** The type that the application gave it. */
+  /** The type that the application gave the entry. */
   readonly type: string;
   /** A view of a shared buffer: do not change it, and copy what you keep for long. */
   readonly data: Uint8Array;
@@ -53,9 +53,9 @@ export interface Codec<Value> {
 export interface MemoryUse {
   /** About the bytes of a snapshot; undefined while that is not known. */
   readonly stateBytes: number | undefined;
-  /** Heap that it may need at once beyond what it holds, for a snapshot or for a table that grows. Default: 0. */
+  /** Heap that the machine may need at once beyond what it holds, for a snapshot or for a table that grows. Default: 0. */
   readonly spareHeapBytes?: number;
-  /** The part of that which the next entries, or the rest of a running `restore`, will allocate in one piece. Default: 0. */
+  /** The part of the spare heap which the next entries, or the rest of a running `restore`, will allocate in one piece. Default: 0. */
   readonly imminentHeapBytes?: number;
 }
 
@@ -82,7 +82,7 @@ export interface StateMachine {
    */
   snapshot?(): SnapshotBytes | Promise<SnapshotBytes>;
   /**
-   * Set it when all pieces of a snapshot show the state at the time of the first one, even if entries are applied in
+   * Set this flag when all pieces of a snapshot show the state at the time of the first one, even if entries are applied in
    * between. Then applying continues while the pieces are read. `restore` is not called meanwhile.
    */
   readonly concurrentSnapshots?: boolean;
@@ -107,11 +107,10 @@ export interface StateMachine {
   ): void | Promise<void>;
   /**
    * Shortens the pause of splits and merges: takes the keys in `range` from `source`, the machine of another partition in this
-   * process, instead of from a snapshot. It must not change `source`, which may be giving a snapshot, and may share with it only
-   * what neither changes later. Requires the two methods above; not called for machines with `appliedIndex`.
+   * process, instead of from a snapshot. The method must not change `source`, which may be giving a snapshot. The two machines may share only objects that neither changes later. Requires the two methods above; not called for machines with `appliedIndex`.
    *
    * @param sourceIndex undefined in a split: this machine is new, and must end as by `restore` of the source's `snapshotRange`.
-   *   In a merge, it must end as by `restoreRange` with the source's `snapshot`. Other replicas may take those ways
+   *   In a merge, it must end as by `restoreRange` with the source's `snapshot`. Other replicas may use these methods instead
    */
   copyRange?(range: KeyRange, source: StateMachine, sourceIndex?: LogIndex): void | Promise<void>;
   /**
@@ -126,7 +125,7 @@ export interface StateMachine {
    */
   appliedIndex?(): LogIndex | Promise<LogIndex>;
   /**
-   * Whether a client may write this over the network; `replicate` does not call it. The data is untrusted, and an entry
+   * Whether a client may write this over the network; `replicate` does not call this method. The data is untrusted, and an entry
    * that makes `apply` throw stops every replica. So return `true` only if `apply` accepts the entry on every replica in
    * any state. Any other result rejects it, and so does an error, whose message the client gets. Without `accepts`
    * clients cannot write over the network.
@@ -159,7 +158,7 @@ export interface StateMachine {
   memoryUse?(): MemoryUse;
   /**
    * Whether this write adds no data to the state, as a delete does. Only such writes are taken while a replica's node is short
-   * of memory; it is not called at other times. An error counts as `false`.
+   * of memory; the method is not called at other times. An error counts as `false`.
    */
   freesMemory?(type: string, data: Uint8Array): boolean;
 }

@@ -5,7 +5,7 @@ import type { LogBase, PartitionId } from './wal.ts';
 
 /** A damaged place. */
 export interface StoreDamage {
-  /** Undefined: it concerns the whole store, or an unknown partition. */
+  /** Undefined if the damage concerns the whole store, or an unknown partition. */
   readonly partitionId: PartitionId | undefined;
   /** First damaged entry. */
   readonly index: LogIndex | undefined;

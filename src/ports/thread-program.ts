@@ -1,4 +1,4 @@
-// Finds the files that threads run. They are there in the sources and in the installed package, but not in a bundle.
+// Finds the files that threads run. These files exist in the sources and in the installed package, but not in a bundle.
 
 import { KommanderError } from '../base/errors.ts';
 

@@ -57,8 +57,7 @@ export interface SnapshotPieceRequestItem {
 }
 
 /**
- * The progress of a snapshot's receiver, in response to the announcement and to pieces. A member that was asked to send
- * pieces sends it when it does not have the snapshot.
+ * The progress of a snapshot's receiver, in response to the announcement and to pieces. A member that was asked to send pieces also answers with this item if it does not have the snapshot.
  */
 export interface SnapshotProgressItem {
   readonly kind: 'snapshotProgress';
@@ -77,7 +76,7 @@ export interface ProposeItem {
   /** Unique for the sender, even across restarts, so that a late response is not mistaken for that of a new request. */
   readonly requestId: number;
   readonly payloads: readonly Uint8Array[];
-  /** The version of the partition's range by which they were routed; absent for 0. */
+  /** The version of the partition's range by which the proposals were routed; absent for 0. */
   readonly rangeVersion?: number | undefined;
 }
 
@@ -93,8 +92,7 @@ export interface ProposeResponseItem {
 }
 
 /**
- * Identifies the data directory of a member. A first member durably accepts the genesis record with it; a readmission
- * replaces it. `nonce` is random for every new directory.
+ * Identifies the data directory of a member. A first member durably accepts the genesis record with this identity, and a readmission replaces the identity. `nonce` is random for every new directory.
  */
 export interface GenesisAcceptance {
   readonly nodeId: NodeId;
@@ -119,12 +117,12 @@ export interface NodeStart {
   readonly syncedAt: Timestamp;
 }
 
-/** The last known start of a member with its data directory. Members keep those of each other. */
+/** The last known start of a member with its data directory. Members keep each other's starts. */
 export interface MemberStart extends NodeStart {
   readonly nodeId: NodeId;
-  /** Of the directory. */
+  /** The nonce of the data directory. */
   readonly nonce: string;
-  /** Starts before it, oldest first; only in what a node says of itself. */
+  /** The earlier starts, oldest first. Only a node that describes itself lists them. */
   readonly earlier: readonly NodeStart[];
 }
 
@@ -149,10 +147,10 @@ export interface GenesisItem {
   readonly wantsAnswer?: boolean | undefined;
   /** The version of the sender's partition map. Versions that do not send it take no calls either. */
   readonly mapVersion?: number | undefined;
-  /** The level of the sender's release, and the one that it knows all members to have. Absent: 0. */
+  /** The level of the sender's release, and the level that the sender knows all members to have. Absent: 0. */
   readonly level?: number | undefined;
   readonly clusterLevel?: number | undefined;
-  /** The generation of releases to which the sender keeps the way back. Absent: it holds nothing off. */
+  /** The generation of releases to which the sender wants to keep a downgrade possible. Absent if the sender holds back no feature. */
   readonly holdGeneration?: number | undefined;
   /** The sender knows that the cluster has used sessions or tickets. */
   readonly hasLedger?: boolean | undefined;
@@ -173,7 +171,7 @@ export interface CallResponseItem {
   readonly requestId: number;
   readonly bytes: Uint8Array;
   readonly refused: ProposeResponseItem['refused'];
-  /** Of the error. */
+  /** Whether the call may have taken effect in spite of the error. */
   readonly mayHaveCommitted: boolean;
 }
 
@@ -182,7 +180,7 @@ export interface PulseItem {
   readonly kind: 'pulse';
   /** When the sender started. */
   readonly startedAt: Timestamp;
-  /** The same of the receiver, if the sender hears its pulses; otherwise 0. */
+  /** When the receiver started, if the sender hears its pulses; otherwise 0. */
   readonly heardStartedAt: Timestamp;
   /** The number of the last notice that the sender has from that start. */
   readonly receivedNumber: number;
@@ -208,13 +206,13 @@ export interface Frame {
   readonly items: readonly FrameItem[];
 }
 
-/** The cluster id of a node that has not joined or formed a cluster yet. It answers questions, and has no peers. */
+/** The cluster id of a node that has not joined or formed a cluster yet. Such a node answers direct requests, and has no peers. */
 export const noClusterId = 'none';
 
-/** Highest size of a question, and of an answer. */
-export const questionBytesMax = 2_097_152;
+/** Highest size of a direct request (`Transport.ask`), and of its answer. */
+export const directRequestBytesMax = 2_097_152;
 
-/** The answer to a question, and the node that gave it. */
+/** The answer to a direct request, and the node that gave it. */
 export interface NodeAnswer {
   readonly nodeId: NodeId;
   readonly bytes: Uint8Array;
@@ -235,7 +233,7 @@ export interface NodeIdentity {
 }
 
 export interface TransportContext {
-  /** Read it at every use: it changes once when a node joins a cluster, before its first peer is set. */
+  /** Read the identity at every use, because it changes once when a node joins a cluster, before its first peer is set. */
   readonly identity: NodeIdentity;
   readonly listen: Endpoint;
   readonly clock: Clock;
@@ -244,13 +242,13 @@ export interface TransportContext {
   readonly calls: NodeCalls;
   /** Handles a received frame. Never throws. The buffers of its entries belong to the receiver. */
   receive(from: NodeId, lane: Lane, frame: Frame): void;
-  /** The connections to the peer were established or lost. The one for snapshots does not count. */
+  /** The connections to the peer were established or lost. The connection for snapshots does not count. */
   reachable(peer: NodeId, isReachable: boolean): void;
   /**
    * The peer did not accept this node. NODE_COPIED: another process with the same identity is connected there.
    */
   refused(peer: NodeId, error: KommanderError): void;
-  /** Answers a question (`Transport.ask`). It rejects with a `KommanderError`, which the asking node gets. */
+  /** Answers a direct request (`Transport.ask`), or rejects with a `KommanderError`, which the asking node gets. */
   answer?(from: NodeId, question: Uint8Array): Promise<Uint8Array>;
 }
 
@@ -267,8 +265,7 @@ export interface Transport {
   /** Connects to a peer and keeps trying, or forgets it when `endpoint` is undefined. */
   setPeer(peer: NodeId, endpoint: Endpoint | undefined): void;
   /**
-   * Queues a frame. Its bytes must not change until `sent` is called, when the transport no longer needs them. It is not
-   * called for dropped frames, nor by a transport that passes the bytes on without a copy.
+   * Queues a frame. Its bytes must not change until `sent` is called, when the transport no longer needs them. `sent` is not called for dropped frames, nor by a transport that passes the bytes on without a copy.
    *
    * @returns false when all or part of the frame was dropped: the peer is unknown or not connected, the lane's queue is
    * full, or an item is larger than `frameBytesMax`. The lane for snapshots may connect only on first use, and drops
@@ -276,13 +273,13 @@ export interface Transport {
    */
   send(peer: NodeId, lane: Lane, frame: Frame, sent?: () => void): boolean;
   /**
-   * Asks whichever node listens at `endpoint`, once. The two need not be peers, nor of one cluster, and may have the same
-   * id; they authenticate each other as peers do. It settles within a time limit of the transport. Without this method,
+   * Sends a direct request: one message to whichever node listens at `endpoint`, outside of the lanes. The two nodes need not be peers, nor of one cluster, and may have the same
+   * id; they authenticate each other as peers do. The promise settles within a time limit of the transport. Without this method,
    * no node can join a cluster.
    *
-   * @throws TRANSPORT_FAILED there was no answer; the question may have arrived
-   * @throws INVALID_ARGUMENT the endpoint is malformed, or the question larger than `questionBytesMax`
-   * @throws NOT_AUTHENTICATED, PROTOCOL_VERSION (the node takes no questions), and what `TransportContext.answer` throws
+   * @throws TRANSPORT_FAILED there was no answer; the request may have arrived
+   * @throws INVALID_ARGUMENT the endpoint is malformed, or the request is larger than `directRequestBytesMax`
+   * @throws NOT_AUTHENTICATED, PROTOCOL_VERSION (the node takes no direct requests), and what `TransportContext.answer` throws
    */
   ask?(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer>;
   /** For `explain`: why the last attempt to connect failed. The system's message, or `CODE: message` of a refusal. */

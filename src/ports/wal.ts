@@ -15,7 +15,7 @@ export interface LogBase {
   readonly term: Term;
   readonly confState: ConfState;
   /**
-   * Says where the state at `index` is, in a few hundred bytes: in a snapshot of `Wal.snapshots`, or in the state
+   * A few hundred bytes that say where the state at `index` is: in a snapshot of `Wal.snapshots`, or in the state
    * machine's own store. Undefined when there is none, as in a new group or a partition without a state machine.
    */
   readonly data: Uint8Array | undefined;
@@ -105,7 +105,7 @@ export interface WalEvents {
    * store continues, and leaves the record where it is.
    */
   damaged(partitionId: PartitionId, error: KommanderError): void;
-  /** `open` has dropped unreadable bytes at the end of the log, of which nothing proves that they were synced. */
+  /** `open` has dropped unreadable bytes at the end of the log, which nothing proves to have been synced. */
   cut?(end: UnreadableEnd): void;
 }
 
@@ -147,7 +147,7 @@ export interface Wal {
   stats(): WalStats;
   /** For `explain` and metrics. Absent or undefined: the store has no disk, or cannot tell. */
   space?(): DiskSpace | undefined;
-  /** For `explain`: for how long writes have blocked the event loop since `open`. Absent: they do not. */
+  /** For `explain`: for how long writes have blocked the event loop since `open`. Absent if writes never block. */
   blockedMs?(): number;
   /** Completes pending writes first. Idempotent. */
   close(): Promise<void>;

@@ -1,7 +1,7 @@
 // The default transport: standard gRPC on the wire. The stream of frames uses node:http2 directly, for speed.
 
 import { portable } from '../ports/portable.ts';
-import { openGrpcLink } from './grpc/grpc-connection.ts';
+import { connectGrpc } from './grpc/grpc-connection.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';
 import { checkedOptions, type NetworkTransportOptions } from './shared/transport-options.ts';
 
@@ -15,6 +15,6 @@ export type { NetworkTransportOptions } from './shared/transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function grpcTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), openGrpcLink);
+  const transport = networkTransport(checkedOptions(options), connectGrpc);
   return portable(transport, { module: import.meta.url, factory: 'grpcTransport', options });
 }

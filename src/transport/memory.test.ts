@@ -8,7 +8,7 @@ import { Lane } from '../ports/transport.ts';
 import { type BenchNode, transportBench } from '../testing/contracts/transport/bench.ts';
 import { numberedFrame, sampleEntries } from '../testing/contracts/transport/sample-frames.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
-import { openQuestionsMax } from './direct/pending-requests.ts';
+import { pendingRequestsMax } from './direct/pending-requests.ts';
 import { type MemoryNetworkOptions, memoryNetwork } from './memory.ts';
 
 function benchOf(options: MemoryNetworkOptions = {}) {
@@ -151,9 +151,9 @@ test('limits that are not positive integers are refused by name', () => {
   }
 });
 
-const question = Uint8Array.of(1);
+const sent = Uint8Array.of(1);
 
-test('a question needs the links of both directions, and fails within 500 ms without one', async () => {
+test('a request needs the links of both directions, and fails within 500 ms without one', async () => {
   for (const state of ['cut', 'drop'] as const) {
     for (const [from, to] of [
       ['a', 'b'],
@@ -163,12 +163,12 @@ test('a question needs the links of both directions, and fails within 500 ms wit
       let hasArrived = false;
       const answer = async () => {
         hasArrived = true;
-        return question;
+        return sent;
       };
       const a = await bench.node({ nodeId: 'a' });
       const b = await bench.node({ nodeId: 'b', answer });
       network.setLink(from, to, state);
-      const failed = assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+      const failed = assert.rejects(a.ask(b.endpoint, sent), { code: 'TRANSPORT_FAILED' });
       assert.equal(hasArrived, false);
       await clock.settle();
       clock.advance(500);
@@ -179,14 +179,14 @@ test('a question needs the links of both directions, and fails within 500 ms wit
   }
 });
 
-test('questions to a paused node are bounded in number, and end by the clock of the asking node', async () => {
+test('requests to a paused node are bounded in number, and end by the clock of the asking node', async () => {
   const { network, clock, bench } = benchOf();
   const a = await bench.node({ nodeId: 'a' });
   const paused = { make: network.transport, listen: 'memory:0', clock: virtualClock() };
   const b = await transportBench({ ...paused, outboxBytesMax: 0 }).node({ nodeId: 'b' });
-  const timedOut = () => assert.rejects(a.ask(b.endpoint, question), /500 ms have passed/);
-  const open = Array.from({ length: openQuestionsMax }, timedOut);
-  await assert.rejects(a.ask(b.endpoint, question), /other questions are waiting/);
+  const timedOut = () => assert.rejects(a.ask(b.endpoint, sent), /500 ms have passed/);
+  const open = Array.from({ length: pendingRequestsMax }, timedOut);
+  await assert.rejects(a.ask(b.endpoint, sent), /other requests are waiting/);
   clock.advance(500);
   await Promise.all(open);
   const later = timedOut();

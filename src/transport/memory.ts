@@ -17,12 +17,13 @@ import {
 import {
   answerOf,
   notOpen,
-  OpenQuestions,
+  PendingRequests,
   type Settle,
   unanswered,
 } from './direct/pending-requests.ts';
 import { FrameDecoder } from './frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from './frames/frame-encoder.ts';
+import { cannotListen } from './protocol/errors.ts';
 import {
   copiedNode,
   handshakeProblem,
@@ -30,8 +31,8 @@ import {
   reportRefusal,
 } from './protocol/handshake.ts';
 
-/** Milliseconds in which a question has to be answered, on the clock of the node that asks. */
-const questionTimeoutMs = 500;
+/** Milliseconds in which a direct request has to be answered, on the clock of the node that asks. */
+const requestTimeoutMs = 500;
 
 export interface MemoryNetworkOptions {
   /** Encode and decode frames (default true). Otherwise they arrive by reference. */
@@ -134,8 +135,8 @@ interface Member {
   readonly peers: Map<NodeId, Peer>;
   readonly encoder: FrameEncoder;
   readonly decoder: FrameDecoder;
-  readonly questions: OpenQuestions;
-  /** Others wanted to connect while it had no cluster. They do when it sets its first peer. */
+  readonly requests: PendingRequests;
+  /** Other nodes wanted to connect while this node had no cluster. They connect when this node sets its first peer. */
   isAwaited: boolean;
   isOpen: boolean;
 }
@@ -172,7 +173,7 @@ function memoryTransport(network: Network): Transport {
     frameBytesMax: network.limits.frameBytesMax,
     async open(context) {
       assert(member === undefined, 'a transport is opened once');
-      if (isClosed) throw failed('the transport is closed', context.listen);
+      if (isClosed) throw cannotListen(context.listen, 'the transport is closed');
       member = openMember(network, context);
       connectAll(network);
       return member.endpoint;
@@ -182,11 +183,11 @@ function memoryTransport(network: Network): Transport {
       if (member?.isOpen === true) setPeer(member, peer, endpoint);
     },
     send: (peer, lane, frame) => member?.isOpen === true && trySend(member, { peer, lane, frame }),
-    async ask(endpoint, question) {
+    async ask(endpoint, request) {
       const asker = member;
       if (asker === undefined) throw notOpen(endpoint);
-      return await asker.questions.ask(endpoint, question, (settle) =>
-        sendQuestion(asker, { endpoint, question: new Uint8Array(question) }, settle),
+      return await asker.requests.ask(endpoint, request, (settle) =>
+        sendRequest(asker, { endpoint, request: new Uint8Array(request) }, settle),
       );
     },
     async close() {
@@ -195,7 +196,7 @@ function memoryTransport(network: Network): Transport {
       member.isOpen = false;
       network.members.delete(member.endpoint);
       member.peers.clear();
-      member.questions.close();
+      member.requests.close();
       connectAll(network);
     },
   };
@@ -205,7 +206,7 @@ function openMember(network: Network, context: TransportContext): Member {
   const endpoint = context.listen.endsWith(':0')
     ? `${context.listen.slice(0, -2)}:${network.portNext++}`
     : context.listen;
-  if (network.members.has(endpoint)) throw failed('the endpoint is taken', endpoint);
+  if (network.members.has(endpoint)) throw cannotListen(endpoint, 'the endpoint is taken');
   const { frameBytesMax } = network.limits;
   const member: Member = {
     network,
@@ -214,7 +215,7 @@ function openMember(network: Network, context: TransportContext): Member {
     peers: new Map(),
     encoder: new FrameEncoder({ frameBytesMax, frameBytesTarget: frameBytesMax, headroomBytes: 0 }),
     decoder: new FrameDecoder(),
-    questions: new OpenQuestions(context.clock, questionTimeoutMs),
+    requests: new PendingRequests(context.clock, requestTimeoutMs),
     isAwaited: false,
     isOpen: true,
   };
@@ -237,10 +238,10 @@ function setPeer(member: Member, nodeId: NodeId, endpoint: Endpoint | undefined)
   connectAll(member.network);
 }
 
-/** A question or an answer that is lost leaves the asking node to its time limit. */
-function sendQuestion(
+/** If the request or its answer is lost, the asking node waits until its time limit. */
+function sendRequest(
   asker: Member,
-  { endpoint, question }: { readonly endpoint: Endpoint; readonly question: Uint8Array },
+  { endpoint, request }: { readonly endpoint: Endpoint; readonly request: Uint8Array },
   settle: Settle,
 ): void {
   const { clock, identity } = asker.context;
@@ -259,7 +260,7 @@ function sendQuestion(
   };
   target.context.clock.defer(() => {
     if (target.isOpen && stateBetween(asker, target) === 'up')
-      void answerOf(target.context, identity.nodeId, question).then(reply);
+      void answerOf(target.context, identity.nodeId, request).then(reply);
   });
 }
 
@@ -470,12 +471,5 @@ function positive(value: number, option: string): number {
   throw new KommanderError(`${option} is ${value}; give a whole number of at least 1`, {
     code: 'INVALID_OPTION',
     details: { option },
-  });
-}
-
-function failed(reason: string, endpoint: Endpoint): KommanderError {
-  return new KommanderError(`cannot listen at ${endpoint}: ${reason}`, {
-    code: 'TRANSPORT_FAILED',
-    details: { endpoint },
   });
 }

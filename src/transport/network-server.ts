@@ -1,5 +1,5 @@
-// The listening side of a node: hands what was asked to the part that answers it. Frames of peers come over gRPC
-// (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), questions of other nodes go to direct/request-handler.ts; every
+// The listening side of a node: hands each request to the part that answers it. Frames of peers come over gRPC
+// (grpc/grpc-stream.ts) or REST (rest/rest-handler.ts), direct requests of other nodes go to direct/request-handler.ts; every
 // other path is a call of a client, which is authenticated as peers are.
 
 import {
@@ -15,7 +15,7 @@ import type { HttpRequest, HttpResponse } from '../net/index.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 import { type LoadedCalls, loadedCalls } from './calls/call-loader.ts';
 import { nodeRouteServer } from './calls/node-routes.ts';
-import { QuestionHandler } from './direct/request-handler.ts';
+import { DirectHandler } from './direct/request-handler.ts';
 import { askRoute, introduceRoute } from './direct/request-wire.ts';
 import { streamPath } from './grpc/grpc-framing.ts';
 import { takeGrpcStream } from './grpc/grpc-stream.ts';
@@ -55,25 +55,25 @@ export class NetworkServer {
     const gate = this.#gate;
     const { http1, http2 } = this.#listener;
     const rest = new RestHandler(gate);
-    const questions = new QuestionHandler(gate);
+    const requests = new DirectHandler(gate);
     const { calls, clock, observer } = this.#node.context;
     const routes = nodeRouteServer({ calls, clock, observer, authorize: authorizeBy(this.#node) });
     const answerCall = (request: HttpRequest, response: HttpResponse): void => {
       this.#calls.take(request, response, () => void routes.take(request, response));
     };
     http2.on('session', (session) => this.#watch(session));
-    // Reported once per session by its own listener too.
+    // The error also reaches the listener of the session, which reports it.
     http2.on('sessionError', () => {});
     http2.on('stream', (stream: ServerHttp2Stream, headers, _flags, rawHeaders) => {
       stream.on('error', () => {}); // its 'close' follows, which is what counts
-      // The peer may have taken the stream back in the very packet that opened it.
+      // The peer may have reset the stream in the very packet that opened it.
       if (stream.destroyed || stream.closed) return;
       if (gate.isClosing(stream.session))
         return stream.close(http2Constants.NGHTTP2_REFUSED_STREAM);
       const path = String(headers[':path']);
       if (path === streamPath) takeGrpcStream(gate, stream, headers);
       else if (isPeerRoute(path)) rest.take(stream, headers);
-      else if (path === introduceRoute || path === askRoute) questions.take(stream, headers);
+      else if (path === introduceRoute || path === askRoute) requests.take(stream, headers);
       else {
         const request = new Http2ServerRequest(stream, headers, {}, rawHeaders);
         answerCall(request, new Http2ServerResponse(stream));
@@ -107,7 +107,7 @@ export class NetworkServer {
     session.on('error', (error: Error) => {
       const code = 'code' in error ? String(error.code) : '';
       if (brokenRuleCodes.has(code)) this.#gate.countMalformed(undefined, error.message);
-      // Also one that broke the rules of HTTP/2: Node.js says goodbye and waits for an answer.
+      // A session that broke the rules of HTTP/2 can end this way too, because Node.js sends GOAWAY and waits for an answer.
       else if (error.message === unansweredMessage) this.#node.counters.connectionsDropped += 1;
     });
     this.#node.sessions.add(session, this.#listener.connectionOf(session));
@@ -117,7 +117,7 @@ export class NetworkServer {
 /** Certificates were checked when the connection was made; a shared secret signs every call. */
 function authorizeBy({ security }: NetworkNode): (request: HttpRequest, body: Uint8Array) => void {
   return ({ method = '', url = '', headers }, body) => {
-    // Any page can make a browser send a POST, with its client certificate. Only a signature shows that the call is meant.
+    // Any page can make a browser send a POST, with its client certificate. Only a signature shows that the user intended the call.
     if (security.requests === undefined && headers.origin !== undefined) {
       throw new KommanderError('web pages may not call this port; nothing was done', {
         code: 'PERMISSION_DENIED',

@@ -8,17 +8,17 @@ import { transportBench } from '../testing/contracts/transport/bench.ts';
 import { numberedFrame } from '../testing/contracts/transport/sample-frames.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
 import { networkTransport } from './network-transport.ts';
-import type { LinkEvents } from './outbound/peer-lane.ts';
+import type { ConnectionEvents } from './outbound/peer-lane.ts';
 import { checkedOptions } from './shared/transport-options.ts';
 
-/** A node whose links to its peer b do what the test says. */
+/** A node whose connections to its peer b do what the test says. */
 async function openNode(t: TestContext) {
   const clock = virtualClock();
-  const links = new Map<Lane, LinkEvents>();
+  const connections = new Map<Lane, ConnectionEvents>();
   const make = () =>
     networkTransport(checkedOptions({ seed: 1 }), (_node, { lane }, events) => {
-      links.set(lane, events);
-      const close = () => void links.delete(lane);
+      connections.set(lane, events);
+      const close = () => void connections.delete(lane);
       return { trySend: () => true, waitingCount: 0, finish: close, close };
     });
   const bench = transportBench({ make, listen: '127.0.0.1:0', clock, outboxBytesMax: 0 });
@@ -27,7 +27,7 @@ async function openNode(t: TestContext) {
   node.transport.setPeer('b', '127.0.0.1:1');
   clock.advance(1);
   const accept = (lane: Lane, protocolVersion: number): void =>
-    must(links.get(lane), 'it is being connected').accepted({
+    must(connections.get(lane), 'it is being connected').accepted({
       ...{ clusterId: 'contract', nodeId: 'b', incarnation: 1 },
       protocolVersion,
     });
@@ -38,24 +38,24 @@ async function openNode(t: TestContext) {
   clock.advance(1);
   accept(Lane.snapshot, 2);
   assert.equal(sendSnapshot(), true);
-  return { clock, links, node, accept, sendSnapshot };
+  return { clock, connections, node, accept, sendSnapshot };
 }
 
 test('the snapshot lane is closed when the peer returns with a version that does not have it', async (t) => {
-  const { clock, links, accept, sendSnapshot } = await openNode(t);
-  for (const events of [...links.values()]) events.lost('the peer went away');
+  const { clock, connections, accept, sendSnapshot } = await openNode(t);
+  for (const events of [...connections.values()]) events.lost('the peer went away');
   clock.advance(100);
-  assert.equal(links.size, 3);
+  assert.equal(connections.size, 3);
   accept(Lane.control, 1);
   accept(Lane.bulk, 1);
   assert.equal(sendSnapshot(), true);
   clock.advance(10_000);
-  assert.deepEqual([...links.keys()].sort(), [Lane.bulk, Lane.control]);
+  assert.deepEqual([...connections.keys()].sort(), [Lane.bulk, Lane.control]);
 });
 
 test('a snapshot lane that cannot connect is reported, and the peer stays reachable', async (t) => {
-  const { links, node } = await openNode(t);
-  must(links.get(Lane.snapshot), 'it is connected').lost('no way');
+  const { connections, node } = await openNode(t);
+  must(connections.get(Lane.snapshot), 'it is connected').lost('no way');
   const [event] = node.events.filter(({ name }) => name === 'peer-unreachable');
   assert.deepEqual(event?.fields, {
     ...{ peer: 'b', endpoint: '127.0.0.1:1' },

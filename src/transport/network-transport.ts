@@ -5,7 +5,6 @@
 
 import { assert } from '../base/assert.ts';
 import { parseEndpoint } from '../base/endpoint.ts';
-import { KommanderError } from '../base/errors.ts';
 import { seededRandom } from '../base/random.ts';
 import {
   type Endpoint,
@@ -17,12 +16,13 @@ import {
   type TransportContext,
 } from '../ports/transport.ts';
 import { notOpen } from './direct/pending-requests.ts';
-import { QuestionClient } from './direct/request-client.ts';
+import { DirectClient } from './direct/request-client.ts';
 import { FrameEncoder } from './frames/frame-encoder.ts';
 import { prefixBytes } from './grpc/grpc-framing.ts';
 import { NetworkServer } from './network-server.ts';
 import { PeerAddresses } from './outbound/peer-addresses.ts';
-import { type OpenLink, PeerLane } from './outbound/peer-lane.ts';
+import { type OpenConnection, PeerLane } from './outbound/peer-lane.ts';
+import { cannotListen } from './protocol/errors.ts';
 import { snapshotLaneVersion } from './protocol/handshake.ts';
 import { checkListen, openSecurity, type Security } from './security/security.ts';
 import { ConnectQueue } from './shared/connect-queue.ts';
@@ -46,9 +46,12 @@ export interface NetworkTransport extends Transport {
   stats(): TransportStats;
 }
 
-/** A transport that opens its outbound connections with `openLink`. */
-export function networkTransport(settings: NetworkSettings, openLink: OpenLink): NetworkTransport {
-  return new OpenableTransport(settings, openLink);
+/** A transport that opens its outbound connections with `openConnection`. */
+export function networkTransport(
+  settings: NetworkSettings,
+  openConnection: OpenConnection,
+): NetworkTransport {
+  return new OpenableTransport(settings, openConnection);
 }
 
 /** What network.ts needs of a transport beyond its public interface. */
@@ -68,19 +71,19 @@ export function insideOf(transport: Transport): TransportInside {
 class OpenableTransport implements NetworkTransport {
   readonly frameBytesMax: number;
   readonly #settings: NetworkSettings;
-  readonly #openLink: OpenLink;
+  readonly #openConnection: OpenConnection;
   readonly #counters: TransportCounters = zeroCounters();
   readonly #peers: Map<NodeId, Peer> = new Map();
   #node: NetworkNode | undefined;
   #server: NetworkServer | undefined;
-  #questions: QuestionClient | undefined;
+  #requests: DirectClient | undefined;
   #closing: Promise<void> | undefined;
   /** Set by the first call of `open`. */
   #opening: Promise<Endpoint> | undefined;
 
-  constructor(settings: NetworkSettings, openLink: OpenLink) {
+  constructor(settings: NetworkSettings, openConnection: OpenConnection) {
     this.#settings = settings;
-    this.#openLink = openLink;
+    this.#openConnection = openConnection;
     this.frameBytesMax = settings.frameBytesMax;
   }
 
@@ -96,7 +99,7 @@ class OpenableTransport implements NetworkTransport {
 
   async open(context: TransportContext): Promise<Endpoint> {
     assert(this.#opening === undefined, 'a transport is opened once');
-    if (this.#closing !== undefined) throw closedError(context.listen);
+    if (this.#closing !== undefined) throw cannotListen(context.listen, 'the transport is closed');
     checkListen(context.listen, this.#settings.security);
     this.#opening = this.#open(context);
     return await this.#opening;
@@ -114,7 +117,7 @@ class OpenableTransport implements NetworkTransport {
     try {
       const endpoint = await server.listen();
       if (this.#closing === undefined) return endpoint;
-      throw closedError(context.listen);
+      throw cannotListen(context.listen, 'the transport is closed');
     } catch (error) {
       security.close();
       await server.close();
@@ -142,7 +145,7 @@ class OpenableTransport implements NetworkTransport {
       refusals: new RefusalLog(clock, observer),
       security,
     };
-    this.#questions = new QuestionClient(this.#node);
+    this.#requests = new DirectClient(this.#node);
     this.#renewOnChange(security);
     return new NetworkServer(this.#node, (peer) => this.#wake(peer));
   }
@@ -174,7 +177,7 @@ class OpenableTransport implements NetworkTransport {
       closePeer(node, present);
     }
     if (endpoint === undefined) return;
-    const peer = openPeer(node, this.#openLink, { nodeId, endpoint });
+    const peer = openPeer(node, this.#openConnection, { nodeId, endpoint });
     this.#peers.set(nodeId, peer);
     wake(peer);
   }
@@ -184,9 +187,9 @@ class OpenableTransport implements NetworkTransport {
     return peer !== undefined && laneFor(peer, lane).trySend(frame, sent);
   }
 
-  async ask(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer> {
-    if (this.#questions === undefined || this.#closing !== undefined) throw notOpen(endpoint);
-    return await this.#questions.ask(endpoint, question);
+  async ask(endpoint: Endpoint, request: Uint8Array): Promise<NodeAnswer> {
+    if (this.#requests === undefined || this.#closing !== undefined) throw notOpen(endpoint);
+    return await this.#requests.ask(endpoint, request);
   }
 
   failureOf(nodeId: NodeId): string | undefined {
@@ -209,7 +212,7 @@ class OpenableTransport implements NetworkTransport {
   async #close(): Promise<void> {
     for (const peer of this.#peers.values()) for (const lane of lanesOf(peer)) lane.close();
     this.#peers.clear();
-    this.#questions?.close();
+    this.#requests?.close();
     await this.#server?.answered();
     this.#node?.sessions.close();
     this.#node?.security.close();
@@ -274,14 +277,14 @@ function closeUnknownLane(peer: Peer): void {
 
 function openPeer(
   node: NetworkNode,
-  openLink: OpenLink,
+  openConnection: OpenConnection,
   { nodeId, endpoint }: { readonly nodeId: NodeId; readonly endpoint: Endpoint },
 ): Peer {
   const readyLanes = new Set<Lane>();
   const openLane = (lane: Lane): PeerLane =>
     new PeerLane(node, {
       target: { peer: nodeId, endpoint, lane, addresses: new PeerAddresses() },
-      openLink,
+      openConnection,
       onChange: ({ isReady, reason }) => {
         if (reason !== undefined) reportUnreachable(node, peer, { lane, reason });
         if (!readyLanes.delete(lane)) peer.failure = reason;
@@ -336,11 +339,4 @@ function reportUnreachable(
   toldReasons.add(reason);
   const fields = { peer: nodeId, endpoint, lane, reason };
   context.observer({ level: 'warn', name: 'peer-unreachable', fields });
-}
-
-function closedError(endpoint: Endpoint): KommanderError {
-  return new KommanderError(`cannot listen at ${endpoint}: the transport is closed`, {
-    code: 'TRANSPORT_FAILED',
-    details: { endpoint },
-  });
 }

@@ -2,7 +2,7 @@
 
 import { portable } from '../ports/portable.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';
-import { openRestLink } from './rest/rest-connection.ts';
+import { connectRest } from './rest/rest-connection.ts';
 import { checkedOptions, type NetworkTransportOptions } from './shared/transport-options.ts';
 
 export type { NetworkTransport } from './network-transport.ts';
@@ -15,6 +15,6 @@ export type { NetworkTransportOptions } from './shared/transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function restTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), openRestLink);
+  const transport = networkTransport(checkedOptions(options), connectRest);
   return portable(transport, { module: import.meta.url, factory: 'restTransport', options });
 }

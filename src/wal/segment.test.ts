@@ -411,7 +411,7 @@ describe('a segment store that meets damage', () => {
     await wal.close();
   });
 
-  test('or cannot open a file releases the directory when it is closed', async () => {
+  test('or cannot open a file unlocks the directory when it is closed', async () => {
     const files = simulatedFiles(seededRandom(1));
     const attached = files.attach(survivor);
     let canOpen = true;

@@ -15,7 +15,7 @@ export const replayWindowMs = 30_000;
 interface Rival {
   readonly startId: string;
   stamp: number;
-  /** The process with the id has announced itself since: both are alive. */
+  /** The process that holds the id has announced itself after the rival, so both are alive. */
   isKnownAlive: boolean;
   isReported: boolean;
 }
@@ -23,11 +23,11 @@ interface Rival {
 interface HeardNode {
   readonly startId: string;
   endpoint: Endpoint;
-  /** Of its latest announcement. Invariant: it only increases. */
+  /** The stamp of the node's latest announcement. Invariant: the stamp only increases. */
   stamp: number;
   /** When it was last heard, on our monotonic clock. */
   heardMs: number;
-  /** It has left or expired. It is kept for a while, so that its old announcements cannot be replayed. */
+  /** The node has left or expired. Its row is kept for a while, so that its old announcements cannot be replayed. */
   isGone: boolean;
   rival: Rival | undefined;
 }
@@ -75,7 +75,7 @@ export function presentNodes({ nodes }: AnnouncedNodes): DiscoveredNode[] {
     .sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1));
 }
 
-/** Handles an announcement of another process, or of this one when it sends it. */
+/** Handles an announcement of another process, or one that this process is sending. */
 export function hear(table: AnnouncedNodes, announcement: Announcement, now: NowMs): Heard {
   const { nodeId, startId, stamp } = announcement;
   const isInTime = Math.abs(now.wallMs - stamp) <= replayWindowMs;
@@ -136,7 +136,7 @@ function hearAgain(known: HeardNode, announcement: Announcement, now: NowMs): He
 }
 
 /**
- * Most rivals are the same node, restarted after it was killed: it must wait until its previous start has expired. There
+ * Most rivals are the same node, restarted after it was killed: such a node must wait until its previous start has expired. There
  * are two live processes only if each has announced itself after the other.
  */
 function hearRival(known: HeardNode, announcement: Announcement): Conflict | undefined {

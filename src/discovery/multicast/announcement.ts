@@ -8,14 +8,13 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
-import { isNodeId, parseEndpoint } from '../../base/endpoint.ts';
-import { isKommanderError } from '../../base/errors.ts';
+import { endpointProblem, isNodeId } from '../../base/endpoint.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 
 export interface Announcement {
   readonly kind: 'here' | 'goodbye';
   readonly nodeId: NodeId;
-  /** Of this start of the process. */
+  /** Identifies this start of the process. */
   readonly startId: string;
   readonly endpoint: Endpoint;
   /** The sender's wall clock in milliseconds, adjusted to increase with every announcement since its start. */
@@ -88,7 +87,7 @@ function readAnnouncement(
   const reader = new ByteReader(bytes, magic.byteLength);
   if (reader.uint8() !== formatVersion) return 'version';
   const kind = kinds[reader.uint8()];
-  // Checked before the signature: other clusters are harmless and have other secrets.
+  // The cluster is checked before the signature: other clusters are harmless and have other secrets.
   if (reader.text() !== cluster) return 'otherCluster';
   if (secrets.length > 0 && !isSigned(secrets, bytes, bodyEnd)) return 'signature';
   const nodeId = reader.text();
@@ -97,7 +96,12 @@ function readAnnouncement(
   const stamp = reader.uint53();
   if (secrets.length === 0 && reader.remaining === signatureBytes) return 'signature';
   const isWhole = reader.at === bodyEnd && kind !== undefined;
-  if (!isWhole || !isNodeId(nodeId) || !isStartId(startId) || !isEndpoint(endpoint)) {
+  if (
+    !isWhole ||
+    !isNodeId(nodeId) ||
+    !isStartId(startId) ||
+    endpointProblem(endpoint) !== undefined
+  ) {
     return 'malformed';
   }
   return { kind, nodeId, startId, endpoint, stamp };
@@ -116,14 +120,4 @@ function signatureOf(secret: string, body: Uint8Array): Uint8Array {
 
 function isStartId(text: string): boolean {
   return /^[A-Za-z0-9]{1,64}$/.test(text);
-}
-
-function isEndpoint(text: string): boolean {
-  try {
-    parseEndpoint(text, { option: 'endpoint' });
-    return true;
-  } catch (error) {
-    if (isKommanderError(error, 'INVALID_OPTION')) return false;
-    throw error;
-  }
 }

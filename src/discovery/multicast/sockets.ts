@@ -43,7 +43,7 @@ const virtualInterface =
   /^(?:veth|cali|cni|cilium|lxc|flannel|weave|docker|podman|br-|virbr|vnet|tap|vmnet|vboxnet)/;
 /**
  * Linux lets a socket join on 20 interfaces only (`igmp_max_memberships`), but a socket bound to the port receives
- * everything that any socket of the machine has joined. Elsewhere a socket receives only what it has joined itself.
+ * everything that any socket of the machine has joined. On other systems a socket receives only what it has joined itself.
  */
 const isHeardByAll = process.platform === 'linux';
 /** The highest number of datagrams per interface that wait to be sent; further ones are dropped. */
@@ -230,7 +230,7 @@ async function join(
   try {
     (isHeardByAll ? socket : listener).addMembership(group, address);
     socket.setMulticastInterface(address);
-    // Other processes of this machine receive it too; routers do not forward it.
+    // Other processes of this machine receive the datagrams too, and routers do not forward them.
     socket.setMulticastLoopback(true);
     socket.setMulticastTTL(1);
   } catch (error) {

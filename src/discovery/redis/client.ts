@@ -30,7 +30,7 @@ export interface RedisClient {
   readonly isOpen: boolean;
 }
 
-/** Not a literal, so that the compiler does not need the types of the package. */
+/** The name has no literal type, so that the compiler does not need the types of the package. */
 const packageName: string = 'redis';
 const installCommand = `npm install ${packageName}`;
 

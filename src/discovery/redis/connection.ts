@@ -30,7 +30,7 @@ export interface RedisServers {
 }
 
 /** The highest number of connections for one request: keys can move, and other requests can change the server too. */
-const connectionsPerQuestionMax = 5;
+const connectionsPerRequestMax = 5;
 
 interface Connection {
   readonly url: URL;
@@ -89,7 +89,7 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
           const wasLeft = used.isLeft && !signal.aborted;
           const movedTo = placeOfKeys(error, used.url);
           leave(used, movedTo);
-          const isOver = count === connectionsPerQuestionMax;
+          const isOver = count === connectionsPerRequestMax;
           if (isOver || (movedTo === undefined && !wasLeft)) throw problemOf(error, used);
         } finally {
           signal.removeEventListener('abort', giveUp);
@@ -116,13 +116,13 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
     RESP: 2,
     socket: {
       reconnectStrategy: false,
-      // Earlier than the timeout of the request, because this error says more.
+      // This timeout comes before that of the request, because its error says more.
       connectTimeout: Math.ceil(0.8 * timeoutMs),
       ...(isIP(host) === 0 && { servername: host }),
     },
     disableClientInfo: true,
     disableOfflineQueue: true,
-    // One announcement and one list, and requests that timed out before.
+    // The queue holds one announcement, one list, and requests that have timed out.
     commandsQueueMaxLength: 16,
   });
   const { promise: broken, reject } = Promise.withResolvers<never>();

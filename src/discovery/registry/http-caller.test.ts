@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
 import { freePorts } from '../../../test/support/ports.ts';
 import { until } from '../../../test/support/registry-servers.ts';
-import { httpCaller, jsonOf } from './http-caller.ts';
+import { httpCaller } from './http-caller.ts';
 
 /** Answers in this way, for the time of the test. */
 async function answering(t: TestContext, answer: RequestListener): Promise<URL> {
@@ -33,7 +33,7 @@ test('an address that refuses, or answers nonsense, is left for the next one', a
   t.after(() => caller.close());
   const signal = AbortSignal.timeout(10_000);
   const ask = () =>
-    caller.call({ method: 'GET', path: '/v3?a=b', signal, read: ({ text }) => jsonOf(text) });
+    caller.call({ method: 'GET', path: '/v3?a=b', signal, read: ({ text }) => JSON.parse(text) });
   await assert.rejects(ask(), /:\d+: answered \/v3 with 503: a learner: take another$/);
   await assert.rejects(ask(), /with JSON: <html>/);
   assert.equal(await ask(), '/below/v3?a=b');

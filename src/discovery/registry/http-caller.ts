@@ -135,11 +135,6 @@ function request(url: URL, agent: http.Agent, call: HttpCall<unknown>): Promise<
   return promise;
 }
 
-/** Parses JSON. @throws SyntaxError */
-export function jsonOf(text: string): unknown {
-  return JSON.parse(text);
-}
-
 /** A field of a JSON object; undefined when it is missing or `value` is not an object. */
 export function fieldOf(value: unknown, ...path: readonly string[]): unknown {
   let found = value;

@@ -27,7 +27,7 @@ const connectionAdvice: readonly Advice[] = [
   ],
 ];
 
-/** Why a connection failed. When a name has several addresses, only the errors of the single addresses say so. */
+/** Why a connection failed. When a name has several addresses, only the errors of the single addresses have the reason. */
 export function connectionProblem(error: unknown): string {
   const reason = reasonOf(error);
   const code = error instanceof Error && 'code' in error ? String(error.code) : '';

@@ -6,9 +6,11 @@
 import { assert } from '../../base/assert.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../../ports/discovery.ts';
+import { backoffMs, pause } from '../../ports/pauses.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { checkOwnEndpoint } from '../own-endpoint.ts';
 import { type AnswerOutcome, entriesMax, type KnownNodes, takeAnswer } from './known-nodes.ts';
+import type { RegistrySettings } from './options.ts';
 
 /** The requests to one registry. Every call ends when its signal is aborted, and is retried when it rejects. */
 export interface Registry {
@@ -42,6 +44,13 @@ export interface Announcer {
   withdraw(signal: AbortSignal): Promise<void>;
 }
 
+/** What the adapter of a registry in which nodes announce themselves is made from. */
+export interface RegistryParts {
+  readonly urls: readonly URL[];
+  readonly settings: RegistrySettings;
+  readonly context: DiscoveryContext;
+}
+
 export interface RegistryRules {
   /** Milliseconds until an entry expires, and until a missing one is given up. */
   readonly ttlMs: number;
@@ -57,7 +66,7 @@ export interface RegistryRules {
 
 /** Renewals within the lifetime of an entry, so that one or two may fail. */
 const renewalsPerTtl = 3;
-/** The first pause after a failure. It doubles with every further one, up to the renewal interval. */
+/** The first pause after a failure. The pause doubles with every further failure, up to the renewal interval. */
 const backoffMsMin = 100;
 /** The highest number of different failures that are reported before a call succeeds again. */
 const failureReasonsMax = 8;
@@ -108,9 +117,9 @@ async function connect(rules: RegistryRules, context: DiscoveryContext): Promise
 type Operation = 'announce' | 'list' | 'watch';
 
 interface Failures {
-  /** In a row. */
+  /** Failures in a row. */
   count: number;
-  /** The reported ones. */
+  /** The reasons that were reported. */
   readonly reasons: Set<string>;
 }
 
@@ -198,8 +207,11 @@ async function keepAnnounced(open: OpenRegistry): Promise<void> {
     } catch (error) {
       pauseMs = noteFailure(open, 'announce', error);
     }
-    await pause(open, pauseMs, (wake) => {
-      open.wakeAnnouncer = wake;
+    await pause(open.context.clock, pauseMs, {
+      signal: open.ending.signal,
+      wakeable: (wake) => {
+        open.wakeAnnouncer = wake;
+      },
     });
   }
 }
@@ -220,7 +232,7 @@ async function keepReading(open: OpenRegistry): Promise<void> {
     } catch (error) {
       pauseMs = noteFailure(open, operation, error);
     }
-    await pause(open, pauseMs);
+    await pause(open.context.clock, pauseMs, open.ending);
   }
 }
 
@@ -332,8 +344,7 @@ function noteFailure(open: OpenRegistry, operation: Operation, error: unknown): 
     failures.reasons.add(reason);
     observe(open, 'warn', 'registry-failing', { operation, error });
   }
-  const pauseMs = Math.min(renewalMs(open), backoffMsMin * 2 ** (failures.count - 1));
-  return pauseMs * (0.5 + open.random.unit() / 2);
+  return backoffMs(open.random, failures.count, { msMin: backoffMsMin, msMax: renewalMs(open) });
 }
 
 function renewalMs({ rules }: OpenRegistry): number {
@@ -378,23 +389,6 @@ async function bounded<Result>(
     timer.cancel();
     ending?.removeEventListener('abort', end);
   }
-}
-
-/** Waits for `pauseMs`, or until the discovery closes or the function passed to `wakeable` is called. */
-async function pause(
-  { context, ending }: OpenRegistry,
-  pauseMs: number,
-  wakeable?: (wake: () => void) => void,
-): Promise<void> {
-  if (ending.signal.aborted) return;
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const wake = (): void => resolve();
-  const timer = context.clock.setTimer(pauseMs, wake);
-  ending.signal.addEventListener('abort', wake);
-  wakeable?.(wake);
-  await promise;
-  timer.cancel();
-  ending.signal.removeEventListener('abort', wake);
 }
 
 /** Reports a state when it changes; an empty `state` means that all is well and is not reported. */

@@ -1,4 +1,4 @@
-// Loads the calls of other programs (`client-calls.ts`) with the first of them. The RPC library behind them is a third of all
+// Loads the calls of other programs (`client-calls.ts`) when the first such call arrives. The RPC library is a third of all
 // that a node would load at its start, and many nodes never get such a call.
 
 import type { HttpRequest, HttpResponse } from '../../net/index.ts';
@@ -28,7 +28,7 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
     if (!callPath.test(request.url ?? '')) {
       other();
     } else if (calls === undefined) {
-      // Nothing of the body is read meanwhile. Who has gone away by then would never be gone for the calls.
+      // Nothing of the body is read meanwhile. If the client disconnects meanwhile, the RPC library would miss the event, so the request is dropped.
       let isGone = false;
       response.once('close', () => {
         isGone = true;

@@ -35,13 +35,13 @@ import { nodeService } from './node-service.ts';
 import { addReflection } from './reflection-service.ts';
 
 export interface CallLimits {
-  /** Calls being worked on; one more ends with RESOURCE_EXHAUSTED. */
+  /** Calls being worked on; a further call ends with RESOURCE_EXHAUSTED. */
   readonly callsMax: number;
-  /** The same for streams (health watches, reflection): they last as long as the client wants. */
+  /** The limit for streams (health watches, reflection), which last as long as the client wants. */
   readonly streamsMax: number;
   /** Bytes of requests that are held, all together. */
   readonly bodyBytesHeldMax: number;
-  /** Milliseconds in which a client has to send its request, and to take the answer; then it is hung up on. */
+  /** Milliseconds in which a client has to send its request, and to take the answer; then the client is disconnected. */
   readonly clientMsMax: number;
 }
 
@@ -52,9 +52,9 @@ const defaultLimits: CallLimits = {
   clientMsMax: 60_000,
 };
 
-/** Bytes of a request that carries no data of the application, and of all that is around such data. */
+/** Bytes of a request that carries no data of the application, and of the fields around such data. */
 const plainRequestBytesMax = 65_536;
-/** Milliseconds that answers get to leave when the port closes. */
+/** Milliseconds for which answers may still be sent when the port closes. */
 const farewellMsMax = 1_000;
 /** Longer deadlines than timers can count are refused. */
 const deadlineMsMax = 2_147_483_647;
@@ -223,8 +223,7 @@ async function answerStream(state: CallsState, call: Call): Promise<void> {
 }
 
 /**
- * The request in the library's form. It makes a URL of it, with the host that the client says to call: no call needs to
- * know, and it need not be one. Node's own HTTP/2 leaves out the brackets of an IPv6 address.
+ * The request in the form of the RPC library. The library builds a URL with the host that the client names, which may be invalid: Node's own HTTP/2 leaves out the brackets of an IPv6 address. No call needs the host, so it is replaced.
  */
 function universalRequestOf({ request, response }: Call): UniversalServerRequest {
   const host = 'kommander';
@@ -244,15 +243,14 @@ async function* authorizedBody(
     if (handler.service !== Health) await authorize(request, body);
   } catch (error) {
     reportBug(context.observer, request.url ?? '', error);
-    // Thrown here, it is answered in the form of the client's protocol.
+    // An error that is thrown here is answered in the form of the client's protocol.
     throw callError(error);
   }
   yield body;
 }
 
 /**
- * The library percent-encodes more of an error's message than gRPC says, and clients such as grpc-js leave that in. The
- * trailers are complete when they are asked for: behind the body.
+ * The library percent-encodes more of an error's message than gRPC says, and clients such as grpc-js do not decode the surplus. A getter is needed because the trailers are complete only after the body.
  */
 function withPlainMessage(answer: UniversalServerResponse): UniversalServerResponse {
   const { trailer } = answer;
@@ -267,7 +265,7 @@ function withPlainMessage(answer: UniversalServerResponse): UniversalServerRespo
   };
 }
 
-/** Throws only when it is read. */
+/** A body that throws `error` when it is read. */
 function refusedBody(error: KommanderError): AsyncIterable<Uint8Array> {
   return { [Symbol.asyncIterator]: () => ({ next: () => Promise.reject(callError(error)) }) };
 }

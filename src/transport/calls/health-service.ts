@@ -5,6 +5,7 @@ import type { ServiceImpl as Implementation } from '@connectrpc/connect';
 import { Code, ConnectError } from '@connectrpc/connect';
 import type { NodeCalls } from '../../ports/calls.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { pause } from '../../ports/pauses.ts';
 import {
   type Health,
   HealthCheckResponse_ServingStatus as ServingStatus,
@@ -13,7 +14,7 @@ import {
 /** Milliseconds between two checks for clients that watch. */
 const watchMs = 1_000;
 
-/** @param services full names of those that have a health; '' stands for the node */
+/** @param services full names of the services whose health can be checked; '' stands for the node */
 export function healthService(
   { calls, clock }: { readonly calls: NodeCalls; readonly clock: Clock },
   services: readonly string[],
@@ -36,22 +37,8 @@ export function healthService(
         const status = isKnown ? present() : ServingStatus.SERVICE_UNKNOWN;
         if (status !== sent) yield { status };
         sent = status;
-        await pause(clock, signal);
+        await pause(clock, watchMs, { signal });
       }
     },
   };
-}
-
-/** Resolves after `watchMs`, or when the client is gone. */
-function pause(clock: Clock, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      timer.cancel();
-      signal.removeEventListener('abort', end);
-      resolve();
-    };
-    const timer = clock.setTimer(watchMs, end);
-    signal.addEventListener('abort', end);
-    if (signal.aborted) end();
-  });
 }

@@ -57,7 +57,7 @@ export interface NodeRouteContext {
   readonly calls: NodeCalls;
   readonly clock: Clock;
   readonly observer: Observer;
-  /** Throws what the caller is answered. Signatures cover the whole body. */
+  /** Throws the error that the caller gets. Signatures cover the whole body. */
   readonly authorize: (request: HttpRequest, body: Uint8Array) => void;
 }
 

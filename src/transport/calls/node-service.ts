@@ -1,8 +1,7 @@
-// The services of our own that clients call: from messages to the node's answers and back. What a request may hold is
-// checked here as far as its message type does not say it; what it means is the node's matter.
+// The services of our own that clients call: from messages to the node's answers and back. This file checks the values that the message types leave open. The node checks what a request means.
 
 import type { HandlerContext, ServiceImpl as Implementation } from '@connectrpc/connect';
-import { KommanderError } from '../../base/errors.ts';
+import { badArgument } from '../../base/http-errors.ts';
 import type { MembershipChange, NodeCalls, ReadCall } from '../../ports/calls.ts';
 import {
   type Node,
@@ -70,7 +69,10 @@ function consistencyOf({ consistency }: NodeReadRequest): ReadCall['consistency'
     case ReadConsistency.LOCAL:
       return 'local';
     default:
-      throw badArgument('consistency', consistency);
+      throw badArgument(
+        'consistency',
+        `the field consistency is not valid: ${String(consistency)}`,
+      );
   }
 }
 
@@ -83,13 +85,6 @@ function changeOf({ nodeId, role }: ReplicaChange): MembershipChange {
     case ReplicaRole.NONE:
       return { kind: 'remove', nodeId };
     default:
-      throw badArgument('role', role);
+      throw badArgument('role', `the field role is not valid: ${role}`);
   }
-}
-
-function badArgument(argument: string, value: number): KommanderError {
-  return new KommanderError(`the field ${argument} is not valid: ${value}`, {
-    code: 'INVALID_ARGUMENT',
-    details: { argument },
-  });
 }

@@ -1,5 +1,5 @@
 // The standard reflection service of gRPC: tells tools which services there are and what their messages look like. Our
-// definitions import no others and have no extensions, so that one file answers every question.
+// definitions import no others and have no extensions, so that one file answers every request.
 
 import {
   create,

@@ -1,4 +1,4 @@
-// Questions on the network: who is believed, what a user learns of a mistake, and the limits. The transport contract shows
+// Requests on the network: who is believed, what a user learns of a mistake, and the limits. The transport contract shows
 // that they are answered.
 
 import assert from 'node:assert/strict';
@@ -20,7 +20,7 @@ import { testCertificates } from '../../../test/support/certificates.ts';
 import { must } from '../../base/assert.ts';
 import { fingerprintOf } from '../../net/tls/certificate-owner.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { noClusterId, questionBytesMax } from '../../ports/transport.ts';
+import { directRequestBytesMax, noClusterId } from '../../ports/transport.ts';
 import { type NodeWish, transportBench } from '../../testing/contracts/transport/bench.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -33,15 +33,15 @@ import {
   digestOf,
   introduceRoute,
   nodeIdHeader,
-  questionProof,
   replyProof,
+  requestProof,
 } from './request-wire.ts';
 
-const question = Uint8Array.of(1, 2, 3);
+const sent = Uint8Array.of(1, 2, 3);
 const shared = { mode: 'shared-secret', secrets: ['s'.repeat(32)] } as const;
 const introduction = { ':path': introduceRoute, [nodeIdHeader]: 'a' };
 
-/** A node that answers with the question. Its time stands still, so no limit of time is reached by accident. */
+/** A node that answers with the request. Its time stands still, so no limit of time is reached by accident. */
 async function open(
   t: TestContext,
   wish: NodeWish & { security?: SecurityOptions | undefined; clock?: Clock },
@@ -96,7 +96,7 @@ function standIn(t: TestContext, respond: (request: Message) => Promise<Message>
   return listen(t, server);
 }
 
-test('a question between nodes with different security fails with advice, and does not arrive', async (t) => {
+test('a request between nodes with different security fails with advice, and does not arrive', async (t) => {
   const [ours, theirs] = [await testCertificates(t, ['a', 'b']), await testCertificates(t, ['a'])];
   const pinOf = (name: string) =>
     fingerprintOf(new X509Certificate(readFileSync(ours(name).certificateFile)));
@@ -123,7 +123,7 @@ test('a question between nodes with different security fails with advice, and do
     const a = await open(t, { nodeId: 'a', security: asking });
     const b = await open(t, { nodeId: 'b', security: asked });
     a.events.length = 0;
-    await assert.rejects(a.ask(b.endpoint, question), { code, message });
+    await assert.rejects(a.ask(b.endpoint, sent), { code, message });
     assert.deepEqual([b.askers, a.events], [[], []]);
   }
 });
@@ -135,7 +135,7 @@ test('a node whose pins list only the others can ask itself', async (t) => {
     nodeId: 'a',
     security: { mode: 'mtls', certificateFile, keyFile, pins },
   });
-  assert.equal((await a.ask(a.endpoint, question)).nodeId, 'a');
+  assert.equal((await a.ask(a.endpoint, sent)).nodeId, 'a');
 });
 
 test('a server with a certificate of the authority cannot answer in the name of another node', async (t) => {
@@ -145,28 +145,28 @@ test('a server with a certificate of the authority cannot answer in the name of 
     response.writeHead(200, { [nodeIdHeader]: 'c' }).end(),
   );
   const a = await open(t, { nodeId: 'a', security: { mode: 'tls', ...files('a') } });
-  await assert.rejects(a.ask(await listen(t, server), question), {
+  await assert.rejects(a.ask(await listen(t, server), sent), {
     code: 'NOT_AUTHENTICATED',
     message: /not to node c/,
   });
 });
 
-test('with a shared secret neither a question nor its answer can be changed or replayed', async (t) => {
+test('with a shared secret neither a request nor its answer can be changed or replayed', async (t) => {
   const a = await open(t, { nodeId: 'a', security: shared });
   const b = await open(t, { nodeId: 'b', security: shared });
   const requests: Message[] = [];
   const responses: Message[] = [];
-  const relayed = async (changed?: 'question' | 'answer') => {
+  const relayed = async (changed?: 'request' | 'answer') => {
     const { post } = caller(t, b.endpoint);
     const relay = await standIn(t, async (request) => {
-      if (changed === 'question') request.body.reverse();
+      if (changed === 'request') request.body.reverse();
       const response = await post(request.headers, request.body);
       if (changed === 'answer') response.body.reverse();
       requests.push(request);
       responses.push(response);
       return response;
     });
-    return a.ask(relay, question);
+    return a.ask(relay, sent);
   };
   await relayed();
   const { post } = caller(t, b.endpoint);
@@ -175,23 +175,23 @@ test('with a shared secret neither a question nor its answer can be changed or r
   assert.match(String(last?.body), /NOT_AUTHENTICATED/);
   assert.equal(last?.headers['kommander-proof'], undefined);
   const replaying = await standIn(t, async () => must(responses.shift(), 'two were recorded'));
-  await assert.rejects(a.ask(replaying, question), { code: 'NOT_AUTHENTICATED' });
-  await assert.rejects(relayed('question'), /changed on the way/);
+  await assert.rejects(a.ask(replaying, sent), { code: 'NOT_AUTHENTICATED' });
+  await assert.rejects(relayed('request'), /changed on the way/);
   assert.deepEqual(b.askers, ['a']);
   await assert.rejects(relayed('answer'), { code: 'NOT_AUTHENTICATED' });
 });
 
-test('the proofs of a question and of its answer have their golden bytes', async () => {
+test('the proofs of a request and of its answer have their golden bytes', async () => {
   const ring = await openSecretRing(shared, { clock: virtualClock(), observer() {} });
   const secret = must(ring.current()[0], 'there is one');
   const transcript = {
     client: { nodeId: 'a', nonce: new Uint8Array(16).fill(1) },
     server: { nodeId: 'b', nonce: new Uint8Array(16).fill(2) },
     channelBinding: new Uint8Array(32).fill(3),
-    digest: digestOf(question),
+    digest: digestOf(sent),
   };
   assert.equal(
-    questionProof(secret, transcript),
+    requestProof(secret, transcript),
     '01b45c5bdf7542d81db11c7f1c128388c3ba826161150d324929f446762f6383',
   );
   assert.equal(
@@ -200,12 +200,12 @@ test('the proofs of a question and of its answer have their golden bytes', async
   );
 });
 
-test('a node without the routes of questions is told from a server that is not a node', async (t) => {
+test('a node without the routes of requests is told from a server that is not a node', async (t) => {
   for (const security of [undefined, shared]) {
     const a = await open(t, { nodeId: 'a', security });
     const { post } = caller(t, a.endpoint);
     const earlier = await standIn(t, () => post({ ':path': '/v1/raft/unknown' }));
-    await assert.rejects(a.ask(earlier, question), {
+    await assert.rejects(a.ask(earlier, sent), {
       code: 'PROTOCOL_VERSION',
       message: /runs an earlier version/,
     });
@@ -213,7 +213,7 @@ test('a node without the routes of questions is told from a server that is not a
       createHttpServer(),
       createServer((_, response) => response.end('hello')),
     ]) {
-      await assert.rejects(a.ask(await listen(t, server), question), {
+      await assert.rejects(a.ask(await listen(t, server), sent), {
         code: 'TRANSPORT_FAILED',
         message: /not its HTTP API/,
       });
@@ -221,8 +221,8 @@ test('a node without the routes of questions is told from a server that is not a
   }
 });
 
-test('a question and an answer may have the highest size, and not one byte more', async (t) => {
-  const tooLarge = Buffer.alloc(questionBytesMax + 1, 7);
+test('a request and an answer may have the highest size, and not one byte more', async (t) => {
+  const tooLarge = Buffer.alloc(directRequestBytesMax + 1, 7);
   const a = await open(t, { nodeId: 'a' });
   const largest = tooLarge.subarray(1);
   assert.ok(largest.equals((await a.ask(a.endpoint, largest)).bytes));
@@ -231,24 +231,24 @@ test('a question and an answer may have the highest size, and not one byte more'
   await post(introduction);
   assert.match(String((await post({ ':path': askRoute }, tooLarge)).body), /at most/);
   const b = await open(t, { nodeId: 'b', answer: async () => tooLarge });
-  await assert.rejects(a.ask(b.endpoint, question), { code: 'INTERNAL_ERROR' });
+  await assert.rejects(a.ask(b.endpoint, sent), { code: 'INTERNAL_ERROR' });
   const server = await standIn(t, async () => ({ headers: {}, body: tooLarge }));
-  await assert.rejects(a.ask(server, question), { code: 'TRANSPORT_FAILED', message: /at most/ });
+  await assert.rejects(a.ask(server, sent), { code: 'TRANSPORT_FAILED', message: /at most/ });
 });
 
-test('questions are bounded in time, and in number while the node works on them', async (t) => {
+test('requests are bounded in time, and in number while the node works on them', async (t) => {
   const clock = virtualClock();
-  const [full, released] = [Promise.withResolvers<void>(), Promise.withResolvers<Uint8Array>()];
+  const [full, answered] = [Promise.withResolvers<void>(), Promise.withResolvers<Uint8Array>()];
   let count = 0;
   const answer = () => {
     count += 1;
     if (count === answeringMax) full.resolve();
-    return released.promise;
+    return answered.promise;
   };
   const a = await open(t, { nodeId: 'a', clock, security: shared });
   const b = await open(t, { nodeId: 'b', answer, security: shared });
   const waiting = Array.from({ length: answeringMax }, () =>
-    assert.rejects(a.ask(b.endpoint, question), /4000 ms have passed/),
+    assert.rejects(a.ask(b.endpoint, sent), /4000 ms have passed/),
   );
   await full.promise;
   clock.advance(4_000);
@@ -257,8 +257,8 @@ test('questions are bounded in time, and in number while the node works on them'
     code: 'TRANSPORT_FAILED',
     message: /ask again/,
   });
-  released.resolve(question);
-  await a.ask(b.endpoint, question);
+  answered.resolve(sent);
+  await a.ask(b.endpoint, sent);
 });
 
 test('a caller is disconnected when it does not ask in time, or not in order', async (t) => {
@@ -279,11 +279,11 @@ test('a caller is disconnected when it does not ask in time, or not in order', a
   assert.deepEqual(b.askers, []);
 });
 
-test('a question ends when the node that works on it closes', async (t) => {
+test('a request ends when the node that works on it closes', async (t) => {
   const arrived = Promise.withResolvers<void>();
   const a = await open(t, { nodeId: 'a' });
   const b = await open(t, { nodeId: 'b', answer: () => new Promise(() => arrived.resolve()) });
-  const ended = assert.rejects(a.ask(b.endpoint, question), { code: 'TRANSPORT_FAILED' });
+  const ended = assert.rejects(a.ask(b.endpoint, sent), { code: 'TRANSPORT_FAILED' });
   await arrived.promise;
   await b.transport.close();
   await ended;

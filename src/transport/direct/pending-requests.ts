@@ -1,27 +1,27 @@
-// What all transports do alike with questions (`Transport.ask`): the limits on size, number and time, and the errors. How a
-// question travels is decided in memory.ts and request-client.ts.
+// What all transports do alike with direct requests (`Transport.ask`): the limits on size, number and time, and the errors. How a
+// request travels is decided in memory.ts and request-client.ts.
 
 import { endpointProblem } from '../../base/endpoint.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
+  directRequestBytesMax,
   type Endpoint,
   type NodeAnswer,
   type NodeId,
-  questionBytesMax,
   type TransportContext,
 } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 
-/** Questions of one node that wait for their answers. A node may ask all others at once. */
-export const openQuestionsMax = 1_024;
+/** Requests of one node that wait for their answers. A node may ask all others at once. */
+export const pendingRequestsMax = 1_024;
 
-/** Ends a question. Only the first call counts. */
+/** Ends a request. Only the first call counts. */
 export type Settle = (outcome: NodeAnswer | KommanderError) => void;
 
-/** The questions of one transport that wait for their answers. */
-export class OpenQuestions {
+/** The requests of one transport that wait for their answers. */
+export class PendingRequests {
   readonly #clock: Clock;
   readonly #timeoutMs: number;
   readonly #open: Map<Settle, Endpoint> = new Map();
@@ -33,20 +33,20 @@ export class OpenQuestions {
   }
 
   /**
-   * Checks a question, lets `send` send it, and waits for the outcome.
+   * Checks a request, lets `send` send it, and waits for the outcome.
    *
-   * @throws INVALID_ARGUMENT the endpoint is malformed, or the question too large
+   * @throws INVALID_ARGUMENT the endpoint is malformed, or the request too large
    * @throws TRANSPORT_FAILED too many are open, the time is over, or the transport was closed
    */
   async ask(
     endpoint: Endpoint,
-    question: Uint8Array,
+    request: Uint8Array,
     send: (settle: Settle) => void,
   ): Promise<NodeAnswer> {
-    checkQuestion(endpoint, question);
+    checkRequest(endpoint, request);
     if (this.#isClosed) throw notOpen(endpoint);
-    if (this.#open.size >= openQuestionsMax)
-      throw unanswered(endpoint, `${openQuestionsMax} other questions are waiting`);
+    if (this.#open.size >= pendingRequestsMax)
+      throw unanswered(endpoint, `${pendingRequestsMax} other requests are waiting`);
     const { promise, resolve: settle } = Promise.withResolvers<NodeAnswer | KommanderError>();
     const deadline = setDeadline(this.#clock, this.#timeoutMs, () =>
       settle(unanswered(endpoint, `${this.#timeoutMs} ms have passed`)),
@@ -63,26 +63,26 @@ export class OpenQuestions {
     }
   }
 
-  /** Ends all questions, and refuses new ones. */
+  /** Ends all requests, and refuses new ones. */
   close(): void {
     this.#isClosed = true;
     for (const [settle, endpoint] of this.#open) settle(notOpen(endpoint));
   }
 }
 
-/** The node's answer to a question, or the error for the asking node. Never rejects. */
+/** The node's answer to a request, or the error for the asking node. Never rejects. */
 export async function answerOf(
   context: TransportContext,
   from: NodeId,
-  question: Uint8Array,
+  request: Uint8Array,
 ): Promise<Uint8Array | KommanderError> {
   const { nodeId } = context.identity;
   if (context.answer === undefined) return earlierVersion(`node ${nodeId}`);
   let problem: string;
   try {
-    const bytes = await context.answer(from, question);
-    if (bytes.byteLength <= questionBytesMax) return bytes;
-    problem = `the answer has ${bytes.byteLength} bytes; ${questionBytesMax} are allowed`;
+    const bytes = await context.answer(from, request);
+    if (bytes.byteLength <= directRequestBytesMax) return bytes;
+    problem = `the answer has ${bytes.byteLength} bytes; ${directRequestBytesMax} are allowed`;
   } catch (error) {
     if (isKommanderError(error)) return error;
     problem = error instanceof Error ? (error.stack ?? error.message) : String(error);
@@ -94,7 +94,7 @@ export async function answerOf(
   });
 }
 
-/** The error for a question that got no answer. */
+/** The error for a request that got no answer. */
 export function unanswered(endpoint: Endpoint, reason: string): KommanderError {
   return new KommanderError(`no answer from ${endpoint}: ${reason}`, {
     code: 'TRANSPORT_FAILED',
@@ -102,12 +102,12 @@ export function unanswered(endpoint: Endpoint, reason: string): KommanderError {
   });
 }
 
-/** The error for a question before `open` or after `close`. */
+/** The error for a request before `open` or after `close`. */
 export function notOpen(endpoint: Endpoint): KommanderError {
   return unanswered(endpoint, 'the transport of this node is closed');
 }
 
-/** The error for a node that takes no questions. */
+/** The error for a node that takes no requests. */
 export function earlierVersion(who: string): KommanderError {
   return new KommanderError(`${who} runs an earlier version, which no node can join: upgrade it`, {
     code: 'PROTOCOL_VERSION',
@@ -115,7 +115,7 @@ export function earlierVersion(who: string): KommanderError {
   });
 }
 
-function checkQuestion(endpoint: Endpoint, { byteLength }: Uint8Array): void {
+function checkRequest(endpoint: Endpoint, { byteLength }: Uint8Array): void {
   const problem = endpointProblem(endpoint);
   if (problem !== undefined) {
     throw new KommanderError(`"${endpoint.slice(0, 128)}" is not an endpoint: ${problem}`, {
@@ -123,9 +123,9 @@ function checkQuestion(endpoint: Endpoint, { byteLength }: Uint8Array): void {
       details: { argument: 'endpoint' },
     });
   }
-  if (byteLength <= questionBytesMax) return;
+  if (byteLength <= directRequestBytesMax) return;
   throw new KommanderError(
-    `the question has ${byteLength} bytes; ${questionBytesMax} are allowed`,
+    `the request has ${byteLength} bytes; ${directRequestBytesMax} are allowed`,
     {
       code: 'INVALID_ARGUMENT',
       details: { argument: 'question' },

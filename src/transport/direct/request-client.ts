@@ -1,28 +1,28 @@
-// The asking side of a question (request-wire.ts): whom it believes, and what it tells the user about a failure. Nothing is
-// logged here, since a node that joins repeats its question until it is answered.
+// The asking side of a direct request (request-wire.ts): how the answering node is authenticated, and what the user is told about a failure. Nothing is
+// logged here, since a node that joins repeats its request until it is answered.
 
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { portAdvice } from '../../base/http-errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import {
+  directRequestBytesMax,
   type Endpoint,
   type NodeAnswer,
   type NodeId,
-  questionBytesMax,
 } from '../../ports/transport.ts';
 import { PeerAddresses } from '../outbound/peer-addresses.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
-import { malformed } from '../protocol/errors.ts';
-import { readWhole } from '../rest/streams.ts';
+import { malformed, notAuthenticated } from '../protocol/errors.ts';
+import { atMost, readWhole } from '../rest/streams.ts';
 import { drawProofNonce } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import {
   earlierVersion,
-  OpenQuestions,
-  openQuestionsMax,
+  PendingRequests,
+  pendingRequestsMax,
   type Settle,
   unanswered,
 } from './pending-requests.ts';
@@ -35,68 +35,67 @@ import {
   introduceRoute,
   introductionHeaders,
   nodeIdHeader,
-  notAuthenticated,
   proofHeader,
-  type QuestionTranscript,
-  questionProof,
-  questionTimeoutMs,
   type Reply,
+  type RequestTranscript,
   readIntroduction,
   replyProof,
+  requestProof,
+  requestTimeoutMs,
 } from './request-wire.ts';
 
 /** Codes with which Node.js says that one side did not accept the other's certificate. */
 const certificateCodes = /CERT|UNABLE_TO_VERIFY|(?:UNKNOWN|INVALID)_CA|INVALID_PURPOSE/;
-/** Codes with which it says that no connection was made. */
+/** Codes with which Node.js says that no connection was made. */
 const unreachedCodes = /^E(?:CONNREFUSED|NOTFOUND|AI_AGAIN|HOSTUNREACH|NETUNREACH|TIMEDOUT)$/;
 
-/** What it takes to ask: no port of one's own, and no cluster. */
+/** What a node needs to ask. It needs neither a port of its own nor a cluster. */
 interface AskingNode extends Pick<NetworkNode, 'settings' | 'security' | 'sessions'> {
   readonly context: { readonly clock: Clock; readonly identity: { readonly nodeId: NodeId } };
 }
 
-/** Asks the questions of one transport. */
-export class QuestionClient {
+/** Sends the direct requests of one transport. */
+export class DirectClient {
   readonly #node: AskingNode;
-  readonly #questions: OpenQuestions;
-  /** Kept between questions, so that a name has one lookup at a time and its addresses take turns. */
+  readonly #requests: PendingRequests;
+  /** Kept between requests, so that a name has one lookup at a time and its addresses take turns. */
   readonly #addresses: Map<Endpoint, PeerAddresses> = new Map();
 
   constructor(node: AskingNode) {
     this.#node = node;
-    this.#questions = new OpenQuestions(node.context.clock, questionTimeoutMs(node.settings));
+    this.#requests = new PendingRequests(node.context.clock, requestTimeoutMs(node.settings));
   }
 
   /** See `Transport.ask`. */
-  async ask(endpoint: Endpoint, question: Uint8Array): Promise<NodeAnswer> {
+  async ask(endpoint: Endpoint, request: Uint8Array): Promise<NodeAnswer> {
     let session: ClientHttp2Session | undefined;
     try {
-      return await this.#questions.ask(endpoint, question, (settle) => {
-        session = this.#connect(endpoint, question, settle);
+      return await this.#requests.ask(endpoint, request, (settle) => {
+        session = this.#connect(endpoint, request, settle);
       });
     } finally {
       session?.destroy();
-      // Also after an answer: a name may stand for several nodes, of which this one is the asking node itself.
+      // The next request uses the next address even after an answer: a name may stand for several nodes, one of which is the asking node itself.
       this.#addresses.get(endpoint)?.noteFailure();
     }
   }
 
-  /** Ends all questions, and refuses new ones. */
+  /** Ends all requests, and refuses new ones. */
   close(): void {
-    this.#questions.close();
+    this.#requests.close();
   }
 
-  #connect(endpoint: Endpoint, question: Uint8Array, settle: Settle): ClientHttp2Session {
+  #connect(endpoint: Endpoint, request: Uint8Array, settle: Settle): ClientHttp2Session {
     const node = this.#node;
     const addresses = this.#addresses.get(endpoint) ?? new PeerAddresses();
-    if (this.#addresses.size >= openQuestionsMax) this.#addresses.clear();
+    if (this.#addresses.size >= pendingRequestsMax) this.#addresses.clear();
     this.#addresses.set(endpoint, addresses);
     const [secret] = node.security.secrets?.current() ?? [];
     const fail = (error: Error): void => settle(explained(endpoint, error));
     const target = { peer: undefined, endpoint, addresses };
     const session = openPeerSession(node, target, {
       connected: () =>
-        void converse({ node, session, endpoint, secret }, question).then(settle, fail),
+        void converse({ node, session, endpoint, secret }, request).then(settle, fail),
       refused: fail,
       retiring() {},
       lost: (reason, cause) => fail(cause ?? new Error(reason)),
@@ -115,15 +114,15 @@ interface Conversation {
 /** Resolves with what the authenticated node said, which may be an error. */
 async function converse(
   conversation: Conversation,
-  question: Uint8Array,
+  request: Uint8Array,
 ): Promise<NodeAnswer | KommanderError> {
   const { session, endpoint, secret } = conversation;
-  const transcript = { ...(await introduce(conversation)), digest: digestOf(question) };
+  const transcript = { ...(await introduce(conversation)), digest: digestOf(request) };
   const proof = secret && {
     [digestHeader]: transcript.digest,
-    [proofHeader]: questionProof(secret, transcript),
+    [proofHeader]: requestProof(secret, transcript),
   };
-  const reply = await post(session, { ':path': askRoute, ...proof }, question);
+  const reply = await post(session, { ':path': askRoute, ...proof }, request);
   if (secret !== undefined && !hasProof(reply.headers, replyProof(secret, transcript, reply))) {
     throw notAuthenticated(
       `the node at ${endpoint} did not prove that it has the shared secret: give all nodes the same one`,
@@ -138,7 +137,7 @@ async function introduce({
   session,
   endpoint,
   secret,
-}: Conversation): Promise<Omit<QuestionTranscript, 'digest'>> {
+}: Conversation): Promise<Omit<RequestTranscript, 'digest'>> {
   const client = { nodeId: node.context.identity.nodeId, nonce: secret && drawProofNonce() };
   const channelBinding = channelBindingOf(session);
   const reply = await post(session, { ':path': introduceRoute, ...introductionHeaders(client) });
@@ -158,7 +157,7 @@ async function introduce({
   return { client, server, channelBinding };
 }
 
-/** Such a node takes the request for the call of a client: to an unknown path, or without a signature. */
+/** A node of an earlier release takes the request for a client's call, and answers that the path is unknown or the signature is missing. */
 function isOfEarlierVersion({ body }: Reply): boolean {
   try {
     const { code } = decodeFailure(body);
@@ -181,11 +180,7 @@ function post(
       ...sent,
     });
     const closed = (): void => reject(new Error('the connection was closed'));
-    const mayHold = (_: number, bytes: number): boolean => {
-      if (bytes <= questionBytesMax) return true;
-      reject(malformed(`an answer has at most ${questionBytesMax} bytes`));
-      return false;
-    };
+    const mayHold = atMost(directRequestBytesMax, 'an answer', reject);
     stream.on('error', reject).on('close', closed);
     stream.on('response', (headers) =>
       readWhole(stream, mayHold, (body) => {

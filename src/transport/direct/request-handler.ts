@@ -1,14 +1,14 @@
-// The called side of a question (request-wire.ts). The caller is authenticated from its headers, before the question is
-// read: one that is not takes neither memory nor a place from other nodes, and gets no proof to test guesses on.
+// The called side of a direct request (request-wire.ts). The caller is authenticated from its headers, before the request is
+// read: a caller that fails the authentication takes neither memory nor a place from other nodes, and gets no proof to test guesses on.
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { questionBytesMax } from '../../ports/transport.ts';
+import { directRequestBytesMax } from '../../ports/transport.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
 import { setDeadline } from '../protocol/deadline.ts';
-import { malformed } from '../protocol/errors.ts';
-import { readWhole } from '../rest/streams.ts';
+import { malformed, notAuthenticated } from '../protocol/errors.ts';
+import { atMost, readWhole } from '../rest/streams.ts';
 import { drawProofNonce, notProven, withoutNonce } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
@@ -22,34 +22,33 @@ import {
   introduceRoute,
   introductionHeaders,
   nodeIdHeader,
-  notAuthenticated,
   proofHeader,
-  type QuestionTranscript,
-  questionProof,
-  questionTimeoutMs,
+  type RequestTranscript,
   readIntroduction,
   replyProof,
+  requestProof,
+  requestTimeoutMs,
 } from './request-wire.ts';
 
-/** Questions that one node receives or answers at a time. */
+/** Requests that one node receives or answers at a time. */
 export const answeringMax = 64;
 
-/** One request. */
+/** One HTTP request. */
 interface Exchange {
   readonly session: Http2Session;
   readonly stream: ServerHttp2Stream;
   readonly headers: IncomingHttpHeaders;
   /** Set once the caller is authenticated. */
-  readonly transcript?: QuestionTranscript;
-  /** The secret that it proved to have. */
+  readonly transcript?: RequestTranscript;
+  /** The secret that the caller proved to have. */
   readonly secret?: Secret | undefined;
 }
 
 /** Handles the requests of nodes that ask. */
-export class QuestionHandler {
+export class DirectHandler {
   readonly #gate: PeerGate;
-  /** Undefined once the connection has had its one question. */
-  readonly #introduced: WeakMap<Http2Session, Omit<QuestionTranscript, 'digest'> | undefined> =
+  /** Undefined once the connection has had its one direct request. */
+  readonly #introduced: WeakMap<Http2Session, Omit<RequestTranscript, 'digest'> | undefined> =
     new WeakMap();
   #answeringCount = 0;
 
@@ -81,7 +80,7 @@ export class QuestionHandler {
     if (security.secrets !== undefined && client.nonce === undefined) throw withoutNonce();
     const server = { nodeId: context.identity.nodeId, nonce: security.secrets && drawProofNonce() };
     this.#introduced.set(session, { client, server, channelBinding: channelBindingOf(session) });
-    const deadline = setDeadline(context.clock, questionTimeoutMs(settings), () =>
+    const deadline = setDeadline(context.clock, requestTimeoutMs(settings), () =>
       this.#gate.drop(session),
     );
     session.once('close', () => deadline.cancel());
@@ -95,7 +94,7 @@ export class QuestionHandler {
     this.#introduced.set(session, undefined);
     const transcript = { ...introduced, digest: String(headers[digestHeader]) };
     const secrets = this.#gate.node.security.secrets?.current();
-    const secret = secrets?.find((each) => hasProof(headers, questionProof(each, transcript)));
+    const secret = secrets?.find((each) => hasProof(headers, requestProof(each, transcript)));
     if (secrets !== undefined && secret === undefined) throw notProven(transcript.client.nodeId);
     return { ...exchange, transcript, secret };
   }
@@ -104,35 +103,33 @@ export class QuestionHandler {
     const { session, stream } = exchange;
     const { context, settings } = this.#gate.node;
     if (this.#answeringCount >= answeringMax) {
-      const message = `node ${context.identity.nodeId} is answering ${answeringMax} other questions: ask again`;
+      const message = `node ${context.identity.nodeId} is answering ${answeringMax} other requests: ask again`;
       return this.#reply(exchange, new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
     }
     this.#answeringCount += 1;
     let answering = Promise.resolve();
-    // The node goes on working on the question of a caller that has left.
+    // The node goes on working on the request of a caller that has left.
     stream.once('close', () => {
       void answering.then(() => {
         this.#answeringCount -= 1;
       });
     });
     widen(session, settings);
-    const mayHold = (_: number, bytes: number): boolean => {
-      if (bytes <= questionBytesMax) return true;
-      this.#refuse(exchange, malformed(`a question has at most ${questionBytesMax} bytes`));
-      return false;
-    };
-    readWhole(stream, mayHold, (question) => {
-      if (!this.#gate.isClosed && !stream.closed) answering = this.#answer(exchange, question);
+    const mayHold = atMost(directRequestBytesMax, 'a request', (error) =>
+      this.#refuse(exchange, error),
+    );
+    readWhole(stream, mayHold, (request) => {
+      if (!this.#gate.isClosed && !stream.closed) answering = this.#answer(exchange, request);
     });
   }
 
-  async #answer(exchange: Required<Exchange>, question: Uint8Array): Promise<void> {
+  async #answer(exchange: Required<Exchange>, request: Uint8Array): Promise<void> {
     const { secret, transcript } = exchange;
     const { nodeId } = transcript.client;
     if (this.#gate.isRemoved(secret)) return this.#refuse(exchange, notProven(nodeId));
-    if (secret !== undefined && digestOf(question) !== transcript.digest)
-      return this.#refuse(exchange, notAuthenticated('the question was changed on the way'));
-    this.#reply(exchange, await answerOf(this.#gate.node.context, nodeId, question));
+    if (secret !== undefined && digestOf(request) !== transcript.digest)
+      return this.#refuse(exchange, notAuthenticated('the request was changed on the way'));
+    this.#reply(exchange, await answerOf(this.#gate.node.context, nodeId, request));
   }
 
   #refuse(exchange: Exchange, error: KommanderError): void {

@@ -1,30 +1,29 @@
-// A question on the network, for the gRPC and the REST transport alike: two requests on a connection of their own. In the
-// first the nodes introduce themselves, so that the question is sent, and read, only once the other side can be checked.
-// See "Questions" in docs/internals/wire-format.md.
+// A direct request on the network, for the gRPC and the REST transport alike: two HTTP requests on a connection of their own. In the first one the nodes introduce themselves, so that the request is sent, and read, only once the other side can be checked.
+// See "Direct requests" in docs/internals/wire-format.md.
 
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import { isNodeId } from '../../base/endpoint.ts';
-import { FreeKommanderError, isErrorCode, KommanderError } from '../../base/errors.ts';
+import { FreeKommanderError, isErrorCode, type KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { malformed } from '../protocol/errors.ts';
 import { refusalFields } from '../rest/handshake-json.ts';
 import { flag, readBody, record } from '../rest/json-codec.ts';
-import { isSameProof, proofOf } from '../security/secret-proof.ts';
+import { hexOf, isSameProof, proofOf } from '../security/secret-proof.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import type { NetworkSettings } from '../shared/transport-options.ts';
 
 export const introduceRoute = '/v1/raft/introduce';
 export const askRoute = '/v1/raft/ask';
 
-/** Every response of these routes has it, which tells a node that knows them from any other server. */
+/** Every response of these routes has this header, which tells a node that knows the routes from any other server. */
 export const nodeIdHeader = 'kommander-node-id';
 export const digestHeader = 'kommander-digest';
 export const proofHeader = 'kommander-proof';
 const nonceHeader = 'kommander-nonce';
 
-/** Milliseconds for a question, on both sides: as long again for the answer as for connecting. */
-export function questionTimeoutMs({ connectTimeoutMs }: NetworkSettings): number {
+/** Milliseconds for a direct request, on both sides: one `connectTimeoutMs` for connecting, and one for the answer. */
+export function requestTimeoutMs({ connectTimeoutMs }: NetworkSettings): number {
   return 2 * connectTimeoutMs;
 }
 
@@ -51,17 +50,17 @@ export function readIntroduction(headers: IncomingHttpHeaders): Introduction {
   return { nodeId, nonce: Buffer.from(nonce, 'hex') };
 }
 
-/** What ties the proofs to one question on one connection. */
-export interface QuestionTranscript {
+/** What ties the proofs to one request on one connection. */
+export interface RequestTranscript {
   readonly client: Introduction;
   readonly server: Introduction;
   /** Undefined without TLS. */
   readonly channelBinding: Uint8Array | undefined;
-  /** `digestOf` the question. */
+  /** `digestOf` the request. */
   readonly digest: string;
 }
 
-/** The response to a question: the answer with status 200, otherwise an error. */
+/** The response to a request: the answer with status 200, otherwise an error. */
 export interface Reply {
   readonly status: number;
   readonly body: Uint8Array;
@@ -72,13 +71,13 @@ export function digestOf(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex');
 }
 
-/** Proves that a question comes from a node with the secret; in hexadecimal. */
-export function questionProof(secret: Secret, transcript: QuestionTranscript): string {
+/** Proves that a request comes from a node with the secret; in hexadecimal. */
+export function requestProof(secret: Secret, transcript: RequestTranscript): string {
   return hexOf(proofOf(secret, ['kommander question', ...fieldsOf(transcript)]));
 }
 
-/** Proves that a node with the secret gave this reply to this question; in hexadecimal. */
-export function replyProof(secret: Secret, transcript: QuestionTranscript, reply: Reply): string {
+/** Proves that a node with the secret gave this reply to this request; in hexadecimal. */
+export function replyProof(secret: Secret, transcript: RequestTranscript, reply: Reply): string {
   const said = [String(reply.status), digestOf(reply.body)];
   return hexOf(proofOf(secret, ['kommander answer', ...fieldsOf(transcript), ...said]));
 }
@@ -110,24 +109,15 @@ export function decodeFailure(bytes: Uint8Array): KommanderError {
   });
 }
 
-/** The error for every failure of certificates or secrets. */
-export function notAuthenticated(message: string): KommanderError {
-  return new KommanderError(message, { code: 'NOT_AUTHENTICATED' });
-}
-
 function fieldsOf({
   client,
   server,
   channelBinding,
   digest,
-}: QuestionTranscript): (string | Uint8Array)[] {
+}: RequestTranscript): (string | Uint8Array)[] {
   return [
     ...[client, server].flatMap(({ nodeId, nonce }) => [nodeId, nonce ?? '']),
     ...(channelBinding === undefined ? ['cleartext'] : ['tls', channelBinding]),
     digest,
   ];
-}
-
-function hexOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('hex');
 }

@@ -55,7 +55,7 @@ export class FrameDecoder {
   /**
    * Reads one frame.
    *
-   * @param bytes exactly one frame; what is decoded may keep views of it, so nobody may change it afterwards
+   * @param bytes exactly one frame; what is decoded may keep views of it, so nobody may change the bytes afterwards
    * @throws MALFORMED_MESSAGE the frame's structure is broken
    */
   decode(bytes: Uint8Array): DecodedFrame {
@@ -142,7 +142,7 @@ export class FrameDecoder {
       decodeItem(viewOf(reader.bytes, itemStart, reader.end));
     if (item === undefined) return 0;
     if (item.kind === 'raft') {
-      // Sender and receiver: every message of a group has them in these fields.
+      // Every message of a group has its sender and receiver in these fields.
       checkReplica(fields.number(1));
       checkReplica(fields.number(2));
     }
@@ -248,7 +248,7 @@ function readMessage(field: number, fields: FieldReader): PeerMessage | undefine
   }
 }
 
-/** What an item holds several of. */
+/** The number of entries, payloads or members that an item lists. */
 function listedIn(item: FrameItem): number {
   if (item.kind === 'propose') return item.payloads.length;
   if (item.kind === 'genesis') {

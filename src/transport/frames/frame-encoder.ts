@@ -78,7 +78,7 @@ export class FrameEncoder {
     this.#runRowsMax = runRowsIn(options.frameBytesMax);
   }
 
-  /** @param version the protocol that the receiver speaks: what it would not understand is written as it was before */
+  /** @param version the protocol that the receiver speaks: with version 1, heartbeats are not combined into runs */
   encode(frame: Frame, version: number): EncodeResult {
     const frames: EncodedFrame[] = [];
     let oversizedCount = 0;

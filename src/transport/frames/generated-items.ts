@@ -154,13 +154,8 @@ function required<Value>(value: Value | undefined, name: string): Value {
 function snapshotFrom(snapshot: GeneratedSnapshot | undefined): Snapshot {
   const { confState, data, ...position } = plain(required(snapshot, 'snapshot'));
   const members = required(confState, 'conf_state');
-  for (const list of [
-    members.voters,
-    members.votersOutgoing,
-    members.learners,
-    members.learnersNext,
-  ])
-    for (const replicaId of list) checkReplica(replicaId);
+  const { voters, votersOutgoing, learners, learnersNext } = members;
+  for (const id of [voters, votersOutgoing, learners, learnersNext].flat()) checkReplica(id);
   return { ...position, confState: members, data: ownedBytes(data) };
 }
 

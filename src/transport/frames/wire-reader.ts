@@ -75,9 +75,9 @@ export class WireReader {
   }
 }
 
-/** Elements that may be as short as the format allows. */
+/** This many elements of a message may be as short as the format allows. */
 const shortListedMax = 65_536;
-/** Nodes send no shorter elements in larger numbers: not an entry with a type, not an item, not an acceptance. */
+/** Every further element must take this many bytes, as each entry with a type, each item and each acceptance does. */
 const listedBytesMin = 8;
 
 /**
@@ -105,9 +105,9 @@ export function ownedBytes(view: Uint8Array): Uint8Array {
 }
 
 /**
- * The same for a run. Its copy may share a buffer with other runs, which bytes for a caller must not: it may transfer them.
+ * Like `ownedBytes`, for a run. The copy of a run may share a buffer with other runs. Bytes for a caller must not share one, because the caller may transfer their buffer.
  *
- * @param keptBytes of the same buffer that are kept as long, these included
+ * @param keptBytes how many bytes of the same buffer are kept equally long, including `view`
  */
 export function ownedRun(view: Uint8Array, keptBytes: number): Uint8Array {
   if (isWorthKeeping(view, keptBytes)) return view;
@@ -142,7 +142,7 @@ const fieldMax = 15;
  */
 export class FieldReader {
   readonly #reader: WireReader = new WireReader();
-  /** Not a typed array: V8 would box its values, and with them every term and index of every core. */
+  /** This is not a typed array, because V8 would box the values of one, and with them every term and index of every core. */
   readonly #numbers: (number | undefined)[] = Array.from({ length: fieldMax + 1 });
   /** Bit n is set if field n was present and a number. */
   #presentBits = 0;

@@ -8,9 +8,9 @@
 import { createHmac, hash, timingSafeEqual } from 'node:crypto';
 import { assert, must } from '../../base/assert.ts';
 import { writeUint53 } from '../../base/bytes.ts';
-import { KommanderError } from '../../base/errors.ts';
 import type { EncodedFrame } from '../frames/frame-encoder.ts';
 import { bytesTag, frameField } from '../frames/wire-fields.ts';
+import { notAuthenticated } from '../protocol/errors.ts';
 import { proofBytes } from '../security/secret-proof.ts';
 import { prefixBytes } from './grpc-framing.ts';
 
@@ -80,11 +80,13 @@ export class FrameChecker {
       bodyBytes >= 0 &&
       message[bodyBytes] === signatureTag &&
       message[bodyBytes + 1] === proofBytes;
-    if (!isSigned) throw notAuthentic('a frame is not signed');
+    if (!isSigned) throw notAuthenticated('a frame is not signed');
     const body = message.subarray(0, bodyBytes);
     this.#expected.write(this.#signatures.next([body], 0), 'latin1');
     if (!timingSafeEqual(this.#expected, message.subarray(bodyBytes + 2)))
-      throw notAuthentic('the signature of a frame is wrong: it was changed, repeated or left out');
+      throw notAuthenticated(
+        'the signature of a frame is wrong: it was changed, repeated or left out',
+      );
     return body;
   }
 }
@@ -116,7 +118,7 @@ class Signatures {
   /**
    * The signature of the next frame, one character per byte.
    *
-   * @param skippedBytes headroom in the first chunk, which is not part of the message; less than a number takes
+   * @param skippedBytes headroom in the first chunk, which is not part of the message; shorter than the frame's number
    */
   next(chunks: readonly Uint8Array[], skippedBytes: number): string {
     writeUint53(this.#head, blockBytes, this.#number);
@@ -129,7 +131,7 @@ class Signatures {
       scratch.set(chunk, at);
       at += chunk.byteLength;
     }
-    // Last, since it overwrites the headroom.
+    // The head is written last, since it overwrites the headroom.
     scratch.set(this.#head);
     this.#outer.write(hash('sha256', scratch.subarray(0, end), 'binary'), blockBytes, 'latin1');
     return hash('sha256', this.#outer, 'binary');
@@ -141,8 +143,4 @@ class Signatures {
       hmac.update(at === 0 ? chunk.subarray(skippedBytes) : chunk);
     return hmac.digest('binary');
   }
-}
-
-function notAuthentic(message: string): KommanderError {
-  return new KommanderError(message, { code: 'NOT_AUTHENTICATED' });
 }

@@ -7,9 +7,9 @@ import type { Frame } from '../../ports/transport.ts';
 import type { EncodedFrame } from '../frames/frame-encoder.ts';
 import { HandshakeClient } from '../outbound/handshake-client.ts';
 import {
+  type Connection,
+  type ConnectionEvents,
   type LaneTarget,
-  type Link,
-  type LinkEvents,
   reportOversized,
 } from '../outbound/peer-lane.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
@@ -31,15 +31,17 @@ import { SendQueue } from './send-queue.ts';
 const eventBytesMax = 65_536;
 
 /** Connects to a peer over gRPC. */
-export function openGrpcLink(node: NetworkNode, target: LaneTarget, events: LinkEvents): Link {
+export function connectGrpc(
+  node: NetworkNode,
+  target: LaneTarget,
+  events: ConnectionEvents,
+): Connection {
   const client = new HandshakeClient(node, target);
   let sending: Sending | undefined;
   let isOver = false;
 
-  const session = openPeerSession(node, target, {
-    ...events,
-    connected: () => listen(openStream()),
-  });
+  const connected = (): void => listen(openStream());
+  const session = openPeerSession(node, target, { ...events, connected });
 
   return {
     trySend: (frame, sent) => sending !== undefined && sendFrame(node, sending, frame, sent),

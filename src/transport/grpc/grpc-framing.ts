@@ -2,7 +2,7 @@
 // Written by hand over node:http2, and compatible with any implementation of gRPC.
 
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { assert, must } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import { Lane, type NodeIdentity } from '../../ports/transport.ts';
@@ -15,7 +15,13 @@ import {
 import { malformed } from '../protocol/errors.ts';
 import type { Handshake } from '../protocol/handshake.ts';
 import { type ProvenHandshake, withoutNonce } from '../security/challenge.ts';
-import { type ServerAnswer, serverProof } from '../security/secret-proof.ts';
+import {
+  acceptedAnswer,
+  hexOf,
+  refusedAnswer,
+  type ServerAnswer,
+  serverProof,
+} from '../security/secret-proof.ts';
 
 export const streamPath = '/kommander.v1.Raft/Stream';
 export const grpcContentType = 'application/grpc+proto';
@@ -113,7 +119,7 @@ export class MessageSplitter {
       this.#onMessage(chunk.subarray(at, end));
       return end;
     }
-    // Not zeroed: it is passed on only when it is full.
+    // The buffer is not zeroed, because it is passed on only when it is full.
     this.#partial = Buffer.allocUnsafeSlow(Math.min(length, partialBytesMin));
     this.#partialLength = 0;
     this.#messageLength = length;
@@ -156,7 +162,7 @@ export function handshakeHeaders({
   readonly nonce?: Uint8Array | undefined;
 }): OutgoingHttpHeaders {
   return {
-    ...(nonce && { 'kommander-nonce': Buffer.from(nonce).toString('hex') }),
+    ...(nonce && { 'kommander-nonce': hexOf(nonce) }),
     'kommander-cluster-id': encodeURIComponent(handshake.clusterId.toWellFormed()),
     'kommander-node-id': handshake.nodeId,
     'kommander-incarnation': String(handshake.incarnation),
@@ -245,32 +251,24 @@ export function acceptedEvent(
   protocolVersion: number,
   proven?: ProvenHandshake,
 ): Uint8Array {
-  const value = {
-    clusterId: identity.clusterId,
-    nodeId: identity.nodeId,
-    incarnation: BigInt(identity.incarnation),
-    protocolVersion,
-  };
-  return answerEvent({ case: 'accepted', value }, proven);
+  return answerEvent(acceptedAnswer({ ...identity, protocolVersion }), proven);
 }
 
 /** The event that refuses a handshake or ends a stream, with prefix. */
 export function refusedEvent(error: KommanderError, proven?: ProvenHandshake): Uint8Array {
-  const { code, message, details } = error;
-  const value = { code, message, detailsJson: JSON.stringify(details) };
-  return answerEvent({ case: 'refused', value }, proven);
+  return answerEvent(refusedAnswer(error), proven);
 }
 
 function answerEvent(answer: ServerAnswer, proven: ProvenHandshake | undefined): Uint8Array {
   const proof = proven && serverProof(proven.secret, proven.transcript, answer);
   const value = { ...answer.value, ...(proof && { proof }) };
   const event = { case: answer.case, value } as StreamEvent['event'];
-  return eventBytes(create(StreamEventSchema, { event }));
+  return eventBytes(event);
 }
 
 /** The event that asks for a proof, with prefix. */
 export function challengedEvent(nonce: Uint8Array): Uint8Array {
-  return eventBytes(create(StreamEventSchema, { event: { case: 'challenged', value: { nonce } } }));
+  return eventBytes({ case: 'challenged', value: { nonce } });
 }
 
 /** The frame that answers a challenge, with prefix. */
@@ -287,8 +285,10 @@ export function readProof(bytes: Uint8Array): Uint8Array {
   }
 }
 
-function eventBytes(event: StreamEvent): Uint8Array {
-  return withPrefix(toBinary(StreamEventSchema, event));
+function eventBytes(
+  event: NonNullable<MessageInitShape<typeof StreamEventSchema>['event']>,
+): Uint8Array {
+  return withPrefix(toBinary(StreamEventSchema, create(StreamEventSchema, { event })));
 }
 
 function withPrefix(message: Uint8Array): Uint8Array {

@@ -36,7 +36,7 @@ import {
 const proofMessageBytesMax = 64;
 
 /**
- * Streams of frames on one connection, with or without a handshake. Nodes use one. Other programs may use one connection
+ * Streams of frames on one connection, with or without a handshake. Nodes use one stream. Other programs may use one connection
  * for all lanes, and open new streams before the old ones have ended.
  */
 const sessionStreamsMax = 4;
@@ -175,12 +175,12 @@ function accept(call: Call, handshake: Handshake): void {
     end() {
       splitter.stop();
       stream.close(http2Constants.NGHTTP2_CANCEL);
-      gate.removeLane(lane);
+      gate.lanes.remove(lane);
     },
   };
   stream.on('close', () => {
     splitter.stop();
-    gate.removeLane(lane);
+    gate.lanes.remove(lane);
   });
   const protocolVersion = commonVersion(handshake, settings.protocolVersionMax);
   stream.write(acceptedEvent(context.identity, protocolVersion, proven));

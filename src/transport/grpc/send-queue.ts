@@ -1,4 +1,4 @@
-// Frames that wait to be sent to one peer in one lane, with a limit of frames and bytes. Frames beyond it are dropped, and
+// Frames that wait to be sent to one peer in one lane, with a limit of frames and bytes. Frames beyond the limit are dropped, and
 // Raft sends their content again. Bytes that the stream has buffered count too.
 
 import type { Writable } from 'node:stream';

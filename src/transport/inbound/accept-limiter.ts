@@ -1,4 +1,4 @@
-// Limits the rate at which new connections are accepted. Each costs time, for the TLS handshake above all, before the node
+// Limits the rate at which new connections are accepted. Each connection costs time, for the TLS handshake above all, before the node
 // knows whether it comes from a peer, so a flood could starve the peers. Connections beyond the rate wait unread. IP
 // addresses take turns, so that a flood from one address does not delay the others.
 
@@ -52,7 +52,7 @@ export class AcceptLimiter {
     this.#timer ??= this.#clock.setTimer(turnMs, () => this.#turn());
   }
 
-  /** Removes a connection that is waiting, if it is. */
+  /** Removes a connection from the queue, if it is waiting. */
   leave(connection: WaitingConnection): void {
     const line = this.#waiting.get(connection.address);
     const at = line?.indexOf(connection) ?? -1;
@@ -62,7 +62,7 @@ export class AcceptLimiter {
     if (line.length === 0) this.#waiting.delete(connection.address);
   }
 
-  /** Forgets all that are waiting. */
+  /** Forgets all waiting connections. */
   close(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -87,7 +87,7 @@ export class AcceptLimiter {
     if (this.#waitingCount > 0) this.#timer = this.#clock.setTimer(turnMs, () => this.#turn());
   }
 
-  /** Rejects the last one of the longest queue: a flood rejects its own connections, and the others get their turn. */
+  /** Rejects the last connection of the longest queue. So a flood loses its own connections, and the others get their turn. */
   #rejectOne(): void {
     let longest: WaitingConnection[] = [];
     for (const line of this.#waiting.values()) if (line.length > longest.length) longest = line;

@@ -22,7 +22,7 @@ export interface InboundLane {
   readonly session: Http2Session;
   /** The secret that the peer authenticated with; undefined without a shared secret. */
   readonly secret: Secret | undefined;
-  /** Closes it: nothing more is received. It is no longer listed when this returns. */
+  /** Closes the lane, so that nothing more is received. The lane is no longer listed when this returns. */
   end(): void;
 }
 
@@ -53,7 +53,7 @@ export class InboundLanes {
       this.endWhere(
         (lane) => lane.handshake.nodeId === nodeId && lane.handshake.startId === startId,
       );
-      // Another one may have connected in the meantime.
+      // Another process may have connected in the meantime.
       this.admit(handshake, decide);
     });
   }
@@ -110,7 +110,7 @@ export class InboundLanes {
    */
   #challenge(rival: InboundLane, tell: (isAlive: boolean) => void): void {
     const present = this.#challenges.get(rival);
-    // A session allows only a few PINGs at a time and fails the others, so all who wait share one.
+    // A session allows only a few PINGs at a time and fails the others, so all waiting callers share one PING.
     if (present !== undefined) {
       present.asking.push(tell);
       return;

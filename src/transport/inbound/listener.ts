@@ -58,7 +58,7 @@ export function openListener(node: NetworkNode): Listener {
     maxHeaderSize: 16_384,
     keepAliveTimeout: idleTurnsMax * settings.keepAliveMs,
   });
-  // This starts its timeouts: the server never listens itself.
+  // The event starts the timeouts of the server, which never listens itself.
   http1.emit('listening');
   const { tls } = node.security;
   const encrypted = tls && openTlsServer(node, tls, { http1, http2 });
@@ -94,16 +94,18 @@ export function openListener(node: NetworkNode): Listener {
   };
 }
 
+/** The other end of a connection; undefined once the connection is closed. */
+export function remoteEndpoint(socket: Http2Session['socket'] | undefined): Endpoint | undefined {
+  const { remoteAddress: host, remotePort: port } = socket ?? {};
+  return host === undefined || port === undefined ? undefined : formatEndpoint({ host, port });
+}
+
 type HttpServers = Pick<Listener, 'http1' | 'http2'>;
 
 /** Both ends of a TCP connection. They are the same for the sockets of TLS and HTTP/2 on top of it. */
 type ConnectionKey = string;
 
-function keyOf({
-  remoteAddress,
-  remotePort,
-  localAddress,
-}: Pick<Socket, 'remoteAddress' | 'remotePort' | 'localAddress'>): ConnectionKey {
+function keyOf({ remoteAddress, remotePort, localAddress }: Http2Session['socket']): ConnectionKey {
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
@@ -112,9 +114,9 @@ class Connections {
   readonly #node: NetworkNode;
   readonly #begin: (socket: Socket) => void;
   readonly #limiter: AcceptLimiter;
-  /** Not accepted yet. */
+  /** Connections that are not accepted yet. */
   readonly #waiting: Set<Socket> = new Set();
-  /** Not those of peers. The oldest comes first. */
+  /** Connections that do not belong to a peer. The oldest comes first. */
   readonly #unauthenticated: Map<ConnectionKey, Socket> = new Map();
   readonly #peers: Map<ConnectionKey, Socket> = new Map();
 
@@ -224,9 +226,8 @@ function openTlsServer(
   const { counters, refusals, settings } = node;
   const refuse = (socket: TLSSocket, error: KommanderError): void => {
     counters.peersRefused += 1;
-    const { remoteAddress, remotePort } = socket;
-    if (remoteAddress === undefined || remotePort === undefined) return;
-    const endpoint = formatEndpoint({ host: remoteAddress, port: remotePort });
+    const endpoint = remoteEndpoint(socket);
+    if (endpoint === undefined) return;
     refusals.report({ direction: 'inbound', peer: undefined, endpoint }, error);
   };
   // The same timeout as on the calling side.

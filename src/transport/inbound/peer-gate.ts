@@ -2,9 +2,8 @@
 // are refused or send malformed data.
 
 import type { Http2Session, ServerHttp2Stream } from 'node:http2';
-import { formatEndpoint } from '../../base/endpoint.ts';
 import type { KommanderError } from '../../base/errors.ts';
-import type { Endpoint, NodeId } from '../../ports/transport.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import { type DecodedFrame, FrameDecoder } from '../frames/frame-decoder.ts';
 import { type Handshake, handshakeProblem, isPostponed } from '../protocol/handshake.ts';
 import { notProven } from '../security/challenge.ts';
@@ -12,6 +11,7 @@ import type { Secret } from '../security/secret-ring.ts';
 import { tlsSocketOf } from '../security/security.ts';
 import { type NetworkNode, widen } from '../shared/network-node.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
+import { remoteEndpoint } from './listener.ts';
 
 export interface PeerGateOptions {
   /** Called when a peer's handshake was accepted. */
@@ -84,11 +84,6 @@ export class PeerGate {
     this.#options.onHandshake(handshake.nodeId);
   }
 
-  /** Removes a lane that has closed. Idempotent. */
-  removeLane(lane: InboundLane): void {
-    this.lanes.remove(lane);
-  }
-
   /** Passes a peer's frame on to the node. */
   deliver({ nodeId: peer, lane }: Handshake, decoded: DecodedFrame, byteLength: number): void {
     if (this.#isClosed) return;
@@ -118,7 +113,7 @@ export class PeerGate {
     if (isPostponed(error.code)) return;
     const { counters, refusals } = this.node;
     counters.peersRefused += 1;
-    const endpoint = remoteEndpoint(session);
+    const endpoint = remoteEndpoint(session?.socket);
     refusals.report({ direction: 'inbound', peer: peer?.slice(0, 64), endpoint }, error);
   }
 
@@ -161,10 +156,4 @@ export class PeerGate {
     this.node.counters.connectionsDropped += 1;
     session.destroy();
   }
-}
-
-function remoteEndpoint(session: Http2Session | undefined): Endpoint | undefined {
-  const { remoteAddress, remotePort } = session?.socket ?? {};
-  if (remoteAddress === undefined || remotePort === undefined) return undefined;
-  return formatEndpoint({ host: remoteAddress, port: remotePort });
 }

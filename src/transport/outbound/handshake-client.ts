@@ -61,7 +61,7 @@ export class HandshakeClient {
       throw this.#notShared('did not prove that it has the shared secret');
   }
 
-  /** The error of a refusal. One without a proof may come from an attacker, and must not stop the node. */
+  /** The error of a refusal. A refusal without a proof may come from an attacker, and must not stop the node. */
   errorOf(answer: ServerAnswer & { readonly case: 'refused' }, proof: Uint8Array): KommanderError {
     const { code, message } = answer.value;
     if (this.#secret !== undefined && !this.#isProven(answer, proof)) {

@@ -57,16 +57,16 @@ test('a name is resolved for every connection, and the last addresses are used w
 });
 
 test('there is one lookup at a time, and a slow one does not delay a connection while the last addresses are known', async () => {
-  const questions: ((answer: LookupAddress[]) => void)[] = [];
-  const addresses = new PeerAddresses(() => new Promise((resolve) => questions.push(resolve)));
+  const lookups: ((answer: LookupAddress[]) => void)[] = [];
+  const addresses = new PeerAddresses(() => new Promise((resolve) => lookups.push(resolve)));
   // The first attempt has given up when the answer comes; the second one gets it.
   const first = [tried(addresses), tried(addresses)];
-  assert.equal(questions.length, 1);
-  questions[0]?.(addressesOf('10.0.0.1'));
+  assert.equal(lookups.length, 1);
+  lookups[0]?.(addressesOf('10.0.0.1'));
   assert.deepEqual(await Promise.all(first), ['10.0.0.1', '10.0.0.1']);
   const late = tried(addresses);
   assert.equal(await tried(addresses), '10.0.0.1');
-  assert.equal(questions.length, 2);
-  questions[1]?.(addressesOf('10.0.0.2'));
+  assert.equal(lookups.length, 2);
+  lookups[1]?.(addressesOf('10.0.0.2'));
   assert.equal(await late, '10.0.0.2');
 });

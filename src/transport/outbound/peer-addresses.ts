@@ -14,7 +14,7 @@ export class PeerAddresses {
   readonly #resolve: Resolve;
   /** The last result with an address. */
   #known: readonly LookupAddress[] | undefined;
-  /** At most one: a lookup cannot be cancelled, and without an answer it takes longer than an attempt to connect. */
+  /** There is at most one lookup at a time: a lookup cannot be cancelled, and without an answer it takes longer than an attempt to connect. */
   #underWay: Promise<readonly LookupAddress[]> | undefined;
   /** Failed attempts to connect. */
   #failureCount = 0;
@@ -29,13 +29,13 @@ export class PeerAddresses {
     callbackify(async () => this.#inTurn(await this.#addressesOf(host)))(callback);
   };
 
-  /** The next attempt begins with the next address: one may accept connections without being the peer. */
+  /** The next attempt begins with the next address: an address may accept connections without being the peer. */
   noteFailure(): void {
     this.#failureCount += 1;
   }
 
   async #addressesOf(host: string): Promise<readonly LookupAddress[]> {
-    // It was too slow for the previous attempt.
+    // A lookup that is still running was too slow for the previous attempt.
     const isSlow = this.#underWay !== undefined;
     if (isSlow && this.#known !== undefined) return this.#known;
     this.#underWay ??= this.#ask(host);

@@ -20,11 +20,11 @@ import { appendFrame, numberedFrame } from '../../testing/contracts/transport/sa
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
-import { openGrpcLink } from '../grpc/grpc-connection.ts';
+import { connectGrpc } from '../grpc/grpc-connection.ts';
 import { acceptedEvent, prefixBytes } from '../grpc/grpc-framing.ts';
 import type { AcceptedHandshake } from '../protocol/handshake.ts';
 import { encodeAnswer, handshakeRoute } from '../rest/handshake-json.ts';
-import { openRestLink } from '../rest/rest-connection.ts';
+import { connectRest } from '../rest/rest-connection.ts';
 import { answerJson } from '../rest/streams.ts';
 import { ConnectQueue } from '../shared/connect-queue.ts';
 import { type NetworkNode, zeroCounters } from '../shared/network-node.ts';
@@ -32,7 +32,12 @@ import { RefusalLog } from '../shared/refusal-log.ts';
 import { SessionMonitor } from '../shared/session-monitor.ts';
 import { checkedOptions } from '../shared/transport-options.ts';
 import { PeerAddresses } from './peer-addresses.ts';
-import { type LaneTarget, type LinkEvents, type OpenLink, PeerLane } from './peer-lane.ts';
+import {
+  type ConnectionEvents,
+  type LaneTarget,
+  type OpenConnection,
+  PeerLane,
+} from './peer-lane.ts';
 
 const answer: AcceptedHandshake = {
   clusterId: 'cluster',
@@ -78,103 +83,104 @@ const targetAt = (endpoint: string): LaneTarget => ({
   addresses: new PeerAddresses(),
 });
 
-interface FakeLink {
-  readonly events: LinkEvents;
+interface FakeConnection {
+  readonly events: ConnectionEvents;
   state: 'open' | 'finishing' | 'closed';
   sentCount: number;
 }
 
-/** A lane over links that do what the test says. */
+/** A lane over connections that do what the test says. */
 function openLane() {
   const clock = virtualClock();
-  const links: FakeLink[] = [];
+  const connections: FakeConnection[] = [];
   const told: boolean[] = [];
   const lane = new PeerLane(nodeWith(clock), {
     target: targetAt('127.0.0.1:1'),
-    openLink(_node, _target, events) {
-      const link: FakeLink = { events, state: 'open', sentCount: 0 };
-      links.push(link);
+    openConnection(_node, _target, events) {
+      const connection: FakeConnection = { events, state: 'open', sentCount: 0 };
+      connections.push(connection);
       return {
         trySend() {
-          link.sentCount += 1;
+          connection.sentCount += 1;
           return true;
         },
         waitingCount: 0,
         finish() {
-          link.state = 'finishing';
+          connection.state = 'finishing';
         },
         close() {
-          link.state = 'closed';
+          connection.state = 'closed';
         },
       };
     },
     onChange: ({ isReady }) => told.push(isReady),
   });
-  const link = (at: number): FakeLink => must(links[at], `link ${at} was opened`);
-  return { clock, lane, links, link, told };
+  const connection = (at: number): FakeConnection =>
+    must(connections[at], `connection ${at} was opened`);
+  return { clock, lane, connections, connection, told };
 }
 
 test('a lane that is renewed during a handshake does another one, since the first used old credentials', () => {
-  const { lane, links, link, told } = openLane();
+  const { lane, connections, connection, told } = openLane();
   lane.wake();
   lane.renew();
-  link(0).events.accepted(answer);
-  assert.equal(links.length, 2);
+  connection(0).events.accepted(answer);
+  assert.equal(connections.length, 2);
   lane.renew();
-  link(1).events.accepted(answer);
-  assert.equal(links.length, 3);
+  connection(1).events.accepted(answer);
+  assert.equal(connections.length, 3);
   lane.renew();
-  link(2).events.refused(new KommanderError('an old secret', { code: 'NOT_AUTHENTICATED' }));
-  assert.equal(links.length, 4);
-  link(3).events.accepted(answer);
-  assert.equal(links.length, 4);
+  connection(2).events.refused(new KommanderError('an old secret', { code: 'NOT_AUTHENTICATED' }));
+  assert.equal(connections.length, 4);
+  connection(3).events.accepted(answer);
+  assert.equal(connections.length, 4);
   assert.equal(lane.trySend(numberedFrame(1)), true);
-  assert.equal(link(3).sentCount, 1);
+  assert.equal(connection(3).sentCount, 1);
   assert.deepEqual(
-    links.map(({ state }) => state),
+    connections.map(({ state }) => state),
     ['finishing', 'finishing', 'closed', 'open'],
   );
   assert.deepEqual(told, [true]);
 });
 
 test('the loss of a connection is reported even if it was about to be replaced', () => {
-  const { clock, lane, links, link, told } = openLane();
+  const { clock, lane, connections, connection, told } = openLane();
   lane.wake();
-  link(0).events.accepted(answer);
+  connection(0).events.accepted(answer);
   lane.renew();
-  link(0).events.lost('gone');
+  connection(0).events.lost('gone');
   assert.equal(lane.trySend(numberedFrame(1)), false);
-  link(1).events.accepted(answer);
+  connection(1).events.accepted(answer);
   assert.deepEqual(told, [true, false, true]);
   lane.close();
   assert.deepEqual(
-    links.map(({ state }) => state),
+    connections.map(({ state }) => state),
     ['closed', 'closed'],
   );
   assert.equal(clock.timerCount, 0);
 });
 
 test('when the peer was restarted, the loss of the old connection is reported before the new one is used', () => {
-  const { lane, link, told } = openLane();
+  const { lane, connection, told } = openLane();
   lane.wake();
-  link(0).events.accepted(answer);
+  connection(0).events.accepted(answer);
   lane.renew();
-  link(1).events.accepted({ ...answer, incarnation: 2 });
+  connection(1).events.accepted({ ...answer, incarnation: 2 });
   assert.deepEqual(told, [true, false, true]);
 });
 
-test('a lane that is closed while it is renewed leaves no link and no timer', () => {
-  const { clock, lane, links, link, told } = openLane();
+test('a lane that is closed while it is renewed leaves no connection and no timer', () => {
+  const { clock, lane, connections, connection, told } = openLane();
   lane.wake();
-  link(0).events.accepted(answer);
+  connection(0).events.accepted(answer);
   lane.renew();
   lane.close();
   lane.renew();
   lane.wake();
-  link(1).events.accepted(answer);
-  link(0).events.lost('late');
+  connection(1).events.accepted(answer);
+  connection(0).events.lost('late');
   assert.deepEqual(
-    links.map(({ state }) => state),
+    connections.map(({ state }) => state),
     ['closed', 'closed'],
   );
   assert.equal(clock.timerCount, 0);
@@ -182,34 +188,34 @@ test('a lane that is closed while it is renewed leaves no link and no timer', ()
 });
 
 test('a connection that is going away is used until a new one has replaced it, and is not replaced while it is new', () => {
-  const { clock, lane, links, link, told } = openLane();
+  const { clock, lane, connections, connection, told } = openLane();
   lane.wake();
-  link(0).events.accepted(answer);
-  link(0).events.retiring();
-  assert.equal(links.length, 1);
+  connection(0).events.accepted(answer);
+  connection(0).events.retiring();
+  assert.equal(connections.length, 1);
   clock.advance(1_000);
-  link(0).events.retiring();
-  link(0).events.retiring();
-  assert.equal(links.length, 2);
+  connection(0).events.retiring();
+  connection(0).events.retiring();
+  assert.equal(connections.length, 2);
   assert.equal(lane.trySend(numberedFrame(1)), true);
-  assert.equal(link(0).sentCount, 1);
-  link(1).events.accepted(answer);
-  link(0).events.lost('its end');
-  assert.deepEqual([link(0).state, link(1).state], ['finishing', 'open']);
+  assert.equal(connection(0).sentCount, 1);
+  connection(1).events.accepted(answer);
+  connection(0).events.lost('its end');
+  assert.deepEqual([connection(0).state, connection(1).state], ['finishing', 'open']);
   assert.deepEqual(told, [true]);
 });
 
-/** An accepted link to a server that does what `answer` says with its streams, and the session that it has there. */
-async function openLinkTo(
+/** An accepted connection to a server that does what `answer` says with its streams, and the session that it has there. */
+async function connectTo(
   t: TestContext,
-  openLink: OpenLink,
+  openConnection: OpenConnection,
   answer: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void,
 ) {
   const server = createHttp2Server();
   const session = Promise.withResolvers<ServerHttp2Session>();
   server.on('session', session.resolve);
   server.on('stream', (stream, headers) => {
-    stream.on('error', () => {}); // a link that is closed resets it
+    stream.on('error', () => {}); // a connection that is closed resets it
     answer(stream, headers);
   });
   server.listen(0, '127.0.0.1');
@@ -222,54 +228,59 @@ async function openLinkTo(
   const accepted = Promise.withResolvers<void>();
   const retiring = Promise.withResolvers<void>();
   const target = targetAt(`127.0.0.1:${(server.address() as AddressInfo).port}`);
-  const link = openLink(node, target, {
+  const connection = openConnection(node, target, {
     accepted: () => accepted.resolve(),
     refused: accepted.reject,
     retiring: () => retiring.resolve(),
     lost: (reason) => accepted.reject(new Error(reason)),
   });
   await accepted.promise;
-  return { node, link, retiring: retiring.promise, ended: once(await session.promise, 'close') };
+  return {
+    node,
+    connection,
+    retiring: retiring.promise,
+    ended: once(await session.promise, 'close'),
+  };
 }
 
 const timeout = 10_000;
 
-test('a gRPC link that finishes closes its session even if the peer does not read everything', {
+test('a gRPC connection that finishes closes its session even if the peer does not read everything', {
   timeout,
 }, async (t) => {
   const streams: ServerHttp2Stream[] = [];
-  const { node, link, ended } = await openLinkTo(t, openGrpcLink, (stream) => {
+  const { node, connection, ended } = await connectTo(t, connectGrpc, (stream) => {
     streams.push(stream);
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
     stream.write(acceptedEvent({ clusterId: 'cluster', nodeId: 'b', incarnation: 1 }, 2));
   });
   for (let count = 0; count < 4; count++)
-    assert.equal(link.trySend(appendFrame(1, 1_000_000), undefined), true);
-  const { waitingCount } = link;
+    assert.equal(connection.trySend(appendFrame(1, 1_000_000), undefined), true);
+  const { waitingCount } = connection;
   assert.ok(waitingCount > 0);
-  link.finish();
-  must(streams[0], 'the link has a stream').close();
+  connection.finish();
+  must(streams[0], 'the connection has a stream').close();
   await ended;
   assert.equal(node.counters.framesDropped, waitingCount);
 });
 
-test('a REST link that finishes closes its session even if the peer does not answer a request', {
+test('a REST connection that finishes closes its session even if the peer does not answer a request', {
   timeout,
 }, async (t) => {
-  const { link, ended } = await openLinkTo(t, openRestLink, (stream, headers) => {
+  const { connection, ended } = await connectTo(t, connectRest, (stream, headers) => {
     const isGreeting = headers[':path'] === handshakeRoute;
     const accepted = { clusterId: 'cluster', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
     if (isGreeting) answerJson(stream, 200, encodeAnswer({ accepted }));
     else answerJson(stream, 503, '{}');
   });
-  assert.equal(link.trySend(numberedFrame(1), undefined), true);
-  link.finish();
+  assert.equal(connection.trySend(numberedFrame(1), undefined), true);
+  connection.finish();
   await ended;
 });
 
-test('a gRPC link keeps sending while its connection is going away', { timeout }, async (t) => {
+test('a gRPC connection keeps sending while its session is going away', { timeout }, async (t) => {
   const arrived = Promise.withResolvers<void>();
-  const { link, retiring, ended } = await openLinkTo(t, openGrpcLink, (stream) => {
+  const { connection, retiring, ended } = await connectTo(t, connectGrpc, (stream) => {
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
     stream.write(acceptedEvent({ clusterId: 'cluster', nodeId: 'b', incarnation: 1 }, 2));
     stream.session?.goaway();
@@ -277,8 +288,8 @@ test('a gRPC link keeps sending while its connection is going away', { timeout }
     stream.on('end', () => stream.end());
   });
   await retiring;
-  assert.equal(link.trySend(numberedFrame(1), undefined), true);
+  assert.equal(connection.trySend(numberedFrame(1), undefined), true);
   await arrived.promise;
-  link.finish();
+  connection.finish();
   await ended;
 });

@@ -1,10 +1,10 @@
 // One lane to one peer, over gRPC or REST. It connects, does the handshake, and reconnects with growing pauses until it is
-// closed. When the node's credentials change, a new connection replaces the present one without a gap. The link sends the
-// frames (grpc/grpc-connection.ts, rest/rest-connection.ts).
+// closed. When the node's credentials change, a new connection replaces the present one without a gap. A connection sends the frames (grpc/grpc-connection.ts, rest/rest-connection.ts).
 
 import { KommanderError } from '../../base/errors.ts';
 import { protocolVersionMin } from '../../base/release.ts';
 import type { Timer } from '../../ports/clock.ts';
+import { backoffMs } from '../../ports/pauses.ts';
 import type { Endpoint, Frame, Lane, NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import {
@@ -24,11 +24,11 @@ export interface LaneTarget {
 }
 
 /**
- * Callbacks of a link. None is called before `open` has returned, and none matters after the first `refused` or `lost`: a
+ * Callbacks of a connection. None is called before `open` has returned, and none matters after the first `refused` or `lost`: a
  * connection can report its end several times.
  */
-export interface LinkEvents {
-  /** The peer accepted the handshake, and the link takes frames. */
+export interface ConnectionEvents {
+  /** The peer accepted the handshake, and the connection takes frames. */
   accepted(answer: AcceptedHandshake): void;
   refused(error: KommanderError): void;
   /** The peer, or a proxy, asks to close this connection soon. Data in flight still arrives. */
@@ -38,7 +38,7 @@ export interface LinkEvents {
 }
 
 /** One connection of a lane, or an attempt to connect. */
-export interface Link {
+export interface Connection {
   /** Sends a frame, or queues it, and counts what is sent and dropped. See `Transport.send`. */
   trySend(frame: Frame, sent: (() => void) | undefined): boolean;
   /** Queued frames. */
@@ -49,7 +49,11 @@ export interface Link {
   close(): void;
 }
 
-export type OpenLink = (node: NetworkNode, target: LaneTarget, events: LinkEvents) => Link;
+export type OpenConnection = (
+  node: NetworkNode,
+  target: LaneTarget,
+  events: ConnectionEvents,
+) => Connection;
 
 /** A lane became ready, was lost, or failed to connect. */
 export interface LaneChange {
@@ -60,7 +64,7 @@ export interface LaneChange {
 
 export interface LaneOptions {
   readonly target: LaneTarget;
-  readonly openLink: OpenLink;
+  readonly openConnection: OpenConnection;
   readonly onChange: (change: LaneChange) => void;
 }
 
@@ -68,15 +72,15 @@ export interface LaneOptions {
 export class PeerLane {
   readonly #node: NetworkNode;
   readonly #options: LaneOptions;
-  #connection: Connection | undefined;
+  #present: Attempt | undefined;
   /** Replaces the present connection once it is accepted. */
-  #successor: Connection | undefined;
+  #successor: Attempt | undefined;
   #isClosed = false;
   /** Attempts since the last stable connection. */
   #failureCount = 0;
   #retry: Timer | undefined;
   readonly #begin = (): void => {
-    this.#connection = this.#connect();
+    this.#present = this.#connect();
   };
 
   constructor(node: NetworkNode, options: LaneOptions) {
@@ -85,17 +89,17 @@ export class PeerLane {
   }
 
   get isReady(): boolean {
-    return this.#connection?.readySinceMs !== undefined;
+    return this.#present?.accepted !== undefined;
   }
 
   /** Chosen by the peer; undefined while the lane is not ready. */
   get protocolVersion(): number | undefined {
-    return this.#connection?.protocolVersion;
+    return this.#present?.accepted?.protocolVersion;
   }
 
   /** Connects without waiting for the next attempt. Does nothing if there is a connection or an attempt. */
   wake(): void {
-    if (this.#isClosed || this.#connection !== undefined) return;
+    if (this.#isClosed || this.#present !== undefined) return;
     this.#retry?.cancel();
     this.#retry = undefined;
     this.#node.connects.enter(this.#begin);
@@ -103,18 +107,18 @@ export class PeerLane {
 
   /**
    * Authenticates again, after a change of secrets or certificate. The present connection is used until the new one is
-   * accepted, and kept if it is refused. An attempt that is running already is finished first, since it uses the old
+   * accepted, and kept if the new one is refused. An attempt that is running already is finished first, since it uses the old
    * credentials.
    */
   renew(): void {
-    const attempt = this.isReady ? this.#successor : this.#connection;
+    const attempt = this.isReady ? this.#successor : this.#present;
     if (attempt !== undefined) attempt.isOutdated = true;
     else if (this.isReady) this.#successor = this.#connect();
   }
 
   trySend(frame: Frame, sent?: () => void): boolean {
-    const connection = this.#connection;
-    if (connection?.readySinceMs !== undefined) return connection.link.trySend(frame, sent);
+    const attempt = this.#present;
+    if (attempt?.accepted !== undefined) return attempt.connection.trySend(frame, sent);
     this.#node.counters.framesDropped += 1;
     return false;
   }
@@ -124,71 +128,62 @@ export class PeerLane {
     this.#node.connects.leave(this.#begin);
     this.#retry?.cancel();
     this.#retry = undefined;
-    for (const connection of [this.#connection, this.#successor])
-      if (connection !== undefined) this.#forget(connection);
-    this.#connection = undefined;
+    for (const attempt of [this.#present, this.#successor])
+      if (attempt !== undefined) this.#forget(attempt);
+    this.#present = undefined;
     this.#successor = undefined;
   }
 
-  #connect(): Connection {
+  #connect(): Attempt {
     const { context, settings } = this.#node;
     const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
-      this.#lose(connection, `no answer within ${settings.connectTimeoutMs} ms`),
+      this.#lose(attempt, `no answer within ${settings.connectTimeoutMs} ms`),
     );
-    const link = this.#options.openLink(this.#node, this.#options.target, {
-      accepted: (answer) => this.#accept(connection, answer),
-      refused: (error) => this.#refuse(connection, error),
-      retiring: () => this.#replace(connection),
-      lost: (reason) => this.#lose(connection, reason),
+    const connection = this.#options.openConnection(this.#node, this.#options.target, {
+      accepted: (answer) => this.#accept(attempt, answer),
+      refused: (error) => this.#refuse(attempt, error),
+      retiring: () => this.#replace(attempt),
+      lost: (reason) => this.#lose(attempt, reason),
     });
-    const connection: Connection = {
-      link,
-      deadline,
-      isOutdated: false,
-      incarnation: undefined,
-      protocolVersion: undefined,
-      readySinceMs: undefined,
-    };
-    return connection;
+    const attempt: Attempt = { connection, deadline, isOutdated: false, accepted: undefined };
+    return attempt;
   }
 
-  #accept(connection: Connection, answer: AcceptedHandshake): void {
-    if (!this.#isCurrent(connection)) return;
+  #accept(attempt: Attempt, answer: AcceptedHandshake): void {
+    if (!this.#isCurrent(attempt)) return;
     const { context, counters } = this.#node;
     const error = this.#mismatch(answer);
-    if (error !== undefined) return this.#refuse(connection, error);
-    const former = connection === this.#successor ? this.#connection : undefined;
-    if (former !== undefined && former.incarnation !== answer.incarnation) {
+    if (error !== undefined) return this.#refuse(attempt, error);
+    const former = attempt === this.#successor ? this.#present : undefined;
+    if (former !== undefined && former.accepted?.incarnation !== answer.incarnation) {
       this.#lose(former, 'another process of the peer has taken its place');
-      if (!this.#isCurrent(connection)) return;
+      if (!this.#isCurrent(attempt)) return;
     }
-    connection.deadline.cancel();
-    connection.incarnation = answer.incarnation;
-    connection.protocolVersion = answer.protocolVersion;
-    connection.readySinceMs = context.clock.monotonicMs();
+    attempt.deadline.cancel();
+    attempt.accepted = { ...answer, atMs: context.clock.monotonicMs() };
     counters.connectsSucceeded += 1;
-    if (connection === this.#successor) {
-      this.#connection?.link.finish();
-      this.#connection = connection;
+    if (attempt === this.#successor) {
+      this.#present?.connection.finish();
+      this.#present = attempt;
       this.#successor = undefined;
     } else this.#options.onChange({ isReady: true, reason: undefined });
-    if (connection.isOutdated) this.renew();
+    if (attempt.isOutdated) this.renew();
   }
 
   /** Events of replaced connections are ignored. */
-  #isCurrent(connection: Connection): boolean {
-    return connection === this.#connection || connection === this.#successor;
+  #isCurrent(attempt: Attempt): boolean {
+    return attempt === this.#present || attempt === this.#successor;
   }
 
   /**
-   * Replaces a connection that is to be closed. One that is new is kept until it is lost: if the peer asks this of every
+   * Replaces a connection that is to be closed. A young connection is kept until it is lost: if the peer asks this of every
    * connection, the node would reconnect without end.
    */
-  #replace(connection: Connection): void {
+  #replace(attempt: Attempt): void {
     const { context, settings } = this.#node;
-    const { readySinceMs = Number.POSITIVE_INFINITY } = connection;
+    const readySinceMs = attempt.accepted?.atMs ?? Number.POSITIVE_INFINITY;
     const ageMs = context.clock.monotonicMs() - readySinceMs;
-    if (connection === this.#connection && ageMs >= settings.backoffMsMax) this.renew();
+    if (attempt === this.#present && ageMs >= settings.backoffMsMax) this.renew();
   }
 
   /** Checks the peer, as the peer has checked us. */
@@ -214,68 +209,59 @@ export class PeerLane {
     );
   }
 
-  #refuse(connection: Connection, error: KommanderError): void {
-    if (!this.#isCurrent(connection)) return;
-    if (isPostponed(error.details.code)) return this.#lose(connection, error.message);
+  #refuse(attempt: Attempt, error: KommanderError): void {
+    if (!this.#isCurrent(attempt)) return;
+    if (isPostponed(error.details.code)) return this.#lose(attempt, error.message);
     const { context, counters, refusals } = this.#node;
     const { peer, endpoint } = this.#options.target;
     counters.peersRefused += 1;
     refusals.report({ direction: 'outbound', peer, endpoint }, error);
-    this.#lose(connection, `${error.code}: ${error.message}`);
+    this.#lose(attempt, `${error.code}: ${error.message}`);
     context.refused(peer, error);
   }
 
   /** Called for every sign that a connection is lost; only the first one counts. */
-  #lose(connection: Connection, reason: string): void {
-    if (!this.#isCurrent(connection)) return;
+  #lose(attempt: Attempt, reason: string): void {
+    if (!this.#isCurrent(attempt)) return;
     const { context, settings, counters } = this.#node;
-    const { readySinceMs } = connection;
+    const readySinceMs = attempt.accepted?.atMs;
     const lastedMs = readySinceMs === undefined ? 0 : context.clock.monotonicMs() - readySinceMs;
-    this.#forget(connection);
+    this.#forget(attempt);
     if (readySinceMs === undefined) {
       counters.connectsFailed += 1;
       this.#options.target.addresses.noteFailure();
     }
     const successor = this.#successor;
     this.#successor = undefined;
-    if (connection === successor) {
-      if (connection.isOutdated) this.renew();
+    if (attempt === successor) {
+      if (attempt.isOutdated) this.renew();
       return;
     }
-    this.#connection = successor;
+    this.#present = successor;
     if (successor !== undefined) return this.#options.onChange({ isReady: false, reason });
     this.#failureCount = lastedMs >= settings.backoffMsMax ? 0 : this.#failureCount + 1;
-    this.#retry = context.clock.setTimer(this.#pauseMs(), () => this.wake());
+    const { backoffMsMin: msMin, backoffMsMax: msMax } = settings;
+    const pauseMs = backoffMs(this.#node.random, this.#failureCount, { msMin, msMax });
+    this.#retry = context.clock.setTimer(pauseMs, () => this.wake());
     this.#options.onChange({ isReady: false, reason });
   }
 
-  #forget(connection: Connection): void {
-    connection.deadline.cancel();
-    this.#node.counters.framesDropped += connection.link.waitingCount;
-    connection.link.close();
-  }
-
-  /** Doubles with every failure. Half of it is random, so that nodes do not retry at the same time. */
-  #pauseMs(): number {
-    const { settings, random } = this.#node;
-    const doublings = Math.min(Math.max(this.#failureCount - 1, 0), 20);
-    const fullMs = Math.min(settings.backoffMsMax, settings.backoffMsMin * 2 ** doublings);
-    return fullMs * (0.5 + random.unit() / 2);
+  #forget(attempt: Attempt): void {
+    attempt.deadline.cancel();
+    this.#node.counters.framesDropped += attempt.connection.waitingCount;
+    attempt.connection.close();
   }
 }
 
-interface Connection {
-  readonly link: Link;
+/** An attempt to connect. Once the peer has accepted it, it is the connection of the lane. */
+interface Attempt {
+  readonly connection: Connection;
   /** For the attempt to connect, handshake included. */
   readonly deadline: Timer;
   /** The node's credentials have changed since the attempt began. */
   isOutdated: boolean;
-  /** Of the peer's process; set when the handshake is accepted. */
-  incarnation: number | undefined;
-  /** Set when the handshake is accepted. */
-  protocolVersion: number | undefined;
-  /** Set when the handshake is accepted. */
-  readySinceMs: number | undefined;
+  /** The peer's answer to the handshake, and when it arrived. */
+  accepted: (AcceptedHandshake & { readonly atMs: number }) | undefined;
 }
 
 /** Reports items that are too large for a frame: an option has to be changed. */

@@ -50,7 +50,7 @@ test('a session ends when its secret is removed, also while it finishes', {
   const target = { peer: 'b', endpoint, lane: Lane.bulk, addresses: new PeerAddresses() };
   const inbound = once(server, 'session') as Promise<[Http2Session]>;
   await new Promise<void>((resolve) => {
-    // A link that finishes does not hear what it is told.
+    // A connection that finishes does not hear what it is told.
     const ignored = { refused: () => {}, retiring: () => {}, lost: () => {} };
     openPeerSession(node, target, { connected: resolve, ...ignored });
   });

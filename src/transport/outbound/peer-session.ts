@@ -1,4 +1,4 @@
-// Opens the HTTP/2 session of a link: over TCP, or over TLS if the certificate belongs to the peer. All addresses of a host
+// Opens the HTTP/2 session of a connection: over TCP, or over TLS if the certificate belongs to the peer. All addresses of a host
 // name are tried (peer-addresses.ts).
 
 import { type ClientHttp2Session, connect as connectHttp2, constants } from 'node:http2';
@@ -23,14 +23,14 @@ export interface SessionEvents {
   connected(): void;
   /** The certificate does not belong to the peer. */
   refused(error: KommanderError): void;
-  /** It takes no new streams, and closes when the present ones have ended. */
+  /** The session takes no new streams, and closes when the present ones have ended. */
   retiring(): void;
   lost(reason: string, cause?: Error): void;
 }
 
 /** Where a session goes. */
 export interface SessionTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'> {
-  /** Undefined: not known yet. The caller checks the owner of the certificate once it is. */
+  /** Undefined if the peer is not known yet. The caller then checks the owner of the certificate later. */
   readonly peer: NodeId | undefined;
 }
 

@@ -4,7 +4,7 @@
 
 import type { Clock, Timer } from '../../ports/clock.ts';
 
-/** A timeout runs in parts, and between two parts everything that has arrived is read. A handshake takes fewer turns. */
+/** A timeout runs in parts, and between two parts everything that has arrived is read. A handshake takes fewer turns of the event loop than there are parts. */
 const partCount = 8;
 
 /** Calls `callback` after `delayMs`, or later if this process could not read for part of that time. */

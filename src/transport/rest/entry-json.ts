@@ -43,7 +43,7 @@ export const payloadCodec: JsonCodec<Uint8Array> = {
 };
 
 /**
- * Consecutive entries. Those of one term share one buffer, laid out as a run whose header is written when the run is first
+ * Consecutive entries. The entries of one term share one buffer, laid out as a run whose header is written when the run is first
  * stored, as on the leader.
  */
 export const entriesCodec: JsonCodec<readonly Entry[]> = {
@@ -115,7 +115,7 @@ function wholeJson(payload: Uint8Array): JsonObject {
 }
 
 /**
- * Reads `payload`, or `type`, `timestamp` and `data`. One of both is required, so that a misspelt name does not cause an
+ * Reads `payload`, or `type`, `timestamp` and `data`. One of the two forms is required, so that a misspelt name does not cause an
  * empty entry, and so that every entry takes at least the eight bytes of text that `checkListed` asks for in frames.
  */
 function payloadFrom(json: JsonObject, kind: EntryKind): RunPayload {

@@ -517,14 +517,3 @@ test('a refusal arrives even if its message is too long or has half a character'
     expected,
   );
 });
-
-test('starts without their times are taken, as an earlier release sends them', () => {
-  const sent = sampleItems.filter((item) => item.kind === 'genesis');
-  const decoded = (time: string): unknown =>
-    decodeItems(
-      itemRoutes.genesis,
-      bytesOf(encodeItems(timestamp, sent).replace(/,"syncedAt":\d+/g, time)),
-    );
-  assert.match(encodeItems(timestamp, sent), /,"syncedAt":/);
-  assert.deepEqual(decoded(''), decoded(',"syncedAt":0'));
-});

@@ -1,6 +1,5 @@
 // The items of a frame as JSON, with one route for each kind (docs/reference/rest-transport.md, whose examples are tests).
-// This is not the JSON mapping of Protocol Buffers, because released nodes require numbers where it has strings, and fields
-// that it leaves out. One table of fields serves both directions, and does not compile when a kind of item is missing. As
+// This is not the JSON mapping of Protocol Buffers, because the releases require numbers where that mapping has strings, and fields that it leaves out. One table of fields serves both directions, and does not compile when a kind of item is missing. As
 // in `FrameDecoder`, broken items are skipped and counted, and memory stays in proportion to the bytes received.
 //
 // An append of 100 entries of 1 KiB takes 146 kB, and 1.1 ms each to write and to read (gRPC: 104 kB, 0.1 ms for both); a
@@ -72,15 +71,10 @@ const entryOverheadBytes = 6;
 /** Limit of node ids, nonces, hashes and endpoints. The longest is a host name of 253 characters with its port. */
 const shortCharsMax = 512;
 const sentenceCharsMax = 65_536;
-/** As in `FrameDecoder`: each one costs an exception. */
+/** The limit of `FrameDecoder`: each broken item costs an exception. */
 const brokenItemsMax = 64;
 
 const number = wholeNumber();
-/** The first release that told starts has no times in them. */
-const syncedAt: JsonCodec<number> = {
-  ...number,
-  read: (json, name) => optional(number).read(json, name) ?? 0,
-};
 const checksum = wholeNumber(0, 4_294_967_295);
 const partitionId = wholeNumber(0, int32Max);
 const replicaId = wholeNumber(1, int32Max);
@@ -207,8 +201,8 @@ const otherFields: { readonly [Kind in OtherKind]: FieldCodecs<ItemFields<Kind>>
           nonce: shortText,
           incarnation: number,
           startId: shortText,
-          syncedAt,
-          earlier: list(record({ incarnation: number, startId: shortText, syncedAt })),
+          syncedAt: number,
+          earlier: list(record({ incarnation: number, startId: shortText, syncedAt: number })),
         }),
       ),
     ),

@@ -1,6 +1,5 @@
 // The handshake over REST as JSON: the first request of a connection, and its answers. The values and their limits are
-// those of the handshake over gRPC (`readHandshake`). This is not the JSON mapping of Protocol Buffers: released nodes
-// require numbers where it has strings, and hexadecimal digits where it has base64.
+// those of the handshake over gRPC (`readHandshake`). This is not the JSON mapping of Protocol Buffers: the releases require numbers where that mapping has strings, and hexadecimal digits where it has base64.
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { type ErrorDetails, isErrorDetails } from '../../base/errors.ts';
@@ -30,6 +29,8 @@ const number = wholeNumber();
 const clusterId = text(256);
 const nodeId = text(64);
 
+const nonce = matching(/^[0-9a-f]{32}$/, '32 hex digits');
+
 const handshakeCodec = record<RestHandshake>({
   clusterId,
   nodeId,
@@ -39,11 +40,10 @@ const handshakeCodec = record<RestHandshake>({
   lane: choice(Lane),
   versionMin: number,
   versionMax: number,
-  nonce: optional(matching(/^[0-9a-f]{32}$/, '32 hex digits')),
+  nonce: optional(nonce),
 });
 
 const hash = matching(/^[0-9a-f]{64}$/, '64 hex digits');
-const nonce = matching(/^[0-9a-f]{32}$/, '32 hex digits');
 
 /** The answer to a handshake or to a proof. Nonces and proofs are hexadecimal digits. */
 export interface HandshakeAnswer {

@@ -3,8 +3,8 @@
 // name, so that other properties of a received object are never copied.
 
 import { MalformedBytesError, utf8Text } from '../../base/bytes.ts';
-import { KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
+import { malformed } from '../protocol/errors.ts';
 
 /** An object that `JSON.parse` made. */
 export type JsonObject = Readonly<Record<string, unknown>>;
@@ -178,9 +178,6 @@ export function readBody<Value>(
     return read(JSON.parse(utf8Text(bytes)));
   } catch (error) {
     if (!(error instanceof MalformedBytesError || error instanceof SyntaxError)) throw error;
-    throw new KommanderError(
-      `${what} of ${bytes.byteLength} bytes is not valid: ${error.message}`,
-      { code: 'MALFORMED_MESSAGE', cause: error },
-    );
+    throw malformed(`${what} of ${bytes.byteLength} bytes is not valid: ${error.message}`, error);
   }
 }

@@ -129,7 +129,7 @@ test('the queue is bounded within a frame, too', { timeout }, async (t) => {
   assert.equal(framesDropped, items.length - requestsUnderWayMax - 4);
 });
 
-test('requests may be answered in any order, and GOAWAY ends the link', {
+test('requests may be answered in any order, and GOAWAY ends the connection', {
   timeout,
 }, async (t) => {
   const bench = openBench(t);

@@ -8,14 +8,14 @@ import type { Timestamp } from '../../ports/clock.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
 import { HandshakeClient } from '../outbound/handshake-client.ts';
 import {
+  type Connection,
+  type ConnectionEvents,
   type LaneTarget,
-  type Link,
-  type LinkEvents,
   reportOversized,
 } from '../outbound/peer-lane.ts';
 import { openPeerSession } from '../outbound/peer-session.ts';
 import { malformed } from '../protocol/errors.ts';
-import type { ServerAnswer } from '../security/secret-proof.ts';
+import { acceptedAnswer, hexOf, refusedAnswer } from '../security/secret-proof.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import { encodeItems, itemBytes, routeOf } from './frame-json.ts';
 import {
@@ -31,7 +31,11 @@ import { bytesUnderWayMax, requestSignature, requestsUnderWayMax } from './reque
 const answerBytesMax = 65_536;
 
 /** Connects to a peer over REST. */
-export function openRestLink(node: NetworkNode, target: LaneTarget, events: LinkEvents): Link {
+export function connectRest(
+  node: NetworkNode,
+  target: LaneTarget,
+  events: ConnectionEvents,
+): Connection {
   const client = new HandshakeClient(node, target);
   const authority = { ':authority': target.endpoint };
   let requests: RequestQueue | undefined;
@@ -89,29 +93,11 @@ export function openRestLink(node: NetworkNode, target: LaneTarget, events: Link
     const proof = Buffer.from(proofText, 'hex');
     if (refused !== undefined) return events.refused(client.errorOf(refusedAnswer(refused), proof));
     if (accepted === undefined) throw malformed('the answer neither accepts nor refuses');
-    const value = { ...accepted, incarnation: BigInt(accepted.incarnation) };
-    client.checkAccepted({ case: 'accepted', value }, proof);
-    requests = new RequestQueue({
-      node,
-      target,
-      session,
-      key: client.frameKey(),
-      lose: (reason) => events.lost(reason),
-    });
+    client.checkAccepted(acceptedAnswer(accepted), proof);
+    const lose = (reason: string): void => events.lost(reason);
+    requests = new RequestQueue({ node, target, session, key: client.frameKey(), lose });
     events.accepted(accepted);
   }
-}
-
-function refusedAnswer({
-  code,
-  message,
-  details,
-}: NonNullable<HandshakeAnswer['refused']>): ServerAnswer & { readonly case: 'refused' } {
-  return { case: 'refused', value: { code, message, detailsJson: JSON.stringify(details) } };
-}
-
-function hexOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('hex');
 }
 
 interface RequestQueueOptions {
@@ -230,7 +216,7 @@ class RequestQueue {
     }
   }
 
-  /** A link that finishes does not report its end. */
+  /** A connection that is finishing does not report its end. */
   #fail(reason: string): void {
     const { node, session, lose } = this.#options;
     if (!this.#isFinishing) return lose(reason);

@@ -10,11 +10,17 @@ import { setDeadline } from '../protocol/deadline.ts';
 import { malformed } from '../protocol/errors.ts';
 import { commonVersion, type Handshake } from '../protocol/handshake.ts';
 import { Challenge, type ProvenHandshake, withoutNonce } from '../security/challenge.ts';
-import { type ServerAnswer, serverProof } from '../security/secret-proof.ts';
+import {
+  acceptedAnswer,
+  hexOf,
+  refusedAnswer,
+  type ServerAnswer,
+  serverProof,
+} from '../security/secret-proof.ts';
 import { itemRoutes } from './frame-json.ts';
 import { decodeHandshake, decodeProof, encodeAnswer, handshakeRoute } from './handshake-json.ts';
 import { RestLane } from './rest-lane.ts';
-import { answerJson, readWhole } from './streams.ts';
+import { answerJson, atMost, readWhole } from './streams.ts';
 
 /** Bytes of a handshake or a proof. */
 const handshakeBytesMax = 4_096;
@@ -56,7 +62,7 @@ export class RestHandler {
       answerAndClose(stream, { ':status': 405, allow: 'POST' }, 'only POST is taken here');
     } else if (headers[':path'] === handshakeRoute) this.#read(exchange);
     else if (lane === undefined)
-      this.#refuse(exchange, undefined, malformed(`send the first request to ${handshakeRoute}`));
+      this.#refuse(exchange, malformed(`send the first request to ${handshakeRoute}`));
     else lane.take(stream, headers);
   }
 
@@ -65,7 +71,7 @@ export class RestHandler {
     const { session, stream } = exchange;
     const { context, settings } = this.#gate.node;
     if (this.#arriving.has(session))
-      return this.#refuse(exchange, undefined, malformed('another handshake is being received'));
+      return this.#refuse(exchange, malformed('another handshake is being received'));
     this.#arriving.set(session, stream);
     const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
       this.#gate.drop(session),
@@ -77,15 +83,9 @@ export class RestHandler {
       deadline.cancel();
       arrived();
     });
-    const mayHold = (_: number, bytes: number): boolean => {
-      if (bytes <= handshakeBytesMax) return true;
-      this.#refuse(
-        exchange,
-        undefined,
-        malformed(`a handshake has at most ${handshakeBytesMax} bytes`),
-      );
-      return false;
-    };
+    const mayHold = atMost(handshakeBytesMax, 'a handshake', (error) =>
+      this.#refuse(exchange, error),
+    );
     readWhole(stream, mayHold, (body) => {
       arrived();
       this.#greet(exchange, body);
@@ -109,11 +109,10 @@ export class RestHandler {
       if (nonce === undefined) throw withoutNonce();
       const asked = new Challenge(session, handshake, Buffer.from(nonce, 'hex'));
       this.#challenges.set(session, asked);
-      const challenged = { nonce: Buffer.from(asked.nonce).toString('hex') };
-      answerJson(stream, 200, encodeAnswer({ challenged }));
+      answerJson(stream, 200, encodeAnswer({ challenged: { nonce: hexOf(asked.nonce) } }));
     } catch (error) {
       if (!isKommanderError(error)) throw error;
-      this.#refuse(exchange, challenge?.handshake, error);
+      this.#refuse(exchange, error, challenge?.handshake);
     }
   }
 
@@ -122,24 +121,17 @@ export class RestHandler {
     const gate = this.#gate;
     gate.judge(session, { handshake, secret: proven?.secret }, (error) => {
       if (gate.isClosed || stream.destroyed || stream.closed) return;
-      if (error !== undefined) this.#refuse(exchange, handshake, error);
-      else if (this.#lanes.has(session))
-        this.#refuse(
-          exchange,
-          handshake,
-          malformed('this connection has had its handshake already'),
-        );
-      else this.#accept(exchange, handshake);
+      if (error !== undefined) return this.#refuse(exchange, error, handshake);
+      if (!this.#lanes.has(session)) return this.#accept(exchange, handshake);
+      this.#refuse(exchange, malformed('this connection has had its handshake already'), handshake);
     });
   }
 
   #accept({ session, stream, proven }: Exchange, handshake: Handshake): void {
     const { context, settings } = this.#gate.node;
-    const { clusterId, nodeId, incarnation } = context.identity;
     const protocolVersion = commonVersion(handshake, settings.protocolVersionMax);
-    const accepted = { clusterId, nodeId, incarnation, protocolVersion };
-    const value = { ...accepted, incarnation: BigInt(incarnation) };
-    const proof = proofText(proven, { case: 'accepted', value });
+    const accepted = { ...context.identity, protocolVersion };
+    const proof = proofText(proven, acceptedAnswer(accepted));
     answerJson(stream, 200, encodeAnswer({ accepted, proof }));
     const lane = new RestLane(this.#gate, { handshake, session, proven });
     this.#lanes.set(session, lane);
@@ -147,21 +139,14 @@ export class RestHandler {
   }
 
   /** Sends the reason, and closes the session. */
-  #refuse(
-    { session, stream, proven }: Exchange,
-    handshake: Handshake | undefined,
-    error: KommanderError,
-  ): void {
-    this.#gate.countRefused(session, handshake?.nodeId, error);
-    const { code, message, details } = error;
-    const detailsJson = JSON.stringify(details);
-    const proof = proofText(proven, { case: 'refused', value: { code, message, detailsJson } });
+  #refuse({ session, stream, proven }: Exchange, error: KommanderError, caller?: Handshake): void {
+    this.#gate.countRefused(session, caller?.nodeId, error);
+    const proof = proofText(proven, refusedAnswer(error));
     this.#gate.closeAfter(stream);
-    answerJson(stream, 403, encodeAnswer({ refused: { code, message, details }, proof }));
+    answerJson(stream, 403, encodeAnswer({ refused: error, proof }));
   }
 }
 
 function proofText(proven: ProvenHandshake | undefined, answer: ServerAnswer): string | undefined {
-  if (proven === undefined) return undefined;
-  return Buffer.from(serverProof(proven.secret, proven.transcript, answer)).toString('hex');
+  return proven && hexOf(serverProof(proven.secret, proven.transcript, answer));
 }

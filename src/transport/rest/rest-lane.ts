@@ -7,11 +7,11 @@ import {
   type IncomingHttpHeaders,
   type ServerHttp2Stream,
 } from 'node:http2';
-import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import type { InboundLane } from '../inbound/inbound-lanes.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
-import { malformed } from '../protocol/errors.ts';
+import { malformed, notAuthenticated } from '../protocol/errors.ts';
 import type { Handshake } from '../protocol/handshake.ts';
 import type { ProvenHandshake } from '../security/challenge.ts';
 import { frameKey, isSameProof } from '../security/secret-proof.ts';
@@ -43,7 +43,7 @@ export class RestLane implements InboundLane {
   /** Requests that arrived before an earlier one, by number. */
   readonly #early: Map<number, Arrived> = new Map();
   #next = 0;
-  /** Of bodies that are not delivered yet. */
+  /** The size of the bodies that are not delivered yet. */
   #heldBytes = 0;
   /** Nothing is delivered any more. */
   #isStopped = false;
@@ -69,7 +69,7 @@ export class RestLane implements InboundLane {
     this.#isStopped = true;
     this.#early.clear();
     this.session.destroy();
-    this.#gate.removeLane(this);
+    this.#gate.lanes.remove(this);
   }
 
   /** Receives a request; its items are delivered in order. */
@@ -111,9 +111,8 @@ export class RestLane implements InboundLane {
     const { route, body } = request;
     try {
       if (this.#key !== undefined) checkSignature(this.#key, request, signature);
-      const { timestamp, items, skippedCount, firstProblem } = decodeItems(route, body);
-      const frame = { timestamp, items };
-      this.#gate.deliver(this.handshake, { frame, skippedCount, firstProblem }, body.byteLength);
+      const { timestamp, items, ...skipped } = decodeItems(route, body);
+      this.#gate.deliver(this.handshake, { frame: { timestamp, items }, ...skipped }, body.length);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       return this.#fail(stream, error);
@@ -142,7 +141,5 @@ function sequenceOf(headers: IncomingHttpHeaders): number {
 function checkSignature(key: Uint8Array, request: ItemRequest, signature: string): void {
   const expected = Buffer.from(requestSignature(key, request));
   if (isSameProof(expected, Buffer.from(signature))) return;
-  throw new KommanderError('a request is not signed with the key of its connection', {
-    code: 'NOT_AUTHENTICATED',
-  });
+  throw notAuthenticated('a request is not signed with the key of its connection');
 }

@@ -2,9 +2,11 @@
 
 import type { Http2Stream, ServerHttp2Stream } from 'node:http2';
 import { ByteWriter } from '../../base/bytes.ts';
+import type { KommanderError } from '../../base/errors.ts';
+import { malformed } from '../protocol/errors.ts';
 
 /**
- * Receives a whole body and calls `take` with it; never if the caller disconnects.
+ * Receives a whole body and calls `take` with it, unless the caller disconnects first.
  *
  * @param mayHold called for every chunk, with its size and the size so far; after false the rest is ignored
  */
@@ -25,6 +27,18 @@ export function readWhole(
   stream.on('end', () => {
     if (isWanted && !stream.destroyed) take(body.finish());
   });
+}
+
+/** The `mayHold` of `readWhole` for a body of at most `bytesMax` bytes. @param what the body, for the error */
+export function atMost(
+  bytesMax: number,
+  what: string,
+  refuse: (error: KommanderError) => void,
+): (pieceBytes: number, bytes: number) => boolean {
+  return (_, bytes) => {
+    if (bytes > bytesMax) refuse(malformed(`${what} has at most ${bytesMax} bytes`));
+    return bytes <= bytesMax;
+  };
 }
 
 export function answerJson(stream: ServerHttp2Stream, status: number, json: string): void {

@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto';
 import type { Http2Session } from 'node:http2';
 import { KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { notAuthenticated } from '../protocol/errors.ts';
 import type { Handshake } from '../protocol/handshake.ts';
 import { findSecret, type Transcript } from './secret-proof.ts';
 import type { Secret, SecretRing } from './secret-ring.ts';
@@ -56,8 +57,7 @@ export function notProven(nodeId: NodeId): KommanderError {
 
 /** The error for a caller without a secret, where there is a shared one. */
 export function withoutNonce(): KommanderError {
-  return new KommanderError(
+  return notAuthenticated(
     'the caller does not offer to prove itself with a shared secret: give all nodes the same security',
-    { code: 'NOT_AUTHENTICATED' },
   );
 }

@@ -4,8 +4,9 @@
 
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { ByteWriter, utf8Bytes } from '../../base/bytes.ts';
+import type { ErrorDetails } from '../../base/errors.ts';
 import type { Accepted, Refusal } from '../generated/kommander/v1/raft_pb.ts';
-import type { Handshake } from '../protocol/handshake.ts';
+import type { AcceptedHandshake, Handshake } from '../protocol/handshake.ts';
 import type { Secret, SecretRing } from './secret-ring.ts';
 
 /** Bytes of every proof, key and signature. */
@@ -33,6 +34,23 @@ export type ServerAnswer =
       readonly case: 'refused';
       readonly value: Pick<Refusal, 'code' | 'message' | 'detailsJson'>;
     };
+
+/** The answer that accepts a handshake, in the form that the proof covers. */
+export function acceptedAnswer(accepted: AcceptedHandshake): ServerAnswer {
+  const { clusterId, nodeId, incarnation, protocolVersion } = accepted;
+  const value = { clusterId, nodeId, incarnation: BigInt(incarnation), protocolVersion };
+  return { case: 'accepted', value };
+}
+
+/** The answer that refuses a handshake, in the form that the proof covers. */
+export function refusedAnswer(refusal: {
+  readonly code: string;
+  readonly message: string;
+  readonly details: ErrorDetails;
+}): ServerAnswer & { readonly case: 'refused' } {
+  const { code, message, details } = refusal;
+  return { case: 'refused', value: { code, message, detailsJson: JSON.stringify(details) } };
+}
 
 /** The caller's answer to a challenge. */
 export function clientProof(secret: Secret, transcript: Transcript): Uint8Array {
@@ -81,6 +99,11 @@ export function proofOf(secret: Secret, fields: readonly (string | Uint8Array)[]
     writer.raw(bytes);
   }
   return createHmac('sha256', secret.key).update(writer.finish()).digest();
+}
+
+/** A proof or a nonce as it is written in headers and in JSON. */
+export function hexOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString('hex');
 }
 
 /** Compares in constant time. */

@@ -72,7 +72,8 @@ export async function openSecretRing(
     if (secretFile !== undefined) throw invalid('secretFile', 'give it or secrets, not both');
     const found = keysOf(secrets);
     if (found.problem !== undefined) throw invalid('secrets', found.problem);
-    return new FixedRing(found.keys);
+    const fixed = found.keys.map(secretOf);
+    return { current: () => fixed, onChange: () => () => {}, close() {} };
   }
   if (secretFile === undefined) throw invalid('secretFile', 'give it or secrets');
   return new FileRing(secretFile, await validKeys(secretFile), context);
@@ -82,24 +83,6 @@ async function validKeys(file: string): Promise<Found> {
   const found = await findKeys(file);
   if (found.problem !== undefined) throw invalid('secretFile', `${file}: ${found.problem}`);
   return found;
-}
-
-class FixedRing implements SecretRing {
-  readonly #secrets: readonly Secret[];
-
-  constructor(keys: readonly KeyObject[]) {
-    this.#secrets = keys.map(secretOf);
-  }
-
-  current(): readonly Secret[] {
-    return this.#secrets;
-  }
-
-  onChange(): () => void {
-    return () => {};
-  }
-
-  close(): void {}
 }
 
 class FileRing implements SecretRing {

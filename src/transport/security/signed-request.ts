@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import { KommanderError } from '../../base/errors.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { isSameProof, proofOf } from './secret-proof.ts';
+import { hexOf, isSameProof, proofOf } from './secret-proof.ts';
 import type { Secret, SecretRing } from './secret-ring.ts';
 
 /** How far the caller's clock may be from the node's in milliseconds, including the time on the network. */
@@ -44,9 +44,7 @@ export function signRequest(request: RequestToSign): RequestSignature {
   return {
     'kommander-time': String(request.timeMs),
     'kommander-nonce': request.nonce,
-    'kommander-signature': Buffer.from(proofOf(request.secret, signedFields(request))).toString(
-      'hex',
-    ),
+    'kommander-signature': hexOf(proofOf(request.secret, signedFields(request))),
   };
 }
 
@@ -73,8 +71,7 @@ export class RequestChecker {
   /** Calls that were signed earlier may have been answered by a previous process. */
   readonly #started: { readonly wallMs: number; readonly monotonicMs: number };
   /**
-   * When the calls were signed that were answered and forgotten, which matters if the clock is set back. Ascending. One span would
-   * not do: after a clock was ahead, it would cover the present.
+   * The spans of time, ascending, in which the forgotten calls were signed. They matter if the clock is set back. One span would not do: after the clock was ahead, that span would cover the present.
    */
   readonly #forgotten: { readonly fromMs: number; endMs: number }[] = [];
 
@@ -152,7 +149,7 @@ export class RequestChecker {
 
   #mayBeForgotten(timeMs: number): boolean {
     const { wallMs, monotonicMs } = this.#started;
-    // The start as the clock would show it now, for the case that it was wrong then.
+    // The time of the start according to the present clock, in case the clock was wrong at the start.
     const correctedMs = this.#clock.wallMs() - (this.#clock.monotonicMs() - monotonicMs);
     const startMs = wallMs - correctedMs > requestWindowMs ? correctedMs : wallMs;
     return (
@@ -193,7 +190,7 @@ interface SignedFacts {
   readonly signature: Uint8Array;
 }
 
-/** The exact length of each header. */
+/** The signature of a call; undefined if a header is missing or malformed. */
 function signatureIn(headers: ReceivedRequest['headers']): SignedFacts | undefined {
   const time = headers['kommander-time'];
   const nonce = headers['kommander-nonce'];

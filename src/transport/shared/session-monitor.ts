@@ -60,7 +60,7 @@ export class SessionMonitor {
     this.#timer ??= this.#nextTurn();
   }
 
-  /** The inbound session of a peer, which may be idle for any time. */
+  /** Marks the inbound session of a peer, which may be idle for any time. */
   keep(session: Http2Session): void {
     const watched = this.#sessions.get(session);
     if (watched !== undefined) watched.idleTurns = Number.NEGATIVE_INFINITY;
@@ -117,7 +117,7 @@ export class SessionMonitor {
 
 interface Watched {
   readonly connection: Socket | undefined;
-  /** It was destroyed a turn ago, and has not closed yet. */
+  /** The session was destroyed a turn ago, and has not closed yet. */
   isLeaving: boolean;
   /** PINGs sent since the last answer. */
   unansweredCount: number;

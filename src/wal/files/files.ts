@@ -10,7 +10,7 @@ export interface Files {
   claim(): Promise<void>;
   /** Throws if the lock of `claim` has not kept another process out. Absent if the lock is always reliable. */
   checkClaim?(): void;
-  /** Unlocks the directory. Idempotent. */
+  /** Unlocks the directory. Idempotent. The name is public through the option `files` of `segmentWal`. */
   release(): Promise<void>;
   list(): Promise<readonly FileEntry[]>;
   /** The names that `list` would return. Present if names are cheaper to get without their sizes. */

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
-import { type Frame, Lane, noClusterId, questionBytesMax } from '../../../ports/transport.ts';
+import { directRequestBytesMax, type Frame, Lane, noClusterId } from '../../../ports/transport.ts';
 import { payloadOf } from '../../../raft/types.ts';
 import { type ContractRunner, type Rule, rulesOf } from '../runner.ts';
 import { type TransportBench, type TransportSubject, transportBench } from './bench.ts';
@@ -389,7 +389,7 @@ function defineDirectRequests(rule: Rule<TransportBench>): void {
       await assert.rejects(a.ask(b.endpoint, request), { ...thrown, message: 'unknown' });
       await assert.rejects(b.ask(a.endpoint, request), { code: 'PROTOCOL_VERSION' });
       await assert.rejects(a.ask('no endpoint', request), { code: 'INVALID_ARGUMENT' });
-      const tooLarge = new Uint8Array(questionBytesMax + 1);
+      const tooLarge = new Uint8Array(directRequestBytesMax + 1);
       await assert.rejects(a.ask(b.endpoint, tooLarge), { code: 'INVALID_ARGUMENT' });
       await b.transport.close();
       await assert.rejects(a.ask(b.endpoint, request), { code: 'TRANSPORT_FAILED' });
