@@ -6,7 +6,7 @@ import { isNodeId, parseEndpoint } from '../../base/endpoint.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../../ports/discovery.ts';
 import { silentObserver } from '../../ports/observer.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { type ContractRunner, type Rule, rulesOf } from './runner.ts';
+import { type ContractRunner, type Rule, rulesOf, withCleanUp } from './runner.ts';
 
 /** A change of the nodes: one comes, moves or goes. */
 export interface DiscoveryStep {
@@ -41,7 +41,12 @@ export function discoveryContract(
 ): void {
   const withSubject = rulesOf(runner, open);
   const rule: Rule<DiscoverySubject> = (name, body) =>
-    withSubject(name, (subject) => body(subject).finally(() => subject.discovery.close()));
+    withSubject(name, (subject) =>
+      withCleanUp(
+        () => body(subject),
+        () => subject.discovery.close(),
+      ),
+    );
 
   rule('open reports everything that is known', async (subject) => {
     await opened(subject);

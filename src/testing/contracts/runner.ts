@@ -16,11 +16,22 @@ export function rulesOf<Subject extends { dispose?(): Promise<void> }>(
   return (name, body) => {
     runner.test(name, async () => {
       const subject = await open();
-      try {
-        await body(subject);
-      } finally {
-        await subject.dispose?.();
-      }
+      await withCleanUp(
+        () => body(subject),
+        async () => subject.dispose?.(),
+      );
     });
   };
+}
+
+/** Runs `work`, and then `cleanUp`, whether or not `work` fails. */
+export async function withCleanUp<Value>(
+  work: () => Promise<Value>,
+  cleanUp: () => Promise<void>,
+): Promise<Value> {
+  try {
+    return await work();
+  } finally {
+    await cleanUp();
+  }
 }

@@ -6,7 +6,7 @@ import { must } from '../../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { directRequestBytesMax, type Frame, Lane, noClusterId } from '../../../ports/transport.ts';
 import { payloadOf } from '../../../raft/types.ts';
-import { type ContractRunner, type Rule, rulesOf } from '../runner.ts';
+import { type ContractRunner, type Rule, rulesOf, withCleanUp } from '../runner.ts';
 import { type TransportBench, type TransportSubject, transportBench } from './bench.ts';
 import { appendFrame, numberedFrame, plainFrame, sampleItems } from './sample-frames.ts';
 
@@ -23,7 +23,10 @@ export function transportContract(
   const rule: Rule<TransportBench> = (name, body) =>
     withSubject(name, (subject) => {
       const bench = transportBench(subject);
-      return body(bench).finally(() => bench.close());
+      return withCleanUp(
+        () => body(bench),
+        () => bench.close(),
+      );
     });
 
   defineDirectRequests((name, body) =>

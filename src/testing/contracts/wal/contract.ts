@@ -21,7 +21,7 @@ import {
   proposedEntry,
   type Term,
 } from '../../../raft/types.ts';
-import { type ContractRunner, type Rule, rulesOf } from '../runner.ts';
+import { type ContractRunner, type Rule, rulesOf, withCleanUp } from '../runner.ts';
 import {
   contentsOf,
   emptyModel,
@@ -71,7 +71,10 @@ export function walContract(
   const define: Rule<Store> = (name, body) =>
     definePlace(name, async (place) => {
       const store = await openStore(place);
-      await body(store).finally(() => store.wal.close());
+      await withCleanUp(
+        () => body(store),
+        () => store.wal.close(),
+      );
     });
   defineRecords(define);
   defineTruncation(define);

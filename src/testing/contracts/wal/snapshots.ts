@@ -10,7 +10,7 @@ import {
   type SnapshotStore,
 } from '../../../ports/snapshot-store.ts';
 import type { Wal } from '../../../ports/wal.ts';
-import type { Rule } from '../runner.ts';
+import { type Rule, withCleanUp } from '../runner.ts';
 
 /** Lengths around the sizes of the blocks into which a store may cut a snapshot. */
 const lengths = [0, 1, 65_535, 65_536, 65_537, 262_144, 262_145, 1_000_003];
@@ -186,7 +186,10 @@ async function readAll(
   facts: SnapshotFacts,
 ): Promise<Uint8Array> {
   const reader = await snapshots.open(name, facts);
-  return allOf(reader, facts.byteLength).finally(() => reader.close());
+  return withCleanUp(
+    () => allOf(reader, facts.byteLength),
+    () => reader.close(),
+  );
 }
 
 async function allOf(reader: SnapshotReader, byteLength: number): Promise<Uint8Array> {

@@ -20,7 +20,15 @@ import {
 } from '../records/applied-order.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
-import { type Life, openLives, partitionIds, raftOf, type Unrest, type World } from '../world.ts';
+import {
+  type Life,
+  openLives,
+  partitionIds,
+  raftOf,
+  type Seat,
+  type Unrest,
+  type World,
+} from '../world.ts';
 import { fleetUnrest } from './fleet-at-rest.ts';
 import { awaitsExpiry } from './ledger.ts';
 import { rangesUnrest } from './ranges-at-rest.ts';
@@ -56,15 +64,8 @@ export async function recover(world: World): Promise<void> {
 /** Describes the first thing that has not settled yet; undefined if all is at rest. */
 function firstUnrest(world: World): Unrest | undefined {
   for (const seat of world.seats.values()) {
-    if (!seat.isLost && seat.life?.host?.node.state !== 'running') {
-      return { partitionId: undefined, what: `node ${seat.nodeId} does not run` };
-    }
-    if (seat.expected === 'outdated') {
-      return { partitionId: undefined, what: `node ${seat.nodeId} runs on an older image` };
-    }
-    if (seat.expected === 'readmission') {
-      return { partitionId: undefined, what: `node ${seat.nodeId} is not readmitted` };
-    }
+    const what = seatUnrest(seat);
+    if (what !== undefined) return { partitionId: undefined, what: `node ${seat.nodeId} ${what}` };
   }
   for (const partitionId of [0, ...partitionIds(world)]) {
     const what = partitionUnrest(world, partitionId);
@@ -73,6 +74,12 @@ function firstUnrest(world: World): Unrest | undefined {
   const what = world.fleet === undefined ? undefined : fleetUnrest(world);
   if (what !== undefined) return { partitionId: undefined, what };
   return world.ranges === undefined ? undefined : rangesUnrest(world);
+}
+
+function seatUnrest({ isLost, life, expected }: Seat): string | undefined {
+  if (!isLost && life?.host?.node.state !== 'running') return 'does not run';
+  if (expected === 'outdated') return 'runs on an older image';
+  return expected === 'readmission' ? 'is not readmitted' : undefined;
 }
 
 function partitionUnrest(world: World, partitionId: PartitionId): string | undefined {

@@ -48,19 +48,17 @@ export interface SeenRead extends Read<StateMachine> {
   readonly index: LogIndex;
 }
 
+/** Where a write was applied, or was to be applied. */
+interface SentWrite {
+  readonly partitionId: PartitionId;
+  readonly content: string;
+}
+
 export interface Clients {
   readonly history: SeenOperation[];
-  readonly acknowledged: {
-    readonly partitionId: PartitionId;
-    readonly index: number;
-    readonly content: string;
-  }[];
+  readonly acknowledged: (SentWrite & { readonly index: LogIndex })[];
   /** Writes that were reported to have had no effect. */
-  readonly failed: {
-    readonly partitionId: PartitionId;
-    readonly content: string;
-    readonly code: string;
-  }[];
+  readonly failed: (SentWrite & { readonly code: string })[];
   readonly unknown: UnknownWrite[];
   /** Every read of a state machine. */
   readonly reads: SeenRead[];
@@ -70,10 +68,8 @@ export interface Clients {
 }
 
 /** A write with an unknown outcome. */
-export interface UnknownWrite {
+export interface UnknownWrite extends SentWrite {
   readonly object: string;
-  readonly partitionId: PartitionId;
-  readonly content: string;
   readonly client: string | number;
   readonly input: unknown;
   readonly output: (result: unknown) => unknown;
@@ -98,6 +94,7 @@ export function writeName(world: World, partitionId: PartitionId, content: strin
 }
 
 type AnyOperation = SimulatedOperation<unknown, unknown, StateMachine>;
+type AnyRead = Extract<AnyOperation, { kind: 'read' }>;
 type AnyWorkload = SimulatedWorkload<unknown, unknown, StateMachine>;
 
 type Outcome<Value> =
@@ -227,17 +224,9 @@ async function write(
   const results = resultsOf(outcome.value, operation.kind);
   const first = outcome.value.index - contents.length + 1;
   const isAnswered = world.settings.machines !== 'none';
-  for (const [place, { client: row, input, output }] of isAnswered ? rows.entries() : []) {
-    clients.history.push({
-      partitionId,
-      object,
-      index: first + place,
-      client: row,
-      input,
-      output: callUsers('the output of a write', () => output(results[place])),
-      calledAt,
-      returnedAt,
-    });
+  for (const [place, { content: _, output, ...row }] of isAnswered ? rows.entries() : []) {
+    const seen = callUsers('the output of a write', () => output(results[place]));
+    clients.history.push({ ...row, index: first + place, output: seen, returnedAt });
   }
   for (const [place, content] of contents.entries()) {
     const acknowledged = { partitionId, index: first + place, content };
@@ -251,10 +240,7 @@ function resultsOf(value: CommitResult, kind: 'write' | 'batch'): readonly unkno
 }
 
 /** Checks that an acknowledged write was applied at the index that its caller was told. */
-export function checkAcknowledged(
-  world: World,
-  write: { readonly partitionId: PartitionId; readonly index: number; readonly content: string },
-): void {
+export function checkAcknowledged(world: World, write: Clients['acknowledged'][number]): void {
   const { partitionId, index, content } = write;
   const found = partitionRecord(world.safety, partitionId).order.entries.get(index);
   if (found?.content === content) return;
@@ -268,10 +254,7 @@ export function checkAcknowledged(
 function noteRead(
   world: World,
   clients: Clients,
-  seen: {
-    readonly machine: StateMachine;
-    readonly operation: Extract<AnyOperation, { kind: 'read' }>;
-  },
+  seen: { readonly machine: StateMachine; readonly operation: AnyRead },
 ): void {
   if (world.isMachineTrusted) return;
   const { machine, operation } = seen;
@@ -282,11 +265,7 @@ function noteRead(
       if (inner === machine) clients.reads.push({ name, run, partitionId, index: place.index });
 }
 
-async function read(
-  world: World,
-  clients: Clients,
-  turn: Turn<Extract<AnyOperation, { kind: 'read' }>>,
-): Promise<void> {
+async function read(world: World, clients: Clients, turn: Turn<AnyRead>): Promise<void> {
   const { client, operation } = turn;
   const { consistency = 'linearizable' } = operation;
   const way = drawWay(world, turn.random, operation);

@@ -178,5 +178,5 @@ export function keyValueWorkload(
     };
   }
 
-  return { next: (random, client) => next(random, client), isUnique: true };
+  return { next, isUnique: true };
 }

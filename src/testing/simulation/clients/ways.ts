@@ -64,13 +64,8 @@ export function drawWay(world: World, random: Random, address: SimulatedAddress)
     return { kind: 'id', partitionId, key, object: `partition ${partitionId}` };
   const kind = oneOf(random, ['partitionOf', 'guess', 'route', 'query', 'query'] as const);
   const readerMs = oneOf(random, [0, 1, 8]) * (world.settings.nodeSettings.tickMs ?? 0);
-  return {
-    kind,
-    partitionId,
-    key,
-    readerMs,
-    object: `hash ${hashOfKey(key, ranges.map.keyRouting)}`,
-  };
+  const object = `hash ${hashOfKey(key, ranges.map.keyRouting)}`;
+  return { kind, partitionId, key, readerMs, object };
 }
 
 export async function writeBy(

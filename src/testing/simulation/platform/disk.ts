@@ -257,12 +257,8 @@ function closeLog(disk: Disk, kind: CrashKind): UnsyncedFate {
     unsynced.byteLength,
     kind === 'power' || disk.state === 'failing',
   );
-  const keptBytes =
-    fate === 'kept'
-      ? unsynced.byteLength
-      : fate === 'torn'
-        ? 1 + disk.random.below(unsynced.byteLength - 1)
-        : 0;
+  let keptBytes = fate === 'kept' ? unsynced.byteLength : 0;
+  if (fate === 'torn') keptBytes = 1 + disk.random.below(unsynced.byteLength - 1);
   disk.closedLog = joined([...synced, unsynced.subarray(0, keptBytes)]);
   return fate;
 }

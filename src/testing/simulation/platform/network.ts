@@ -335,11 +335,9 @@ function isRefused(port: Port, peer: Peer, target: Port): boolean {
  */
 function disturbConnections(network: Network, a: NodeId, b: NodeId, state: LinkState): void {
   if (state === 'up') return;
-  for (const [from, to] of [
-    [a, b],
-    [b, a],
-  ] as const) {
-    const connection = network.ports.get(from)?.peers.get(to)?.connection;
+  const connectionOf = (from: NodeId, to: NodeId) =>
+    network.ports.get(from)?.peers.get(to)?.connection;
+  for (const connection of [connectionOf(a, b), connectionOf(b, a)]) {
     if (connection === undefined) continue;
     if (state === 'cut') {
       breakConnection(network, connection);

@@ -12,7 +12,7 @@ import type { CrashReport } from '../../../node/replica/crash-reports/crash-repo
 import { missingMethods } from '../../../node/replica/ranges/range-machine.ts';
 import { checkOptions } from '../../../node/shared/options.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
-import type { Endpoint, NodeId } from '../../../ports/transport.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 import { memoryNetwork } from '../../../transport/memory.ts';
 import { memoryWal } from '../../../wal/memory.ts';
@@ -235,18 +235,17 @@ function newWorld(
   const { seed, nodeIds, profile } = settings;
   const coverage = newCoverage();
   const time = virtualClock({ afterStep: () => checkTouched(world) });
-  const members: Record<NodeId, Endpoint> = {};
-  for (const [place, nodeId] of nodeIds.entries()) members[nodeId] = endpointAt(place);
+  const members = Object.fromEntries(nodeIds.map((nodeId, place) => [nodeId, endpointAt(place)]));
   const fleet = settings.isFleet ? newFleet(settings) : undefined;
   const clockRandom = streamOf(seed, 'clocks');
   const seats = new Map<NodeId, Seat>(
-    nodeIds.map((nodeId) => [
+    nodeIds.map((nodeId, place) => [
       nodeId,
       newSeat({
         nodeId,
-        endpoint: endpointAt(nodeIds.indexOf(nodeId)),
+        endpoint: endpointAt(place),
         isLost: fleet?.firstNodes.includes(nodeId) === false,
-        replicaId: nodeIds.indexOf(nodeId) + 1,
+        replicaId: place + 1,
         disk: newDisk(seed, nodeId, time),
         wallOffsetMs: settings.hasClockFaults ? clockRandom.below(20_000) - 10_000 : 0,
         rate: settings.hasClockFaults ? 0.98 + clockRandom.unit() * 0.04 : 1,

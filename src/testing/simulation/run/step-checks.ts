@@ -87,7 +87,7 @@ function checkLife(world: World, life: Life): void {
     const isChanged = checkReplica(world.safety, id, watch, raft);
     if (isChanged) watch.isInheriting = isInheriting(raft);
     if (raft.role === Role.leader && (isChanged || watch.isInheriting)) {
-      noteLeaderStates(world, life, { partitionId: id, raft, watch, wasLeader });
+      noteLeaderStates(world, life, partition, { watch, wasLeader });
     }
   }
 }
@@ -141,14 +141,9 @@ function noteStopped(world: World, life: Life, partitionId: number, stopped: Err
 function noteLeaderStates(
   world: World,
   life: Life,
-  seen: {
-    readonly partitionId: number;
-    readonly raft: RaftState;
-    readonly watch: ReplicaWatch;
-    readonly wasLeader: boolean;
-  },
+  { id: partitionId, raft }: Partition,
+  { watch, wasLeader }: { readonly watch: ReplicaWatch; readonly wasLeader: boolean },
 ): void {
-  const { partitionId, raft, watch, wasLeader } = seen;
   const { coverage } = world;
   const { log, progress, currentTerm } = raft;
   const onQuorum = quorumIndex(raft.confState, (id) => progress.get(id)?.matchIndex ?? 0);

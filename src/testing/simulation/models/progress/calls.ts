@@ -35,5 +35,8 @@ export function inside<Value>(
   process: ModelProcess,
   work: () => Promise<Value>,
 ): Promise<Value | undefined> {
-  return within(process, () => work().catch((error: unknown) => void expectFault(error)));
+  const failed = (error: unknown): undefined => {
+    expectFault(error);
+  };
+  return within(process, () => work().catch(failed));
 }
