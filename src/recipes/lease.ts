@@ -8,9 +8,10 @@
 // therefore renewed at once, and is lost only if the renewal fails or the holder calls `isHeld`
 // meanwhile.
 
-import { type Clock, KommanderError, type Timer, type WaitOptions } from '../index.ts';
+import { KommanderError, type Timer, type WaitOptions } from '../index.ts';
 import { aborted, type Context, ignoreFailure, onAbort, pollMs, send, sleep } from './context.ts';
 import { aLeaseRequest, type LeaseRequest, release, renew } from './lease-table.ts';
+import { elapsedMs, type Moment, momentOf } from './moments.ts';
 import { anOption, optionsCheck } from './operation.ts';
 import { checkPatience } from './waiting.ts';
 
@@ -36,12 +37,6 @@ export interface Holding<Grant> {
   readonly lease: Lease;
   readonly grant: Grant;
   readonly forget: () => void;
-}
-
-/** A reading of both clocks. */
-interface Moment {
-  readonly monotonicMs: number;
-  readonly wallMs: number;
 }
 
 /** The most milliseconds for the renewal that tells a step of the wall clock from a suspend. */
@@ -180,15 +175,6 @@ function hold(
       end('its work is over');
     },
   };
-}
-
-function momentOf(clock: Clock): Moment {
-  return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
-}
-
-/** The time since a moment, by the clock that has counted more. */
-function elapsedMs(clock: Clock, { monotonicMs, wallMs }: Moment): number {
-  return Math.max(clock.monotonicMs() - monotonicMs, clock.wallMs() - wallMs);
 }
 
 export function leaseLost(token: number, why: string): KommanderError {
