@@ -4,15 +4,15 @@
 import { invalidOption, KommanderError } from '../base/errors.ts';
 import type { ProposalInput, SnapshotData, StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import { outcomeOf, passes } from './commands.ts';
-import { dataCodec } from './data-codec.ts';
+import { outcomeOf, passes } from './commands/commands.ts';
+import { outcomeCodec, reasonOf } from './commands/outcome.ts';
+import { jsonCodec } from './data/json-codec.ts';
+import { lettingGo } from './data/steps.ts';
 import { checkDefinition, type MachineDefinition, type MachineQueries } from './definition.ts';
 import type { Instance } from './instance.ts';
-import { jsonCodec } from './json-codec.ts';
-import { outcomeCodec, reasonOf } from './outcome.ts';
-import { decodeFocus } from './outline.ts';
-import { codecStore, type StateStore, tableStore } from './state-store.ts';
-import { lettingGo } from './steps.ts';
+import { decodeFocus } from './state/outline.ts';
+import { codecStore, type StateStore, tableStore } from './state/state-store.ts';
+import { dataCodec } from './table/data-codec.ts';
 
 /** A typed state machine. It is the option `stateMachine` of a node, and the key to its typed handles. */
 export interface Machine<State, Command, Result, Queries = unknown> {

@@ -1,17 +1,17 @@
 // The decoders of typed machines: commands, states, outcomes and outlines.
 
-import { dataCodec, tableIn } from '../../src/typed/data-codec.ts';
-import { jsonCodec } from '../../src/typed/json-codec.ts';
-import { failureOf, outcomeCodec } from '../../src/typed/outcome.ts';
+import { failureOf, outcomeCodec } from '../../src/typed/commands/outcome.ts';
+import { jsonCodec } from '../../src/typed/data/json-codec.ts';
+import { finished } from '../../src/typed/data/steps.ts';
 import {
   decodeFocus,
   decodeOutline,
   jsonBytes,
   narrowed,
   rootFocus,
-} from '../../src/typed/outline.ts';
-import { outlineOf } from '../../src/typed/state-outline.ts';
-import { finished } from '../../src/typed/steps.ts';
+} from '../../src/typed/state/outline.ts';
+import { outlineOf } from '../../src/typed/state/state-outline.ts';
+import { dataCodec, tableIn } from '../../src/typed/table/data-codec.ts';
 import { type Decoder, decoderOf } from './decoder.ts';
 
 const shared = { list: [1n, undefined, new Date(1), Uint8Array.of(1)], holes: new Array(2) };
@@ -72,14 +72,14 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'typed-focus',
-    covers: ['typed/outline.ts#decodeFocus'],
+    covers: ['typed/state/outline.ts#decodeFocus'],
     samples: [rootFocus, listFocus, groupFocus],
     decode: (focus) => narrowed(focus, outlineAt(lists[0] as object, focus), other),
   }),
   decoderOf({
     ...facts,
     name: 'typed-outline',
-    covers: ['typed/outline.ts#decodeOutline'],
+    covers: ['typed/state/outline.ts#decodeOutline'],
     samples: [one, outlineAt(lists[0] as object, groupFocus)],
     decode(bytes) {
       narrowed(rootFocus, bytes, other);

@@ -1,7 +1,7 @@
 // The words that findings share: amounts, lists, and the findings that several rules make.
 
 import type { NodeId } from '../../ports/transport.ts';
-import { reasonOf } from '../../typed/thrown.ts';
+import { reasonOf } from '../../typed/commands/thrown.ts';
 import type { Finding } from './api/diagnosis.ts';
 
 /** Names in a list, and lines of evidence of one kind. */

@@ -7,7 +7,7 @@ import type { RangeStep } from '../../../cluster/map-format.ts';
 import { changeAt, type RangeChange } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { reasonOf } from '../../../typed/thrown.ts';
+import { reasonOf } from '../../../typed/commands/thrown.ts';
 import { backOff, poll } from '../../peers/retry.ts';
 import { callLeader } from '../../replica/leadership/leader-calls.ts';
 import { isLeading, partitionOf } from '../../replica/replicas.ts';

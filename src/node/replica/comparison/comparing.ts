@@ -9,7 +9,7 @@ import { memberCountMax } from '../../../cluster/roster.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { narrowed, rootFocus } from '../../../typed/outline.ts';
+import { narrowed, rootFocus } from '../../../typed/state/outline.ts';
 import type { Topic } from '../../peers/calls.ts';
 import { callPeer, isUnknownCall, takesCalls } from '../../peers/calls.ts';
 import { hasContact } from '../../peers/contact.ts';

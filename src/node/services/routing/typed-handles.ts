@@ -4,16 +4,16 @@ import { KommanderError } from '../../../base/errors.ts';
 import type { ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { copyOf, NotDataError, tableIn } from '../../../typed/data-codec.ts';
-import { jsonCodec } from '../../../typed/json-codec.ts';
+import { resultOf } from '../../../typed/commands/outcome.ts';
+import { jsonCodec } from '../../../typed/data/json-codec.ts';
 import {
   instanceOf,
   type Machine,
   type RestorableInstance,
   refusedArgument,
 } from '../../../typed/machine.ts';
-import { resultOf } from '../../../typed/outcome.ts';
-import { TableReader } from '../../../typed/table-reader.ts';
+import { copyOf, NotDataError, tableIn } from '../../../typed/table/data-codec.ts';
+import { TableReader } from '../../../typed/table/reader.ts';
 import { partitionMoved } from '../../replica/proposals/errors.ts';
 import type { CommitResult, ReadOptions, WriteOptions } from '../../shared/api/calls.ts';
 import type { KommanderNode } from '../../shared/api/node.ts';

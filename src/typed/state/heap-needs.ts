@@ -2,13 +2,13 @@
 // largest collection. It looks at a bounded sample of the state, and corrects that by what the last whole pass has found.
 
 import { types } from 'node:util';
-import { FingerprintCounts, Fingerprints } from './fingerprints.ts';
-import { growthBytesOf, imminentBytesOf, presentBytesOf } from './growth.ts';
+import { growthBytesOf, imminentBytesOf, presentBytesOf } from '../data/growth.ts';
+import { isObject, keysOf, wideKeyCounts } from '../data/rows.ts';
+import { pause, type Steps, stepWork } from '../data/steps.ts';
+import type { ReadTable } from '../table/builder.ts';
+import { FingerprintCounts, Fingerprints } from '../table/fingerprints.ts';
+import { firstCountMax } from '../table/row-numbers.ts';
 import { lookAlikeShareOf } from './look-alikes.ts';
-import { firstCountMax } from './row-numbers.ts';
-import { isObject, keysOf, wideKeyCounts } from './rows.ts';
-import { pause, type Steps, stepWork } from './steps.ts';
-import type { ReadTable } from './table-builder.ts';
 
 /** What a snapshot, digest or restore has found. */
 export interface Measure {

@@ -3,9 +3,9 @@
 // `JSON.parse` would need whole rows, and it enters short texts into a table of V8 that blocks when it grows.
 
 import { constants } from 'node:buffer';
-import { jsonIn } from './json-codec.ts';
-import { pause, type Steps } from './steps.ts';
-import { expect, type ReadTable, Reference, TableBuilder } from './table-builder.ts';
+import { jsonIn } from '../data/json-codec.ts';
+import { pause, type Steps } from '../data/steps.ts';
+import { expect, type ReadTable, Reference, TableBuilder } from './builder.ts';
 
 const signs = { quote: 0x22, comma: 0x2c, open: 0x5b, backslash: 0x5c, close: 0x5d } as const;
 const stepBytes = 65_536;

@@ -1,8 +1,8 @@
 // What a command has led to: its result, or a failure. To the node both are results, so a failure is kept for
 // repetitions and sent to other nodes like any other. Only the typed handle turns it into a rejection.
 
-import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
-import { recogniseCopies } from '../base/copies.ts';
+import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import { recogniseCopies } from '../../base/copies.ts';
 import {
   type ErrorCode,
   type ErrorDetails,
@@ -10,9 +10,9 @@ import {
   isErrorCode,
   isErrorDetails,
   isKommanderError,
-} from '../base/errors.ts';
-import type { Codec } from '../ports/state-machine.ts';
-import { jsonIn } from './json-codec.ts';
+} from '../../base/errors.ts';
+import type { Codec } from '../../ports/state-machine.ts';
+import { jsonIn } from '../data/json-codec.ts';
 import { causeIn, type Kept, keptCause } from './kept-cause.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 

@@ -4,10 +4,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
-import { MalformedBytesError, utf8Bytes, utf8Text } from '../base/bytes.ts';
+import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { failureOf, outcomeCodec } from '../commands/outcome.ts';
+import { jsonCodec } from '../data/json-codec.ts';
 import { copyOf, dataCodec, NotDataError } from './data-codec.ts';
-import { jsonCodec } from './json-codec.ts';
-import { failureOf, outcomeCodec } from './outcome.ts';
 
 const around = <Value>(value: Value) => dataCodec.decode(dataCodec.encode(value)) as Value;
 class Account {}

@@ -1,7 +1,7 @@
 // Long work is a generator that yields after each bounded step, so that its caller decides whether other work runs in
 // between. It yields pieces of bytes, empty ones if it has nothing to give, because that is what a node reads.
 
-import { systemClock } from '../time/system-clock.ts';
+import { systemClock } from '../../time/system-clock.ts';
 
 /** Work that ends with a `Result`. */
 export type Steps<Result = void> = Generator<Uint8Array, Result, undefined>;

@@ -1,11 +1,11 @@
 // Runs the application's functions for one command: `check` before it is written, and `apply` on every replica.
 
 import { types } from 'node:util';
-import { watch } from '../base/thenables.ts';
-import type { CommittedEntry, ProposalInput } from '../ports/state-machine.ts';
-import { copyOf } from './data-codec.ts';
-import type { MachineDefinition } from './definition.ts';
-import type { Instance } from './instance.ts';
+import { watch } from '../../base/thenables.ts';
+import type { CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
+import type { MachineDefinition } from '../definition.ts';
+import type { Instance } from '../instance.ts';
+import { copyOf } from '../table/data-codec.ts';
 import { type Bug, codeOf, failureOf } from './outcome.ts';
 import { errorClassOf, isError, reasonOf } from './thrown.ts';
 import { objectionIn } from './verdict.ts';

@@ -1,12 +1,12 @@
 // Makes objects of the rows of a table, cell by cell, and keeps no row. A cell may refer to a row that comes later, so
 // such places are left empty and noted, mostly outside the heap. They are filled when all rows are there.
 
-import { MalformedBytesError } from '../base/bytes.ts';
-import { imminentBytesOf, tableBytesOf } from './growth.ts';
-import { Integers, Items } from './long-lists.ts';
-import { defineProperty, protectors, Shapes, setLength } from './objects.ts';
-import { batchLength, type Kind, kinds, type Protection, wideKeyCounts } from './rows.ts';
-import { pause, type Steps, stepWork } from './steps.ts';
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { imminentBytesOf, tableBytesOf } from '../data/growth.ts';
+import { Integers, Items } from '../data/long-lists.ts';
+import { defineProperty, protectors, Shapes, setLength } from '../data/objects.ts';
+import { batchLength, type Kind, kinds, type Protection, wideKeyCounts } from '../data/rows.ts';
+import { pause, type Steps, stepWork } from '../data/steps.ts';
 
 /** What is known of a value once it is read. */
 export interface ReadTable {

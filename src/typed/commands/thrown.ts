@@ -2,7 +2,7 @@
 // place would stop every replica.
 
 import { types } from 'node:util';
-import { builtInOf } from './json-codec.ts';
+import { builtInOf } from '../data/json-codec.ts';
 
 /** Characters of a message that are kept. */
 export const messageLengthMax = 16_384;

@@ -1,11 +1,15 @@
 // What is done with the whole state of a typed machine: it is written, read, hashed and measured. There are two ways,
 // tables and the application's `stateCodec`. Which state is the present one is decided in `machine.ts`.
 
-import { invalidOption } from '../base/errors.ts';
-import type { Codec, MemoryUse, SnapshotBytes, SnapshotData } from '../ports/state-machine.ts';
-import { copyOf, NotDataError, tableIn } from './data-codec.ts';
-import { fold, type Graph } from './graph.ts';
-import { Hash } from './hash.ts';
+import { invalidOption } from '../../base/errors.ts';
+import type { Codec, MemoryUse, SnapshotBytes, SnapshotData } from '../../ports/state-machine.ts';
+import { Hash } from '../data/hash.ts';
+import { isObject } from '../data/rows.ts';
+import { finished, finishedInTurns, lettingGo, type Steps, silent } from '../data/steps.ts';
+import { copyOf, NotDataError, tableIn } from '../table/data-codec.ts';
+import { fold, type Graph } from '../table/graph.ts';
+import { TableReader } from '../table/reader.ts';
+import { tableOf, type WrittenTable } from '../table/writer.ts';
 import {
   growthHeapOf,
   heapNeedsOf,
@@ -15,11 +19,7 @@ import {
 } from './heap-needs.ts';
 import { type Focus, jsonBytes } from './outline.ts';
 import { plainViewOf } from './plain-view.ts';
-import { isObject } from './rows.ts';
 import { outlineOf } from './state-outline.ts';
-import { finished, finishedInTurns, lettingGo, type Steps, silent } from './steps.ts';
-import { TableReader } from './table-reader.ts';
-import { tableOf, type WrittenTable } from './table-writer.ts';
 
 /** Of one replica. What looks at a state throws INVALID_OPTION, with the path, if it is not data and has no codec. */
 export interface StateStore<State> {

@@ -2,14 +2,14 @@
 // or it is refused. Every object is one row of a table, so there is no recursion, and equal values give equal bytes.
 // The format, and why it is not that of a library: docs/internals/typed-format.md.
 
-import type { Codec } from '../ports/state-machine.ts';
-import { finished, finishedInTurns } from './steps.ts';
-import type { ReadTable } from './table-builder.ts';
-import { TableReader } from './table-reader.ts';
-import { tableOf } from './table-writer.ts';
+import type { Codec } from '../../ports/state-machine.ts';
+import { finished, finishedInTurns } from '../data/steps.ts';
+import type { ReadTable } from './builder.ts';
+import { TableReader } from './reader.ts';
+import { tableOf } from './writer.ts';
 
-export { copyOf } from './copy.ts';
-export { NotDataError } from './rows.ts';
+export { copyOf } from '../data/copy.ts';
+export { NotDataError } from '../data/rows.ts';
 
 /** `encode` throws NotDataError; `decode` throws MalformedBytesError. Both work in one go. */
 export const dataCodec: Codec<unknown> = {

@@ -3,9 +3,9 @@
 // the message and the code. The format: docs/internals/typed-format.md.
 
 import { types } from 'node:util';
-import { MalformedBytesError } from '../base/bytes.ts';
-import { FreeKommanderError } from '../base/errors.ts';
-import { builtInOf } from './json-codec.ts';
+import { MalformedBytesError } from '../../base/bytes.ts';
+import { FreeKommanderError } from '../../base/errors.ts';
+import { builtInOf } from '../data/json-codec.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
 /** What JSON has stands for itself. Any other value is `{ $: kind, value }`, and so is an object with the key `$`. */

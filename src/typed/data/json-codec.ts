@@ -1,8 +1,8 @@
 // The default encoding of commands: JSON, so that every language and tool can read a log. A value that JSON would turn
 // into another one is refused.
 
-import { MalformedBytesError, utf8Bytes, utf8Text } from '../base/bytes.ts';
-import type { Codec } from '../ports/state-machine.ts';
+import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import type { Codec } from '../../ports/state-machine.ts';
 
 /** Levels of arrays and objects. It ends cycles, and keeps commands from exhausting the stack of a replica. */
 const depthMax = 100;

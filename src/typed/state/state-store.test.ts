@@ -4,12 +4,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { deserialize, serialize } from 'node:v8';
 import fc from 'fast-check';
-import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
-import { bytesOfSnapshot, snapshotDataOf } from '../testing/snapshot-bytes.ts';
-import { dataCodec } from './data-codec.ts';
-import type { MachineDefinition } from './definition.ts';
-import { defineMachine } from './machine.ts';
+import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import type { StateMachine } from '../../ports/state-machine.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../testing/snapshot-bytes.ts';
+import type { MachineDefinition } from '../definition.ts';
+import { defineMachine } from '../machine.ts';
+import { dataCodec } from '../table/data-codec.ts';
 import { narrowed, rootFocus } from './outline.ts';
 
 type State = { value?: unknown };

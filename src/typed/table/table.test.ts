@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
+import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import { ObjectTable } from '../data/long-lists.ts';
+import { finished } from '../data/steps.ts';
 import { copyOf, dataCodec, tableIn } from './data-codec.ts';
-import { ObjectTable } from './long-lists.ts';
+import { TableReader } from './reader.ts';
 import { firstCountMax } from './row-numbers.ts';
-import { finished } from './steps.ts';
-import { TableReader } from './table-reader.ts';
-import { tableOf } from './table-writer.ts';
+import { tableOf } from './writer.ts';
 
 const list = <Item>(length: number, item: (at: number) => Item): Item[] =>
   Array.from({ length }, (_, at) => item(at));

@@ -2,8 +2,7 @@
 // remembered by identity. For a larger value a census counts fingerprints first, and then only objects that look like
 // another one, or are shared, need to be remembered.
 
-import { FingerprintCounts, Fingerprints } from './fingerprints.ts';
-import { Items, ObjectTable } from './long-lists.ts';
+import { Items, ObjectTable } from '../data/long-lists.ts';
 import {
   isObject,
   type KeyLists,
@@ -13,8 +12,9 @@ import {
   type Row,
   rowAtOnce,
   rowInSteps,
-} from './rows.ts';
-import { pause, type Steps, stepWork } from './steps.ts';
+} from '../data/rows.ts';
+import { pause, type Steps, stepWork } from '../data/steps.ts';
+import { FingerprintCounts, Fingerprints } from './fingerprints.ts';
 
 /** A value with no more objects needs no census. */
 export const firstCountMax = 32_768;

@@ -2,10 +2,8 @@
 // breadth first, so equal values give equal bytes. On its way it notes the graph of the rows, from which the digest
 // and the path of a flaw are found. The format: docs/internals/typed-format.md.
 
-import { type Graph, newGraph, routeTo } from './graph.ts';
-import { Hash, sliceLength, tags } from './hash.ts';
-import { pathAlong } from './paths.ts';
-import { RowNumbers } from './row-numbers.ts';
+import { Hash, sliceLength, tags } from '../data/hash.ts';
+import { pathAlong } from '../data/paths.ts';
 import {
   checkPrimitive,
   isObject,
@@ -18,9 +16,11 @@ import {
   type Row,
   rowAtOnce,
   rowInSteps,
-} from './rows.ts';
-import { type Steps, stepWork } from './steps.ts';
-import { pieceBytes, TableText } from './table-text.ts';
+} from '../data/rows.ts';
+import { type Steps, stepWork } from '../data/steps.ts';
+import { type Graph, newGraph, routeTo } from './graph.ts';
+import { RowNumbers } from './row-numbers.ts';
+import { pieceBytes, TableText } from './text.ts';
 
 /** What is known of a value once it is written. */
 export interface WrittenTable {

@@ -2,9 +2,9 @@
 // of one place, the focus, with hashes instead of values. Two outlines lead to the next focus, until the path is known.
 // Here are the formats and their comparison; `state-outline.ts` looks at the state. All bytes are untrusted.
 
-import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
-import { jsonIn } from './json-codec.ts';
-import { extended, labelLengthMax, pathLengthMax, unprintable } from './paths.ts';
+import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
+import { jsonIn } from '../data/json-codec.ts';
+import { extended, labelLengthMax, pathLengthMax, unprintable } from '../data/paths.ts';
 
 /** An object of the state, and some of its parts. */
 export interface Focus {

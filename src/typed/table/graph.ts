@@ -2,9 +2,9 @@
 // folded from it. It is the hash of the tree that a program sees by following references, so it does not tell whether
 // two equal parts are one object: a constant that `apply` stores is one object before a restore, and two after it.
 
-import { Hash, tags } from './hash.ts';
-import { Integers } from './long-lists.ts';
-import { pause, type Steps, stepWork } from './steps.ts';
+import { Hash, tags } from '../data/hash.ts';
+import { Integers } from '../data/long-lists.ts';
+import { pause, type Steps, stepWork } from '../data/steps.ts';
 
 export interface Graph {
   /** By row: the halves of its hash. `fold` adds to it the rows that it refers to. */
